@@ -348,7 +348,7 @@ describe('the page cache', { skip: !hasNative || !isLinux }, () => {
     else assert.equal(shared, '1')
   })
 
-  test('readResident and residentBytes tell what is not in memory', (context) => {
+  test('readResident and residentBytes tell what is not in memory', async (context) => {
     const folder = temporaryFolder()
     const path = join(folder, 'a')
     const bytes = new Uint8Array(2 ** 20).fill(3)
@@ -360,16 +360,21 @@ describe('the page cache', { skip: !hasNative || !isLinux }, () => {
     const target = new Uint8Array(4096)
     const first = file.readResident(target, 0, 4096, 0)
     mapping.release()
-    spawnSync('sync', [path])
-    const dropped = spawnSync('dd', [`if=${path}`, 'iflag=nocache', 'count=0'])
+    await file.sync()
+    await file.dropCached(0, bytes.length)
     const again = file.map(0, bytes.length)
     try {
-      if (first === -1 || dropped.status !== 0 || again.residentBytes() === bytes.length) {
+      if (first === -1 || again.residentBytes() === bytes.length) {
         context.skip('this file system keeps the file in memory, or does not tell')
         return
       }
-      assert.equal(again.residentBytes(), 0)
-      assert.equal(file.readResident(target, 0, 4096, 0), -1)
+      // Asking has the system begin to read, and a quick disk may have answered before the call returns: one refusal is enough.
+      let isRefused = false
+      for (let tries = 0; tries < 1000 && !isRefused; tries++) {
+        await file.dropCached(0, bytes.length)
+        isRefused = again.residentBytes() === 0 && file.readResident(target, 0, 4096, 0) === -1
+      }
+      assert.ok(isRefused)
       assert.equal(file.read(target, 0, 4096, 0), 4096)
       assert.equal(file.readResident(target, 0, 4096, 0), 4096)
       assert.deepEqual(target, bytes.subarray(0, 4096))
