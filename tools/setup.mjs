@@ -1,6 +1,6 @@
 // @ts-check
 /**
- * Sets the workspace up: `node tools/setup.mjs [--test]`. The first step of `npm start` and `npm test`.
+ * Sets the workspace up: `node tools/setup.mjs [--test] [--no-dist]`. The first step of `npm start`, `npm test` and `npm run build`.
  *
  * Plain JavaScript without dependencies: it runs on Node 18 in a fresh clone. It installs only what is missing or
  * stale, in this order: Debian packages (`--test` only), npm packages, the native addon, dist/ of every package.
@@ -89,7 +89,7 @@ async function buildNative(forTests) {
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await runTool(async () => {
-    await setup({ forTests: process.argv.includes('--test') })
+    await setup({ forTests: process.argv.includes('--test'), dist: !process.argv.includes('--no-dist') })
     console.log('setup: ready')
     return 0
   })
