@@ -5,9 +5,12 @@
  *
  * Node's own `--test` sorts its files by name; which come first decides how long two cores wait for the last one.
  * The output is that of `--test`; the totals go to a file, where suite.mjs adds them up over several runs.
+ *
+ * What must hold: a run passes only if every file has reported to its end.
  */
 
 import { createWriteStream, writeFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { run } from 'node:test'
 import { spec } from 'node:test/reporters'
@@ -18,15 +21,22 @@ import { spec } from 'node:test/reporters'
 const { files, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(process.argv[2] ?? '')
 
 let hasPassed = false
+const unfinished = new Set(files.map((file) => resolve(file)))
+const execArgv = [`--import=${new URL('whole-report.mjs', import.meta.url)}`]
 // Without the forced exit a file whose test timed out would wait for what that test left open, without end.
-const events = run({ files, concurrency: filesAtOnce, timeout: timeoutMs, forceExit: true })
+const events = run({ files, concurrency: filesAtOnce, timeout: timeoutMs, forceExit: true, execArgv })
 events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) => {
   // Each file has a summary of its own; the one without a file is that of the run.
-  if (file !== undefined) return
+  if (file !== undefined) {
+    unfinished.delete(resolve(file))
+    return
+  }
   hasPassed = success
   writeFileSync(totalsPath, JSON.stringify({ ...counts, durationMs }))
 })
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,
 })
-process.exit(hasPassed ? 0 : 1)
+for (const file of unfinished) console.error(`error: ${file} ended before it had reported all of its tests`)
+// Once all is out: an exit does not wait for a pipe.
+process.stdout.write('', () => process.exit(hasPassed && unfinished.size === 0 ? 0 : 1))

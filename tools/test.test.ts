@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
@@ -42,3 +43,31 @@ test('the long files come first, so that the last ones to end are short', () => 
   assert.ok(slowCount > 0)
   assert.ok(files.slice(0, slowCount).every(isSlow))
 })
+
+test('all tests of a file are counted and shown, though its report is longer than a pipe holds', () => {
+  const { status, stdout } = runFile(`for (let i = 0; i < 2000; i++) test('x'.repeat(300) + i, () => {})`)
+  assert.equal(status, 0)
+  assert.match(stdout.slice(-300), /pass 2000\b/)
+})
+
+test('a file that ends in the middle of its tests fails the run, whatever its exit code', () => {
+  const { status, stderr } = runFile(`test('ends', () => process.exit(0)); test('never runs', () => {})`)
+  assert.equal(status, 1)
+  assert.match(stderr, /some.test.mjs ended before it had reported all of its tests/)
+})
+
+/** Has a file with these tests run as those of the suite are. */
+function runFile(tests: string) {
+  const folder = mkdtempSync(join(tmpdir(), 'orbit-run-files-'))
+  try {
+    const file = join(folder, 'some.test.mjs')
+    writeFileSync(file, `import { test } from 'node:test'\n${tests}`)
+    const settings = { files: [file], filesAtOnce: 1, timeoutMs: 60_000, totalsPath: join(folder, 'totals.json') }
+    // Within a test the runner would not begin.
+    const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
+    const args = [join(root, 'tools/run-files.mjs'), JSON.stringify(settings)]
+    return spawnSync(process.execPath, args, { encoding: 'utf8', env })
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
+}
