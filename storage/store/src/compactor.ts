@@ -9,7 +9,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
 
@@ -36,6 +36,8 @@ const waitMsPerSlice = 4
 const sliceMsMax = 3
 /** … unless more slices are owed than this: where the disk is what is slow, writers would outrun it. */
 const slicesOwedToDisk = 8
+/** A writer who waits looks at the time this often. */
+const writerSleepMs = 1
 /** Records that are written between two waits. */
 const recordsPerWait = 512
 /** What failed for want of room, which others may have made since, is tried again after this. */
@@ -68,8 +70,9 @@ export class Compactor {
   #recordsSinceWait = 0
   #waiters = 0
   #slicesDone = 0
-  /** Ends the sleep between two slices. */
-  #wake: (() => void) | undefined
+  /** Compaction sleeps between two slices, and writers while it works. */
+  readonly #compaction: Sleeper
+  readonly #writers: Sleeper
   /** Compaction is between two slices. */
   #isPausing = false
   /** When compaction last went on. */
@@ -77,6 +80,8 @@ export class Compactor {
 
   constructor(options: CompactorOptions) {
     this.#options = options
+    this.#compaction = new Sleeper(options.clock)
+    this.#writers = new Sleeper(options.clock)
     if (options.config.compaction && options.engine.capabilities.compaction) this.#schedule()
     else this.#stopped = true
   }
@@ -123,15 +128,18 @@ export class Compactor {
     const doneBefore = this.#slicesDone
     const until = doneBefore + this.#slicesOwed
     this.#waiters++
-    this.#wake?.()
-    do await clock.turn()
+    this.#compaction.wake()
+    await clock.turn()
     while (
       this.#running !== undefined &&
       this.#slicesDone < until &&
       this.#slicesOwed > 0 &&
       clock.monotonic() < endsAtMs &&
       !this.#isAtDisk
-    )
+    ) {
+      // Not turn after turn: that takes the core from the threads which read and sync for compaction.
+      await this.#writers.sleep(writerSleepMs)
+    }
     this.#waiters--
     // In vain: nobody waits again before the next look.
     if (this.#slicesDone === doneBefore) this.#slicesOwed = 0
@@ -147,6 +155,7 @@ export class Compactor {
     const { engine, clock } = this.#options
     const pause = async (): Promise<void> => {
       this.#slicesDone++
+      this.#writers.wake()
       await clock.turn()
     }
     return this.hurry(() => engine.compact('all', pause))
@@ -155,7 +164,7 @@ export class Compactor {
   /** Does what begins only once compaction has ended, for somebody who waits: slices that are under way follow each other. */
   async hurry<Result>(run: () => Promise<Result>): Promise<Result> {
     this.#waiters++
-    this.#wake?.()
+    this.#compaction.wake()
     try {
       return await run()
     } finally {
@@ -167,16 +176,11 @@ export class Compactor {
   readonly #pause = async (): Promise<void> => {
     const { clock } = this.#options
     this.#slicesDone++
+    this.#writers.wake()
     const workedMs = clock.monotonic() - this.#resumedMs
     this.#isPausing = true
     if (this.#waiters > 0 || this.#stopped || workedMs <= 0) await clock.turn()
-    else {
-      const woken = new Promise<void>((resolve) => {
-        this.#wake = resolve
-      })
-      await Promise.race([clock.sleep(Math.min(workedMs * timesForOthers, sleepMsMax)), woken])
-      this.#wake = undefined
-    }
+    else await this.#compaction.sleep(Math.min(workedMs * timesForOthers, sleepMsMax))
     this.#isPausing = false
     this.#resumedMs = clock.monotonic()
   }
@@ -184,7 +188,8 @@ export class Compactor {
   stop(): void {
     this.#stopped = true
     this.#slicesOwed = 0
-    this.#wake?.()
+    this.#compaction.wake()
+    this.#writers.wake()
     this.#timer?.cancel()
   }
 
@@ -224,6 +229,7 @@ export class Compactor {
   #start(): void {
     this.#running = this.#run().finally(() => {
       this.#running = undefined
+      this.#writers.wake()
     })
   }
 

@@ -12,7 +12,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { type Clock, type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { type Clock, type Disk, makeDurableDirectory, Sleeper } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { BatchDirectory } from '../log/batch-directory.ts'
 import { shardName } from '../log/format.ts'
@@ -84,7 +84,7 @@ export class Checkpoints {
   #isWanted = false
   #isReading = false
   #givesWay = false
-  #wake: (() => void) | undefined
+  readonly #sleeper: Sleeper
   /** Whether the last one is there: compaction has not made it useless. */
   #isThere = false
   #made = 0
@@ -93,6 +93,7 @@ export class Checkpoints {
 
   constructor(options: CheckpointsOptions) {
     this.#options = options
+    this.#sleeper = new Sleeper(options.clock)
   }
 
   /** While it is true no version may be dropped. */
@@ -183,17 +184,12 @@ export class Checkpoints {
 
   /** Somebody waits from now on: a pause ends. */
   hurry(): void {
-    this.#wake?.()
+    this.#sleeper.wake()
   }
 
-  readonly #pause = async (): Promise<void> => {
+  readonly #pause = (): Promise<void> => {
     const { clock, isAwaited } = this.#options
-    if (isAwaited()) return clock.turn()
-    const woken = new Promise<void>((resolve) => {
-      this.#wake = resolve
-    })
-    await Promise.race([clock.sleep(pauseMs), woken])
-    this.#wake = undefined
+    return isAwaited() ? clock.turn() : this.#sleeper.sleep(pauseMs)
   }
 
   /** Makes one, if it is worth it, when nothing is written any more and the log is durable. */
