@@ -1,5 +1,6 @@
 /** Commands on whole strings: GET, SET and their kin. Parts of strings are in ranges.ts, numbers in counters.ts. */
 
+import { crc32c } from '@orbitkv/bytes'
 import { Change } from '@orbitkv/engine'
 import { latin1 } from '../protocol/text.ts'
 import {
@@ -299,7 +300,7 @@ function assertPairs(call: Call): void {
 function putPairs(call: Call): void {
   const { arguments: found } = call
   const { bytes } = found
-  const changes = new Map<string, Change>()
+  const changes: Change[] = []
   for (let place = 1; place < found.count; place += 2) {
     const change = new Change()
     if (call.collections.any) call.collections.buryKey(bytes, found.start(place), found.end(place))
@@ -311,9 +312,17 @@ function putPairs(call: Call): void {
     change.value = bytes
     change.valueStart = found.start(place + 1)
     change.valueEnd = found.end(place + 1)
-    changes.set(latin1(bytes, change.keyStart, change.keyEnd), change)
+    changes.push(change)
   }
-  writeAll(call, [...changes.values()])
+  writeAll(call, lastOfEachKey(changes))
+}
+
+function lastOfEachKey(changes: readonly Change[]): readonly Change[] {
+  // Keys are seldom given twice, and to tell by their hashes takes no strings.
+  const hashes = new Set<number>()
+  for (const { key, keyStart, keyEnd } of changes) hashes.add(crc32c(0, key, keyStart, keyEnd) >> 2)
+  if (hashes.size === changes.length) return changes
+  return [...new Map(changes.map((change) => [latin1(change.key, change.keyStart, change.keyEnd), change])).values()]
 }
 
 /** Sets the key of argument 1 to the bytes of an argument. */
