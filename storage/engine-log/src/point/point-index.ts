@@ -205,7 +205,8 @@ export class PointIndex {
       const slots = hash >= table.boundary ? table.current : table.former
       const home = slots.homeOf(hash)
       places[2 * i + 1] = home
-      sum ^= slots.words[2 * home] as number
+      // Also the cache line in which a search may go on.
+      sum ^= (slots.words[2 * home] as number) ^ (slots.words[2 * Math.max(0, home - slotsAhead)] as number)
     }
     this.prefetched = sum
   }
