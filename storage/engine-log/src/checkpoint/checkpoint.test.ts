@@ -9,7 +9,7 @@ import { KiB, MiB, Random, seedsFor } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { type Change, copyKey, deleteChange, type Engine, putChange } from '@orbitkv/engine'
 import { type Clock, realClock } from '@orbitkv/runtime'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 
@@ -123,6 +123,28 @@ describe('checkpoints', () => {
       }
     })
   }
+
+  test('a large one is followed by the next after a while, however much is written, and without another write', async () => {
+    const timers = new SimulatedClock()
+    const clock = { ...slicingClock(), after: timers.after.bind(timers) }
+    const engine = await open(new SimulatedDisk(), { checkpointBytes: 1 * MiB, scrubBytesPerSecond: 0 }, clock)
+    const random = new Random(1)
+    /** Writes, and tells how many were made: a verification begins once the one under way has ended. */
+    const madeAfter = async (records: number, valueBytes: number): Promise<unknown> => {
+      const value = new Uint8Array(valueBytes)
+      const changes = Array.from({ length: records }, () => putChange(0, random.bytes(8), value))
+      if (records > 0) engine.publish(engine.append({ changes, revision: engine.appendedRevision + 1, time: 0 }))
+      await engine.verify()
+      return engine.stats().details.checkpoints
+    }
+    assert.equal(await madeAfter(170_000, 0), 1)
+    timers.advance(14_000)
+    assert.equal(await madeAfter(20, 1 * MiB), 1)
+    timers.advance(1000)
+    assert.equal(await madeAfter(0, 0), 2)
+    await engine.close()
+    assert.equal(timers.nextTimerMs(), undefined)
+  })
 
   test('closing makes none where there is little to read', async () => {
     const disk = new SimulatedDisk()

@@ -3,7 +3,7 @@
  * records meanwhile.
  *
  * One is due after so much has been written to log and sorted segments since the last one that it is worth its own bytes: at most
- * a quarter of what the store writes is checkpoints. Closing makes one where opening would have much to read without.
+ * a quarter of what the store writes is checkpoints. Upkeep keeps large ones apart in time, too. Closing makes one where opening would have much to read without.
  * A checkpoint that cannot be made is done without, until as much has been written again: it only saves time.
  *
  * Compaction moves records, and with them goes the use of the checkpoint before it. So one that is being made gives way to it, and
@@ -169,9 +169,10 @@ export class Checkpoints {
 
   /**
    * Makes one in the background. Nobody awaits it, so it does not throw, whatever it was: memory that cannot be had and a broken
-   * invariant of the copy are told in the stats like a full disk, and the store goes on without.
+   * invariant of the copy are told in the stats like a full disk, and the store goes on without. Resolves to its bytes, or 0.
    */
-  async make(): Promise<void> {
+  async make(): Promise<number> {
+    const before = this.#last
     try {
       const settledPosition = (): number => this.#options.behind().position
       await this.#make({ ...this.#options, settledPosition, pause: this.#pause })
@@ -180,6 +181,7 @@ export class Checkpoints {
     } finally {
       this.#isWanted = false
     }
+    return this.#last === before ? 0 : (this.#last?.bytes ?? 0)
   }
 
   /** Somebody waits from now on: a pause ends. */

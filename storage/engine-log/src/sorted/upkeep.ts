@@ -3,7 +3,7 @@
  * another's feet; `stop` ends what runs, as if it had never begun.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { MiB, OrbitError } from '@orbitkv/base'
 import { engineErrors, type Fault, type VerifyReport } from '@orbitkv/engine'
 import { type Clock, type Disk, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
@@ -28,6 +28,11 @@ const otherFiles = 3
  * make it useless.
  */
 const restMs = 5000
+/**
+ * Checkpoints of some size are so far apart, however fast the log grows: a busy store would be making one all the time. Opening reads
+ * what was written meanwhile in less than that.
+ */
+const checkpointsApart = { ms: 15_000, fromBytes: 4 * MiB }
 /** For a checkpoint's sake garbage is left alone only where the disk has room for so many times what is written meanwhile. */
 const roomTimes = 4
 /** Compaction is begun at 24 % of garbage, and rewrites sorted segments from 15 % on: a checkpoint makes up for no more than the rest. */
@@ -64,6 +69,8 @@ export class Upkeep {
   #isStopping = false
   /** Runs for a while after a compaction. */
   #rest: Timer | undefined
+  /** Runs for a while after a checkpoint. */
+  #apart: Timer | undefined
   #compactions = 0
   #compactedBytes = 0
 
@@ -114,11 +121,18 @@ export class Upkeep {
   }
 
   #checkpointIfDue(): void {
-    if (this.#isStopping || !this.#checkpoints.becomesDue(this.#rest !== undefined)) return
+    if (this.#isStopping || this.#apart !== undefined) return
+    if (!this.#checkpoints.becomesDue(this.#rest !== undefined)) return
     // Once the work at hand is done: it may be in the middle of a batch. `make` does not throw.
     void this.#alone(async () => {
       await undefined
-      await this.#checkpoints.make()
+      const bytes = await this.#checkpoints.make()
+      if (bytes < checkpointsApart.fromBytes || this.#isStopping) return
+      this.#apart?.cancel()
+      this.#apart = this.#options.clock.after(checkpointsApart.ms, () => {
+        this.#apart = undefined
+        this.#checkpointIfDue()
+      })
     })
   }
 
@@ -218,6 +232,7 @@ export class Upkeep {
     this.#scrub.stop()
     this.#checkpoints.hurry()
     this.#rest?.cancel()
+    this.#apart?.cancel()
     while (this.#running !== undefined) await this.#running
     this.held.end()
   }
