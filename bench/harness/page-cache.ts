@@ -6,7 +6,8 @@
  * whoever writes. A log that grows would pay that all along, and a store in place never, which measures the host. With a full
  * page cache a new page is one that the system has let go of, at the usual cost.
  *
- * The pages are those of a sparse file, so nothing is read from the disk. They stay while the bench runs.
+ * The pages are those of a sparse file, so nothing is read from the disk. Some systems give up what is not used though memory is
+ * not short, and then new pages are dear all the same: so the report tells how full the cache really was.
  */
 
 import { closeSync, ftruncateSync, openSync, readFileSync, readSync } from 'node:fs'
@@ -28,8 +29,9 @@ export async function withPageCache(
   const folder = temporaryFolder('orbit-page-cache-')
   try {
     const bytes = fill(join(folder.path, 'sparse'), note)
+    const keptBytes = memoryBytes('Cached')
     const findings = await run()
-    const told = `filled before (${Math.round(bytes / 2 ** 30)} GiB), as on a machine that has been up for a while`
+    const told = `filled before with ${inGiB(bytes)}; it held ${inGiB(keptBytes)} then, and ${inGiB(memoryBytes('Cached'))} at the end`
     return { ...findings, settings: { ...findings.settings, 'page cache': told } }
   } finally {
     folder.remove()
@@ -39,8 +41,8 @@ export async function withPageCache(
 function fill(path: string, note: (text: string) => void): number {
   const file = openSync(path, 'w+')
   try {
-    const bytes = Math.max(0, availableBytes() - freeBytes)
-    note(`filling the page cache: ${Math.round(bytes / 2 ** 30)} GiB`)
+    const bytes = Math.max(0, memoryBytes('MemAvailable') - freeBytes)
+    note(`filling the page cache: ${inGiB(bytes)}`)
     ftruncateSync(file, bytes)
     const buffer = Buffer.alloc(stepBytes)
     for (let at = 0; at < bytes; at += stepBytes) readSync(file, buffer, 0, stepBytes, at)
@@ -50,10 +52,14 @@ function fill(path: string, note: (text: string) => void): number {
   }
 }
 
-/** Memory that the system could give to programs; 0 where it does not say. */
-function availableBytes(): number {
+function inGiB(bytes: number): string {
+  return `${Math.round(bytes / 2 ** 30)} GiB`
+}
+
+/** What the system could give to programs, or has in its page cache; 0 where it does not say. */
+function memoryBytes(name: 'MemAvailable' | 'Cached'): number {
   try {
-    const match = /^MemAvailable:\s+(\d+) kB$/m.exec(readFileSync('/proc/meminfo', 'utf8'))
+    const match = new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(readFileSync('/proc/meminfo', 'utf8'))
     return match === null ? 0 : Number(match[1]) * 1024
   } catch {
     return 0

@@ -56,7 +56,7 @@ function mergeParts(section: string, report: Report): string {
   const [before = '', ...elders] = section.split(partHeading)
   const parts = new Map(elders.map((text) => [text.slice('### '.length).split('\n', 1)[0] as string, text]))
   for (const part of partsOf(report)) {
-    const told = `Run at ${report.startedAt} by \`${report.command}\`, load ${report.machine.load}.`
+    const told = `Run at ${report.startedAt} by \`${report.command}\`, ${report.machine.kernel}, load ${report.machine.load}.`
     parts.set(part, partOf(report, part, told))
   }
   const lines = before.split('\n')

@@ -3,17 +3,20 @@
  * (redis-benchmark) have a core each; the sides take turns in every test of every round.
  *
  * Processor time rather than the clock: the generator shares the machine with the server, and from a pipeline of 16 on it is the
- * slower of the two. What is measured is how much work a core of the server does.
+ * slower of the two. What is measured is how much work a core of the server does. What a server puts off, such as compaction, may fall into
+ * another test or into the other's turn: so its time over all rounds is told, too.
  */
 
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
+import { MiB } from '@orbitkv/base'
+import { folderDiskBytes } from '../harness/folders.ts'
 import { outputOf } from '../harness/machine.ts'
 import { cpuSeconds, residentMemory } from '../harness/process-facts.ts'
 import type { Comparison, Figure, Findings, Grid } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
-import type { RunningServer, ServerName } from './servers.ts'
+import type { RunningServer } from './servers.ts'
 import { both, clientCount, generatorCore, inTurns, serverCore, withServers } from './with-servers.ts'
 
 const run = promisify(execFile)
@@ -65,6 +68,7 @@ export async function runContest(contest: Contest, options: ContestOptions): Pro
     }
     // Filling and warming up are not what stalls are asked of.
     for (const server of servers) await server.longestStallMs()
+    const secondsBefore = servers.map(({ pid }) => cpuSeconds(pid))
     for (let round = 0; round < rounds; round++) {
       note(`${part}${title === undefined ? '' : `, ${title}`}: round ${round + 1} of ${rounds}`)
       for (const test of tests) {
@@ -79,7 +83,7 @@ export async function runContest(contest: Contest, options: ContestOptions): Pro
         }
       }
     }
-    for (const { name, pid } of servers) recordMemory(samples, name, pid)
+    for (const [i, server] of servers.entries()) recordTaken(samples, server, secondsBefore[i] as number)
     return Object.fromEntries(
       servers.map(({ name, settings }) => [
         `${name === 'orbit' ? 'orbit serve' : 'redis-server'}, ${durable ? 'durable' : redisLogs ? 'with a log' : 'not durable'}`,
@@ -164,10 +168,12 @@ function nameOf({ title }: Contest, { command, pipeline }: Test): string {
   return `${title === undefined ? '' : `${title} `}${command.toUpperCase()} -P ${pipeline}`
 }
 
-function recordMemory(samples: Samples, name: ServerName, pid: number): void {
+function recordTaken(samples: Samples, { name, pid, folder }: RunningServer, secondsBefore: number): void {
   const { allBytes, anonymousBytes } = residentMemory(pid)
-  samples.add(`resident ${name}`, allBytes)
-  samples.add(`anonymous ${name}`, anonymousBytes)
+  samples.add(`resident ${name}`, allBytes / MiB)
+  samples.add(`anonymous ${name}`, anonymousBytes / MiB)
+  samples.add(`disk ${name}`, folderDiskBytes(folder) / MiB)
+  samples.add(`processor ${name}`, cpuSeconds(pid) - secondsBefore)
 }
 
 function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparisons' | 'figures' | 'grids'> {
@@ -176,12 +182,12 @@ function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparis
     const sides = { ours: `${name} orbit`, theirs: `${name} redis` }
     return samples.compare({ part, other, name, unit, lessIsBetter: false, ...sides, ...bar })
   }
-  const figure = (name: string, what: string): Figure => ({
+  const figure = (name: string, what: string, unit = 'MiB'): Figure => ({
     part,
     name: title === undefined ? name : `${name}, ${title}`,
-    unit: 'MiB',
-    ours: median(samples.of(`${what} orbit`)) / 2 ** 20,
-    theirs: median(samples.of(`${what} redis`)) / 2 ** 20,
+    unit,
+    ours: median(samples.of(`${what} orbit`)),
+    theirs: median(samples.of(`${what} redis`)),
     other,
   })
   return {
@@ -194,6 +200,8 @@ function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparis
     figures: [
       figure('resident memory after it, pages of the log included', 'resident'),
       figure('of it anonymous', 'anonymous'),
+      figure('disk after it', 'disk'),
+      figure('processor time of all rounds, between the tests too', 'processor', 's'),
     ],
     grids: durable ? [stalls(contest, samples)] : [],
   }

@@ -1,6 +1,7 @@
 /**
  * What the key-value guide (docs/sizing.md) asks of a node with 32 cores, held against ours on one: reads and writes a second, batches,
- * scans, and its table of latencies. Two of three commands read; every write is on the disk before it is answered.
+ * scans, and its table of latencies. Two of three commands read; every write is on the disk before it is answered. These latencies are much the
+ * disk's and the host's, so redis-server gets the same load in turns, to show what the machine allows.
  */
 
 import { RawClient } from '../../tests/redis/resp.ts'
@@ -8,8 +9,8 @@ import { type Findings, type Grid, joinFindings, type Limit } from '../harness/r
 import { median } from '../harness/statistics.ts'
 import { type ClientLoad, commandsPerSecondOf, runClients, type Seen, type Share, shares } from './clients.ts'
 import type { ContestOptions } from './contest.ts'
-import type { RunningServer } from './servers.ts'
-import { withServers } from './with-servers.ts'
+import type { RunningServer, ServerName } from './servers.ts'
+import { both, inTurns, withServers } from './with-servers.ts'
 
 const part = 'node'
 const readPercent = 67
@@ -32,7 +33,8 @@ const seconds = 2
 
 export async function nodeFigures({ keys, rounds, scale, note }: ContestOptions): Promise<Findings> {
   note('node: the figures of the key-value guide')
-  return withServers(['orbit'], { keys, valueBytes, durable: true }, async ([server]) => {
+  return withServers(both, { keys, valueBytes, durable: true }, async (servers) => {
+    const [server] = servers
     const load: ClientLoad = { pipeline: 1, readPercent, valueBytes, keys, seconds: seconds * scale }
     const run = (changed: Partial<ClientLoad> = {}) =>
       repeat(rounds, () => runClients(server as RunningServer, { ...load, ...changed }))
@@ -42,15 +44,20 @@ export async function nodeFigures({ keys, rounds, scale, note }: ContestOptions)
       (await run({ keysInCommand: batchKeys })).map((seen) => commandsPerSecondOf(seen) * batchKeys),
     )
     const scanned = median(await repeat(rounds, () => scan(server as RunningServer, seconds * scale)))
-    const halfPeak = await run({ commandsPerSecond: median(single.map(commandsPerSecondOf)) / 2 })
+    const commandsPerSecond = median(single.map(commandsPerSecondOf)) / 2
+    const halfPeak: Record<ServerName, Seen[]> = { orbit: [], redis: [] }
+    for (let round = 0; round < rounds; round++) {
+      for (const each of inTurns(servers, round))
+        halfPeak[each.name].push(await runClients(each, { ...load, commandsPerSecond }))
+    }
     return joinFindings([
       {
         limits: [
           atLeast(`keys in batches of ${batchKeys}`, batched, guide.batchedPerSecond),
           atLeast(`keys of ${guide.scans} scans under way`, scanned, guide.scannedPerSecond),
-          ...latencies(halfPeak),
+          ...latencies(halfPeak.orbit),
         ],
-        grids: [throughput({ 'one at a time': single, '-P 16': pipelined })],
+        grids: [throughput({ 'one at a time': single, '-P 16': pipelined }), control(halfPeak.redis)],
       },
     ])
   })
@@ -77,6 +84,11 @@ function latencies(seen: readonly Seen[]): Limit[] {
       isAtMost: true,
     })),
   )
+}
+
+function control(seen: readonly Seen[]): Grid {
+  const rows = latencies(seen).map(({ name, value }) => ({ name, values: [value] }))
+  return { part, title: 'redis-server with appendfsync always, under the same load', columns: ['µs'], rows }
 }
 
 function throughput(ways: Readonly<Record<string, readonly Seen[]>>): Grid {

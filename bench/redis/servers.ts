@@ -15,6 +15,7 @@ export interface RunningServer {
   /** Of the process that serves: what starts it becomes it, so its processor time is all the server's. */
   readonly pid: number
   readonly port: number
+  readonly folder: string
   /** Where it was asked to speak TLS. */
   readonly tls: TlsPort | undefined
   readonly settings: string
@@ -76,6 +77,7 @@ export async function startServer(name: ServerName, options: ServerOptions): Pro
     name,
     pid: child.pid as number,
     port,
+    folder,
     tls,
     settings,
     longestStallMs: async () => (isProbed ? askProbe(child) : undefined),
