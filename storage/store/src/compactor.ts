@@ -1,7 +1,7 @@
 /**
  * When to compact: the store watches how much of it is garbage, and has the engine rewrite it while it goes on.
  *
- * Compaction works in slices. While it keeps pace it leaves most of the time between them to others. While the store is
+ * Compaction works in slices (compaction-pace.ts says how many). While it keeps pace it leaves most of the time between them to others. While the store is
  * behind, writers pay: each that has written so many records waits for some slices before it is acknowledged (`wait`), and
  * slices follow each other while one waits. Writes look at the garbage too, every few thousand records, since a writer who
  * never lets the event loop turn would outrun the timer.
@@ -10,6 +10,7 @@
 import { OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
 import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
+import { atEase, paceOf } from './compaction-pace.ts'
 import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
 
@@ -18,16 +19,6 @@ const tickMs = 1000
 const recordsPerLook = 4096
 /** While there are more old versions than are kept, some are dropped each time so many records were written: no more than about as many at once. */
 const recordsPerTick = 512
-/** Over its limit by this factor the store holds its writers back: the more, the more it is over. */
-const behindFactor = 1.02
-/** … and a server, whose clients all wait with the one that writes, by this: a burst goes through, and garbage stays below three quarters of the store. */
-const farBehindFactor = 3
-/** … or up to so many times the least at which compaction begins, 2 GiB, where that is more. */
-const farBehindMinFactor = 8
-const slicesPerFactor = 64
-const slicesMax = 32
-/** While it keeps pace, compaction leaves others this many times the time that its slices take. */
-const timesForOthers = 19
 /** What a slice waited for, such as the disk, is no reason to sleep long. */
 const sleepMsMax = 50
 /** Slices may wait themselves, for a verification or the disk: after this for each that is owed a writer is acknowledged regardless. */
@@ -64,9 +55,7 @@ export class Compactor {
   /** A write found no room, and since then not all garbage was rewritten that is worth it. */
   #isFull = false
 
-  /** Slices that writers wait for; 0 while garbage is within its limit. */
-  #slicesOwed = 0
-  #isFarBehind = false
+  #pace = atEase
   #recordsSinceWait = 0
   #waiters = 0
   #slicesDone = 0
@@ -112,42 +101,42 @@ export class Compactor {
 
   /** Whether a writer is to wait before it is acknowledged. */
   get mustWait(): boolean {
-    return this.#slicesOwed > 0 && this.#recordsSinceWait >= recordsPerWait
+    return this.#pace.slicesOwed > 0 && this.#recordsSinceWait >= recordsPerWait
   }
 
   /** Whether a server is to wait with all of its replies. */
   get mustServerWait(): boolean {
-    return this.#isFarBehind && this.mustWait
+    return this.#pace.serverSlicesOwed > 0 && this.mustWait
   }
 
   /** What it awaits: compaction goes on. */
-  async wait(): Promise<void> {
+  async wait(isServer = false): Promise<void> {
+    const slicesOwed = isServer ? this.#pace.serverSlicesOwed : this.#pace.slicesOwed
     this.#recordsSinceWait = 0
     const { clock } = this.#options
-    const endsAtMs = clock.monotonic() + waitMsPerSlice * this.#slicesOwed
+    const endsAtMs = clock.monotonic() + waitMsPerSlice * slicesOwed
     const doneBefore = this.#slicesDone
-    const until = doneBefore + this.#slicesOwed
+    const until = doneBefore + slicesOwed
     this.#waiters++
     this.#compaction.wake()
     await clock.turn()
     while (
       this.#running !== undefined &&
       this.#slicesDone < until &&
-      this.#slicesOwed > 0 &&
+      this.#pace.slicesOwed > 0 &&
       clock.monotonic() < endsAtMs &&
-      !this.#isAtDisk
+      (slicesOwed > slicesOwedToDisk || !this.#isAtDisk)
     ) {
       // Not turn after turn: that takes the core from the threads which read and sync for compaction.
       await this.#writers.sleep(writerSleepMs)
     }
     this.#waiters--
     // In vain: nobody waits again before the next look.
-    if (this.#slicesDone === doneBefore) this.#slicesOwed = 0
+    if (this.#slicesDone === doneBefore) this.#pace = atEase
   }
 
   get #isAtDisk(): boolean {
-    const isLong = !this.#isPausing && this.#options.clock.monotonic() - this.#resumedMs > sliceMsMax
-    return isLong && this.#slicesOwed <= slicesOwedToDisk
+    return !this.#isPausing && this.#options.clock.monotonic() - this.#resumedMs > sliceMsMax
   }
 
   /** Rewrites all there is, for somebody who waits for that. Its slices count for writers like the others. */
@@ -180,14 +169,14 @@ export class Compactor {
     const workedMs = clock.monotonic() - this.#resumedMs
     this.#isPausing = true
     if (this.#waiters > 0 || this.#stopped || workedMs <= 0) await clock.turn()
-    else await this.#compaction.sleep(Math.min(workedMs * timesForOthers, sleepMsMax))
+    else await this.#compaction.sleep(Math.min(workedMs * this.#pace.timesForOthers, sleepMsMax))
     this.#isPausing = false
     this.#resumedMs = clock.monotonic()
   }
 
   stop(): void {
     this.#stopped = true
-    this.#slicesOwed = 0
+    this.#pace = atEase
     this.#compaction.wake()
     this.#writers.wake()
     this.#timer?.cancel()
@@ -203,14 +192,10 @@ export class Compactor {
   #look(): void {
     const { engine, config } = this.#options
     const garbageBytes = engine.reclaimableBytes
-    const limitBytes = Math.max(config.garbageBytesMin, (engine.storedBytes * config.garbagePercentMax) / 100)
     if (this.#isFull) this.#makeRoom(garbageBytes)
-    this.#isFarBehind =
-      garbageBytes > Math.max(limitBytes * farBehindFactor, config.garbageBytesMin * farBehindMinFactor)
-    const over = garbageBytes / limitBytes - behindFactor
-    this.#slicesOwed =
-      this.#failure !== undefined || over <= 0 ? 0 : Math.min(Math.ceil(over * slicesPerFactor), slicesMax)
-    if (garbageBytes <= limitBytes || this.#running !== undefined) return
+    const pace = paceOf({ garbageBytes, storedBytes: engine.storedBytes }, config)
+    this.#pace = this.#failure === undefined ? pace : atEase
+    if (!pace.isDue || this.#running !== undefined) return
     if (this.#hasFailedAt(garbageBytes - config.garbageBytesMin + 1)) return
     this.#start()
   }
@@ -241,7 +226,7 @@ export class Compactor {
       this.#failure = undefined
       if (freedBytes === 0) {
         // What there is lies too thinly to be worth rewriting. More writes or the next tick look again: at once would spin.
-        this.#slicesOwed = 0
+        this.#pace = atEase
         this.#isFull = false
         return
       }
@@ -251,7 +236,7 @@ export class Compactor {
       this.#failedAtBytes = engine.reclaimableBytes
       const mayPass = error instanceof OrbitError && error.retry === 'later'
       this.#retryAtMs = mayPass ? clock.monotonic() + retryMs : Number.POSITIVE_INFINITY
-      this.#slicesOwed = 0
+      this.#pace = atEase
       return
     }
     if (!this.#stopped) queueLook(this.#options.clock, () => this.#look())

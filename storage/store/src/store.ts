@@ -348,7 +348,7 @@ export class EngineStore extends StoreReader implements Store {
     const settled = (error?: Error): void => {
       const mustWait = isServer ? this.#compactor.mustServerWait : this.#mustWait
       if (error !== undefined || !mustWait) done(error)
-      else void (isServer ? this.#compactor.wait() : this.#wait()).then(() => done())
+      else void (isServer ? this.#compactor.wait(isServer) : this.#wait()).then(() => done())
     }
     this.#committer.settle(durability, settled, isServer)
   }

@@ -47,6 +47,6 @@ test('what was overwritten most gives its image up first, and when hardly anythi
   for (const one of [first, second, third]) assert.equal(images.keep(one, deadBytesOf), undefined)
   assert.equal(images.keep(fourth, deadBytesOf), second)
   images.forget(third)
-  deadBytes[1] = 60
+  deadBytes[1] = 62
   assert.equal(images.keep(segment(0), deadBytesOf), first)
 })

@@ -14,7 +14,7 @@ import { comfortBytes } from '@orbitkv/runtime'
 import type { Segment } from './segment.ts'
 
 /** Of this share overwritten, a segment gives its image up though there is memory: few reads come to it, and a used image spares new pages. */
-const deadShareMax = 7 / 8
+const deadShareMax = 31 / 32
 
 /** Of all stores of the thread together. */
 let heldInAll = 0

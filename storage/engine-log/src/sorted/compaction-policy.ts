@@ -24,6 +24,8 @@ const inputBytesMin = 64 * MiB
 /** … for segments that are smaller than most. */
 const inputSegmentsMin = 8
 const inputBytesMost = 256 * MiB
+/** Inputs of so many times what is needed of them may be that much larger: each compaction costs its syncs, and a file however little it writes. */
+const thinTimes = 3
 /** A sorted segment with a smaller share of dead bytes is left alone. Less than where a store begins to compact, or it would never end. */
 const deadShareMin = 0.15
 /** Inputs that give back less than this share of themselves are not worth the work. */
@@ -147,7 +149,9 @@ export function pickInputs(
     if (inputs.length > 0 && shareOf(group) < deadShareMin) break
     for (const { segment, isLog, ...worth } of group.items) {
       const needed = neededBytes(relocation, segment, packs)
-      const isWithin = inputs.length === 0 || bytes + worth.bytes <= inputBytesMax
+      const isThin = writtenBytes + needed <= (bytes + worth.bytes) / thinTimes
+      const bytesMax = isThin ? Math.min(inputBytesMost, thinTimes * inputBytesMax) : inputBytesMax
+      const isWithin = inputs.length === 0 || bytes + worth.bytes <= bytesMax
       const hasRoom = writtenBytes + needed <= freeBytes
       lacksRoom ||= !hasRoom
       // Of the log nothing may go before what stands in front of it.

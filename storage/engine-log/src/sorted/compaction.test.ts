@@ -65,6 +65,23 @@ async function reopened(disk: SimulatedDisk, engine: Engine): Promise<LogEngine>
 }
 
 describe('compaction', () => {
+  test('of segments that are mostly garbage more are taken at once', async () => {
+    /** Segments that go with one compaction, where one of so many records is still needed. */
+    const taken = async (oneOf: number): Promise<number> => {
+      const disk = new SimulatedDisk()
+      const engine = await open(disk)
+      for (let i = 0; i < 600; i++) commit(engine, put(i % oneOf === 0 ? `kept ${i}` : 'again', '.'.repeat(1000)))
+      while (!engine.retain(engine.publishedRevision));
+      const before = disk.list('/store/log-00').length
+      await engine.compact('garbage')
+      const after = disk.list('/store/log-00').length
+      await engine.close()
+      return before - after
+    }
+    assert.equal(await taken(2), 8)
+    assert.ok((await taken(10)) >= 24)
+  })
+
   test('versions that history keeps stay readable, at once and after opening again', async () => {
     const disk = new SimulatedDisk()
     let engine = await open(disk)
