@@ -37,6 +37,6 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,
 })
-for (const file of unfinished) console.error(`error: ${file} ended before it had reported all of its tests`)
+for (const file of unfinished) console.error(`error: ${file} has no tests, or ended before it had reported all of them`)
 // Once all is out: an exit does not wait for a pipe.
 process.stdout.write('', () => process.exit(hasPassed && unfinished.size === 0 ? 0 : 1))

@@ -53,7 +53,14 @@ test('all tests of a file are counted and shown, though its report is longer tha
 test('a file that ends in the middle of its tests fails the run, whatever its exit code', () => {
   const { status, stderr } = runFile(`test('ends', () => process.exit(0)); test('never runs', () => {})`)
   assert.equal(status, 1)
-  assert.match(stderr, /some.test.mjs ended before it had reported all of its tests/)
+  assert.match(stderr, /some.test.mjs has no tests, or ended before it had reported all of them/)
+})
+
+test('so does one whose last tests were never declared, or that throws as it is loaded', () => {
+  const late = runFile(`test('a', () => {}); await new Promise((go) => setTimeout(go, 30_000)); test('b', () => {})`)
+  assert.equal(late.status, 1)
+  assert.match(late.stdout, /await nothing between its tests/)
+  assert.equal(runFile(`test('a', () => {}); throw new Error('broken')`).status, 1)
 })
 
 /** Has a file with these tests run as those of the suite are. */

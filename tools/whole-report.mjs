@@ -1,10 +1,21 @@
 // @ts-check
-/**
- * Loaded before each test file by run-files.mjs. A file reports through a pipe, and its forced exit would drop what the pipe had
- * no room for: so writes wait for room. Node documents no way to ask for that; run-files.mjs fails a report that is not whole.
- */
+/** Loaded before each test file by run-files.mjs: the forced exit at its end must not take tests or their results with it. */
 
-Reflect.get(process.stdout, '_handle')?.setBlocking(true)
+import { pathToFileURL } from 'node:url'
+import { isMainThread } from 'node:worker_threads'
 
 // Tests hand their flags on to processes that they start.
 process.execArgv = process.execArgv.filter((flag) => !flag.endsWith(import.meta.url))
+
+if (isMainThread) {
+  // The exit would drop what the pipe had no room for. Node documents no way to wait for room; run-files.mjs notices if this one fails.
+  Reflect.get(process.stdout, '_handle')?.setBlocking(true)
+
+  // The exit comes once the tests are done that are known by then, also in the middle of an `await` between two.
+  const fail = () => {
+    console.error('error: the file did not come to its end: await nothing between its tests')
+    process.exitCode = 1
+  }
+  process.once('exit', fail)
+  void import(pathToFileURL(process.argv[1] ?? '').href).finally(() => process.off('exit', fail))
+}

@@ -23,6 +23,8 @@ interface Golden {
   readonly states: Readonly<Record<string, readonly { revision: number; state: Record<string, string> }[]>>
 }
 
+if (process.env.ORBIT_WRITE_GOLDEN === '1') await write()
+
 for (const [name, options] of [
   ['plain', {}],
   ['encrypted', { key }],
@@ -43,8 +45,6 @@ for (const [name, options] of [
     }
   })
 }
-
-if (process.env.ORBIT_WRITE_GOLDEN === '1') await write()
 
 async function write(): Promise<void> {
   const golden: Record<string, { revision: number; state: object }[]> = {}
