@@ -38,7 +38,7 @@ export const logConfig = config(
       default: 256 * MiB,
       min: 0,
       max: 1024 * 1024 * MiB,
-      why: 'after so much has been written, the indexes are kept on the disk, so that opening reads only what follows: a second of reading, about; large ones are at least 15 s apart; 0 keeps none',
+      why: 'after so much has been written, the indexes are kept on the disk, so that opening reads only what follows; large ones are 15 s apart in a store of less than 32 times this; 0 keeps none',
     }),
     checksums: choice({
       default: 'entry',

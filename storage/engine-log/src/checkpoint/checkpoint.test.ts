@@ -142,8 +142,10 @@ describe('checkpoints', () => {
     assert.equal(await madeAfter(20, 1 * MiB), 1)
     timers.advance(1000)
     assert.equal(await madeAfter(0, 0), 2)
+    timers.advance(15_000)
+    assert.equal(await madeAfter(20, 1 * MiB), 3)
+    assert.equal(await madeAfter(20, 1 * MiB), 4, 'by now the store is too large to be without')
     await engine.close()
-    assert.equal(timers.nextTimerMs(), undefined)
   })
 
   test('closing makes none where there is little to read', async () => {

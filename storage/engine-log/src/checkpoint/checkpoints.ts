@@ -3,7 +3,8 @@
  * records meanwhile.
  *
  * One is due after so much has been written to log and sorted segments since the last one that it is worth its own bytes: at most
- * a quarter of what the store writes is checkpoints. Upkeep keeps large ones apart in time, too. Closing makes one where opening would have much to read without.
+ * a quarter of what the store writes is checkpoints. Nor is one due soon after a large one (`apart`).
+ * Closing makes one where opening would have much to read without.
  * A checkpoint that cannot be made is done without, until as much has been written again: it only saves time.
  *
  * Compaction moves records, and with them goes the use of the checkpoint before it. So one that is being made gives way to it, and
@@ -11,7 +12,7 @@
  * one, a checkpoint goes first once it is due, and garbage is left alone for a while, so that it is there for most of the time.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { MiB, OrbitError } from '@orbitkv/base'
 import { type Clock, type Disk, makeDurableDirectory, Sleeper } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { BatchDirectory } from '../log/batch-directory.ts'
@@ -71,6 +72,11 @@ const sparedShare = 1 / 32
 const garbageShare = 1 / 3
 /** Between two slices of one, which are shorter: with slices turn by turn a busy loop would have no time left, and answer late. */
 const pauseMs = 1
+/**
+ * Those of some size are so far apart, however fast the log grows: a busy store would be making one all the time, for compaction to remove.
+ * Not in a store of so many times `checkpointBytes`, which takes too long to open without.
+ */
+const apart = { ms: 15_000, fromBytes: 4 * MiB, belowTimes: 32 }
 /** Closing makes one to save reading this part of what is written between two. */
 const closingShare = 1 / 4
 
@@ -169,7 +175,8 @@ export class Checkpoints {
 
   /**
    * Makes one in the background. Nobody awaits it, so it does not throw, whatever it was: memory that cannot be had and a broken
-   * invariant of the copy are told in the stats like a full disk, and the store goes on without. Resolves to its bytes, or 0.
+   * invariant of the copy are told in the stats like a full disk, and the store goes on without.
+   * Resolves to the milliseconds for which no other is to be begun.
    */
   async make(): Promise<number> {
     const before = this.#last
@@ -181,7 +188,9 @@ export class Checkpoints {
     } finally {
       this.#isWanted = false
     }
-    return this.#last === before ? 0 : (this.#last?.bytes ?? 0)
+    const { log, config } = this.#options
+    const isLarge = this.#last !== before && (this.#last?.bytes ?? 0) >= apart.fromBytes
+    return isLarge && log.storedBytes < apart.belowTimes * config.checkpointBytes ? apart.ms : 0
   }
 
   /** Somebody waits from now on: a pause ends. */

@@ -3,7 +3,7 @@
  * another's feet; `stop` ends what runs, as if it had never begun.
  */
 
-import { MiB, OrbitError } from '@orbitkv/base'
+import { OrbitError } from '@orbitkv/base'
 import { engineErrors, type Fault, type VerifyReport } from '@orbitkv/engine'
 import { type Clock, type Disk, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
@@ -28,11 +28,6 @@ const otherFiles = 3
  * make it useless.
  */
 const restMs = 5000
-/**
- * Checkpoints of some size are so far apart, however fast the log grows: a busy store would be making one all the time. Opening reads
- * what was written meanwhile in less than that.
- */
-const checkpointsApart = { ms: 15_000, fromBytes: 4 * MiB }
 /** For a checkpoint's sake garbage is left alone only where the disk has room for so many times what is written meanwhile. */
 const roomTimes = 4
 /** Compaction is begun at 24 % of garbage, and rewrites sorted segments from 15 % on: a checkpoint makes up for no more than the rest. */
@@ -126,10 +121,10 @@ export class Upkeep {
     // Once the work at hand is done: it may be in the middle of a batch. `make` does not throw.
     void this.#alone(async () => {
       await undefined
-      const bytes = await this.#checkpoints.make()
-      if (bytes < checkpointsApart.fromBytes || this.#isStopping) return
+      const apartMs = await this.#checkpoints.make()
+      if (apartMs === 0 || this.#isStopping) return
       this.#apart?.cancel()
-      this.#apart = this.#options.clock.after(checkpointsApart.ms, () => {
+      this.#apart = this.#options.clock.after(apartMs, () => {
         this.#apart = undefined
         this.#checkpointIfDue()
       })
