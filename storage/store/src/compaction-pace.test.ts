@@ -18,7 +18,7 @@ test('a burst of a gibibyte goes through a server, while it holds the writers of
 })
 
 for (const liveMiB of [100, 1000, 100_000]) {
-  test(`a server with ${liveMiB} MiB gives its spare time first, then that of its clients, slice by slice`, () => {
+  test(`a server with ${liveMiB} MiB pauses less at first, then has replies wait, slice by slice`, () => {
     let before = atEase
     for (let garbageMiB = 1; garbageMiB < 3 * liveMiB + 2100; garbageMiB *= 1.005) {
       const pace = paceAt(garbageMiB, liveMiB)
@@ -30,3 +30,10 @@ for (const liveMiB of [100, 1000, 100_000]) {
     assert.equal(before.serverSlicesOwed, 32)
   })
 }
+
+test('however much garbage is allowed, a server meets its bound', () => {
+  for (const garbagePercentMax of [1, 24, 40, 61, 90]) {
+    const pace = paceOf({ garbageBytes: 0.97e12, storedBytes: 1e12 }, { ...config, garbagePercentMax })
+    assert.equal(pace.serverSlicesOwed, 32)
+  }
+})

@@ -1,9 +1,9 @@
 /**
- * How much of the time compaction gets, by how much garbage there is. Pure; compactor.ts goes by it. docs/decisions/compaction.md
+ * How much of the time compaction gets, by how much garbage there is. Pure; compactor.ts goes by it. docs/decisions/compaction-pace.md
  *
  * A program's writers are held back as soon as garbage is over its limit. A server's clients all wait with the one that writes, so
- * it has a wider bound, and a burst goes through. On the way there compaction first takes the time that the loop has left, and only
- * then that of the clients.
+ * it has a wider bound, and a burst goes through. On the way there compaction first pauses less, and only then
+ * do replies wait for it.
  *
  * What must hold: more garbage never means less compaction.
  */
@@ -23,7 +23,7 @@ export interface Pace {
 const slicesMax = 32
 /** In times the limit: from where on writers owe slices, and where they owe the most. */
 const behind = { from: 1.02, to: 1.52 }
-/** A server's bound is so many times the limit, below three quarters of the store … */
+/** A server's bound is so many times the limit, and at most two thirds of the way from there to all of the store … */
 const boundFactor = 3
 /** … or so many times the least at which compaction begins, 2 GiB, where that is more. */
 const boundMinFactor = 8
@@ -40,7 +40,8 @@ export function paceOf(
   { garbageBytesMin, garbagePercentMax }: Pick<StoreConfig, 'garbageBytesMin' | 'garbagePercentMax'>,
 ): Pace {
   const limitBytes = Math.max(garbageBytesMin, (storedBytes * garbagePercentMax) / 100)
-  const ofBound = garbageBytes / Math.max(limitBytes * boundFactor, garbageBytesMin * boundMinFactor)
+  const boundPercent = Math.min(garbagePercentMax * boundFactor, 100 - (100 - garbagePercentMax) / boundFactor)
+  const ofBound = garbageBytes / Math.max((storedBytes * boundPercent) / 100, garbageBytesMin * boundMinFactor)
   const { most, least } = timesForOthers
   return {
     isDue: garbageBytes > limitBytes,

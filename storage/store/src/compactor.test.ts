@@ -45,6 +45,15 @@ test('a server that is a little behind goes on after few slices, with no time pa
   assert.equal(scene.isAcknowledged, true)
 })
 
+test('after a wait in vain compaction still has half of the time', async ({ mock }) => {
+  const scene = waitingServer(0.52)
+  await scene.clock.advanceAwaiting(10)
+  assert.equal(scene.isAcknowledged, true)
+  const sleep = mock.method(scene.clock, 'sleep')
+  void scene.endSlice()
+  assert.deepEqual(sleep.mock.calls[0]?.arguments, [10])
+})
+
 for (const end of ['compaction', 'the store']) {
   test(`a writer goes on at the end of ${end}, with no time passing`, async () => {
     const scene = waitingServer(0.9)

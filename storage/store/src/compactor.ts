@@ -132,7 +132,7 @@ export class Compactor {
     }
     this.#waiters--
     // In vain: nobody waits again before the next look.
-    if (this.#slicesDone === doneBefore) this.#pace = atEase
+    if (this.#slicesDone === doneBefore) this.#pace = { ...this.#pace, slicesOwed: 0, serverSlicesOwed: 0 }
   }
 
   get #isAtDisk(): boolean {

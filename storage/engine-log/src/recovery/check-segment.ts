@@ -40,7 +40,7 @@ export interface CheckOptions {
   /** A record in a batch whose checksum matches is as it was written: true takes it without looking at its own checksum, too. */
   readonly trustsBatches?: boolean
   /** What the system has in memory is read without a turn of the loop, which `step` then has to let others have. */
-  readonly readsAtOnce?: boolean
+  readonly readsOnLoop?: boolean
   /** Called after each step with the bytes that it read; what it throws ends the check. */
   readonly step?: (bytes: number) => void | Promise<void>
 }
@@ -59,7 +59,7 @@ async function checkThrough(
   window: Window,
   segment: Segment,
   end: number,
-  { visit = () => {}, fault, trustsBatches = false, readsAtOnce = false, step = () => {} }: CheckOptions,
+  { visit = () => {}, fault, trustsBatches = false, readsOnLoop = false, step = () => {} }: CheckOptions,
 ): Promise<Checked> {
   const isSorted = segment.kind === 'sorted'
   const fileEnd = isSorted ? end + sortedFooterBytes : end
@@ -69,7 +69,7 @@ async function checkThrough(
   while (readTo < fileEnd) {
     const wanted = Math.min(stepBytes, fileEnd - readTo)
     window.makeRoom(wanted)
-    let read = readsAtOnce ? segment.file.readResident(window.bytes, window.filled, wanted, readTo) : -1
+    let read = readsOnLoop ? segment.file.readResident(window.bytes, window.filled, wanted, readTo) : -1
     if (read === -1) read = await segment.file.readAsync(window.bytes, window.filled, wanted, readTo)
     if (read === 0) {
       fault(readTo, `the file ends here, ${fileEnd - readTo} bytes early`)

@@ -168,7 +168,7 @@ class Compaction {
       await checkSegment(segment, segment.end, {
         windows: this.#options.log.windows,
         trustsBatches: true,
-        readsAtOnce: true,
+        readsOnLoop: true,
         visit: (record, offset) => {
           if (this.#options.order === 'records') this.#list(record, segment.number, offset >>> 3)
           if (record.isPut || record.revision < this.#deletesFrom) return

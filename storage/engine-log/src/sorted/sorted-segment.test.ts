@@ -72,6 +72,18 @@ async function faultsOf({ writer }: Written): Promise<[number, string][]> {
 }
 
 describe('sorted segment', () => {
+  test('a check that may read on the loop asks a thread only for what is not in memory', async ({ mock }) => {
+    const { segment } = (await written(Array(20).fill(100))).writer
+    const { file } = segment
+    const resident = mock.method(file, 'readResident', file.read)
+    resident.mock.mockImplementationOnce(() => -1, 3)
+    const threaded = mock.method(file, 'readAsync')
+    const fault = (_: number, problem: string): void => assert.fail(problem)
+    const checked = await checkSegment(segment, segment.end, { windows: new Images(1024), fault, readsOnLoop: true })
+    assert.equal(checked.records, 20)
+    assert.equal(threaded.mock.callCount(), 1)
+  })
+
   test('records read back in order, those longer than a step of the writer too', async () => {
     const lengths = [0, 1, 7, 8, 300, 3 * 1024 * 1024, 5]
     const { disk, bounds } = await written(lengths)
