@@ -50,3 +50,9 @@ test('what was overwritten most gives its image up first, and when hardly anythi
   deadBytes[1] = 62
   assert.equal(images.keep(segment(0), deadBytesOf), first)
 })
+
+test('a segment of which more than a 32nd is needed keeps its image', () => {
+  const segment = { number: 1, capacity: 64, end: 64 } as Segment
+  const given = new Images(64, 3 * 64).keep(segment, () => 61)
+  assert.equal(given, undefined)
+})
