@@ -70,21 +70,25 @@ function newSlab(): ArrayBuffer {
 }
 
 /** The value as bytes of the caller's own. */
-export function copyOut(record: Pick<RecordView, 'bytes' | 'valueStart' | 'valueBytes'>): Uint8Array {
-  return copySpan(record.bytes, record.valueStart, record.valueBytes)
+export function copyOut(record: Pick<RecordView, 'bytes' | 'words' | 'valueStart' | 'valueBytes'>): Uint8Array {
+  return copySpan(record.bytes, record.valueStart, record.valueBytes, record.words)
 }
 
-/** `bytes[start, start + length)` as bytes of the caller's own. */
-export function copySpan(bytes: Uint8Array, start: number, length: number): Uint8Array {
+/** `bytes[start, start + length)` as bytes of the caller's own. `words`: as a RecordView has them. */
+export function copySpan(bytes: Uint8Array, start: number, length: number, words?: Uint32Array): Uint8Array {
   if (length > slabValueBytesMax) return bytes.slice(start, start + length)
-  const offset = copyToSlab(bytes, start, length)
+  const offset = copyToSlab(bytes, start, length, words)
   return new Uint8Array(slab, offset, length)
 }
 
 /** Returns where in the slab the copy stands. */
-function copyToSlab(bytes: Uint8Array, start: number, length: number): number {
+function copyToSlab(bytes: Uint8Array, start: number, length: number, words: Uint32Array | undefined): number {
   const offset = takeFromSlab(length)
-  copyBytes(slabView, offset, bytes, start, start + length)
+  if (words !== undefined && length <= wordsCopyBytesMax && (start & 3) === 0) {
+    const target = slabWords
+    const end = (start + length + 3) >>> 2
+    for (let from = start >>> 2, to = offset >>> 2; from < end; from++, to++) target[to] = words[from] as number
+  } else copyBytes(slabView, offset, bytes, start, start + length)
   return offset
 }
 
@@ -108,13 +112,7 @@ export function copyEntry(record: RecordView): Entry {
   if (valueStart !== keyStart + keyBytes || length > slabValueBytesMax) {
     return { key: copySpan(bytes, keyStart, keyBytes), value: copyOut(record), revision }
   }
-  let offset: number
-  if (words !== undefined && length <= wordsCopyBytesMax && (keyStart & 3) === 0) {
-    offset = takeFromSlab(length)
-    const target = slabWords
-    const end = (keyStart + length + 3) >>> 2
-    for (let from = keyStart >>> 2, to = offset >>> 2; from < end; from++, to++) target[to] = words[from] as number
-  } else offset = copyToSlab(bytes, keyStart, length)
+  const offset = copyToSlab(bytes, keyStart, length, words)
   const key = new Uint8Array(slab, offset, keyBytes)
   return { key, value: new Uint8Array(slab, offset + keyBytes, valueBytes), revision }
 }
@@ -252,8 +250,15 @@ class Entries implements IterableIterator<Entry> {
     return this
   }
 
+  /** Short, and with one result for both cases: the compiler can take it into the caller's loop, where no result need be made. */
   next(): IteratorResult<Entry> {
-    if (this.#left === 0) return this.return()
+    const value = this.#left === 0 ? undefined : this.#read()
+    if (value === undefined) this.return()
+    else this.#left--
+    return { value, done: value === undefined } as IteratorResult<Entry>
+  }
+
+  #read(): Entry | undefined {
     const { meter, assertReadable, isExpired } = this.#options
     assertReadable()
     const startedMs = meter.begin()
@@ -262,9 +267,7 @@ class Entries implements IterableIterator<Entry> {
       if (!done && isExpired(record)) continue
       const entry = done ? undefined : copyEntry(record)
       if (startedMs !== notMeasured) meter.end(startedMs)
-      if (entry === undefined) return this.return()
-      this.#left--
-      return { value: entry, done: false }
+      return entry
     }
   }
 

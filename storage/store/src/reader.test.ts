@@ -1,0 +1,20 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { align8 } from '@orbitkv/bytes'
+import { copyOut } from './reader.ts'
+
+test('a value is copied whole from wherever it begins, and stays as it is when its source changes and others follow', () => {
+  const lengths = [...Array(300).keys(), 4095, 4096, 4097]
+  const copies: { copy: Uint8Array; expected: Uint8Array }[] = []
+  for (let valueStart = 0; valueStart <= 8; valueStart++) {
+    for (const valueBytes of lengths) {
+      const bytes = Uint8Array.from({ length: align8(valueStart + valueBytes) }, (_, i) => 1 + ((i + valueBytes) % 255))
+      const expected = bytes.slice(valueStart, valueStart + valueBytes)
+      const record = { bytes, valueStart, valueBytes }
+      copies.push({ copy: copyOut(record), expected })
+      copies.push({ copy: copyOut({ ...record, words: new Uint32Array(bytes.buffer) }), expected })
+      bytes.fill(0)
+    }
+  }
+  for (const { copy, expected } of copies) assert.deepEqual(copy, expected)
+})
