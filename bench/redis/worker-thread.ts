@@ -30,7 +30,8 @@ export interface Setup {
   readonly doorbell: MessagePort | undefined
 }
 
-const warmUpMs = 800
+/** Until about then other threads of the runtime have much to do, for which one worker leaves a core and two leave none. */
+const warmUpMs = 3000
 const measuredMs = 1500
 const keysOfWorker = 100_000
 const connections = 50
