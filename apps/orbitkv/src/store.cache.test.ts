@@ -318,6 +318,18 @@ describe('cache mode', () => {
     roomFor(3, { cachePolicy: 'w-tinylfu' }),
   )
 
+  storeTest('a key that is not counted yet may be overwritten with less, though nothing fits', async (setup) => {
+    const { store } = setup
+    await store.batch().put('a', 'long').put('b', 'v').commit()
+    store.changeCache({ bytesMax: 1, policy: 'none', keys: 'all' })
+    await Promise.all([
+      store.put('a', 'v'),
+      assert.rejects(store.put('b', 'long'), (error) => hasCode(error, 'store.cache_full')),
+    ])
+    assert.deepEqual([read(store, 'a'), read(store, 'b')], ['v', 'v'])
+    assert.equal((await counted(setup)).bytes, 2 * cachedBytes(1, 1))
+  })
+
   storeTest('a store becomes a cache, a smaller one, another one, and none again, while it is used', async (setup) => {
     const { store } = setup
     await putAll(store, 'abcdef')

@@ -16,7 +16,8 @@ const subcommandFlags = ['noscript'] as const
 const noScript = 'NOSCRIPT No matching script. Please use EVAL.'
 const evalDifference =
   'What a script writes is one batch. One that runs longer than `redis.script_ms` is ended and has then written nothing; ' +
-  'there is no `BUSY`. One that fails keeps what it wrote before, as in Redis. It has 64 MiB of memory.'
+  'there is no `BUSY`. One that fails keeps what it wrote before, as in Redis. It has 64 MiB of memory. ' +
+  'With `allow-oom` it runs beyond `maxmemory`, but is refused where its writes need more room than they free.'
 
 const scriptSubcommands: readonly CommandSpec[] = [
   {

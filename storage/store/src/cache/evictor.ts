@@ -124,6 +124,12 @@ export class Evictor {
   assertRoomFor(changes: readonly Change[]): void {
     if (this.#cache.hasRoomFor(changes)) return
     this.#options.expire(this.#options.now(), evictionsAtOnce)
+    if (!this.#isCounted) {
+      // What the batch takes the place of makes room, also where counting has not come to it yet.
+      for (const { kind, keyspace, key, keyStart, keyEnd } of changes) {
+        if (kind !== 'delete-range' && this.#cache.counts(keyspace)) this.#countKey(keyspace, key, keyStart, keyEnd)
+      }
+    }
     this.#cache.assertRoomFor(changes)
   }
 
@@ -231,9 +237,7 @@ export class Evictor {
         for await (const { bytes, keyStart, keyBytes } of engine.rangeAsync(keyspace, { at: latest })) {
           if (this.#isStopped) return
           // What was read may have been written again meanwhile.
-          const record = engine.get(keyspace, bytes, keyStart, keyStart + keyBytes, latest)
-          if (record === undefined) continue
-          this.#cache.noteStored(keyspace, record)
+          this.#countKey(keyspace, bytes, keyStart, keyStart + keyBytes)
           this.#runAlone()
         }
       }
@@ -243,5 +247,11 @@ export class Evictor {
       if (!(error instanceof OrbitError)) throw error
       this.#countFailure = error
     }
+  }
+
+  /** Takes in a key as it is now, unless it is gone or counted already. */
+  #countKey(keyspace: Keyspace, key: Uint8Array, start: number, end: number): void {
+    const record = this.#options.engine.get(keyspace, key, start, end, latest)
+    if (record !== undefined) this.#cache.noteStored(keyspace, record)
   }
 }
