@@ -30,7 +30,7 @@ export interface Setup {
   readonly doorbell: MessagePort | undefined
 }
 
-/** Until about then other threads of the runtime have much to do, for which one worker leaves a core and two leave none. */
+/** Until about then other threads of the runtime have much to do, for which of two cores one worker leaves one, and two none. */
 const warmUpMs = 3000
 const measuredMs = 1500
 const keysOfWorker = 100_000

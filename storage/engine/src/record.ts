@@ -6,7 +6,10 @@
  */
 export interface RecordView {
   readonly bytes: Uint8Array
-  /** The same memory in words, from the same byte on, where an engine has it so: what begins at a multiple of 4 can be copied faster. */
+  /**
+   * The same memory in words, from the same byte on, where an engine has it so: what begins at a multiple of 4 can be copied faster.
+   * It must have the whole of the word in which the value ends.
+   */
   readonly words?: Uint32Array
   readonly keyStart: number
   readonly keyBytes: number
