@@ -148,6 +148,33 @@ describe('checkpoints', () => {
     await engine.close()
   })
 
+  test('one that had to wait behind a large one gives way to compaction, however much was written meanwhile', async () => {
+    const timers = new SimulatedClock()
+    const clock = { ...slicingClock(), after: timers.after.bind(timers) }
+    const engine = await open(new SimulatedDisk(), { checkpointBytes: 5 * MiB, scrubBytesPerSecond: 0 }, clock)
+    const random = new Random(1)
+    const write = (changes: readonly Change[]): void => {
+      engine.publish(engine.append({ changes, revision: engine.appendedRevision + 1, time: 0 }))
+      engine.retain(engine.publishedRevision)
+    }
+    write(Array.from({ length: 170_000 }, () => putChange(0, random.bytes(8), new Uint8Array(0))))
+    await engine.verify()
+    assert.equal(engine.stats().details.checkpoints, 1)
+    // Compacted on the way: in a larger store a checkpoint goes first.
+    for (let i = 0; i < 80; i++) {
+      if (i % 20 === 0) await engine.compact('all')
+      write([putChange(0, encodeText('large'), new Uint8Array(1 * MiB))])
+    }
+    timers.advance(15_000)
+    for (let i = 0; i < 20; i++) await clock.turn()
+    assert.ok((await engine.compact('all')) > 0)
+    assert.equal(engine.stats().details.checkpoints, 1)
+    timers.advance(15_000)
+    await engine.verify()
+    assert.equal(engine.stats().details.checkpoints, 2, 'it is due again')
+    await engine.close()
+  })
+
   test('closing makes none where there is little to read', async () => {
     const disk = new SimulatedDisk()
     const engine = await open(disk, { checkpointBytes: 1 * MiB })

@@ -193,6 +193,11 @@ export class Checkpoints {
     return isLarge && log.storedBytes < apart.belowTimes * config.checkpointBytes ? apart.ms : 0
   }
 
+  /** The time for which none was to be begun is over. What was written meanwhile makes one due, but has not tried its `patience`. */
+  resume(): void {
+    this.#writtenBytes = Math.min(this.#writtenBytes, this.#dueBytes)
+  }
+
   /** Somebody waits from now on: a pause ends. */
   hurry(): void {
     this.#sleeper.wake()

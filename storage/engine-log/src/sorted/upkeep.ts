@@ -126,6 +126,7 @@ export class Upkeep {
       this.#apart?.cancel()
       this.#apart = this.#options.clock.after(apartMs, () => {
         this.#apart = undefined
+        this.#checkpoints.resume()
         this.#checkpointIfDue()
       })
     })
