@@ -322,10 +322,9 @@ describe('cache mode', () => {
     const { store } = setup
     await store.batch().put('a', 'long').put('b', 'v').commit()
     store.changeCache({ bytesMax: 1, policy: 'none', keys: 'all' })
-    await Promise.all([
-      store.put('a', 'v'),
-      assert.rejects(store.put('b', 'long'), (error) => hasCode(error, 'store.cache_full')),
-    ])
+    const shorter = store.put('a', 'v')
+    await assert.rejects(store.put('b', 'long'), (error) => hasCode(error, 'store.cache_full'))
+    await shorter
     assert.deepEqual([read(store, 'a'), read(store, 'b')], ['v', 'v'])
     assert.equal((await counted(setup)).bytes, 2 * cachedBytes(1, 1))
   })

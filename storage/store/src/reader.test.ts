@@ -1,3 +1,5 @@
+/** What is handed out is a copy, whichever way it was made. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { align8 } from '@orbitkv/bytes'
