@@ -70,6 +70,8 @@ export interface Range {
   readonly reverse?: boolean
   /** Records at most; absent: all. */
   readonly limit?: number
+  /** Records to skip first, in the direction of the scan. */
+  readonly offset?: number
   /** How many its caller will most likely take, where `limit` does not say it: a hint. */
   readonly expected?: number
   readonly at?: At
