@@ -19,6 +19,8 @@ const needs = [
   { command: 'redis-benchmark', debian: 'redis-tools', why: 'a client in the tests' },
   { command: 'prometheus', debian: 'prometheus', why: 'scrapes the metrics in the tests' },
   { command: 'promtool', debian: 'prometheus', why: 'checks the metrics in the tests' },
+  { command: 'etcd', debian: 'etcd-server', why: 'coordinates test clusters; our etcd API is compared with it' },
+  { command: 'etcdctl', debian: 'etcd-client', why: 'a client in the tests' },
   { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
   { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
 ]

@@ -3,7 +3,7 @@
  * Sets the workspace up: `node tools/setup.mjs [--test] [--no-dist]`. The first step of `npm start`, `npm test` and `npm run build`.
  *
  * Plain JavaScript without dependencies: it runs on Node 18 in a fresh clone. It installs only what is missing or
- * stale, in this order: Debian packages (`--test` only), npm packages, the native addon, dist/ of every package.
+ * stale, in this order: Debian and conda-forge packages (`--test` only), npm packages, the native addon, dist/ of every package.
  * A run with nothing to do takes well under a second. Install scripts are not run: npm may be told to refuse them,
  * so nothing here depends on them.
  */
@@ -12,6 +12,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { build } from './build.mjs'
+import { installCondaPackages } from './conda.mjs'
 import { installDebianPackages, onPath } from './debian.mjs'
 import {
   binFolder,
@@ -39,7 +40,10 @@ const stampPath = join(root, 'node_modules', '.orbit-setup.json')
  *   `dist`: also the built packages, which a program run from source does without
  */
 export async function setup({ forTests = false, dist = true } = {}) {
-  if (forTests) installDebianPackages()
+  if (forTests) {
+    installDebianPackages()
+    installCondaPackages()
+  }
   await installPackages()
   linkPinnedNode()
   await buildNative(forTests)

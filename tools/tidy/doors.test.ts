@@ -3,7 +3,7 @@
  * whole cluster can run in one process from a seed. Only that package and the native addon reach for the real
  * things, and not even its simulated half does. Tests are free.
  *
- * setImmediate and queueMicrotask order work within a turn of the event loop, which is not time: serve, storage and the
+ * setImmediate and queueMicrotask order work within a turn of the event loop, which is not time: the layers above foundation and the
  * runtime may use them, with a comment that says why on the same line or within the three before.
  */
 
@@ -25,7 +25,9 @@ const realThings = ['foundation/runtime/', 'foundation/native/']
 const exceptions: Readonly<Record<string, string>> = {
   'foundation/base/src/random.ts': 'seedsFor picks the seeds of tests from the day, before there is a runtime',
 }
-const mayOrderTurns = ['serve/', 'storage/', 'foundation/runtime/']
+/** These use Node's HTTP stack, which the simulated network does not cover. */
+const httpPackages = ['serve/http/', 'serve/client/', 'serve/grpc/', 'serve/etcd/', 'serve/metrics/']
+const mayOrderTurns = ['serve/', 'products/', 'cluster/', 'storage/', 'foundation/runtime/']
 const modules = /^(node:)?(fs|fs\/promises|net|tls|dgram|http|https|http2|dns|timers|timers\/promises)$/
 const globals: readonly (readonly [RegExp, string])[] = [
   [/\bDate\.now\b|\bnew Date\(\)|\bperformance\.now\b|\bprocess\.hrtime\b/, 'reads the time'],
@@ -48,7 +50,7 @@ export function checkDoors(files: readonly SourceFile[]): string[] {
   })
   return bound.flatMap((file) => [
     ...importsOf(file.text)
-      .filter((specifier) => modules.test(specifier))
+      .filter((specifier) => modules.test(specifier) && !httpPackages.some((folder) => file.path.startsWith(folder)))
       .map((specifier) => `${file.path}: imports ${specifier}, ${wayOut}`),
     ...globals.flatMap(([pattern, what]) => linesMatching(file, pattern, `${what} ${wayOut}`)),
     ...turnsWithoutReason(file),

@@ -1,0 +1,51 @@
+// @ts-check
+/**
+ * Programs that tests and benchmarks take from conda-forge because Debian 12 does not have them.
+ *
+ * They are installed with micromamba into the user's cache directory, which all checkouts share. Without micromamba,
+ * the tests that need them skip by name.
+ */
+
+import { spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { homedir } from 'node:os'
+import { join } from 'node:path'
+import { onPath } from './debian.mjs'
+
+/** The package that provides each program. */
+const packages = {
+  minio: 'minio-server',
+  'valkey-server': 'valkey-server',
+  'kube-apiserver': 'kubernetes-server',
+  kubectl: 'kubernetes-client',
+  helm: 'kubernetes-helm',
+}
+
+const prefix = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'conda')
+
+/**
+ * The path of a program, or undefined if it is not installed.
+ * @param {keyof typeof packages} program
+ */
+export function condaProgram(program) {
+  const path = join(prefix, 'bin', program)
+  return existsSync(path) ? path : undefined
+}
+
+/** Installs the missing programs, or says which tests will be skipped. */
+export function installCondaPackages() {
+  const missing = Object.entries(packages)
+    .filter(([program]) => !existsSync(join(prefix, 'bin', program)))
+    .map(([, name]) => name)
+  if (missing.length === 0) return
+  const skipped = `tests that need ${missing.join(', ')} are skipped`
+  if (!onPath('micromamba')) {
+    console.log(`setup: micromamba is not installed; ${skipped}`)
+    return
+  }
+  console.log(`setup: installing conda-forge packages: ${missing.join(', ')}`)
+  const verb = existsSync(join(prefix, 'conda-meta')) ? 'install' : 'create'
+  const args = [verb, '--yes', '--quiet', '--prefix', prefix, '--channel', 'conda-forge', ...missing]
+  const { status } = spawnSync('micromamba', args, { stdio: ['ignore', 2, 2] })
+  if (status !== 0) console.log(`setup: micromamba failed (exit code ${status}); ${skipped}`)
+}
