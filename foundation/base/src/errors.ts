@@ -5,6 +5,8 @@
  * declares its errors in one table (`src/errors.ts`); a test keeps `docs/errors.md` in step with the tables.
  */
 
+import { isError } from './realms.ts'
+
 /** Whether trying again can help: never, once something outside has changed, or at once. */
 export type Retry = 'no' | 'later' | 'now'
 
@@ -49,7 +51,7 @@ export function defineErrors<Names extends string>(area: string, specs: Record<N
 
 /** True for an error with this code, whichever copy of this package made it. */
 export function hasCode(error: unknown, code: string): boolean {
-  return error instanceof Error && (error as { code?: unknown }).code === code
+  return isError(error) && (error as { code?: unknown }).code === code
 }
 
 function fill(text: string, details: ErrorDetails): string {

@@ -28,6 +28,7 @@ export {
   type Retry,
 } from './errors.ts'
 export { Random, seedsFor } from './random.ts'
+export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
 export {
   day,
   formatBytes,

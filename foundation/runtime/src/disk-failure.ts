@@ -5,6 +5,7 @@
  * mistaken for a fault of the disk.
  */
 
+import { isError } from '@orbitkv/base'
 import { diskErrors } from './errors.ts'
 
 type Namer = 'not_found' | 'exists' | 'not_a_directory' | 'read_only' | 'full' | 'too_many_open_files'
@@ -36,5 +37,5 @@ export function isErrno(error: unknown, code: string): boolean {
 }
 
 function isSystemError(error: unknown): error is Error & { code: string } {
-  return error instanceof Error && 'syscall' in error && 'code' in error && typeof error.code === 'string'
+  return isError(error) && 'syscall' in error && 'code' in error && typeof error.code === 'string'
 }
