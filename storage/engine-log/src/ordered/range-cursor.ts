@@ -33,6 +33,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   readonly #record = new LogRecord()
   readonly #result: { value: LogRecord; done: boolean }
   #left: number
+  #toSkip: number
   #changes = -1
   /** The next entry to look at is at this slot (forward), or the one before it (backward). */
   #leaf = 0
@@ -61,6 +62,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     this.#isReverse = range.reverse === true
     this.#at = range.at ?? published
     this.#left = isEmpty(range) ? 0 : (range.limit ?? Number.POSITIVE_INFINITY)
+    this.#toSkip = range.offset ?? 0
     const expected = range.limit ?? range.expected
     this.#wanted = Math.min(expected || firstEntries, entriesMax)
     this.#looksAhead = expected !== undefined && expected > 1
@@ -93,6 +95,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
         offset8 = versions.newestOffset8
       }
       if (versions.resolve(segment, offset8, this.#at, this.#record) === undefined) continue
+      if (this.#toSkip-- > 0) continue
       this.#left--
       return this.#result as IteratorResult<LogRecord>
     }
