@@ -7,7 +7,6 @@
 
 import { assert, MiB } from '@orbitkv/base'
 import {
-  type At,
   type Batch,
   type Capabilities,
   type Change,
@@ -17,18 +16,11 @@ import {
   engineErrors,
   type Fault,
   type FilesHold,
-  type Keyspace,
-  latest,
-  published,
-  type Range,
-  type RecordView,
   type StatePlace,
   type VerifyReport,
 } from '@orbitkv/engine'
-import type { Clock, Disk, DiskLock } from '@orbitkv/runtime'
+import type { DiskLock } from '@orbitkv/runtime'
 import type { Opening } from './checkpoint/checkpoints.ts'
-import { rangeCold, readCold } from './cold-reads.ts'
-import type { LogConfig } from './config.ts'
 import type { BatchDirectory } from './log/batch-directory.ts'
 import { checkBatch, fitsLimits, onlyDeletes } from './log/batch-limits.ts'
 import { LogFollower } from './log/follow.ts'
@@ -37,38 +29,26 @@ import type { Log } from './log/log.ts'
 import { NewestBatch, RecordSpans } from './log/newest-batch.ts'
 import { placeAt } from './log/place.ts'
 import { encodeRecord, type Lineage, LogRecord, recordBytesMax } from './log/record.ts'
-import { type BatchHead, forEachRecord, newBatchHead } from './log/scan.ts'
+import { type BatchHead, newBatchHead } from './log/scan.ts'
 import type { Segment } from './log/segment.ts'
 import { walkBatches } from './log/walk.ts'
 import { IndexCap } from './memory/index-cap.ts'
 import { Memory } from './memory/memory.ts'
-import { RangeCursor } from './ordered/range-cursor.ts'
 import type { Behind } from './sorted/compaction-policy.ts'
 import type { Contents } from './sorted/contents.ts'
 import { Upkeep } from './sorted/upkeep.ts'
+import { LogState, type LogStateOptions, prefetchedMin } from './state.ts'
 import { describeFaults, logStats, orderedStats } from './stats.ts'
 import { prefetchedMost } from './versions/prefetch.ts'
-import type { VersionIndex } from './versions/version-index.ts'
 
 /** A batch that changes are added to ends at this: what a crash loses together, and checks read together, stays small. */
 const extendedBytesMax = 1 * MiB
-/** How many retired versions one call of `retain` drops: a quarter of a millisecond of the loop, about. */
-const retiredPerCall = 1024
-/** Fewer keys gain nothing from being brought in together. */
-const prefetchedMin = 8
 /** No record ends here: a change took the place of one that is there. */
 const rewritten = 0
 
-export interface LogEngineOptions {
-  readonly disk: Disk
-  readonly clock: Clock
+export interface LogEngineOptions extends LogStateOptions {
   readonly storeId: string
-  readonly path: string
-  readonly config: LogConfig
-  readonly log: Log
   readonly lock: DiskLock
-  /** As opening left them. */
-  readonly index: VersionIndex
   readonly directory: BatchDirectory
   /** Why nothing may be written, where that is known before. */
   readonly readOnly?: string | undefined
@@ -82,27 +62,18 @@ interface UnpublishedEnd {
   end: number
 }
 
-export class LogEngine implements Engine {
+export class LogEngine extends LogState implements Engine {
   readonly name = 'mmap'
   readonly capabilities: Capabilities
   readonly #options: LogEngineOptions
   readonly #log: Log
-  readonly #index: VersionIndex
   readonly #indexCap: IndexCap
   readonly #memory: Memory
   readonly #directory: BatchDirectory
   #faults: readonly Fault[] = []
   #readOnly: string | undefined
-  #closed = false
 
-  appendedPosition = 0
-  appendedRevision = 0
-  appendedTime = 0
-  publishedPosition = 0
-  publishedRevision = 0
-  publishedTime = 0
   #durablePosition = 0
-  #oldestRevision = 0
   #sync: Promise<number> | undefined
   readonly #upkeep: Upkeep
   readonly #unpublished: UnpublishedEnd[] = []
@@ -116,18 +87,17 @@ export class LogEngine implements Engine {
   readonly #rangeDelete = new LogRecord()
 
   constructor(options: LogEngineOptions) {
+    super(options)
     this.#options = options
     this.#log = options.log
-    this.#index = options.index
     this.#directory = options.directory
     this.#readOnly = options.readOnly
-    if (options.config.checksums === 'always') this.#index.checkReads()
-    this.#indexCap = new IndexCap(options.config.indexBytesMax, this.#index, this.#directory)
-    this.#memory = new Memory({ ...options, accesses: this.#index.accesses })
+    this.#indexCap = new IndexCap(options.config.indexBytesMax, this.index, this.#directory)
+    this.#memory = new Memory({ ...options, accesses: this.index.accesses })
     this.#upkeep = new Upkeep({
       ...options,
       behind: () => this.#behind,
-      retain: () => this.retain(this.#oldestRevision),
+      retain: () => this.retain(this.oldestRevision),
       sync: () => this.sync(),
       seal: () => this.#seal(),
       appended: () => ({ position: this.appendedPosition, revision: this.appendedRevision, time: this.appendedTime }),
@@ -139,12 +109,7 @@ export class LogEngine implements Engine {
 
   /** Takes in a batch that recovery found. */
   recover(segment: Segment, head: BatchHead): void {
-    const end = head.offset + head.batchBytes
-    let broughtInTo = head.recordCount < prefetchedMin ? end : 0
-    forEachRecord(segment.bytes, segment.words, head, this.#rangeDelete, (record) => {
-      if (record.start >= broughtInTo) broughtInTo = this.#index.prefetch.following(segment, record.start, end)
-      this.#index.applyRecord(record, segment.number)
-    })
+    this.applyBatch(segment, head)
     this.#directory.add(segment.number, head)
     this.appendedPosition = head.position
     this.appendedRevision = head.revision
@@ -154,7 +119,7 @@ export class LogEngine implements Engine {
 
   /** Takes in what is not replayed: the batches before it happened, and are in the index, or left the records of the sorted segments. */
   recoverBase({ oldestRevision, base }: Pick<Contents, 'oldestRevision' | 'base'>): void {
-    this.#oldestRevision = oldestRevision
+    this.oldestRevision = oldestRevision
     this.appendedPosition = base.position
     this.appendedRevision = base.revision
     this.appendedTime = base.time
@@ -168,7 +133,7 @@ export class LogEngine implements Engine {
     this.publishedRevision = this.appendedRevision
     this.publishedTime = this.appendedTime
     // What was given up before stays so: the log may still hold it.
-    while (!this.retain(this.#oldestRevision));
+    while (!this.retain(this.oldestRevision));
     this.#upkeep.start(opening, this.#readOnly !== undefined)
     this.#memory.start()
     this.#log.teller?.start(this.publishedPosition)
@@ -190,7 +155,7 @@ export class LogEngine implements Engine {
     let at = start + batchHeaderBytes
     for (let i = 0; i < changes.length; i++) {
       if (i % prefetchedMost === 0 && changes.length - i >= prefetchedMin) {
-        this.#index.prefetch.changes(changes, i, Math.min(prefetchedMost, changes.length - i))
+        this.index.prefetch.changes(changes, i, Math.min(prefetchedMost, changes.length - i))
       }
       at = newest.add(at, this.#appendChange(active, at, changes[i] as Change, batch.revision))
     }
@@ -205,11 +170,7 @@ export class LogEngine implements Engine {
     this.appendedTime = time
     this.#noteBatch(active, start, at - start)
     this.#noteLast(active)
-    if (this.#unpublished.length === 0) {
-      this.#index.allPublished = false
-      this.#index.publishedSegment = active.number
-      this.#index.publishedOffset8 = start >>> 3
-    }
+    if (this.#unpublished.length === 0) this.hideFrom(active.number, start)
     this.#unpublished.push({ position, revision: batch.revision, time, segment: active.number, end: at })
     return position
   }
@@ -225,13 +186,13 @@ export class LogEngine implements Engine {
     const { keyspace, key, keyStart, keyEnd } = change
     const isPut = change.kind === 'put'
     const lineage = this.#lineage
-    const space = this.#index.space(keyspace)
-    const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
+    const space = this.index.space(keyspace)
+    const found = this.index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
     // Each change of a key has a revision of its own.
     if (lineage.previousRevision === revision) return false
     if (isPut && !found && !this.#indexCap.admitsOne()) return false
     const valueEnd = encodeRecord(segment, at, change, revision, lineage)
-    this.#index.place(space, found, key, keyStart, keyEnd, segment.number, at >>> 3, isPut, revision)
+    this.index.place(space, found, key, keyStart, keyEnd, segment.number, at >>> 3, isPut, revision)
     this.#extended(newest, newest.add(at, valueEnd))
     return true
   }
@@ -280,20 +241,20 @@ export class LogEngine implements Engine {
   #appendChange(active: Segment, at: number, change: Change, revision: number, mayRewrite = false): number {
     const { bytes, words, number } = active
     const lineage = this.#lineage
-    const space = this.#index.space(change.keyspace)
+    const space = this.index.space(change.keyspace)
     if (change.kind === 'delete-range') {
       assert(revision > this.appendedRevision, 'a batch that deletes a range has a revision of its own')
       lineage.exists = false
       const end = encodeRecord(active, at, change, revision, lineage)
-      this.#index.applyDeleteRange(this.#rangeDelete.moveTo(bytes, words, at), number)
+      this.index.applyDeleteRange(this.#rangeDelete.moveTo(bytes, words, at), number)
       return end
     }
     const isPut = change.kind === 'put'
     const { key, keyStart, keyEnd } = change
-    const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
-    if (mayRewrite && isPut && lineage.previousRevision === revision && this.#index.rewrite(change)) return rewritten
+    const found = this.index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
+    if (mayRewrite && isPut && lineage.previousRevision === revision && this.index.rewrite(change)) return rewritten
     const end = encodeRecord(active, at, change, revision, lineage)
-    this.#index.place(space, found, key, keyStart, keyEnd, number, at >>> 3, isPut, revision)
+    this.index.place(space, found, key, keyStart, keyEnd, number, at >>> 3, isPut, revision)
     return end
   }
 
@@ -364,9 +325,8 @@ export class LogEngine implements Engine {
     this.publishedRevision = last.revision
     this.publishedTime = last.time
     this.#log.teller?.published(last)
-    this.#index.allPublished = unpublished.length === 0
-    this.#index.publishedSegment = last.segment
-    this.#index.publishedOffset8 = last.end >>> 3
+    if (unpublished.length === 0) this.showAll()
+    else this.hideFrom(last.segment, last.end)
   }
 
   async truncateAfter(position: number): Promise<void> {
@@ -378,15 +338,10 @@ export class LogEngine implements Engine {
     if (position >= this.appendedPosition) return
     this.#seal()
     // Where they stand other records may stand soon.
-    this.#index.cursors.leave()
+    this.index.cursors.leave()
     const heads = Array.from(this.#walk(position), ({ segment, head }) => ({ segment, head: { ...head } }))
     for (const { segment, head } of heads.reverse()) {
-      this.#index.cursors.leave(segment.number)
-      const starts: number[] = []
-      forEachRecord(segment.bytes, segment.words, head, this.#rangeDelete, (record) => void starts.push(record.start))
-      for (const start of starts.reverse()) {
-        this.#index.undoRecord(this.#rangeDelete.moveTo(segment.bytes, segment.words, start), segment.number)
-      }
+      this.undoBatch(segment, head)
     }
     const first = heads.at(-1)
     assert(first !== undefined, 'there is a batch to take back')
@@ -397,7 +352,7 @@ export class LogEngine implements Engine {
     this.appendedTime = newest?.time ?? this.publishedTime
     this.#durablePosition = Math.min(this.#durablePosition, position)
     this.#directory.truncateAfter(position)
-    this.#index.allPublished = this.#unpublished.length === 0
+    if (this.#unpublished.length === 0) this.showAll()
     this.#noteLast(first.segment)
     await this.#log.cut({ segment: first.segment.number, bytes: first.head.offset })
   }
@@ -406,52 +361,7 @@ export class LogEngine implements Engine {
     return walkBatches(this.#log, this.#directory, position, this.#faults.length > 0)
   }
 
-  // ---- reading
-
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
-    if (at >= 0) this.#assertKept(at)
-    return this.#index.get(keyspace, key, start, end, at)
-  }
-
-  prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
-    this.#index.prefetch.keys(keyspace, bytes, spans, count)
-  }
-
-  async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
-    if (at >= 0) this.#assertKept(at)
-    return readCold(this.#log, this.#index, keyspace, key, at)
-  }
-
-  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
-    if (range.at !== undefined && range.at >= 0) this.#assertKept(range.at)
-    const space = this.#index.existing(keyspace)
-    return space === undefined ? [] : new RangeCursor(this.#index, space, range)
-  }
-
-  rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
-    return rangeCold({ ...this.#options, index: this.#index, engine: this }, () => this.#assertOpen(), keyspace, range)
-  }
-
-  count(keyspace: Keyspace, range: Range): number {
-    const space = this.#index.existing(keyspace)
-    const { at = published } = range
-    const isNewest = at === latest || (this.#index.allPublished && (at === published || at === this.publishedRevision))
-    if (isNewest) return space === undefined ? 0 : this.#index.rangeCount.count(space, range)
-    let count = 0
-    for (const _ of this.range(keyspace, range)) count++
-    return count
-  }
-
-  sample(keyspace: Keyspace, fraction: number): RecordView | undefined {
-    const space = this.#index.existing(keyspace)
-    if (space === undefined || !space.index.sample(fraction)) return undefined
-    this.#index.newest(space, space.index.placeLeaf, space.index.placeSlot)
-    return this.#index.resolve(this.#index.newestSegment, this.#index.newestOffset8, latest, this.#rangeDelete)
-  }
-
-  keyspaces(): Keyspace[] {
-    return Array.from(this.#index.spaces(), (space) => space.id)
-  }
+  // ---- reading the log
 
   changes(position: number): IterableIterator<CommittedBatch> {
     return new LogFollower(position, { ...this.#place, publishedPosition: () => this.publishedPosition })
@@ -462,7 +372,7 @@ export class LogEngine implements Engine {
   }
 
   placeAt(revision: number): StatePlace {
-    this.#assertKept(revision)
+    this.assertKept(revision)
     return placeAt(revision, { ...this.#place, publishedPosition: this.publishedPosition })
   }
 
@@ -472,19 +382,8 @@ export class LogEngine implements Engine {
 
   // ---- keeping
 
-  retain(revision: number): boolean {
-    assert(revision <= this.publishedRevision, 'only published states are given up')
-    this.#oldestRevision = Math.max(this.#oldestRevision, revision)
-    // A checkpoint is made from what was kept when it began: the next call goes on.
-    return this.#upkeep.isReadingVersions || this.#index.retire(this.#oldestRevision, retiredPerCall)
-  }
-
-  get versionsRetained(): number {
-    return this.#index.parts.versions.count
-  }
-
-  get oldestRevision(): number {
-    return this.#oldestRevision
+  protected get isCheckpointing(): boolean {
+    return this.#upkeep.isReadingVersions
   }
 
   get storedBytes(): number {
@@ -501,11 +400,11 @@ export class LogEngine implements Engine {
   }
 
   get #behind(): Behind {
-    return { revision: this.#oldestRevision, position: this.publishedPosition }
+    return { revision: this.oldestRevision, position: this.publishedPosition }
   }
 
   async verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
-    this.#assertOpen()
+    this.assertOpen()
     if (this.#readOnly === undefined && this.#log.poison === undefined) {
       this.#seal()
       this.#log.write()
@@ -517,24 +416,24 @@ export class LogEngine implements Engine {
     await this.sync()
     const position = Math.min(this.#durablePosition, this.publishedPosition)
     const [newest] = this.#walk(position - 1)
-    return this.#upkeep.held.hold(position, newest, this.timeAt(this.#oldestRevision))
+    return this.#upkeep.held.hold(position, newest, this.timeAt(this.oldestRevision))
   }
 
   stats(): EngineStats {
     return {
-      ...logStats(this.#log, this.#index, this.#directory),
-      versionsRetained: this.#index.parts.versions.count,
+      ...logStats(this.#log, this.index, this.#directory),
+      versionsRetained: this.index.parts.versions.count,
       appendedPosition: this.appendedPosition,
       publishedPosition: this.publishedPosition,
       durablePosition: this.#durablePosition,
       revision: this.publishedRevision,
       details: {
         disk: this.#options.disk.kind,
-        oldestRevision: this.#oldestRevision,
+        oldestRevision: this.oldestRevision,
         syncs: this.#log.syncs,
         reclaimableBytes: this.#upkeep.garbageBytes,
         ...this.#indexCap.stats(),
-        ...orderedStats(this.#index),
+        ...orderedStats(this.index),
         ...this.#upkeep.stats(),
         ...this.#memory.stats(),
         readOnly: this.#readOnly ?? '',
@@ -544,19 +443,14 @@ export class LogEngine implements Engine {
     }
   }
 
-  /** Throws an AssertionError where the index or the log breaks an invariant. For tests; visits everything. */
-  validate(): void {
-    this.#index.validate()
-  }
-
   async close(): Promise<void> {
-    if (this.#closed) return
+    if (this.closed) return
     // Whoever asked for that sync hears of its failure.
     while (this.#sync !== undefined) await this.#sync.catch(() => undefined)
     await this.#memory.stop()
     await this.#upkeep.stop()
-    if (this.#closed) return
-    this.#closed = true
+    if (this.closed) return
+    this.closed = true
     this.#seal()
     try {
       if (this.#readOnly === undefined && this.#log.poison === undefined) {
@@ -569,24 +463,11 @@ export class LogEngine implements Engine {
     }
   }
 
-  #assertOpen(): void {
-    if (this.#closed) throw engineErrors.closed({ path: this.#options.path })
-  }
-
   #assertWritable(): void {
-    this.#assertOpen()
+    this.assertOpen()
     if (this.#readOnly !== undefined) throw engineErrors.read_only({ path: this.#options.path, reason: this.#readOnly })
     if (this.#log.poison !== undefined) {
       throw engineErrors.poisoned({ path: this.#options.path, reason: this.#log.poison })
-    }
-  }
-
-  #assertKept(revision: number): void {
-    if (revision < this.#oldestRevision) {
-      throw engineErrors.compacted({ what: 'revision', asked: revision, oldest: this.#oldestRevision })
-    }
-    if (revision > this.publishedRevision) {
-      throw engineErrors.not_yet({ asked: revision, newest: this.publishedRevision })
     }
   }
 }

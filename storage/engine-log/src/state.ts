@@ -1,0 +1,163 @@
+/**
+ * The state of the log engine: reads and retention over the multi-version index.
+ *
+ * The index points into the segments, so there is no second copy of the data. engine.ts extends this class with the
+ * log: it moves the watermarks and reports the batches that it appends, publishes and truncates.
+ */
+
+import { assert } from '@orbitkv/base'
+import { type At, engineErrors, type Keyspace, latest, published, type Range, type RecordView } from '@orbitkv/engine'
+import type { Clock, Disk } from '@orbitkv/runtime'
+import { rangeCold, readCold } from './cold-reads.ts'
+import type { LogConfig } from './config.ts'
+import type { Log } from './log/log.ts'
+import { LogRecord } from './log/record.ts'
+import { type BatchHead, forEachRecord } from './log/scan.ts'
+import type { Segment } from './log/segment.ts'
+import { RangeCursor } from './ordered/range-cursor.ts'
+import type { VersionIndex } from './versions/version-index.ts'
+
+/** How many retired versions one call of `retain` drops: a quarter of a millisecond of the loop, about. */
+const retiredPerCall = 1024
+/** Fewer keys gain nothing from being brought in together. */
+export const prefetchedMin = 8
+
+export interface LogStateOptions {
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly path: string
+  readonly config: LogConfig
+  readonly log: Log
+  readonly index: VersionIndex
+}
+
+export abstract class LogState {
+  appendedPosition = 0
+  appendedRevision = 0
+  appendedTime = 0
+  publishedPosition = 0
+  publishedRevision = 0
+  publishedTime = 0
+  oldestRevision = 0
+  protected closed = false
+  protected readonly index: VersionIndex
+  readonly #options: LogStateOptions
+  readonly #log: Log
+  readonly #record = new LogRecord()
+
+  constructor(options: LogStateOptions) {
+    this.#options = options
+    this.#log = options.log
+    this.index = options.index
+    if (options.config.checksums === 'always') this.index.checkReads()
+  }
+
+  /** Whether a checkpoint is reading the retained versions. */
+  protected abstract get isCheckpointing(): boolean
+
+  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
+    if (at >= 0) this.assertKept(at)
+    return this.index.get(keyspace, key, start, end, at)
+  }
+
+  prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
+    this.index.prefetch.keys(keyspace, bytes, spans, count)
+  }
+
+  async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
+    if (at >= 0) this.assertKept(at)
+    return readCold(this.#log, this.index, keyspace, key, at)
+  }
+
+  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+    if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
+    const space = this.index.existing(keyspace)
+    return space === undefined ? [] : new RangeCursor(this.index, space, range)
+  }
+
+  rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
+    return rangeCold({ ...this.#options, index: this.index, engine: this }, () => this.assertOpen(), keyspace, range)
+  }
+
+  count(keyspace: Keyspace, range: Range): number {
+    const space = this.index.existing(keyspace)
+    const { at = published } = range
+    const isNewest = at === latest || (this.index.allPublished && (at === published || at === this.publishedRevision))
+    if (isNewest) return space === undefined ? 0 : this.index.rangeCount.count(space, range)
+    let count = 0
+    for (const _ of this.range(keyspace, range)) count++
+    return count
+  }
+
+  sample(keyspace: Keyspace, fraction: number): RecordView | undefined {
+    const space = this.index.existing(keyspace)
+    if (space === undefined || !space.index.sample(fraction)) return undefined
+    this.index.newest(space, space.index.placeLeaf, space.index.placeSlot)
+    return this.index.resolve(this.index.newestSegment, this.index.newestOffset8, latest, this.#record)
+  }
+
+  keyspaces(): Keyspace[] {
+    return Array.from(this.index.spaces(), (space) => space.id)
+  }
+
+  retain(revision: number): boolean {
+    assert(revision <= this.publishedRevision, 'only published states are given up')
+    this.oldestRevision = Math.max(this.oldestRevision, revision)
+    // A checkpoint is made from what was kept when it began: the next call goes on.
+    return this.isCheckpointing || this.index.retire(this.oldestRevision, retiredPerCall)
+  }
+
+  get versionsRetained(): number {
+    return this.index.parts.versions.count
+  }
+
+  /** Throws an AssertionError where the index or the log breaks an invariant. For tests; visits everything. */
+  validate(): void {
+    this.index.validate()
+  }
+
+  /** Indexes an encoded batch, found by recovery or received from a leader. */
+  applyBatch(segment: Segment, head: BatchHead): void {
+    const end = head.offset + head.batchBytes
+    let broughtInTo = head.recordCount < prefetchedMin ? end : 0
+    forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => {
+      if (record.start >= broughtInTo) broughtInTo = this.index.prefetch.following(segment, record.start, end)
+      this.index.applyRecord(record, segment.number)
+    })
+  }
+
+  /** Removes the newest batch, which is unpublished, from the index. */
+  undoBatch(segment: Segment, head: BatchHead): void {
+    this.index.cursors.leave(segment.number)
+    const starts: number[] = []
+    forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => void starts.push(record.start))
+    for (const start of starts.reverse()) {
+      this.index.undoRecord(this.#record.moveTo(segment.bytes, segment.words, start), segment.number)
+    }
+  }
+
+  /** Records from this offset on are unpublished: only reads at `latest` see them. */
+  hideFrom(segment: number, offset: number): void {
+    this.index.allPublished = false
+    this.index.publishedSegment = segment
+    this.index.publishedOffset8 = offset >>> 3
+  }
+
+  /** Every record is published. */
+  showAll(): void {
+    this.index.allPublished = true
+  }
+
+  protected assertOpen(): void {
+    if (this.closed) throw engineErrors.closed({ path: this.#options.path })
+  }
+
+  protected assertKept(revision: number): void {
+    if (revision < this.oldestRevision) {
+      throw engineErrors.compacted({ what: 'revision', asked: revision, oldest: this.oldestRevision })
+    }
+    if (revision > this.publishedRevision) {
+      throw engineErrors.not_yet({ asked: revision, newest: this.publishedRevision })
+    }
+  }
+}
