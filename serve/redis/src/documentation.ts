@@ -5,12 +5,12 @@
 
 import { fileURLToPath } from 'node:url'
 import { renameSettings, snakeCase } from '@orbitkv/base'
-import type { Command, CommandSpec } from './commands/command.ts'
 import { allCommands } from './commands/index.ts'
 import { redisConfig } from './config.ts'
+import type { Command, CommandSpec } from './core/command.ts'
+import { redisVersion } from './core/version.ts'
 import { suiteSection } from './suite.ts'
 import { suiteResults } from './suite-results.ts'
-import { redisVersion } from './version.ts'
 
 const intro = `# Redis compatibility
 

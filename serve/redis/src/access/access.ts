@@ -21,12 +21,13 @@ import {
   Users,
 } from '@orbitkv/access'
 import type { Clock } from '@orbitkv/runtime'
-import { describeClient } from '../commands/client.ts'
-import type { Call, Command } from '../commands/command.ts'
-import { categoriesOf } from '../commands/introspection.ts'
-import type { Log } from '../log.ts'
+import type { Call, Command } from '../core/command.ts'
+import { categoriesOf } from '../core/command.ts'
+import { describeClient } from '../core/describe-client.ts'
+import type { Log } from '../core/log.ts'
+import type { DenialCounts, UsersFile } from '../core/services.ts'
+import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import type { Session } from '../session.ts'
 import { Uses, usesChannels, usesOf } from './key-uses.ts'
 import { ourselves, stranger } from './people.ts'
 import {
@@ -38,15 +39,6 @@ import {
   waitText,
   wrongPassword,
 } from './refusals.ts'
-
-/** Where users are kept; text in which each character is a byte. */
-export interface UsersFile {
-  readonly path: string
-  /** Empty where there is no file yet. */
-  read(): string
-  /** Whole or not at all. */
-  write(text: string): void
-}
 
 export interface AccessSettings {
   /** What differs from the defaults of @orbitkv/access. */
@@ -62,15 +54,6 @@ export interface AccessOptions extends AccessSettings {
   readonly commands: Iterable<Command>
   readonly clock: Clock
   readonly log: Log
-}
-
-/** How often each kind of denial happened. */
-export interface DenialCounts {
-  auth: number
-  command: number
-  key: number
-  channel: number
-  rate: number
 }
 
 /** Names and objects in ACL LOG are cut to this, since clients choose them. */

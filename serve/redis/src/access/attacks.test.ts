@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, test } from 'node:test'
 import { redisConfig, strangerLimitsOf } from '../config.ts'
-import { encode, startTestServer, type TestClient, type TestServer } from '../server-suite.ts'
+import { encode, startTestServer, type TestClient, type TestServer } from '../server/server-suite.ts'
 import { startTestWorkers } from '../workers/workers-suite.ts'
 
 let setup: TestServer

@@ -1,7 +1,7 @@
 /** What a change of users means for connections that are open. */
 
 import { bytesOf, type ChannelUse, type User, type Users } from '@orbitkv/access'
-import type { Session } from '../session.ts'
+import type { Session } from '../core/session.ts'
 
 /** What of the connections is looked at, and ended. */
 export interface Consequences {

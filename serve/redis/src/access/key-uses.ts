@@ -6,7 +6,7 @@
  */
 
 import type { ChannelUse, KeyUse } from '@orbitkv/access'
-import type { Command, KeySpec, KeysBehind } from '../commands/command.ts'
+import type { Command, KeySpec, KeysBehind } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { parseInteger } from '../protocol/numbers.ts'
 

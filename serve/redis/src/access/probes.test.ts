@@ -5,8 +5,8 @@ import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { contentsOf } from '../collections/contents-suite.ts'
 import { allCommands } from '../commands/index.ts'
-import { RandomCommands } from '../random-commands-suite.ts'
-import { encode, startTestServer } from '../server-suite.ts'
+import { RandomCommands } from '../server/random-commands-suite.ts'
+import { encode, startTestServer } from '../server/server-suite.ts'
 
 const fresh = Number(process.env.ORBIT_FUZZ_SEEDS ?? 1)
 const rounds = 150

@@ -1,7 +1,7 @@
 /** What clients are told who may not do something, as Redis 7.0 words it where it has words for it. */
 
 import type { Denial, RateDenial } from '@orbitkv/access'
-import type { Command } from '../commands/command.ts'
+import type { Command } from '../core/command.ts'
 
 export const noPasswords =
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?'

@@ -7,13 +7,14 @@
 
 import { copyBytes, equalBytes, prefixEnd } from '@orbitkv/bytes'
 import type { Range, RecordView } from '@orbitkv/engine'
-import { type Call, CommandError, redisKeyspace, wrongType } from '../commands/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
+import { CommandError, wrongType } from '../protocol/command-error.ts'
 import type { Collections } from './collections.ts'
 import type { CompactLimits } from './compact-limits.ts'
+import type { Context } from './context.ts'
 import { elementHeadBytes, elementOrder, generationStart, orderStart } from './element-keys.ts'
 import { type Header, headerBytesList, headerBytesMax, headerBytesShort, readHeader, writeHeader } from './header.ts'
-import { elementKeyspace } from './keyspaces.ts'
+import { elementKeyspace, redisKeyspace } from './keyspaces.ts'
 import { nth } from './nth.ts'
 
 /** What tags say: a string is 0. */
@@ -221,7 +222,7 @@ export function memberOf({ bytes, keyStart, keyBytes }: RecordView, headBytes: n
 }
 
 /** The collection under the key at a place; undefined where there is none. Another type is an error. */
-export function findCollection(call: Call, place: number, tag: number): Collection | undefined {
+export function findCollection(call: Context, place: number, tag: number): Collection | undefined {
   const { arguments: found, collections } = call
   const record = collections.pending.get(redisKeyspace, found.bytes, found.start(place), found.end(place))
   if (record === undefined) return undefined
@@ -230,7 +231,7 @@ export function findCollection(call: Call, place: number, tag: number): Collecti
 }
 
 /** As `findCollection` for commands that read, which count as hits and misses. */
-export function readCollection(call: Call, place: number, tag: number): Collection | undefined {
+export function readCollection(call: Context, place: number, tag: number): Collection | undefined {
   const collection = findCollection(call, place, tag)
   if (collection === undefined) call.server.stats.keyspaceMisses++
   else call.server.stats.keyspaceHits++
@@ -238,7 +239,7 @@ export function readCollection(call: Call, place: number, tag: number): Collecti
 }
 
 /** The collection under the key at a place, a new one where there is none; `save` it once it has an element. */
-export function openCollection(call: Call, place: number, tag: number): Collection {
+export function openCollection(call: Context, place: number, tag: number): Collection {
   const { bytes } = call.arguments
   const [start, end] = [call.arguments.start(place), call.arguments.end(place)]
   return findCollection(call, place, tag) ?? newCollection(call, bytes, tag, start, end)
@@ -246,7 +247,7 @@ export function openCollection(call: Call, place: number, tag: number): Collecti
 
 /** A new collection; what stands under the key is to be replaced by the caller (`replaceWith`). */
 export function newCollection(
-  { collections }: Pick<Call, 'collections'>,
+  { collections }: Pick<Context, 'collections'>,
   key: Uint8Array,
   tag: number,
   start = 0,
@@ -260,7 +261,7 @@ export function newCollection(
 
 /** A collection as its record tells it. */
 export function collectionIn(
-  call: Call,
+  call: Context,
   record: RecordView,
   key: Uint8Array,
   start = 0,
@@ -274,7 +275,7 @@ export function collectionIn(
 }
 
 /** Saves a new collection over whatever stands under its key; without elements the key is taken away. */
-export function replaceWith(call: Call, collection: Collection): void {
+export function replaceWith(call: Context, collection: Collection): void {
   const { collections } = call
   const { key } = collection
   collections.buryKey(key, 0, key.length)

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, test } from 'node:test'
 import { Random } from '@orbitkv/base'
-import { encode, startTestServer, type TestClient, type TestServer } from '../server-suite.ts'
+import { encode, startTestServer, type TestClient, type TestServer } from '../server/server-suite.ts'
 import { memberBytesMax } from './element-keys.ts'
 import { elementKeyspace, graveKeyspace } from './keyspaces.ts'
 

@@ -12,12 +12,11 @@
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { copyValue, putChange, type RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
-import { redisKeyspace, stringTag } from '../commands/command.ts'
 import type { CompactLimits } from './compact-limits.ts'
 import { ElementKey } from './element-keys.ts'
 import { type Grave, graveKey, groupAt, remainsAt } from './graves.ts'
 import { type Header, readHeader } from './header.ts'
-import { elementKeyspace, generationKeyspace, graveKeyspace } from './keyspaces.ts'
+import { elementKeyspace, generationKeyspace, graveKeyspace, redisKeyspace, stringTag } from './keyspaces.ts'
 import { PendingChanges } from './pending.ts'
 
 /** Generations that one record makes sure of: after a restart what is left of them is not used. */

@@ -10,9 +10,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { PastOwner } from '../orbit/past-owner.ts'
-import { RandomCommands } from '../random-commands-suite.ts'
-import { encode, startTestServer, type TestServer } from '../server-suite.ts'
+import { PastOwner } from '../commands/orbit/past-owner.ts'
+import { RandomCommands } from '../server/random-commands-suite.ts'
+import { encode, startTestServer, type TestServer } from '../server/server-suite.ts'
 import { contentsOf } from './contents-suite.ts'
 
 const fresh = Number(process.env.ORBIT_FUZZ_SEEDS ?? 4)

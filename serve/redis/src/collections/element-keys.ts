@@ -9,7 +9,7 @@
 
 import { copyBytes } from '@orbitkv/bytes'
 import { userKeyBytesMax } from '@orbitkv/engine'
-import { CommandError } from '../commands/command.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 export const elementOrder = 0
 export const scoreOrder = 1

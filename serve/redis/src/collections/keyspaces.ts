@@ -43,3 +43,9 @@ export function placeOfKeys(keyspace: Keyspace): number | undefined {
   const place = keyspace - (firstOfOthers.get(0) as Keyspace)
   return place > 0 && place < databaseCount ? place : undefined
 }
+
+/** The keyspace that Redis keys share with the embedded API. */
+export const redisKeyspace = 0
+
+/** What a record's `tag` says about its value. */
+export const stringTag = 0

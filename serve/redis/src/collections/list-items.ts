@@ -8,8 +8,8 @@
 
 import { assert } from '@orbitkv/base'
 import { copyValue, type Range, type RecordView } from '@orbitkv/engine'
-import type { Call } from '../commands/command.ts'
 import { type Collection, flagGaps, memberOf } from './collection.ts'
+import type { Context } from './context.ts'
 import { elementHeadBytes, elementOrder } from './element-keys.ts'
 
 /** Where a list begins, so that it can grow to both sides. */
@@ -149,6 +149,6 @@ export function isItem({ bytes, valueStart, valueBytes }: RecordView, wanted: Bu
   return valueBytes === wanted.length && wanted.compare(bytes, valueStart, valueStart + valueBytes) === 0
 }
 
-export function bufferAt({ arguments: found }: Call, place: number): Buffer {
+export function bufferAt({ arguments: found }: Context, place: number): Buffer {
   return Buffer.from(found.copy(place))
 }

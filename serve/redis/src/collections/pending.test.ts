@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { startTestServer } from '../server-suite.ts'
+import { startTestServer } from '../server/server-suite.ts'
 import { elementKeyspace } from './keyspaces.ts'
 import { PendingChanges } from './pending.ts'
 

@@ -4,8 +4,9 @@
  */
 
 import { copyKey, type RecordView } from '@orbitkv/engine'
-import { type Call, CommandError } from '../commands/command.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import type { Collection } from './collection.ts'
+import type { Context } from './context.ts'
 import { elementOrder } from './element-keys.ts'
 
 /** Repeats that one command may ask for: each is found by itself. */
@@ -14,7 +15,7 @@ const repeatsMax = 10_000_000
 const walkFromPart = 1 / 64
 
 /** Places, from 0 on, in ascending order where they are different. */
-export function randomPlaces({ random }: Call, length: number, count: number | undefined): readonly number[] {
+export function randomPlaces({ random }: Context, length: number, count: number | undefined): readonly number[] {
   if (count === undefined) return [random.below(length)]
   if (count < 0) {
     if (-count > repeatsMax) throw new CommandError('ERR value is out of range')
@@ -69,7 +70,7 @@ interface RandomReply {
 }
 
 export function replyRandom(
-  { reply }: Call,
+  { reply }: Context,
   collection: Collection | undefined,
   places: readonly number[],
   { isSingle, isPaired, encode }: RandomReply,

@@ -4,7 +4,8 @@
  */
 
 import { decodeText } from '@orbitkv/bytes'
-import { type Call, CommandError } from '../commands/command.ts'
+import { CommandError } from '../protocol/command-error.ts'
+import type { Context } from './context.ts'
 
 export type StreamId = bigint
 
@@ -46,39 +47,39 @@ export function formatId(id: StreamId): string {
 }
 
 /** The id at a place, without the signs for the least and the greatest; where it has no second part, that is `missing`. */
-export function idAt({ arguments: found }: Call, place: number, missing = 0n): StreamId {
+export function idAt({ arguments: found }: Context, place: number, missing = 0n): StreamId {
   const id = parseId(found.text(place), missing)
   if (id === undefined) throw new CommandError(invalidId)
   return id
 }
 
 /** As `idAt`, but `-` and `+` are the least and the greatest. */
-export function boundAt(call: Call, place: number, missing: bigint): StreamId {
+export function boundAt(call: Context, place: number, missing: bigint): StreamId {
   const { arguments: found } = call
   if (found.is(place, '-')) return 0n
   return found.is(place, '+') ? idMax : idAt(call, place, missing)
 }
 
 /** Where a range begins; `(` leaves the id itself out. */
-export function rangeStartAt(call: Call, place: number): StreamId {
+export function rangeStartAt(call: Context, place: number): StreamId {
   if (!isExclusive(call, place)) return boundAt(call, place, 0n)
   const id = exclusiveAt(call, place, 0n)
   if (id === idMax) throw new CommandError('ERR invalid start ID for the interval')
   return id + 1n
 }
 
-export function rangeEndAt(call: Call, place: number): StreamId {
+export function rangeEndAt(call: Context, place: number): StreamId {
   if (!isExclusive(call, place)) return boundAt(call, place, partMax)
   const id = exclusiveAt(call, place, partMax)
   if (id === 0n) throw new CommandError('ERR invalid end ID for the interval')
   return id - 1n
 }
 
-function isExclusive({ arguments: found }: Call, place: number): boolean {
+function isExclusive({ arguments: found }: Context, place: number): boolean {
   return found.length(place) > 1 && found.bytes[found.start(place)] === 0x28
 }
 
-function exclusiveAt({ arguments: found }: Call, place: number, missing: bigint): StreamId {
+function exclusiveAt({ arguments: found }: Context, place: number, missing: bigint): StreamId {
   const id = parseId(decodeText(found.bytes.subarray(found.start(place) + 1, found.end(place))), missing)
   if (id === undefined) throw new CommandError(invalidId)
   return id
@@ -102,7 +103,7 @@ function parsePart(text: string): bigint | undefined {
 /** What XADD is told: any id, one with these milliseconds, or this very one. */
 export type WantedId = { readonly ms: bigint } | { readonly id: StreamId } | 'any'
 
-export function wantedIdAt(call: Call, place: number): WantedId {
+export function wantedIdAt(call: Context, place: number): WantedId {
   const { arguments: found } = call
   if (found.is(place, '*')) return 'any'
   const text = found.text(place)

@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, test } from 'node:test'
 import { crc32c } from '@orbitkv/bytes'
-import { encode, startTestServer, type TestClient, type TestServer } from '../server-suite.ts'
+import { assertFitsBatch } from '../commands/types/stream-writes.ts'
+import { encode, startTestServer, type TestClient, type TestServer } from '../server/server-suite.ts'
 import { elementKeyspace, graveKeyspace } from './keyspaces.ts'
-import { assertFitsBatch } from './stream-writes.ts'
 
 const badPayload = '-ERR DUMP payload version or checksum are wrong\r\n'
 

@@ -15,10 +15,10 @@
 
 import { copyBytes } from '@orbitkv/bytes'
 import type { RecordView } from '@orbitkv/engine'
-import type { Call } from '../commands/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import type { Scratch } from '../scratch.ts'
+import type { Scratch } from '../protocol/scratch.ts'
 import { type Collection, findCollection, newCollection, readCollection, streamTag } from './collection.ts'
+import type { Context } from './context.ts'
 import { elementHeadBytes, elementOrder, groupOrder, orderStart } from './element-keys.ts'
 import { streamStateBytes } from './header.ts'
 import { type Counted, nth } from './nth.ts'
@@ -169,24 +169,24 @@ export function readState(state: Uint8Array): StreamState {
   }
 }
 
-export function findStream(call: Call, place: number): Stream | undefined {
+export function findStream(call: Context, place: number): Stream | undefined {
   const collection = findCollection(call, place, streamTag)
   return collection === undefined ? undefined : new Stream(collection)
 }
 
 /** As `findStream` for commands that read, which count as hits and misses. */
-export function readStream(call: Call, place: number): Stream | undefined {
+export function readStream(call: Context, place: number): Stream | undefined {
   const collection = readCollection(call, place, streamTag)
   return collection === undefined ? undefined : new Stream(collection)
 }
 
 /** A new one; `save` it. */
-export function newStream(call: Call, place: number): Stream {
+export function newStream(call: Context, place: number): Stream {
   return new Stream(newCollection(call, call.arguments.copy(place), streamTag))
 }
 
 /** A counter of 64 bits as a reply, which has a sign: as in Redis, one that is larger shows as a negative number. */
-export function replyCounter({ reply }: Call, value: bigint): void {
+export function replyCounter({ reply }: Context, value: bigint): void {
   reply.integer(BigInt.asIntN(64, value))
 }
 
@@ -247,7 +247,7 @@ export function unpackFields(
 }
 
 /** An entry as clients get it: its id, and its fields and values. */
-export function replyEntry({ reply }: Call, record: RecordView): void {
+export function replyEntry({ reply }: Context, record: RecordView): void {
   const { bytes, valueStart, valueBytes } = record
   reply.array(2)
   reply.bulkText(formatId(entryId(record)))
@@ -256,11 +256,11 @@ export function replyEntry({ reply }: Call, record: RecordView): void {
 }
 
 /** The entry with an id, which is there. */
-export function replyEntryOf(call: Call, stream: Stream, id: StreamId): void {
+export function replyEntryOf(call: Context, stream: Stream, id: StreamId): void {
   for (const record of stream.entries({ first: id, last: id })) replyEntry(call, record)
 }
 
-export function replyEntries(call: Call, stream: Stream, range: EntryRange): void {
+export function replyEntries(call: Context, stream: Stream, range: EntryRange): void {
   call.reply.array(stream.count(range))
   for (const record of stream.entries(range)) replyEntry(call, record)
 }

@@ -2,12 +2,13 @@
 
 import { bytesOf, commandClasses, type Denial, textOf, type User } from '@orbitkv/access'
 import { realRandomUint32 } from '@orbitkv/runtime'
-import type { Access, UsersFile } from '../access/access.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { numberAt } from '../core/read-arguments.ts'
+import type { AccessControl, UsersFile } from '../core/services.ts'
 import type { Arguments } from '../protocol/arguments.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
-import { type Call, CommandError, type CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
-import { numberAt } from './options.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const anybody = { group: 'server', categories: [], flags: ['noscript', 'loading', 'stale'] } as const
@@ -292,7 +293,7 @@ function save({ reply, server }: Call): void {
   reply.ok()
 }
 
-function fileOf({ file }: Access): UsersFile {
+function fileOf({ file }: AccessControl): UsersFile {
   if (file === undefined) throw new CommandError(noFile)
   return file
 }

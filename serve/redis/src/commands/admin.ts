@@ -1,9 +1,10 @@
 /** CONFIG and TIME. */
 
-import { immutable } from '../setting.ts'
-import { type Call, CommandError, type CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
-import { nameMatcher } from './options.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { nameMatcher } from '../core/read-arguments.ts'
+import { immutable } from '../core/setting.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const admins = { group: 'server', categories: [], complexity: 'O(N) for N settings' } as const
 const adminFlags = ['admin', 'noscript', 'loading', 'stale'] as const

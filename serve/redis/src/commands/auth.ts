@@ -2,7 +2,8 @@
 
 import { defaultUserName, textOf } from '@orbitkv/access'
 import { noPasswords } from '../access/refusals.ts'
-import { type Call, CommandError, type CommandSpec, syntaxError } from './command.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 
 export const authCommands: readonly CommandSpec[] = [
   {

@@ -1,12 +1,14 @@
 /** CLIENT and its subcommands: what a client says of itself, and what an operator sees of all. */
 
 import { textOf, type User } from '@orbitkv/access'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { addressOf, describeClient } from '../core/describe-client.ts'
+import { helpCommand } from '../core/help.ts'
+import { eitherAt, integerAt, numberAt } from '../core/read-arguments.ts'
+import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import type { Session } from '../session.ts'
-import { type Call, type Command, CommandError, type CommandSpec, syntaxError } from './command.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { connectionName } from './connection.ts'
-import { helpCommand } from './help.ts'
-import { eitherAt, integerAt, numberAt } from './options.ts'
 import { trackingSubcommands } from './tracking.ts'
 
 const ours = {
@@ -320,10 +322,6 @@ function isMeant(session: Session, filter: KillFilter, me: Session): boolean {
   return !(filter.skipsMe && session === me)
 }
 
-function addressOf({ host, port }: Session['remote']): string {
-  return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-}
-
 function lineOf(call: Call, session: Session): string {
   const runningBytes = session === call.session ? requestBytes(call.arguments) : 0
   return `${describeClient(session, call.server.clock.now(), runningBytes)}\n`
@@ -337,63 +335,4 @@ function requestBytes(found: Arguments): number {
     bytes += `$${length}\r\n\r\n`.length + length
   }
   return bytes
-}
-
-/** A line of CLIENT LIST, with the fields that tools look for; `runningBytes` is the request that is being answered. */
-export function describeClient(session: Session, nowMs: number, runningBytes = 0): string {
-  const seconds = (sinceMs: number): number => Math.max(0, Math.floor((nowMs - sinceMs) / 1000))
-  const fields: Record<string, string | number> = {
-    id: session.id,
-    addr: addressOf(session.remote),
-    laddr: addressOf(session.local),
-    fd: session.id,
-    name: session.connectionName,
-    age: seconds(session.createdMs),
-    idle: seconds(session.lastActiveMs),
-    flags: flagsOf(session),
-    db: session.database,
-    sub: session.subscriptions?.channels.size ?? 0,
-    psub: session.subscriptions?.patterns.size ?? 0,
-    ssub: session.subscriptions?.shardChannels.size ?? 0,
-    multi: session.transaction?.commands.length ?? -1,
-    qbuf: session.requestBytes + runningBytes,
-    'qbuf-free': 0,
-    'argv-mem': 0,
-    'multi-mem': 0,
-    rbs: 0,
-    rbp: 0,
-    obl: 0,
-    oll: 0,
-    omem: session.outputBytes,
-    'tot-mem': session.requestBytes + session.outputBytes,
-    events: 'r',
-    cmd: nameOf(session.lastCommand),
-    user: session.user.name,
-    redir: session.tracking?.redirect ?? -1,
-    resp: session.protocol,
-    'lib-name': session.libraryName,
-    'lib-ver': session.libraryVersion,
-  }
-  return Object.entries(fields)
-    .map(([name, value]) => `${name}=${value}`)
-    .join(' ')
-}
-
-/** As Redis marks what a connection is doing. */
-function flagsOf({ isEvictionExempt, isBlocked, isMonitor, subscriptions, tracking, transaction }: Session): string {
-  const flags = [
-    isMonitor ? 'O' : '',
-    subscriptions === undefined ? '' : 'P',
-    transaction === undefined ? '' : 'x',
-    isBlocked ? 'b' : '',
-    tracking === undefined ? '' : 't',
-    tracking?.isRedirectBroken === true ? 'R' : '',
-    tracking?.isBroadcast === true ? 'B' : '',
-    isEvictionExempt ? 'e' : '',
-  ].join('')
-  return flags === '' ? 'N' : flags
-}
-
-function nameOf(command: Command | undefined): string {
-  return command?.fullName ?? 'NULL'
 }

@@ -3,11 +3,13 @@
  * nodes (workers/router.ts).
  */
 
-import { answerCluster } from '../workers/cluster-answers.ts'
-import { slotCount, slotOf } from '../workers/slots.ts'
-import { type Call, CommandError, type CommandSpec, redisKeyspace } from './command.ts'
-import { helpCommand } from './help.ts'
-import { numberAt } from './options.ts'
+import { redisKeyspace } from '../collections/keyspaces.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { numberAt } from '../core/read-arguments.ts'
+import { slotCount, slotOf } from '../core/slots.ts'
+import { CommandError } from '../protocol/command-error.ts'
+import { answerCluster } from './cluster-answers.ts'
 
 const cluster = { group: 'cluster', categories: [], complexity: 'O(1)', flags: ['stale'], since: '3.0.0' } as const
 

@@ -2,10 +2,11 @@
 
 import { textOf } from '@orbitkv/access'
 import { stranger } from '../access/people.ts'
-import { redisVersion } from '../version.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { integerAt } from '../core/read-arguments.ts'
+import { redisVersion } from '../core/version.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { logIn } from './auth.ts'
-import { type Call, CommandError, type CommandSpec } from './command.ts'
-import { integerAt } from './options.ts'
 
 const connection = { group: 'connection', categories: ['connection'], complexity: 'O(1)' } as const
 

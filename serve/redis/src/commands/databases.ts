@@ -1,12 +1,13 @@
 /** Commands on databases as a whole, and between them. Those on the keys of one are in keys.ts. */
 
-import { databaseCount } from '../collections/keyspaces.ts'
-import { runAtomically } from '../transaction.ts'
-import type { ServerView } from '../view.ts'
-import { type Call, CommandError, type CommandSpec, lookUp, redisKeyspace, syntaxError } from './command.ts'
-import { databaseAt } from './options.ts'
+import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import { databaseAt } from '../core/read-arguments.ts'
+import { runAtomically } from '../core/transaction.ts'
+import type { ServerView } from '../core/view.ts'
+import { deleteKey } from '../core/writes.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { copyRecord, sameObject } from './rename.ts'
-import { deleteKey } from './writes.ts'
 
 const emptying = {
   group: 'server',

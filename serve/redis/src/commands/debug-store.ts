@@ -1,14 +1,15 @@
 /** What DEBUG does to the store and tells of it (DebugStore in options.ts). */
 
 import { copyKey, type RecordView } from '@orbitkv/engine'
-import { databaseCount } from '../collections/keyspaces.ts'
-import type { DebugStore } from '../options.ts'
+import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import type { DebugStore } from '../core/services.ts'
+import { CommandError, noSuchKey } from '../protocol/command-error.ts'
 import { sha1 } from '../scripts/script.ts'
-import { type Call, CommandError, type CommandSpec, lookUp, noSuchKey, redisKeyspace } from './command.ts'
 import { debugged } from './debug-row.ts'
-import { payloadOf } from './dump.ts'
 import { answerLater } from './later.ts'
 import { encodingOf } from './object.ts'
+import { payloadOf } from './types/dump.ts'
 
 export const debugStoreCommands: readonly CommandSpec[] = [
   {

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startTestServer, type TestClient, type TestServer } from '../server-suite.ts'
+import { startTestServer, type TestClient, type TestServer } from '../server/server-suite.ts'
 
 async function debugging(use: (client: TestClient, setup: TestServer) => Promise<void>): Promise<void> {
   const setup = await startTestServer({ limits: { debugCommand: true } })

@@ -2,11 +2,13 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { putChange } from '@orbitkv/engine'
-import { type Call, CommandError, type CommandSpec, redisKeyspace } from './command.ts'
+import { redisKeyspace } from '../collections/keyspaces.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { doubleAt, numberAt } from '../core/read-arguments.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { debugged } from './debug-row.ts'
 import { debugStoreCommands } from './debug-store.ts'
-import { helpCommand } from './help.ts'
-import { doubleAt, numberAt } from './options.ts'
 
 const refusal =
   'ERR DEBUG command not allowed. If the enable-debug-command option is set to "local", you can run it from a local connection, otherwise you need to set this option in the configuration file, and then restart the server.'

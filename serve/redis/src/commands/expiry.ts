@@ -1,8 +1,9 @@
 /** Commands on until when a key lives. */
 
-import { type Call, CommandError, type CommandSpec, lookUp } from './command.ts'
-import { clampTime, integerAt, invalidExpireTime, type TimeUnit } from './options.ts'
-import { deleteKey, putAgain } from './writes.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import { clampTime, integerAt, invalidExpireTime, type TimeUnit } from '../core/read-arguments.ts'
+import { deleteKey, putAgain } from '../core/writes.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const conditions = '[NX | XX | GT | LT]'
 const setter = {

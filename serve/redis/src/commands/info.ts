@@ -4,10 +4,10 @@ import { formatBytes, snakeCase } from '@orbitkv/base'
 import type { RecordView } from '@orbitkv/engine'
 import type { Durations } from '@orbitkv/metrics'
 import type { Owner } from '@orbitkv/store'
-import { databaseCount } from '../collections/keyspaces.ts'
-import { processMemory } from '../process-memory.ts'
-import { redisVersion } from '../version.ts'
-import { type Call, type CommandSpec, redisKeyspace } from './command.ts'
+import { databaseCount, redisKeyspace } from '../collections/keyspaces.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { processMemory } from '../core/process-memory.ts'
+import { redisVersion } from '../core/version.ts'
 
 export const infoCommands: readonly CommandSpec[] = [
   {

@@ -1,10 +1,11 @@
 /** COMMAND and its subcommands: what the table of commands says, as clients and redis-cli read it. */
 
 import { flagsOfKey } from '../access/key-uses.ts'
-import { type Call, type Command, CommandError, type CommandSpec, syntaxError } from './command.ts'
-import { helpCommand } from './help.ts'
+import { type Call, type Command, type CommandSpec, categoriesOf } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { nameMatcher } from '../core/read-arguments.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { keyPlaces, replyKeySpecs, replySet } from './key-specs.ts'
-import { nameMatcher } from './options.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const shared = {
@@ -149,17 +150,6 @@ function replyInfo(call: Call, command: Command | undefined): void {
   const subcommands = [...(command.byName?.values() ?? [])]
   reply.set(subcommands.length)
   for (const subcommand of subcommands) replyInfo(call, subcommand)
-}
-
-/** Those of its row, and those that follow from its flags. */
-export function categoriesOf({ flags, categories }: CommandSpec): string[] {
-  const found = new Set(categories)
-  if (flags.includes('write')) found.add('write')
-  if (flags.includes('readonly') && !categories.includes('scripting')) found.add('read')
-  if (flags.includes('admin')) found.add('admin').add('dangerous')
-  if (flags.includes('blocking')) found.add('blocking')
-  found.add(flags.includes('fast') ? 'fast' : 'slow')
-  return [...found]
 }
 
 function replyDocs(call: Call, names: readonly Named[]): void {

@@ -1,8 +1,8 @@
 /** Where commands have their keys, as COMMAND tells it. */
 
+import type { Call, Command, KeySpec, KeysBehind } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { parseInteger } from '../protocol/numbers.ts'
-import type { Call, Command, KeySpec, KeysBehind } from './command.ts'
 
 export function replyKeySpecs(call: Call, { keys = [] }: Command): void {
   const { reply } = call

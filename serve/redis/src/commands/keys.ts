@@ -2,21 +2,13 @@
 
 import { compileGlob, type Glob, prefixEnd } from '@orbitkv/bytes'
 import { Change, copyKey, type Range, type RecordView } from '@orbitkv/engine'
+import { redisKeyspace, stringTag } from '../collections/keyspaces.ts'
+import { type Call, type CommandSpec, lookAhead, lookUp, typeName } from '../core/command.ts'
+import { numberAt } from '../core/read-arguments.ts'
+import { readCursor } from '../core/scan.ts'
+import { deleteKey, writeAll } from '../core/writes.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
-import {
-  type Call,
-  CommandError,
-  type CommandSpec,
-  lookAhead,
-  lookUp,
-  redisKeyspace,
-  stringTag,
-  syntaxError,
-  typeName,
-} from './command.ts'
-import { numberAt } from './options.ts'
-import { readCursor } from './scan.ts'
-import { deleteKey, writeAll } from './writes.ts'
 
 const keyspace = { group: 'generic', categories: ['keyspace'] } as const
 const everyArgument = (...flags: string[]) => [{ first: 1, last: -1, step: 1, flags }]

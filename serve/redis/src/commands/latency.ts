@@ -1,8 +1,9 @@
 /** LATENCY: what held the server up (latency-monitor.ts), and how long each command takes. */
 
-import type { LatencyEvent, LatencySample } from '../latency-monitor.ts'
-import { type Call, type Command, CommandError, type CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
+import type { Call, Command, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import type { LatencyEvent, LatencySample } from '../core/latency-monitor.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const latency = {
   group: 'server',

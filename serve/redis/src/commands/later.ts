@@ -1,7 +1,8 @@
 /** Replies that come once something has happened outside of commands. */
 
-import { keepArguments } from '../transaction.ts'
-import { type Call, type Command, CommandError, notInTransaction } from './command.ts'
+import type { Call, Command } from '../core/command.ts'
+import { keepArguments } from '../core/transaction.ts'
+import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 
 /**
  * Lets the client of the command at hand wait. What it returns is to be called once, from anywhere, and answers OK or with an error;

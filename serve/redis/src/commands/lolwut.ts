@@ -1,7 +1,7 @@
 /** LOLWUT: a drawing, and the version. */
 
-import type { Call, CommandSpec } from './command.ts'
-import { numberAt } from './options.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { numberAt } from '../core/read-arguments.ts'
 
 export const lolwutCommands: readonly CommandSpec[] = [
   {

@@ -3,11 +3,12 @@
 import type { RecordView } from '@orbitkv/engine'
 import { collectionIn } from '../collections/collection.ts'
 import { orderMax } from '../collections/element-keys.ts'
-import { databaseCount } from '../collections/keyspaces.ts'
-import { processMemory } from '../process-memory.ts'
-import { type Call, CommandError, type CommandSpec, lookUp, redisKeyspace, stringTag, syntaxError } from './command.ts'
-import { helpCommand } from './help.ts'
-import { numberAt } from './options.ts'
+import { databaseCount, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { processMemory } from '../core/process-memory.ts'
+import { numberAt } from '../core/read-arguments.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 
 const memory = { group: 'server', categories: [], complexity: 'O(1)', since: '4.0.0' } as const
 

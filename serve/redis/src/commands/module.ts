@@ -1,7 +1,8 @@
 /** MODULE: tools ask which modules there are. */
 
-import { type Call, CommandError, type CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const modules = {
   group: 'server',

@@ -1,6 +1,7 @@
 /** MONITOR (monitors.ts). */
 
-import { CommandError, type CommandSpec } from './command.ts'
+import type { CommandSpec } from '../core/command.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 export const monitorCommands: readonly CommandSpec[] = [
   {

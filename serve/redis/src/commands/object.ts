@@ -3,9 +3,11 @@
 import type { RecordView } from '@orbitkv/engine'
 import { flagLarge, flagNotIntegers, hashTag, listTag, setTag, streamTag } from '../collections/collection.ts'
 import { headerOf } from '../collections/collections.ts'
+import { stringTag } from '../collections/keyspaces.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { int64CharsMax, parseInteger } from '../protocol/numbers.ts'
-import { type Call, CommandError, type CommandSpec, lookUp, stringTag } from './command.ts'
-import { helpCommand } from './help.ts'
 
 const shared = {
   group: 'generic',

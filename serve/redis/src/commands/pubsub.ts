@@ -1,13 +1,13 @@
 /** SUBSCRIBE, PUBLISH and their kin. Messages go to who listens now; none is kept. */
 
 import { compileGlob } from '@orbitkv/bytes'
-import { type Receiver, subscriptionCount } from '../channels.ts'
-import { deliver } from '../messages.ts'
+import { type Receiver, subscriptionCount } from '../core/channels.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { deliver } from '../core/messages.ts'
+import type { Session } from '../core/session.ts'
 import type { Reply } from '../protocol/reply.ts'
 import { latin1 } from '../protocol/text.ts'
-import type { Session } from '../session.ts'
-import type { Call, CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
 
 const pubsub = { group: 'pubsub', categories: ['pubsub'], complexity: 'O(N) for N names' } as const
 const listening = ['pubsub', 'noscript', 'loading', 'stale'] as const

@@ -4,20 +4,12 @@ import { copyValue, type RecordView } from '@orbitkv/engine'
 import { collectionIn, newCollection, streamTag } from '../collections/collection.ts'
 import { type Collections, headerOf } from '../collections/collections.ts'
 import { generationBytes } from '../collections/element-keys.ts'
-import { elementKeyspace } from '../collections/keyspaces.ts'
+import { elementKeyspace, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { streamRecords } from '../collections/stream-groups.ts'
-import { writing } from './collections.ts'
-import {
-  type Call,
-  CommandError,
-  type CommandSpec,
-  lookUp,
-  noSuchKey,
-  redisKeyspace,
-  stringTag,
-  syntaxError,
-} from './command.ts'
-import { databaseAt } from './options.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
+import { databaseAt } from '../core/read-arguments.ts'
+import { CommandError, noSuchKey, syntaxError } from '../protocol/command-error.ts'
+import { writing } from './types/collections.ts'
 
 const keyspace = { group: 'generic', categories: ['keyspace'] } as const
 

@@ -3,9 +3,10 @@
  * was told to make it; WAITAOF makes it durable where it is not.
  */
 
-import { keepArguments } from '../transaction.ts'
-import { type Call, type Command, CommandError, type CommandSpec } from './command.ts'
-import { integerAt } from './options.ts'
+import type { Call, Command, CommandSpec } from '../core/command.ts'
+import { integerAt } from '../core/read-arguments.ts'
+import { keepArguments } from '../core/transaction.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const alone = {
   group: 'server',

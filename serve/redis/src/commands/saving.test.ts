@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { startTestServer } from '../server-suite.ts'
+import { startTestServer } from '../server/server-suite.ts'
 
 const seed = Number(process.env.ORBIT_SEED ?? 16)
 

@@ -5,21 +5,9 @@
  * What must hold: SAVE answers OK, and LASTSAVE moves on, only when the disk has synced.
  */
 
-import { type Call, CommandError, type CommandSpec, syntaxError } from './command.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { answerLater } from './later.ts'
-
-/** What was asked for, of one server. */
-export class Saves {
-  /** When the disk last had everything that had been written before. */
-  lastMs: number
-  /** Syncs that were asked for by BGSAVE and BGREWRITEAOF and have not ended. */
-  running = 0
-  hasFailed = false
-
-  constructor(startedMs: number) {
-    this.lastMs = startedMs
-  }
-}
 
 const saving = { group: 'server', categories: [], complexity: 'O(1) and one sync of the disk' } as const
 const difference = 'Syncs the disk: there is no snapshot or second log to write.'

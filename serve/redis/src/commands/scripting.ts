@@ -1,9 +1,10 @@
 /** EVAL and its kin, SCRIPT, and what is left of FUNCTION. */
 
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import type { Script } from '../core/services.ts'
+import { CommandError, notAnInteger } from '../protocol/command-error.ts'
 import { parseInteger } from '../protocol/numbers.ts'
-import type { Script } from '../scripts/script.ts'
-import { type Call, CommandError, type CommandSpec, notAnInteger } from './command.ts'
-import { helpCommand } from './help.ts'
 
 const scripting = { group: 'scripting', categories: ['scripting'] } as const
 

@@ -1,6 +1,7 @@
 /** SHUTDOWN: stops the server in good order, as SIGTERM does. */
 
-import { type Call, CommandError, type CommandSpec, syntaxError } from './command.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 
 export const shutdownCommands: readonly CommandSpec[] = [
   {

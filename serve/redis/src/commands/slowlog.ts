@@ -1,8 +1,9 @@
 /** SLOWLOG: the newest commands that took long (slow-log.ts). */
 
-import { type Call, CommandError, type CommandSpec } from './command.ts'
-import { helpCommand } from './help.ts'
-import { numberAt } from './options.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { helpCommand } from '../core/help.ts'
+import { numberAt } from '../core/read-arguments.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const slowlog = { group: 'server', categories: [], complexity: 'O(1)', flags: ['admin', 'loading', 'stale'] } as const
 

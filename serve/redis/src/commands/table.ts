@@ -1,8 +1,8 @@
 /** Looking commands up: by the bytes of their name, in any case, without making a string of them. */
 
 import { assert } from '@orbitkv/base'
+import type { Command, CommandSpec } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
-import type { Command, CommandSpec } from './command.ts'
 
 export type CommandTable = ReadonlyMap<string, Command>
 

@@ -1,8 +1,9 @@
 /** CLIENT TRACKING and its kin: for clients that keep copies of what they read (tracking/tracking.ts). */
 
-import type { TrackingMode, TrackingState } from '../tracking/tracking.ts'
-import { type Call, CommandError, type CommandSpec, syntaxError } from './command.ts'
-import { eitherAt, integerAt } from './options.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { eitherAt, integerAt } from '../core/read-arguments.ts'
+import type { TrackingMode, TrackingState } from '../core/session.ts'
+import { CommandError, syntaxError } from '../protocol/command-error.ts'
 
 const ours = {
   group: 'connection',

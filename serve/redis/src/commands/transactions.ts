@@ -1,7 +1,8 @@
 /** MULTI, EXEC and their kin. */
 
-import { hasChanged, runAtomically, Transaction, watchKey } from '../transaction.ts'
-import { type Call, CommandError, type CommandSpec } from './command.ts'
+import type { Call, CommandSpec } from '../core/command.ts'
+import { hasChanged, runAtomically, Transaction, watchKey } from '../core/transaction.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const transactions = {
   group: 'transactions',

@@ -8,8 +8,7 @@
 import type { Keyspace } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
 import type { WatchEvent, Watcher, WatchOptions } from '@orbitkv/store'
-import { databaseCount, keyspaceAt } from '../collections/keyspaces.ts'
-import { redisKeyspace } from '../commands/command.ts'
+import { databaseCount, keyspaceAt, redisKeyspace } from '../collections/keyspaces.ts'
 
 export type OpenWatcher = (keyspace: Keyspace, options: WatchOptions, ready: () => void) => Watcher
 

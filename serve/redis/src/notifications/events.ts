@@ -3,8 +3,8 @@
  * leaves empty is followed by `del`.
  */
 
-import type { Call, Command, CommandGroup } from '../commands/command.ts'
-import type { EventClass } from './classes.ts'
+import type { Call, Command, CommandGroup } from '../core/command.ts'
+import type { EventClass } from '../core/event-classes.ts'
 import type { NotedChange } from './noting-owner.ts'
 
 export interface KeyEvent {

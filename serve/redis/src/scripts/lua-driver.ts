@@ -9,7 +9,7 @@
  * are compiled texts, by text.
  */
 
-import { redisVersion, redisVersionNumber } from '../version.ts'
+import { redisVersion, redisVersionNumber } from '../core/version.ts'
 
 /** Tables inside tables that a script may return. */
 const depthMax = 100

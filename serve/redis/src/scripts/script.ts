@@ -3,18 +3,8 @@
  */
 
 import { createHash } from 'node:crypto'
-import { CommandError } from '../commands/command.ts'
-
-export interface Script {
-  /** 40 small hexadecimal digits. */
-  readonly digest: string
-  /** Without its first line where that is a shebang; the line's end stays, so that lines keep their numbers. */
-  readonly text: Uint8Array
-  /** What it takes in memory, about, for the limit on all scripts. */
-  readonly bytes: number
-  /** Undefined where it has no shebang line. */
-  readonly flags: ReadonlySet<string> | undefined
-}
+import type { Script } from '../core/services.ts'
+import { CommandError } from '../protocol/command-error.ts'
 
 const knownFlags = new Set(['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'])
 

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
 import { allCommands } from '../commands/index.ts'
-import { startTestServer, type TestClient, type TestOptions, type TestServer } from '../server-suite.ts'
+import { startTestServer, type TestClient, type TestOptions, type TestServer } from '../server/server-suite.ts'
 
 async function withServer(
   run: (client: TestClient, server: TestServer) => Promise<void>,

@@ -6,19 +6,21 @@
  * nothing. Its commands are run like any others, with the rights of its user.
  */
 
-import { type Call, CommandError } from '../commands/command.ts'
-import { noReplicas } from '../conditions.ts'
 import type { RedisLimits } from '../config.ts'
-import type { Log } from '../log.ts'
+import type { Call } from '../core/command.ts'
+import { noReplicas } from '../core/conditions.ts'
+import type { Log } from '../core/log.ts'
+import type { Script } from '../core/services.ts'
+import { runAtomically } from '../core/transaction.ts'
 import { Arguments } from '../protocol/arguments.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
 import { latin1 } from '../protocol/text.ts'
-import { runAtomically } from '../transaction.ts'
 import { mayPrefix } from './lua-driver.ts'
 import { instructionsPerTick, type LuaHost, LuaMachine, LuaMachineFailed } from './lua-machine.ts'
 import { LuaReply } from './lua-reply.ts'
 import { Bytes, ValueReader, valueKinds } from './lua-values.ts'
-import { readScript, type Script, sha1 } from './script.ts'
+import { readScript, sha1 } from './script.ts'
 import { type WasmModule, wasm } from './wasm.ts'
 
 /** A script that is running. */

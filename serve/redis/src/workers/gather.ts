@@ -1,6 +1,6 @@
 /** One reply made of those of several shards: each part is a sink of its lane, and the last one to come makes the whole. */
 
-import type { Sink } from './lane.ts'
+import type { Sink } from '../connection/hole.ts'
 
 export class Gather {
   readonly #replies: Uint8Array[]

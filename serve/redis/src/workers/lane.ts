@@ -8,16 +8,10 @@
 import { assert } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import type { Connection } from '@orbitkv/runtime'
+import type { Sink } from '../connection/hole.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { writeInteger } from '../protocol/numbers.ts'
 import { ReplyScanner } from './reply-scanner.ts'
-
-/** Who gets a reply. */
-export interface Sink {
-  /** A part of it; the bytes are valid during the call. */
-  feed(bytes: Uint8Array, start: number, end: number, isLast: boolean): void
-  fail(error: Error): void
-}
 
 /** For replies that nobody waits for. */
 export const nobodyWaits: Sink = { feed: () => {}, fail: () => {} }

@@ -7,35 +7,9 @@
 
 import { assert } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
+import type { MergeKind } from '../core/spread.ts'
 import { mergeInfo } from './merge-info.ts'
 import { ReplyScanner } from './reply-scanner.ts'
-
-/** How replies become one; the names of Redis's response policies where it has one. */
-export type MergeKind =
-  /** The first: all say the same. */
-  | 'all_succeeded'
-  | 'agg_sum'
-  | 'agg_min'
-  /** Of each place of arrays of numbers. */
-  | 'agg_logical_and'
-  /** The elements of all, one after the other. */
-  | 'concatenate'
-  /** The elements of all, each once. */
-  | 'union'
-  /** Names and numbers alternate: the numbers of a name are added. */
-  | 'sum_of_names'
-  /** Texts, one after the other. */
-  | 'texts'
-  /** CLIENT KILL: numbers are added; by address, one that found the connection is enough. */
-  | 'kills'
-  /** One that is not null. */
-  | 'any'
-  /** Entries with their time in second place, newest first: as many as were asked for. */
-  | 'newest'
-  /** The same, where the last but two of their fields is their age. */
-  | 'youngest'
-  /** INFO: merge-info.ts. */
-  | 'info'
 
 /** `pick` gives a number below its argument, for `any`; `entriesMax` is of `newest` and `youngest`. */
 export function mergeReplies(

@@ -1,7 +1,8 @@
 /** Which arguments of a command are keys, for who decides where it runs. */
 
-import { type Command, CommandError, type KeySpec } from '../commands/command.ts'
+import type { Command, KeySpec } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
+import { CommandError } from '../protocol/command-error.ts'
 import { parseInteger } from '../protocol/numbers.ts'
 
 /** Places of the keys; undefined where the arguments are wrong, which the command itself will say. */

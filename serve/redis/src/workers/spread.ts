@@ -3,30 +3,8 @@
  * Redis's tips `request_policy` and `response_policy`. Here is what those do not say.
  */
 
-import type { Command, KeySpec } from '../commands/command.ts'
-import type { MergeKind } from './merge.ts'
-
-export type Spread =
-  /** On the worker that has the connection. */
-  | { readonly kind: 'here' }
-  /** Where its one key is; the usual case, apart so that it is quick. */
-  | { readonly kind: 'key'; readonly place: number }
-  /** Where its keys are, which have to be of one slot. */
-  | { readonly kind: 'keys'; readonly keys: readonly KeySpec[] }
-  /** Each key where it is; the replies become one. */
-  | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'by_place' }
-  /** To all shards, or to one shard of each worker; the replies become one. */
-  | { readonly kind: 'all'; readonly of: 'shards' | 'workers'; readonly merge: MergeKind }
-  /** To the shard that a cursor names. */
-  | { readonly kind: 'cursor' }
-  /** To the shard of a slot. */
-  | { readonly kind: 'slot'; readonly place: number }
-  /** About the workers themselves. */
-  | { readonly kind: 'cluster' }
-  | { readonly kind: 'exec' }
-  /** Ends what EXEC would run. */
-  | { readonly kind: 'discard' }
-  | { readonly kind: 'refused'; readonly error: string }
+import type { Command } from '../core/command.ts'
+import type { MergeKind, Spread } from '../core/spread.ts'
 
 const here: Spread = { kind: 'here' }
 const shards = (merge: MergeKind): Spread => ({ kind: 'all', of: 'shards', merge })

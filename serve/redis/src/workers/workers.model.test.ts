@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB, MiB, Random, seedsFor } from '@orbitkv/base'
-import { encode, type TestClient } from '../server-suite.ts'
+import { encode, type TestClient } from '../server/server-suite.ts'
 import { startTestWorkers } from './workers-suite.ts'
 
 const tags = [0, 1, 2, 3, 4, 5]

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import type { Connection } from '@orbitkv/runtime'
-import { encode, type TestClient } from '../server-suite.ts'
+import { encode, type TestClient } from '../server/server-suite.ts'
 import { startTestWorkers, type TestWorkers, type TestWorkersOptions } from './workers-suite.ts'
 
 async function withWorkers(

@@ -1,0 +1,49 @@
+/**
+ * Looks ahead in a pipeline that goes on with the collection that its last command used: which elements its next commands name,
+ * so that the store can bring their memory in together. As key-spans.ts does for keys, and a hint like that.
+ */
+
+import { compareBytes, copyBytes } from '@orbitkv/bytes'
+import { elementHeadBytes } from '../../collections/element-keys.ts'
+import { elementKeyspace } from '../../collections/keyspaces.ts'
+import type { Call } from '../../core/command.ts'
+import type { RequestParser } from '../../protocol/parser.ts'
+
+/** Longer ones are left to be found when their time comes. */
+const memberBytesMax = 119
+
+export class ElementsAhead {
+  /** Where the members lie among the commands, and then where their keys lie in `#keys`. */
+  readonly #spans: Uint32Array
+  readonly #keys: Uint8Array
+
+  constructor(elementsMax: number) {
+    this.#spans = new Uint32Array(2 * elementsMax)
+    this.#keys = new Uint8Array(elementsMax * (elementHeadBytes + memberBytesMax))
+  }
+
+  /** `call` is that of the last command; the first of the next ones has its key at `bytes[start, end)`. */
+  prefetch({ arguments: last, collections, session }: Call, parser: RequestParser, start: number, end: number): void {
+    const place = session.lastCommand?.elementAt
+    if (place === undefined || last.count <= place) return
+    const { bytes } = parser
+    if (compareBytes(last.bytes, last.start(1), last.end(1), bytes, start, end) !== 0) return
+    const spans = this.#spans
+    const found = parser.peek(place, spans)
+    const { pending, keys, lastGeneration } = collections
+    let count = 0
+    let used = 0
+    for (let i = 0; i < found; i++) {
+      const memberStart = spans[2 * i] as number
+      const memberEnd = spans[2 * i + 1] as number
+      if (memberEnd - memberStart > memberBytesMax) continue
+      keys.element(lastGeneration, bytes, memberStart, memberEnd)
+      copyBytes(this.#keys, used, keys.bytes, 0, keys.end)
+      spans[2 * count] = used
+      used += keys.end
+      spans[2 * count + 1] = used
+      count++
+    }
+    if (count > 1) pending.prefetch(elementKeyspace, this.#keys, spans, count)
+  }
+}

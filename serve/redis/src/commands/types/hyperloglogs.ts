@@ -1,0 +1,120 @@
+/** Commands that count different elements, roughly, in little space (protocol/hyperloglog.ts). */
+
+import { equalBytes } from '@orbitkv/bytes'
+import { copyValue } from '@orbitkv/engine'
+import { type Call, lookUpString } from '../../core/command.ts'
+import { writeOne } from '../../core/writes.ts'
+import { CommandError, noSuchKey } from '../../protocol/command-error.ts'
+import {
+  addToSketch,
+  estimate,
+  formOf,
+  mergeSketch,
+  newSketch,
+  registerAt,
+  registerCount,
+  sketchBytes,
+} from '../../protocol/hyperloglog.ts'
+import { pack, sparseForm, unpack } from '../../protocol/hyperloglog-sparse.ts'
+
+const notASketch = 'WRONGTYPE Key is not a valid HyperLogLog string value.'
+const damaged = 'INVALIDOBJ Corrupted HLL object detected'
+
+/** What takes more than this is kept dense, and stays so. */
+export const sparseBytesMax = 3000
+
+interface Known {
+  /** In the dense form, as bytes of the caller's own. */
+  readonly sketch: Uint8Array
+  readonly isSparse: boolean
+  readonly expiresAt: number
+}
+
+function sketchAt(call: Call, place: number): Known | undefined {
+  const record = lookUpString(call, place)
+  if (record === undefined) return undefined
+  const { expiresAt } = record
+  const bytes = copyValue(record)
+  const form = formOf(bytes)
+  if (form === 0 && bytes.length === sketchBytes) return { sketch: bytes, isSparse: false, expiresAt }
+  if (form !== sparseForm) throw new CommandError(notASketch)
+  const sketch = unpack(bytes)
+  if (sketch === undefined) throw new CommandError(damaged)
+  return { sketch, isSparse: true, expiresAt }
+}
+
+function writeSketch(call: Call, place: number, { sketch, isSparse, expiresAt }: Known): void {
+  const value = (isSparse ? pack(sketch, sparseBytesMax) : undefined) ?? sketch
+  writeOne(call, place, value, 0, value.length, expiresAt)
+}
+
+export function pfadd(call: Call): void {
+  const { arguments: found, reply } = call
+  const known = sketchAt(call, 1)
+  const into = known ?? { sketch: newSketch(), isSparse: true, expiresAt: 0 }
+  let isChanged = known === undefined
+  for (let place = 2; place < found.count; place++) if (addToSketch(into.sketch, found.copy(place))) isChanged = true
+  if (isChanged) writeSketch(call, 1, into)
+  reply.integer(isChanged ? 1 : 0)
+}
+
+export function pfcount(call: Call): void {
+  call.reply.integer(estimate(merged(call, 1).sketch))
+}
+
+export function pfmerge(call: Call): void {
+  const expiresAt = sketchAt(call, 1)?.expiresAt ?? 0
+  writeSketch(call, 1, { ...merged(call, 1), expiresAt })
+  call.reply.ok()
+}
+
+/** All sketches from a place on as one; sparse if all of them are. */
+function merged(call: Call, first: number): Omit<Known, 'expiresAt'> {
+  const sketch = newSketch()
+  let isSparse = true
+  for (let place = first; place < call.arguments.count; place++) {
+    const other = sketchAt(call, place)
+    if (other === undefined) continue
+    mergeSketch(sketch, other.sketch)
+    isSparse &&= other.isSparse
+  }
+  return { sketch, isSparse }
+}
+
+export function pfdebug(call: Call): void {
+  const { arguments: found, reply } = call
+  const known = sketchAt(call, 2)
+  if (known === undefined) throw new CommandError(noSuchKey)
+  if (found.is(1, 'GETREG')) {
+    reply.array(registerCount)
+    for (let register = 0; register < registerCount; register++) reply.integer(registerAt(known.sketch, register))
+  } else if (found.is(1, 'ENCODING')) reply.status(known.isSparse ? 'sparse' : 'dense')
+  else if (found.is(1, 'TODENSE')) {
+    if (known.isSparse) writeSketch(call, 2, { ...known, isSparse: false })
+    reply.integer(known.isSparse ? 1 : 0)
+  } else throw new CommandError(`ERR Unknown PFDEBUG subcommand '${found.text(1)}'`)
+}
+
+/** Elements that the self test adds: a tenth of a second's work. */
+const testedElements = 10_000
+/** Of the estimate, for so many registers. */
+const standardError = 1.04 / Math.sqrt(registerCount)
+
+/** Counts elements of a known number, and has both forms of the sketch agree. */
+export function pfselftest({ reply }: Call): void {
+  const sketch = newSketch()
+  for (let count = 1; count <= testedElements; count++) {
+    addToSketch(sketch, Buffer.from(`element ${count}`))
+    if (!/^10*$/.test(String(count))) continue
+    const found = estimate(sketch)
+    if (Math.abs(found - count) > Math.ceil(6 * standardError * count)) {
+      throw new CommandError(`TESTFAILED Too big error. card:${count} found:${found}`)
+    }
+    const packed = pack(sketch, sparseBytesMax)
+    const unpacked = packed === undefined ? undefined : unpack(packed)
+    if (packed !== undefined && (unpacked === undefined || !equalBytes(unpacked, sketch))) {
+      throw new CommandError('TESTFAILED dense/sparse disagree')
+    }
+  }
+  reply.ok()
+}

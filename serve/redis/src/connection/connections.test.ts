@@ -1,0 +1,53 @@
+/** Clients that come in crowds, vanish without a word, or take their time. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { encode, startTestServer, TestClient } from '../server/server-suite.ts'
+
+test('a crowd of half-open connections leaves no more behind than the limits say, and goes by the idle rule', async () => {
+  const clientsMax = 300
+  const setup = await startTestServer({ limits: { clientsMax, idleTimeoutMs: 5000 } })
+  const steady = await setup.connect('steady')
+  const bufferBytes = async (): Promise<number> =>
+    Number(/mem_clients_normal:(\d+)/.exec(await steady.call('INFO', 'memory'))?.[1])
+  const before = await bufferBytes()
+  const crowd: TestClient[] = []
+  for (let i = 0; i < 1000; i++) {
+    void setup.network
+      .host('crowd')
+      .connect(setup.server.address)
+      .then((connection) => {
+        const client = new TestClient(connection, setup.pass)
+        client.send(encode(['SET', 'k', 'x'.repeat(1000)]).slice(0, -500))
+        crowd.push(client)
+      })
+  }
+  await setup.pass(100)
+  assert.equal(await steady.call('PING'), '+PONG\r\n')
+  assert.equal(crowd.length, 1000)
+  assert.equal(setup.server.connections, clientsMax)
+  assert.equal(setup.server.stats.connectionsRejected, 1001 - clientsMax)
+
+  setup.network.vanish('crowd')
+  for (let second = 0; second < 8; second++) {
+    await setup.pass(1000)
+    assert.equal(await steady.call('ECHO', second), `$1\r\n${second}\r\n`)
+  }
+  assert.equal(setup.server.connections, 1)
+  assert.ok((await bufferBytes()) <= before, 'their buffers are given back')
+  assert.equal(await (await setup.connect('late')).call('EXISTS', 'k'), ':0\r\n')
+  await setup.close()
+})
+
+test('a client that sends a byte at a time holds nobody up, and gets its answer', async () => {
+  const setup = await startTestServer()
+  const [slow, other] = [await setup.connect(), await setup.connect()]
+  const command = encode(['SET', 'a', 'slow'])
+  for (const [place, byte] of [...command].entries()) {
+    assert.equal(slow.received, '')
+    slow.send(byte)
+    assert.equal(await other.call('ECHO', place), `$${String(place).length}\r\n${place}\r\n`)
+  }
+  assert.equal(slow.received, '+OK\r\n')
+  await setup.close()
+})

@@ -1,0 +1,104 @@
+/**
+ * Who is connected: the clients, and the lanes by which other workers send what theirs ask of this shard.
+ *
+ * What must hold: no two servers of a node give a connection the same number. A server that closes waits for its clients
+ * until a deadline; lanes end with the workers that have them.
+ */
+
+import type { Clock, Connection } from '@orbitkv/runtime'
+import type { Access } from '../access/access.ts'
+import type { Log } from '../core/log.ts'
+import type { RedisStats } from '../core/view.ts'
+import type { RequestParser } from '../protocol/parser.ts'
+import { Client, type ClientHost } from './client.ts'
+import type { ClientCount } from './client-count.ts'
+import { Sweeper } from './sweeper.ts'
+
+export interface ConnectionsOptions {
+  readonly host: ClientHost
+  readonly clock: Clock
+  readonly access: Access
+  readonly stats: RedisStats
+  readonly log: Log
+  readonly newParser: () => RequestParser
+  /** Of all workers together. */
+  readonly clientCount: ClientCount
+  /** Which of the node's servers this is, and of how many. */
+  readonly shard: number
+  readonly shardCount: number
+}
+
+export class Connections {
+  readonly clients = new Map<number, Client>()
+  readonly #lanes = new Map<number, Client>()
+  readonly #options: ConnectionsOptions
+  readonly #sweeper: Sweeper
+  #nextId: number
+  #allClosed: (() => void) | undefined
+
+  constructor(options: ConnectionsOptions) {
+    const { clock, host, log, shard, stats } = options
+    this.#options = options
+    this.#nextId = shard + 1
+    this.#sweeper = new Sweeper({
+      clock,
+      limits: host.limits,
+      clients: this.clients,
+      onCut: (client, reason) => {
+        stats.connectionsCut++
+        log('debug', `connection ${client.id} ${reason}: cut`)
+      },
+    })
+  }
+
+  /** From now on those are cut that break a rule. */
+  start(): void {
+    this.#sweeper.start()
+  }
+
+  welcome(connection: Connection): void {
+    const client = this.#newClient(connection, false)
+    client.user = this.#options.access.newcomer
+    this.clients.set(client.id, client)
+    this.#options.clientCount.add(1)
+  }
+
+  acceptLane(connection: Connection): void {
+    const lane = this.#newClient(connection, true)
+    this.#lanes.set(lane.id, lane)
+  }
+
+  /** A client or a lane. */
+  find(id: number): Client | undefined {
+    return this.clients.get(id) ?? this.#lanes.get(id)
+  }
+
+  /** Its stream is closed. */
+  forget(client: Client): void {
+    if (client.isLane) this.#lanes.delete(client.id)
+    else if (this.clients.delete(client.id)) this.#options.clientCount.add(-1)
+    if (this.clients.size === 0) this.#allClosed?.()
+  }
+
+  /** Lets every client have the answers to what it sent, then closes; cuts who is left after `deadlineMs`. */
+  async close(deadlineMs: number): Promise<void> {
+    this.#sweeper.stop()
+    if (this.clients.size === 0) return
+    const allClosed = new Promise<void>((resolve) => {
+      this.#allClosed = resolve
+    })
+    const deadline = this.#options.clock.after(deadlineMs, () => {
+      for (const client of [...this.clients.values()]) client.cut()
+    })
+    for (const client of [...this.clients.values()]) client.leave()
+    await allClosed
+    deadline.cancel()
+  }
+
+  #newClient(connection: Connection, isLane: boolean): Client {
+    const { clock, host, newParser, shardCount } = this.#options
+    const id = this.#nextId
+    this.#nextId += shardCount
+    return new Client(id, connection, newParser(), clock.now(), host, isLane)
+  }
+}

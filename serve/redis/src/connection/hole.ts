@@ -1,0 +1,212 @@
+/**
+ * A place in a client's replies for one that is made elsewhere, and the order in which a client's replies leave.
+ *
+ * A hole lies among the slices of its turn like a reply (protocol/output.ts), so the gate lets it go in its place. What
+ * the gate lets go behind a hole that is still open waits here.
+ *
+ * What must hold: replies leave in the order of their commands, whichever worker makes them. `parts` begins with an open
+ * hole, or is empty; the inbox is emptied before anybody else may send to a client.
+ */
+
+import { assert } from '@orbitkv/base'
+import type { Command } from '../core/command.ts'
+import type { SliceSource } from '../protocol/output.ts'
+import type { ReplyOwner } from '../protocol/reply.ts'
+import type { Inbox } from './inbox.ts'
+
+/** What holes need of a client. */
+export interface HoleClient extends ReplyOwner {
+  readonly isClosed: boolean
+  readonly database: number
+  readonly lastCommand: Command | undefined
+  /** Sends `chunk.bytes[start, end)`, behind what is being sent, and releases the chunk. */
+  emit(chunk: SliceSource, start: number, end: number): void
+  /** Something came, or nothing will: it may go on with its commands. */
+  goOn(): void
+}
+
+const noBytes = new Uint8Array(0)
+
+export class Hole implements Sink, SliceSource {
+  readonly bytes = noBytes
+  slices = 0
+  readonly #order: ReplyOrder
+  readonly #onFilled: (() => void) | undefined
+  /** Its command changes something, so its reply is hardly ever large. */
+  readonly isOfWrite: boolean
+  /** What came while replies before it were open; it counts as output of the client. */
+  readonly pieces: Uint8Array[] = []
+  isFilled = false
+  /** The client does not want it: CLIENT REPLY, or it is gone. */
+  isDropped = false
+  bytesReceived = 0
+
+  constructor(order: ReplyOrder, isOfWrite: boolean, onFilled?: () => void) {
+    this.#order = order
+    this.isOfWrite = isOfWrite
+    this.#onFilled = onFilled
+  }
+
+  /** Taken back before it was let go. */
+  release(): void {
+    this.isDropped = true
+    this.#order.owed--
+  }
+
+  feed(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
+    this.bytesReceived += end - start
+    if (!this.isDropped) this.#order.feed(this, bytes, start, end)
+    if (!isLast) return
+    this.isFilled = true
+    this.#order.filled(this)
+    this.#onFilled?.()
+  }
+
+  fail(error: Error): void {
+    this.#order.fail(error)
+  }
+}
+
+type Part = Hole | { readonly chunk: SliceSource; readonly start: number; readonly end: number }
+
+/**
+ * What a reply that is still to come is reckoned to take, before any came. For a command that only reads, `readReserveBytes` are added however
+ * small the last replies were, since the next may be large: so 32 of them are under way at most, and who reads none of them holds no more than that.
+ */
+const replyBytesAtFirst = 128 * 1024
+const replyBytesMin = 64
+const readReserveBytes = 32 * 1024
+
+export class ReplyOrder {
+  /** Holes that are open. */
+  open = 0
+  /** Holes whose reply has not left: a filled one, too, may wait for the disk with the replies of its turn. */
+  owed = 0
+  readonly #client: HoleClient
+  readonly #inbox: Inbox
+  readonly #parts: Part[] = []
+  /** Open holes of commands that may read much. */
+  #openReads = 0
+  /** The reply to one of them has told how large they may be. */
+  #hasRead = false
+  /** By which lanes the last command went. */
+  #protocol = 0
+  #database = 0
+  /** How large a reply is to be expected: the larger of the last, and three quarters of what was expected before. */
+  #replyBytes = replyBytesAtFirst
+
+  constructor(client: HoleClient, inbox: Inbox) {
+    this.#client = client
+    this.#inbox = inbox
+  }
+
+  /** What the open holes may bring. The first read goes alone: several replies as large as they may be are more than a client may be owed. */
+  get expectedBytes(): number {
+    if (this.#openReads > 0 && !this.#hasRead) return Number.POSITIVE_INFINITY
+    return this.open * this.#replyBytes + this.#openReads * readReserveBytes
+  }
+
+  /** The next command would go by other lanes than those that are under way, and might overtake them. */
+  get mayOvertake(): boolean {
+    const { protocol, database } = this.#client
+    return this.open > 0 && (protocol !== this.#protocol || database !== this.#database)
+  }
+
+  newHole(onFilled?: () => void): Hole {
+    const { database, lastCommand, protocol } = this.#client
+    const isOfWrite = lastCommand?.isWrite === true
+    this.open++
+    this.owed++
+    if (!isOfWrite) this.#openReads++
+    this.#protocol = protocol
+    this.#database = database
+    return new Hole(this, isOfWrite, onFilled)
+  }
+
+  /** Takes what the gate lets go, unless it may go out at once. */
+  takes(chunk: SliceSource, start: number, end: number): boolean {
+    if (chunk instanceof Hole) {
+      chunk.slices--
+      this.#parts.push(chunk)
+      this.#drain()
+      this.#inbox.flush()
+      return true
+    }
+    if (this.#parts.length === 0) return false
+    this.#parts.push({ chunk, start, end })
+    return true
+  }
+
+  feed(hole: Hole, bytes: Uint8Array, start: number, end: number): void {
+    if (this.#client.isClosed) return
+    if (this.#parts[0] === hole) this.#inbox.add(this.#client, bytes, start, end)
+    else {
+      hole.pieces.push(bytes.slice(start, end))
+      this.#inbox.keep(this.#client, end - start)
+    }
+  }
+
+  filled(hole: Hole): void {
+    this.open--
+    if (!hole.isOfWrite) {
+      this.#openReads--
+      this.#hasRead = true
+    }
+    assert(this.open >= 0, 'a hole is filled once')
+    this.#replyBytes = Math.max(hole.bytesReceived, (this.#replyBytes * 3) >> 2, replyBytesMin)
+    if (this.#parts[0] === hole) this.#drain()
+    if (this.open === 0 || hole.isDropped) this.#inbox.wake(this.#client)
+  }
+
+  fail(error: Error): void {
+    if (!this.#client.isClosed) this.#inbox.giveUp(this.#client, error)
+  }
+
+  /** The client is gone. */
+  drop(): void {
+    for (const part of this.#parts.splice(0)) {
+      if (part instanceof Hole) {
+        this.#takePieces(part)
+        part.isDropped = true
+      } else this.#release(part.chunk, part.end - part.start)
+    }
+  }
+
+  /** Lets go what is not behind an open hole. */
+  #drain(): void {
+    let gone = 0
+    for (const part of this.#parts) {
+      if (part instanceof Hole) {
+        const { isDropped } = part
+        for (const piece of this.#takePieces(part)) {
+          if (!isDropped) this.#inbox.add(this.#client, piece, 0, piece.length)
+        }
+        if (!part.isFilled) break
+        this.owed--
+      } else {
+        this.#inbox.add(this.#client, part.chunk.bytes, part.start, part.end)
+        this.#release(part.chunk, part.end - part.start)
+      }
+      gone++
+    }
+    this.#parts.splice(0, gone)
+  }
+
+  #takePieces(hole: Hole): Uint8Array[] {
+    const pieces = hole.pieces.splice(0)
+    for (const piece of pieces) this.#client.outputBytes -= piece.length
+    return pieces
+  }
+
+  #release(chunk: SliceSource, bytes: number): void {
+    this.#client.outputBytes -= bytes
+    chunk.release()
+  }
+}
+
+/** Who gets a reply. */
+export interface Sink {
+  /** A part of it; the bytes are valid during the call. */
+  feed(bytes: Uint8Array, start: number, end: number, isLast: boolean): void
+  fail(error: Error): void
+}

@@ -1,0 +1,119 @@
+/** The services that commands call. The folders above implement them, and server/ wires them together. */
+
+import type { AccessLimits, Denial, DenialLog, User, Users } from '@orbitkv/access'
+import type { Network } from '@orbitkv/runtime'
+import type { WatchOptions } from '@orbitkv/store'
+import type { Arguments } from '../protocol/arguments.ts'
+import type { Call, Command } from './command.ts'
+import type { EventClass } from './event-classes.ts'
+import type { Session, TrackingMode } from './session.ts'
+
+/** Implemented in access/access.ts. Methods that return a string return the error reply, or undefined to allow. */
+export interface AccessControl {
+  readonly users: Users
+  readonly denials: DenialLog
+  readonly denied: DenialCounts
+  readonly limits: AccessLimits
+  readonly file: UsersFile | undefined
+  readonly isOpenToAll: boolean
+  readonly newcomer: User
+  limitsChanged(): void
+  logIn(session: Session, name: string, password: Uint8Array, command: 'AUTH' | 'HELLO'): string | undefined
+  refusal(command: Command, call: Call): string | undefined
+  refusalInTransaction(command: Command, call: Call): string | undefined
+  refusalInScript(command: Command, call: Call): string | undefined
+  refusalAfterWait(command: Command, call: Call): string | undefined
+  allowsAlways(user: User, fullName: string): boolean
+  denialOf(user: User, command: Command, found: Arguments, offset?: number): Denial | undefined
+}
+
+/** Implemented in scripts/scripts.ts. */
+export interface ScriptRunner {
+  mayRunAll: boolean
+  readonly isRunning: boolean
+  readonly bytes: number
+  readonly count: number
+  find(digest: string): Script | undefined
+  load(source: Uint8Array, isForGood: boolean): Script
+  flush(): void
+  run(call: Call, script: Script, first: number, keyCount: number, mayWrite: boolean): void
+}
+
+/** Keyspace notifications; implemented in notifications/notifications.ts. */
+export interface KeyEvents {
+  readonly isOn: boolean
+  readonly classes: string
+  change(text: string): (() => void) | string
+  began(call: Call): void
+  note(call: Call, kind: EventClass, name: string, key: Uint8Array): void
+  ended(command: Command, call: Call): void
+  failed(call: Call): void
+}
+
+/** CLIENT TRACKING; implemented in notifications/tracking.ts. */
+export interface KeyTracking {
+  readonly counts: { clients: number; keys: number; items: number; prefixes: number }
+  begin(session: Session, mode: TrackingMode): void
+  forget(session: Session): void
+  began(call: Call): void
+  ended(command: Command, call: Call): void
+  replaced(): void
+}
+
+/** ORBIT.WATCH; implemented in notifications/change-streams.ts. */
+export interface ChangeFeeds {
+  open(session: Session, keyspace: number, interest: WatchOptions): number
+  close(session: Session, id: number): boolean
+  forget(session: Session): void
+}
+
+/** Where users are kept; text in which each character is a byte. */
+export interface UsersFile {
+  readonly path: string
+  /** Empty where there is no file yet. */
+  read(): string
+  /** Whole or not at all. */
+  write(text: string): void
+}
+
+/** How often each kind of denial happened. */
+export interface DenialCounts {
+  auth: number
+  command: number
+  key: number
+  channel: number
+  rate: number
+}
+
+export interface Script {
+  /** 40 small hexadecimal digits. */
+  readonly digest: string
+  /** Without its first line where that is a shebang; the line's end stays, so that lines keep their numbers. */
+  readonly text: Uint8Array
+  /** What it takes in memory, about, for the limit on all scripts. */
+  readonly bytes: number
+  /** Undefined where it has no shebang line. */
+  readonly flags: ReadonlySet<string> | undefined
+}
+
+/** A port for TLS beside the plain one, or in its place. */
+export interface TlsDoor {
+  /** Encrypts (`createTlsNetwork` of @orbitkv/runtime). */
+  readonly network: Network
+  /** 0 takes a free one. */
+  readonly port: number
+  /** There is no plain port. */
+  readonly isOnly: boolean
+  /** The settings by their Redis names: `tls-cert-file` and its kin. */
+  readonly settings: () => Readonly<Record<string, string>>
+  /** Reads the files again, with other values for some settings; returns what puts them into force. Throws where they cannot be used. */
+  readonly prepare: (settings: Readonly<Record<string, string>>) => () => void
+}
+
+/** A store that tests may treat as DEBUG has it. */
+export interface DebugStore {
+  /** Whether keys are deleted by themselves when their time is over; nobody sees them in either case. */
+  removesExpired: boolean
+  /** Closes the store and opens it from its files, while no client runs a command. */
+  reload?(): Promise<void>
+}

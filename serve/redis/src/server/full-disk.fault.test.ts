@@ -1,0 +1,61 @@
+/** A disk that is full: what grows is refused by name, everything else goes on, and once there is room so do writes. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Random, seedsFor } from '@orbitkv/base'
+import { contentsOf } from '../collections/contents-suite.ts'
+import { RandomCommands } from './random-commands-suite.ts'
+import { encode, startTestServer } from './server-suite.ts'
+
+const fresh = Number(process.env.ORBIT_FUZZ_SEEDS ?? 1)
+const valueBytes = 200_000
+const smallerBytes = [20_000, 2000, 200]
+const capacityBytes = 60_000_000
+const reserveBytes = 4_000_000
+const commandCount = 1500
+/** What would make room. */
+const emptying = new Set(['flushall', 'flushdb', 'swapdb'])
+
+for (const seed of seedsFor('redis full disk', { kept: [400637482], fresh })) {
+  test(`a full disk stops what grows and nothing else, and writes go on by themselves, ORBIT_SEED=${seed}`, async () => {
+    const setup = await startTestServer({ seed, capacityBytes, reserveBytes, historyMs: 0 })
+    const client = await setup.connect()
+    const large = 'x'.repeat(valueBytes)
+    let filled = 0
+    while ((await client.call('SET', `large:${filled}`, large)) === '+OK\r\n') filled++
+    assert.ok(filled > 50, `${filled} values`)
+    assert.match(client.received, /^-MISCONF no space left/)
+    // What was too little for a large value has room for many commands.
+    for (const rest of smallerBytes) {
+      const small = 'x'.repeat(rest)
+      for (let i = 0; (await client.call('SET', `${rest}:${i}`, small)) === '+OK\r\n'; ) i++
+    }
+
+    const random = new Random(seed)
+    const commands = new RandomCommands(
+      random,
+      ({ isWrite, flags, name }) => isWrite && !flags.includes('blocking') && !emptying.has(name),
+    )
+    let refused = 0
+    for (let count = 0; count < commandCount; count++) {
+      const command = commands.next()
+      const reply = await client.say(encode(command), 5)
+      if (reply.startsWith('-MISCONF')) refused++
+      else assert.notEqual(reply, '', JSON.stringify(command))
+    }
+    assert.ok(refused > 0, 'some were refused')
+    contentsOf(setup.store.owner)
+    assert.equal(await client.call('STRLEN', 'large:0'), `:${valueBytes}\r\n`)
+
+    for (let i = 0; i < filled / 2; i++) assert.equal(await client.call('DEL', `large:${i}`), ':1\r\n')
+    let reply = ''
+    for (let waited = 0; reply !== '+OK\r\n' && waited < 60; waited++) {
+      await setup.pass(1000)
+      reply = await client.call('SET', 'large:0', large)
+    }
+    assert.equal(reply, '+OK\r\n', 'there is room again')
+    const faults = setup.log.filter(({ level }) => level === 'error')
+    assert.deepEqual(faults, [])
+    await setup.close()
+  })
+}

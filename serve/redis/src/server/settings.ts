@@ -1,0 +1,173 @@
+/**
+ * Settings by the names that Redis has for them: what CONFIG GET tells, and what CONFIG SET may change while the server runs.
+ *
+ * Three kinds: those that mean something here and can be changed; those that are given at the start; and those that tools set by
+ * habit and that mean nothing here, which are kept and told again.
+ *
+ * What must hold: a CONFIG SET of several changes all of them, or none.
+ */
+
+import type { Durability } from '@orbitkv/store'
+import { compactSettings } from '../collections/compact-limits.ts'
+import { databaseCount } from '../collections/keyspaces.ts'
+import { sparseBytesMax } from '../commands/types/hyperloglogs.ts'
+import type { RedisLimits } from '../config.ts'
+import { fixed, integer, type Setting, type Settings } from '../core/setting.ts'
+import type { ServerView } from '../core/view.ts'
+import { limitSettings } from './limit-settings.ts'
+
+/** What a server and its limits have as settings, by name. */
+export function settingsOf(server: ServerView, limits: RedisLimits): Settings {
+  const { timings } = server
+  const { monitor, slowLog } = timings
+  const settings = new Map<string, Setting>(Object.entries(keptSettings()))
+  settings.set('appendfsync', syncSetting(server))
+  for (const [name, limit] of compactSettings) {
+    settings.set(name, {
+      get: () => server.compactLimits[limit],
+      change: integer(0, Number.MAX_SAFE_INTEGER, (value) => {
+        server.compactLimits[limit] = value
+      }),
+    })
+  }
+  for (const [name, get] of Object.entries(fixedSettings(server))) settings.set(name, fixed(get))
+  for (const [name, setting] of Object.entries(limitSettings(server, limits))) settings.set(name, setting)
+  // Another name of it. No script is ended by it, here or in Redis: that is `script-ms`.
+  settings.set('lua-time-limit', settings.get('busy-reply-threshold') as Setting)
+  settings.set('slowlog-log-slower-than', {
+    get: () => timings.slowerThanMicroseconds,
+    change: integer(-1, Number.MAX_SAFE_INTEGER, (microseconds) => {
+      timings.slowerThanMicroseconds = microseconds
+    }),
+  })
+  settings.set('slowlog-max-len', {
+    get: () => slowLog.entriesMax,
+    change: integer(0, slowLogEntriesMax, (entries) => {
+      slowLog.entriesMax = entries
+    }),
+  })
+  settings.set('notify-keyspace-events', {
+    get: () => server.notifications.classes,
+    change: (classes) => server.notifications.change(classes),
+  })
+  settings.set('stream-node-max-entries', {
+    get: () => server.streamNodeEntries,
+    change: integer(0, Number.MAX_SAFE_INTEGER, (entries) => {
+      server.streamNodeEntries = entries
+    }),
+  })
+  settings.set('maxmemory', {
+    get: () => server.memoryLimit.bytesMax,
+    change: (text) => server.memoryLimit.changeBytes(text),
+  })
+  settings.set('maxmemory-policy', {
+    get: () => server.memoryLimit.policy,
+    change: (text) => server.memoryLimit.changePolicy(text),
+  })
+  settings.set('min-replicas-to-write', {
+    get: () => server.conditions.replicasMin,
+    change: integer(0, replicasMax, (replicas) => {
+      server.conditions.replicasMin = replicas
+    }),
+  })
+  settings.set('latency-monitor-threshold', {
+    get: () => monitor.thresholdMs,
+    change: integer(0, Number.MAX_SAFE_INTEGER, (ms) => {
+      monitor.thresholdMs = ms
+    }),
+  })
+  return settings
+}
+
+/** The largest number that Redis takes for them. */
+const replicasMax = 2 ** 31 - 1
+
+/** Entries of the slow log are in memory: some KiB each at most. */
+const slowLogEntriesMax = 100_000
+
+/** What replies wait for, by the names of Redis. */
+const syncs: ReadonlyMap<string, Durability> = new Map([
+  ['always', 'always'],
+  ['everysec', 'interval'],
+  ['no', 'none'],
+])
+
+function syncSetting(server: ServerView): Setting {
+  return {
+    get: () => {
+      const durability = server.gate.durability ?? server.facts().store.durability
+      return [...syncs].find(([, its]) => its === durability)?.[0] ?? ''
+    },
+    change: (text) => {
+      const durability = syncs.get(text.toLowerCase())
+      if (durability === undefined) return `argument(s) must be one of the following: ${[...syncs.keys()].join(', ')}`
+      return () => {
+        server.gate.durability = durability
+      }
+    },
+  }
+}
+
+/** Settings of Redis that tools ask for, as they are here. */
+function fixedSettings(server: ServerView): Record<string, () => string | number> {
+  return {
+    appendonly: () => (server.facts().store.durability === 'none' ? 'no' : 'yes'),
+    bind: () => server.address.host,
+    'cluster-enabled': () => 'no',
+    daemonize: () => 'no',
+    databases: () => databaseCount,
+    'hll-sparse-max-bytes': () => sparseBytesMax,
+    dir: () => server.facts().store.path,
+    port: () => server.address.port,
+    replicaof: () => '',
+    slaveof: () => '',
+  }
+}
+
+/** What tools and tests set by habit, with what Redis has at first. */
+const kept: Readonly<Record<string, string | number>> = {
+  activedefrag: 'no',
+  'active-expire-effort': 1,
+  'aof-use-rdb-preamble': 'yes',
+  'auto-aof-rewrite-percentage': 100,
+  'busy-reply-threshold': 5000,
+  'close-on-oom': 'yes',
+  hz: 10,
+  'key-load-delay': 0,
+  'lazyfree-lazy-eviction': 'no',
+  'lazyfree-lazy-expire': 'no',
+  'lazyfree-lazy-server-del': 'no',
+  'lazyfree-lazy-user-del': 'no',
+  'lazyfree-lazy-user-flush': 'no',
+  'lfu-decay-time': 1,
+  'lfu-log-factor': 10,
+  'list-compress-depth': 0,
+  'list-max-listpack-size': -2,
+  'list-max-ziplist-size': -2,
+  loglevel: 'notice',
+  'maxmemory-samples': 5,
+  'rdb-key-save-delay': 0,
+  'repl-backlog-size': 1_048_576,
+  'repl-ping-replica-period': 10,
+  'replica-serve-stale-data': 'yes',
+  save: '',
+  'stop-writes-on-bgsave-error': 'yes',
+  'stream-node-max-bytes': 4096,
+  'tcp-keepalive': 300,
+}
+
+/** For tests of Redis. */
+const hidden = new Set(['key-load-delay', 'rdb-key-save-delay'])
+
+/** Longer values of what is only kept are refused. */
+const keptCharsMax = 4096
+
+function keptSettings(): Record<string, Setting> {
+  const values = new Map(Object.entries(kept))
+  const settingOf = (name: string): Setting => ({
+    get: () => values.get(name) as string | number,
+    isHidden: hidden.has(name),
+    change: (value) => (value.length > keptCharsMax ? 'argument is too long' : () => void values.set(name, value)),
+  })
+  return Object.fromEntries(Object.keys(kept).map((name) => [name, settingOf(name)]))
+}
