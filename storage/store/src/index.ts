@@ -25,6 +25,7 @@ export type {
   TypedRange,
 } from './keyspaces/types.ts'
 export type * from './leases/types.ts'
+export type * from './replication/types.ts'
 export { EngineStore, type EngineStoreOptions } from './store.ts'
 export { type Transaction, type TransactOptions, transactionLimits } from './transactions/types.ts'
 export * from './types.ts'

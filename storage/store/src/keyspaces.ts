@@ -11,6 +11,7 @@ export const leasedKeyspace = 3
 export const historyKeyspace = 4
 /** The directory of named keyspaces and indexes (keyspaces/directory.ts). */
 export const directoryKeyspace = 16
-// 32 to 34 hold the collections of the Redis front (serve/redis/src/collections/keyspaces.ts).
+/** Whether a keyspace holds elements of Redis collections. */
+export const isCollectionKeyspace = (id: number): boolean => id >= 32 && id <= 159
 /** The first number that a named keyspace, or an index, may have. */
 export const namedKeyspaceMin = 1024

@@ -71,7 +71,7 @@ export class StoreOwner implements Owner {
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {
-    return this.#engine.count(keyspace, { ...range, at: latest })
+    return this.#engine.count(keyspace, { ...range, at: range.at ?? latest })
   }
 
   random(keyspace: Keyspace): RecordView | undefined {

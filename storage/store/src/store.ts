@@ -34,7 +34,7 @@ import { StoreKeyspace } from './keyspaces/keyspace.ts'
 import { Keyspaces } from './keyspaces/keyspaces.ts'
 import { shown } from './keyspaces/schema.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
-import { defaultKeyspace, directoryKeyspace, leasedKeyspace, namedKeyspaceMin } from './keyspaces.ts'
+import { defaultKeyspace, isCollectionKeyspace, leasedKeyspace } from './keyspaces.ts'
 import { StoreLeases } from './leases/leases.ts'
 import type { Leases } from './leases/types.ts'
 import { checkOptions, leaseOf } from './options.ts'
@@ -109,7 +109,7 @@ export class EngineStore extends StoreReader implements Store {
     this.#config = config
     this.#committer = new Committer(engine, clock, config)
     this.#due = new DueIndex(engine)
-    this.#hasTagged = engine.keyspaces().some((id) => id > directoryKeyspace && id < namedKeyspaceMin)
+    this.#hasTagged = engine.keyspaces().some(isCollectionKeyspace)
     const randomUint32 = options.randomUint32 ?? realRandomUint32
     this.#randomUint32 = randomUint32
     // What reads the store comes first: where that fails, no timer is left behind.
@@ -367,7 +367,7 @@ export class EngineStore extends StoreReader implements Store {
         throw engineErrors.key_too_large({ bytes: keyEnd - keyStart, max: userKeyBytesMax })
       }
       if (lease !== 0 && kind === 'put') this.#leases.assertHeld(lease)
-      if (tag !== 0) this.#hasTagged = true
+      if (tag !== 0 && (keyspace === defaultKeyspace || isCollectionKeyspace(keyspace))) this.#hasTagged = true
       else if (this.#hasTagged && joining === undefined && keyspace === defaultKeyspace)
         this.#assertUntagged(changes[i] as Change, now)
       if (expiresAt > 0 && expiresAt < firstDue) firstDue = expiresAt

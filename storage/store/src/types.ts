@@ -9,6 +9,7 @@ import type { CacheSettings, CacheStats } from './cache/types.ts'
 import type { PinStats } from './history.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
 import type { Leases } from './leases/types.ts'
+import type { AckLevel } from './replication/types.ts'
 import type { Transaction, TransactOptions } from './transactions/types.ts'
 import type { Watch, WatchChange, Watcher, WatchOptions } from './watch/types.ts'
 
@@ -266,5 +267,5 @@ export interface Owner {
    * Calls `done` once everything appended so far is published at the durability asked for (the store's own if
    * absent), perhaps before it returns; with an error if that failed, in which case the store takes no more writes.
    */
-  settle(done: (error?: Error) => void, durability?: Durability): void
+  settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void
 }
