@@ -1,0 +1,39 @@
+/** A call to a service on a shard. Requests and values are plain data that survives structured cloning. */
+
+import type { SlotMap } from './slot-map.ts'
+
+/**
+ * `strong` runs on the leader and is linearizable. The other two are for reads of committed state on any replica:
+ * `session` on one that has reached `minRevision`, `eventual` on any.
+ */
+export type Consistency = 'strong' | 'session' | 'eventual'
+
+/** How many replicas must have a write before it is acknowledged. */
+export type Acknowledgement = 'one' | 'quorum' | 'all'
+
+export interface Call<Request = unknown> {
+  readonly shard: number
+  readonly service: string
+  readonly request: Request
+  readonly consistency: Consistency
+  readonly minRevision: number
+  readonly acknowledgement: Acknowledgement
+}
+
+export interface Reply<Value = unknown> {
+  readonly value: Value
+  /** A revision of the shard that includes all that the call read and wrote: the next `minRevision` of a session. */
+  readonly revision: number
+}
+
+/** Takes calls: a shard host, or a channel to one. */
+export interface Endpoint {
+  call(call: Call): Promise<Reply>
+}
+
+/** Knows where shards are now. */
+export interface Locator {
+  readonly slots: SlotMap
+  /** The shard's leader, or its nearest replica. Undefined while none is known. */
+  locate(shard: number, replica: 'leader' | 'any'): Endpoint | undefined
+}

@@ -1,0 +1,68 @@
+/** Assigns each hash slot to exactly one shard. Immutable: a change is a new map with a higher version. */
+
+import { routingErrors } from './errors.ts'
+import { type SlotRange, slotCount, slotOf, slotsOfShard } from './slots.ts'
+
+/** Shards from this id on own no slots: each belongs to one service. */
+export const serviceShardMin = 0x8000
+/** The shard of the etcd API. */
+export const etcdShard = serviceShardMin
+
+export interface SlotAssignment extends SlotRange {
+  readonly shard: number
+}
+
+export interface SlotMapData {
+  readonly version: number
+  /** In slot order, without gaps or overlaps. */
+  readonly ranges: readonly SlotAssignment[]
+}
+
+export class SlotMap implements SlotMapData {
+  readonly version: number
+  readonly ranges: readonly SlotAssignment[]
+  /** The shards that own slots, ascending. */
+  readonly shards: readonly number[]
+  readonly #shardBySlot = new Uint16Array(slotCount)
+
+  /** Equal runs of slots, as docs/formats/shards-v1.md defines them. */
+  static even(shardCount: number): SlotMap {
+    const ranges = Array.from({ length: shardCount }, (_, shard) => ({ shard, ...slotsOfShard(shard, shardCount) }))
+    return new SlotMap({ version: 1, ranges })
+  }
+
+  /** Throws `routing.bad_slot_map`. */
+  constructor({ version, ranges }: SlotMapData) {
+    let next = 0
+    for (const { first, last, shard } of ranges) {
+      if (first !== next || !Number.isInteger(last) || last < first) {
+        throw routingErrors.bad_slot_map({ problem: `expected a range from slot ${next}, found ${first}-${last}` })
+      }
+      if (!Number.isInteger(shard) || shard < 0 || shard >= serviceShardMin) {
+        throw routingErrors.bad_slot_map({ problem: `shard ${shard} cannot own slots` })
+      }
+      this.#shardBySlot.fill(shard, first, last + 1)
+      next = last + 1
+    }
+    if (next !== slotCount) throw routingErrors.bad_slot_map({ problem: `it has ${next} slots, not ${slotCount}` })
+    this.version = version
+    this.ranges = ranges
+    this.shards = [...new Set(ranges.map(({ shard }) => shard))].sort((a, b) => a - b)
+  }
+
+  shardOfSlot(slot: number): number {
+    return this.#shardBySlot[slot] as number
+  }
+
+  shardOfKey(key: Uint8Array, start = 0, end: number = key.length): number {
+    return this.shardOfSlot(this.shards.length === 1 ? 0 : slotOf(key, start, end))
+  }
+
+  rangesOf(shard: number): SlotAssignment[] {
+    return this.ranges.filter((range) => range.shard === shard)
+  }
+
+  toJSON(): SlotMapData {
+    return { version: this.version, ranges: this.ranges }
+  }
+}

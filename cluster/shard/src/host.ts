@@ -1,0 +1,95 @@
+/**
+ * The shards of one worker and the services that run on them.
+ *
+ * Whoever opens a store attaches it here, attaches it again after each role change, and detaches it before closing it.
+ */
+
+import { assert } from '@orbitkv/base'
+import { type Call, type Endpoint, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
+import type { Clock, Timer } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import { HostedShard, type ShardHostOptions } from './hosted-shard.ts'
+import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
+
+const tickMs = 100
+const standalone: ShardRole = { role: 'leader', epoch: 0 }
+
+export class ShardHost implements Endpoint {
+  readonly router: Router
+  readonly #options: ShardHostOptions
+  readonly #definitions = new Map<string, ServiceDefinition>()
+  readonly #shards = new Map<number, HostedShard>()
+  #timer: Timer
+
+  constructor(options: ShardHostOptions) {
+    this.#options = options
+    this.router = options.router
+    this.#timer = options.clock.after(tickMs, () => this.#tick())
+  }
+
+  /** Starts a service on the shards that are attached now and on those attached later. */
+  register(definition: ServiceDefinition): void {
+    assert(!this.#definitions.has(definition.name), 'service names are unique')
+    this.#definitions.set(definition.name, definition)
+    for (const shard of this.#shards.values()) shard.startService(definition)
+  }
+
+  /** Serves a store in a role. Services of the shard's previous role are stopped, and all are built anew. */
+  attach(id: number, store: Store, role: ShardRole = standalone): void {
+    this.detach(id)
+    const shard = new HostedShard(id, store, role, this.#options)
+    this.#shards.set(id, shard)
+    try {
+      for (const definition of this.#definitions.values()) shard.startService(definition)
+    } catch (error) {
+      this.detach(id)
+      throw error
+    }
+  }
+
+  /** Stops the shard's services. The store stays open. */
+  detach(id: number): void {
+    const shard = this.#shards.get(id)
+    this.#shards.delete(id)
+    shard?.stop()
+  }
+
+  get shards(): Shard[] {
+    return [...this.#shards.values()]
+  }
+
+  shard(id: number): Shard | undefined {
+    return this.#shards.get(id)
+  }
+
+  /** The current instance of a service, for a protocol that calls it directly and gates its own replies. */
+  service<Instance extends Service>(id: number, definition: ServiceDefinition<Instance>): Instance | undefined {
+    return this.#shards.get(id)?.services.get(definition.name) as Instance | undefined
+  }
+
+  call(call: Call): Promise<Reply> {
+    return this.#shards.get(call.shard)?.call(call) ?? Promise.reject(routingErrors.not_leader({ shard: call.shard }))
+  }
+
+  stop(): void {
+    this.#timer.cancel()
+    for (const id of this.#shards.keys()) this.detach(id)
+  }
+
+  #tick(): void {
+    this.#timer = this.#options.clock.after(tickMs, () => this.#tick())
+    for (const shard of this.#shards.values()) shard.tick()
+  }
+}
+
+/** A host whose only shard, 0, is this store. Background failures become process warnings by default. */
+export function hostStore(store: Store, clock: Clock, onError: ShardHostOptions['onError'] = warn): ShardHost {
+  const router = new Router({ slots: SlotMap.even(1), locate: () => host }, clock)
+  const host: ShardHost = new ShardHost({ clock, router, onError })
+  host.attach(0, store)
+  return host
+}
+
+function warn(error: unknown): void {
+  process.emitWarning(error instanceof Error ? error : String(error))
+}

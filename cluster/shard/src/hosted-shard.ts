@@ -1,0 +1,129 @@
+/**
+ * One shard in one role and epoch, with its services and the reply gate. Used by host.ts only.
+ *
+ * Invariant: no result of a strong call leaves before the store has committed all that the call could have seen.
+ */
+
+import { setMaxListeners } from 'node:events'
+import {
+  type Acknowledgement,
+  type Call,
+  type Reply,
+  type Router,
+  routingErrors,
+  serviceShardMin,
+} from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
+
+export interface ShardHostOptions {
+  readonly clock: Clock
+  readonly router: Router
+  /** Receives failures of background work. */
+  readonly onError: (error: unknown, shard: number) => void
+}
+
+export class HostedShard implements Shard {
+  readonly id: number
+  readonly store: Store
+  readonly role: ShardRole['role']
+  readonly epoch: number
+  readonly clock: Clock
+  readonly router: Router
+  readonly signal: AbortSignal
+  readonly services = new Map<string, Service>()
+  readonly #onError: ShardHostOptions['onError']
+  readonly #lifetime = new AbortController()
+  /** The commits that calls of the current turn share. */
+  readonly #nextCommits = new Map<Acknowledgement, Promise<void>>()
+
+  constructor(id: number, store: Store, { role, epoch }: ShardRole, options: ShardHostOptions) {
+    this.id = id
+    this.store = store
+    this.role = role
+    this.epoch = epoch
+    this.clock = options.clock
+    this.router = options.router
+    this.#onError = options.onError
+    this.signal = this.#lifetime.signal
+    // Every long poll listens to it.
+    setMaxListeners(0, this.signal)
+  }
+
+  startService(definition: ServiceDefinition): void {
+    const belongsHere = definition.shard === undefined ? this.id < serviceShardMin : definition.shard === this.id
+    if (!belongsHere || (this.role === 'follower' && definition.onFollowers !== true)) return
+    this.store.owner.beginTurn()
+    this.services.set(definition.name, definition.start(this))
+  }
+
+  async call(call: Call): Promise<Reply> {
+    const service = this.services.get(call.service)
+    const { owner } = this.store
+    // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
+    const isStrong = call.consistency === 'strong' || call.minRevision > this.store.publishedRevision
+    if (this.role === 'follower' && (isStrong || service === undefined))
+      throw routingErrors.not_leader({ shard: this.id })
+    if (service?.call === undefined) throw routingErrors.no_such_service({ shard: this.id, service: call.service })
+    if (isStrong && call.consistency !== 'strong') return this.call({ ...call, consistency: 'strong' })
+    owner.beginTurn()
+    try {
+      const result = service.call(call.request, call)
+      const value: unknown = result instanceof Promise ? await result : result
+      return { value, revision: isStrong ? owner.revision : this.store.publishedRevision }
+    } finally {
+      this.signal.throwIfAborted()
+      // A refusal reveals state too, so errors wait as well.
+      if (isStrong && !owner.settled) await this.commit(call.acknowledgement)
+    }
+  }
+
+  commit(acknowledgement: Acknowledgement = 'quorum'): Promise<void> {
+    let commit = this.#nextCommits.get(acknowledgement)
+    if (commit === undefined) {
+      commit = this.clock.turn().then(() => {
+        this.#nextCommits.delete(acknowledgement)
+        return this.#settle(acknowledgement)
+      })
+      this.#nextCommits.set(acknowledgement, commit)
+    }
+    return commit
+  }
+
+  tick(): void {
+    const { owner } = this.store
+    const { revision } = owner
+    for (const service of this.services.values()) {
+      if (service.tick === undefined) continue
+      try {
+        owner.beginTurn()
+        service.tick()
+      } catch (error) {
+        this.reportError(error)
+      }
+    }
+    if (owner.revision !== revision) this.commit().catch((error: unknown) => this.reportError(error))
+  }
+
+  reportError(error: unknown): void {
+    // Work that a role change interrupts is expected to fail; the next leader resumes it.
+    if (!this.signal.aborted) this.#onError(error, this.id)
+  }
+
+  stop(): void {
+    this.#lifetime.abort(routingErrors.outcome_unknown({ reason: `shard ${this.id} stopped or changed its leader` }))
+    for (const service of [...this.services.values()].reverse()) service.stop?.()
+  }
+
+  #settle(acknowledgement: Acknowledgement): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.signal.throwIfAborted()
+      const done = (error?: Error): void => {
+        if (error === undefined) resolve()
+        else reject(this.signal.aborted ? this.signal.reason : error)
+      }
+      this.store.owner.settle(done, undefined, acknowledgement)
+    })
+  }
+}
