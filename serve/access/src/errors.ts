@@ -22,5 +22,6 @@ export const accessErrors = defineErrors('access', {
   bad_name: { retry: 'no', text: "Usernames can't contain spaces or null characters" },
   open_parenthesis: { retry: 'no', text: "Unmatched parenthesis in acl selector starting at '{rule}'." },
   bad_rule: { retry: 'no', text: "Error in ACL SETUSER modifier '{rule}': {reason}" },
+  contended: { retry: 'later', text: 'users were changed concurrently {attempts} times; this change was not applied' },
   bad_file: { retry: 'no', text: '{faults}' },
 })

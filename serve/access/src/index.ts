@@ -6,6 +6,7 @@ export { type DenialContext, type DenialEntry, DenialLog, type DenialReason } fr
 export { accessErrors } from './errors.ts'
 export { LoginGuard } from './login-guard.ts'
 export { type RateDenial, Rates } from './rates.ts'
+export { AccessRegistry, type AccessSettings, type SharedUsers, type UsersFile, type UsersVersion } from './registry.ts'
 export type { ChannelUse, KeyUse } from './selector.ts'
 export { bytesOf, textOf } from './text.ts'
 export { type Denial, type Use, User } from './user.ts'

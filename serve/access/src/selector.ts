@@ -39,6 +39,9 @@ export interface ChannelUse extends Span {
   readonly isPattern: boolean
 }
 
+/** A final `*` that is not escaped. Patterns with a character class never qualify: the `*` could be inside it. */
+const endsInWildcard = /^(?:[^\\[]|\\.)*\*$/s
+
 export class Selector {
   commands: CommandSet
   #keys: KeyPattern[] = []
@@ -143,6 +146,14 @@ export class Selector {
       if (glob.matches(use.bytes, use.start, use.end)) return true
     }
     return false
+  }
+
+  /** Whether it allows the command to read every key with this prefix. */
+  allowsPrefix(command: number, prefix: Uint8Array): boolean {
+    if (!this.commands.allows(command, noArgument)) return false
+    const covers = ({ canRead, pattern, glob }: KeyPattern): boolean =>
+      canRead && endsInWildcard.test(pattern) && glob.matches(prefix, 0, prefix.length)
+    return this.#allKeys || this.#keys.some(covers)
   }
 
   allowsChannel({ bytes, start, end, isPattern }: ChannelUse): boolean {

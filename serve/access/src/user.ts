@@ -218,6 +218,11 @@ export class User {
     return undefined
   }
 
+  /** Whether it may use the command to read every key with this prefix: for ranges and watches. */
+  allowsPrefix(command: number, prefix: Uint8Array): boolean {
+    return this.#selectors.some((selector) => selector.allowsPrefix(command, prefix))
+  }
+
   /** Whether a subscription that was allowed still is. */
   allowsChannel(use: ChannelUse): boolean {
     return this.#selectors.some((selector) => selector.allowsChannel(use))

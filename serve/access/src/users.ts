@@ -119,7 +119,8 @@ export class Users {
       if (now === undefined) {
         this.#byName.delete(user.name)
         this.#retire(user)
-      } else user.become(now)
+      } else if (lineOf(user) === lineOf(now)) loaded.delete(user.name)
+      else user.become(now)
     }
     for (const [name, user] of loaded) {
       const kept = this.#byName.get(name) ?? user

@@ -2,9 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, test } from 'node:test'
-import type { AccessLimits } from '@orbitkv/access'
+import type { AccessLimits, UsersFile } from '@orbitkv/access'
 import type { RedisLimits } from '../config.ts'
-import type { UsersFile } from '../core/services.ts'
 import { encode, startTestServer, type TestClient, type TestServer } from '../server/server-suite.ts'
 
 let setup: TestServer

@@ -6,26 +6,27 @@
  * for ACL LOG. No text that leaves here holds a password.
  */
 
+import type { UsersFile } from '@orbitkv/access'
 import {
   type AccessLimits,
-  accessConfig,
+  type AccessRegistry,
   Catalogue,
   type Denial,
   type DenialContext,
-  DenialLog,
+  type DenialLog,
   type DenialReason,
-  LoginGuard,
-  Rates,
+  type LoginGuard,
+  type Rates,
   textOf,
   type User,
-  Users,
+  type Users,
 } from '@orbitkv/access'
 import type { Clock } from '@orbitkv/runtime'
 import type { Call, Command } from '../core/command.ts'
 import { categoriesOf } from '../core/command.ts'
 import { describeClient } from '../core/describe-client.ts'
 import type { Log } from '../core/log.ts'
-import type { DenialCounts, UsersFile } from '../core/services.ts'
+import type { DenialCounts } from '../core/services.ts'
 import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { Uses, usesChannels, usesOf } from './key-uses.ts'
@@ -40,17 +41,8 @@ import {
   wrongPassword,
 } from './refusals.ts'
 
-export interface AccessSettings {
-  /** What differs from the defaults of @orbitkv/access. */
-  readonly limits?: Partial<AccessLimits>
-  readonly file?: UsersFile
-  /** Of the default user; empty or absent for none. A file of users has the last word. */
-  readonly password?: string
-  /** New users may use every channel until a rule says otherwise. */
-  readonly hasChannelsAtFirst?: boolean
-}
-
-export interface AccessOptions extends AccessSettings {
+export interface AccessOptions {
+  readonly registry: AccessRegistry
   readonly commands: Iterable<Command>
   readonly clock: Clock
   readonly log: Log
@@ -59,7 +51,20 @@ export interface AccessOptions extends AccessSettings {
 /** Names and objects in ACL LOG are cut to this, since clients choose them. */
 const shownCharsMax = 128
 
+/** The commands that access rules can name. */
+export function catalogueOf(commands: Iterable<Command>): Catalogue {
+  return new Catalogue(
+    [...commands].map((command) => ({
+      name: command.fullName,
+      classes: categoriesOf(command),
+      isOpen: command.flags.includes('no_auth'),
+      usesChannels: usesChannels(command),
+    })),
+  )
+}
+
 export class Access {
+  readonly registry: AccessRegistry
   readonly users: Users
   readonly denials: DenialLog
   readonly denied: DenialCounts = { auth: 0, command: 0, key: 0, channel: 0, rate: 0 }
@@ -71,46 +76,27 @@ export class Access {
   readonly #log: Log
   readonly #uses = new Uses()
 
-  /** Errors: `access.bad_file`, and those of reading it. */
-  constructor({ commands, clock, log, file, password = '', hasChannelsAtFirst = false, ...options }: AccessOptions) {
-    const limits = accessConfig.parse({ ...options.limits })
-    const all = [...commands]
-    const entries = all.map((command) => ({
-      name: command.fullName,
-      classes: categoriesOf(command),
-      isOpen: command.flags.includes('no_auth'),
-      usesChannels: usesChannels(command),
-    }))
-    const catalogue = new Catalogue(entries)
-    for (const command of all) command.right = catalogue.numberOf(command.fullName) ?? -1
-    this.users = new Users({ catalogue, hasChannelsAtFirst })
-    this.denials = new DenialLog(limits.deniedEntriesMax)
-    this.limits = limits
-    this.file = file
-    this.#guard = new LoginGuard(limits)
-    this.#rates = new Rates(limits)
+  constructor({ registry, commands, clock, log }: AccessOptions) {
+    for (const command of commands) command.right = registry.users.catalogue.numberOf(command.fullName) ?? -1
+    this.registry = registry
+    this.users = registry.users
+    this.denials = registry.denials
+    this.limits = registry.limits
+    this.file = registry.file
+    this.#guard = registry.guard
+    this.#rates = registry.rates
     this.#clock = clock
     this.#log = log
-    if (password !== '') this.users.setDefaultPassword(textOf(Buffer.from(password)))
-    if (file !== undefined) this.#loadFile(file)
-    this.limitsChanged()
-  }
-
-  #loadFile(file: UsersFile): void {
-    const text = file.read()
-    if (text !== '') this.users.load(text)
   }
 
   /** To be called after a change of `limits`. */
   limitsChanged(): void {
-    this.users.isCounted = this.#rates.isOn
-    this.denials.entriesMax = this.limits.deniedEntriesMax
+    this.registry.limitsChanged()
   }
 
   /** Anybody who can connect may run commands: then only this machine may connect (protected mode). */
   get isOpenToAll(): boolean {
-    const { default: user } = this.users
-    return user.isEnabled && user.isOpen
+    return this.registry.isOpenToAll
   }
 
   /** Who a new connection is. */

@@ -1,11 +1,12 @@
 /** ACL: users, their rights, and what was denied. */
 
+import type { UsersFile } from '@orbitkv/access'
 import { bytesOf, commandClasses, type Denial, textOf, type User } from '@orbitkv/access'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { numberAt } from '../core/read-arguments.ts'
-import type { AccessControl, UsersFile } from '../core/services.ts'
+import type { AccessControl } from '../core/services.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'

@@ -86,3 +86,11 @@ export function commandAt(table: CommandTable, found: Arguments, place: number):
   if (command?.byName === undefined || place + 1 >= found.count) return command
   return command.byName.get(found.text(place + 1).toLowerCase())
 }
+
+/** Every command and subcommand. */
+export function* commandsOf(table: CommandTable): Iterable<Command> {
+  for (const command of table.values()) {
+    yield command
+    if (command.byName !== undefined) yield* command.byName.values()
+  }
+}

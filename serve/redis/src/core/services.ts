@@ -1,6 +1,6 @@
 /** The services that commands call. The folders above implement them, and server/ wires them together. */
 
-import type { AccessLimits, Denial, DenialLog, User, Users } from '@orbitkv/access'
+import type { AccessLimits, AccessRegistry, Denial, DenialLog, User, Users, UsersFile } from '@orbitkv/access'
 import type { Network } from '@orbitkv/runtime'
 import type { WatchOptions } from '@orbitkv/store'
 import type { Arguments } from '../protocol/arguments.ts'
@@ -10,6 +10,7 @@ import type { Session, TrackingMode } from './session.ts'
 
 /** Implemented in access/access.ts. Methods that return a string return the error reply, or undefined to allow. */
 export interface AccessControl {
+  readonly registry: AccessRegistry
   readonly users: Users
   readonly denials: DenialLog
   readonly denied: DenialCounts
@@ -65,15 +66,6 @@ export interface ChangeFeeds {
   open(session: Session, keyspace: number, interest: WatchOptions): number
   close(session: Session, id: number): boolean
   forget(session: Session): void
-}
-
-/** Where users are kept; text in which each character is a byte. */
-export interface UsersFile {
-  readonly path: string
-  /** Empty where there is no file yet. */
-  read(): string
-  /** Whole or not at all. */
-  write(text: string): void
 }
 
 /** How often each kind of denial happened. */

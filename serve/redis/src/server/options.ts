@@ -1,9 +1,10 @@
 /** What the front is started with, and what its starter has of it then. */
 
+import type { AccessRegistry, AccessSettings } from '@orbitkv/access'
 import type { Family } from '@orbitkv/metrics'
 import type { Address, Clock, Connection, Network } from '@orbitkv/runtime'
 import type { Owner, Snapshot } from '@orbitkv/store'
-import type { Access, AccessSettings } from '../access/access.ts'
+import type { Access } from '../access/access.ts'
 import type { RedisLimits } from '../config.ts'
 import type { ClientCount } from '../connection/client-count.ts'
 import type { Log } from '../core/log.ts'
@@ -26,6 +27,8 @@ export interface RedisOptions {
   readonly limits?: Partial<RedisLimits>
   readonly tls?: TlsDoor
   readonly access?: AccessSettings
+  /** Users shared with other protocols; takes the place of `access`. */
+  readonly registry?: AccessRegistry
   /** What INFO tells about the store. */
   readonly info: () => ServerFacts
   /** `Store.snapshot`, for ORBIT.AT; without it that is refused. */

@@ -61,6 +61,7 @@ import { Executor } from './executor.ts'
 import { type MachineFacts, redisFamilies } from './families.ts'
 import { nobody } from './nobody.ts'
 import type { RedisOptions, RedisServer } from './options.ts'
+import { createAccessRegistry } from './registry.ts'
 import { settingsOf } from './settings.ts'
 
 /**
@@ -153,7 +154,12 @@ class Server implements RedisServer, ClientHost, ServerView {
     })
     this.gate.onReleased = (facts) => this.timings.released(facts)
     this.#executor = new Executor(this.#table, this.#log)
-    this.access = new Access({ ...options.access, commands: this.commands(), clock, log: this.#log })
+    this.access = new Access({
+      registry: options.registry ?? createAccessRegistry(options.access),
+      commands: this.commands(),
+      clock,
+      log: this.#log,
+    })
     closeOnChange(this.access.users, {
       sessions: () => this.sessions.values(),
       running: () => this.#call.session,

@@ -1,0 +1,130 @@
+/**
+ * A worker's access state, shared by all its protocols: users, login guard, rate limits and the log of denials.
+ *
+ * With several workers or nodes, each registry holds a copy of one versioned text in ACL file format. `update` changes it
+ * by compare-and-swap, so concurrent changes have one order everywhere. Guard, rates and denials stay per worker.
+ */
+
+import type { Catalogue } from './catalogue.ts'
+import { type AccessLimits, accessConfig } from './config.ts'
+import { DenialLog } from './denials.ts'
+import { accessErrors } from './errors.ts'
+import { LoginGuard } from './login-guard.ts'
+import { Rates } from './rates.ts'
+import { textOf } from './text.ts'
+import { Users } from './users.ts'
+
+/** An ACL file, as latin1 text. */
+export interface UsersFile {
+  readonly path: string
+  /** Empty if the file does not exist. */
+  read(): string
+  /** Replaces the file atomically. */
+  write(text: string): void
+}
+
+export interface AccessSettings {
+  /** Overrides of the defaults in config.ts. */
+  readonly limits?: Partial<AccessLimits>
+  readonly file?: UsersFile
+  /** The default user's password; empty or absent for none. The ACL file takes precedence. */
+  readonly password?: string
+  /** Whether new users start with access to all channels. */
+  readonly hasChannelsAtFirst?: boolean
+}
+
+export interface UsersVersion {
+  readonly text: string
+  readonly version: number
+}
+
+/** The authoritative copy of the users. Its owner passes each new version to every registry's `receive`. */
+export interface SharedUsers {
+  /** Undefined until the first change. */
+  read(): Promise<UsersVersion | undefined>
+  /** Stores the text if the version is still the expected one (0: none yet). */
+  swap(text: string, expectedVersion: number): Promise<boolean>
+}
+
+const attemptsMax = 64
+
+export class AccessRegistry {
+  readonly users: Users
+  readonly guard: LoginGuard
+  readonly rates: Rates
+  readonly denials: DenialLog
+  readonly limits: AccessLimits
+  readonly file: UsersFile | undefined
+  /** Undefined while this is the only registry. */
+  shared: SharedUsers | undefined
+  #version = 0
+  #lastUpdate: Promise<unknown> = Promise.resolve()
+
+  /** Throws `config.invalid`, `access.bad_file`, or the error of reading the file. */
+  constructor(catalogue: Catalogue, { limits, file, password = '', hasChannelsAtFirst = false }: AccessSettings = {}) {
+    this.limits = accessConfig.parse({ ...limits })
+    this.users = new Users({ catalogue, hasChannelsAtFirst })
+    this.guard = new LoginGuard(this.limits)
+    this.rates = new Rates(this.limits)
+    this.denials = new DenialLog(this.limits.deniedEntriesMax)
+    this.file = file
+    if (password !== '') this.users.setDefaultPassword(textOf(Buffer.from(password)))
+    const text = file?.read() ?? ''
+    if (text !== '') this.users.load(text)
+    this.limitsChanged()
+  }
+
+  /** Whether clients need no password. Listeners then accept only loopback clients. */
+  get isOpenToAll(): boolean {
+    return this.users.default.isEnabled && this.users.default.isOpen
+  }
+
+  get current(): UsersVersion {
+    return { text: this.users.lines.join('\n'), version: this.#version }
+  }
+
+  /** Must be called after a change to `limits`. */
+  limitsChanged(): void {
+    this.users.isCounted = this.rates.isOn
+    this.denials.entriesMax = this.limits.deniedEntriesMax
+  }
+
+  /** Changes users on every worker and node, atomically. `change` gets a draft, and runs again after a conflict. */
+  update<Result>(change: (users: Users) => Result): Promise<Result> {
+    const update = this.#lastUpdate.then(() => this.#update(change))
+    this.#lastUpdate = update.catch(() => {})
+    return update
+  }
+
+  /** Applies a version of the shared users, unless a later one has arrived. */
+  receive({ text, version }: UsersVersion): void {
+    if (version <= this.#version) return
+    this.users.load(text)
+    this.#version = version
+  }
+
+  async #update<Result>(change: (users: Users) => Result): Promise<Result> {
+    const { shared } = this
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const base = shared === undefined ? undefined : await shared.read()
+      const draft = this.#parse((base ?? this.current).text)
+      const result = change(draft)
+      if (draft.get('') !== undefined) throw accessErrors.bad_name()
+      const text = draft.lines.join('\n')
+      // A text that does not load must never reach the other registries.
+      this.#parse(text)
+      if (shared === undefined) this.users.load(text)
+      else if (await shared.swap(text, base?.version ?? 0)) this.receive((await shared.read()) ?? this.current)
+      else continue
+      return result
+    }
+    throw accessErrors.contended({ attempts: attemptsMax })
+  }
+
+  #parse(text: string): Users {
+    const { catalogue, hasChannelsAtFirst } = this.users
+    const users = new Users({ catalogue, hasChannelsAtFirst })
+    users.load(text)
+    return users
+  }
+}
