@@ -1,5 +1,8 @@
 /** Text as UTF-8 bytes, cheaply for the short ASCII strings that most keys are. */
 
+// jsdom has no such globals.
+import { TextDecoder, TextEncoder } from 'node:util'
+
 const encoder = new TextEncoder()
 // A byte order mark is text like any other: what was encoded comes back whole.
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true })

@@ -133,6 +133,8 @@ static void run_sync(napi_env env, void *data) {
 #if defined(__APPLE__)
     // fsync on macOS stops at the drive's own cache.
     result = fcntl(sync->fd, F_FULLFSYNC);
+    // Network and FUSE file systems lack it. An I/O error must not be retried: a second sync could hide lost writes.
+    if (result < 0 && (errno == ENOTSUP || errno == EINVAL || errno == ENOTTY)) result = fsync(sync->fd);
 #else
     result = fdatasync(sync->fd);
 #endif
@@ -267,6 +269,24 @@ napi_value lock_file(napi_env env, napi_callback_info info) {
   }
   napi_value value;
   return napi_get_boolean(env, locked, &value) == napi_ok ? value : NULL;
+}
+
+/** lockDirectory(fd): false if another open file has locked this directory. True where directories cannot be locked. */
+napi_value lock_directory(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  if (!read_arguments(env, info, 1, values)) return NULL;
+  int fd;
+  if (!read_descriptor(env, values[0], &fd)) return NULL;
+#if defined(__linux__)
+  // A directory takes only read locks, so take one and look for another. flock would collide with flock(1) wrappers.
+  struct flock own = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
+  struct flock other = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+  bool is_busy = fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;
+#else
+  bool is_busy = flock(fd, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK;
+#endif
+  napi_value value;
+  return napi_get_boolean(env, !is_busy, &value) == napi_ok ? value : NULL;
 }
 
 /** isLocked(fd): whether another open file has the lock. Takes nothing; the descriptor may be for reading only. */

@@ -25,6 +25,7 @@ napi_value sync_data(napi_env env, napi_callback_info info);
 napi_value allocate_file(napi_env env, napi_callback_info info);
 napi_value drop_cached(napi_env env, napi_callback_info info);
 napi_value lock_file(napi_env env, napi_callback_info info);
+napi_value lock_directory(napi_env env, napi_callback_info info);
 napi_value is_locked(napi_env env, napi_callback_info info);
 napi_value unlock_file(napi_env env, napi_callback_info info);
 napi_value duplicate_descriptor(napi_env env, napi_callback_info info);

@@ -38,6 +38,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("fallocate", allocate_file),
       FUNCTION("dropCached", drop_cached),
       FUNCTION("lock", lock_file),
+      FUNCTION("lockDirectory", lock_directory),
       FUNCTION("isLocked", is_locked),
       FUNCTION("unlock", unlock_file),
       FUNCTION("duplicate", duplicate_descriptor),

@@ -61,6 +61,8 @@ export interface NativeBinding {
   dropCached(fd: number, offset: number, length: number): Promise<void>
   /** Takes the lock of this open file without waiting: false if another open file, of whatever process, has it. */
   lock(fd: number): boolean
+  /** Locks a directory until `fd` is closed. False if it is already locked; true if the file system has no such locks. */
+  lockDirectory(fd: number): boolean
   /** Whether another open file has that lock; takes nothing. */
   isLocked(fd: number): boolean
   unlock(fd: number): void
@@ -77,12 +79,13 @@ export interface NativeBinding {
    * four bytes at `start`. A wrong pair throws before anything is stored.
    */
   crc32cMany(seed: number, bytes: Uint8Array, spans: Uint32Array, count: number): void
-  /** Whether this process has the OpenSSL (3, of Node) without which the functions of TLS refuse to work. */
+  /** Whether this process has the OpenSSL (3, of Node) without which the functions of TLS refuse to work. @deprecated Use node:tls. */
   readonly hasTls: boolean
   /**
    * What sessions of a server share. `certificate` (with those that it depends on), `key` and `authorities` are PEM; `ciphers` is OpenSSL's
    * list for TLS 1.2, `suites` that for 1.3, both ending with a zero byte. `clients`: 0 asks for no certificate, 1 takes a good one or
    * none, 2 a good one. Throws where OpenSSL refuses any of it.
+   * @deprecated Use node:tls.
    */
   tlsContext(
     certificate: Uint8Array,
@@ -92,21 +95,24 @@ export interface NativeBinding {
     ciphers: Uint8Array,
     suites: Uint8Array,
   ): TlsContext
-  /** A session with one client; ends by `tlsClose`, or with the thread. */
+  /** A session with one client; ends by `tlsClose`, or with the thread. @deprecated Use node:tls. */
   tlsOpen(context: TlsContext): number
   /**
    * Takes `sealed[start, end)`, and puts what it says into `plain`, which must be larger by a record (16 KiB and 261 bytes). Returns 8 times
    * the number of plain bytes, plus 1 if the session has to say something (`tlsSend`), 2 if the handshake is done, 4 if the client
    * sends no more. Throws where the client breaks the rules; `tlsSend` may have an alert for it then.
+   * @deprecated Use node:tls.
    */
   tlsReceive(session: number, sealed: Uint8Array, start: number, end: number, plain: Uint8Array): number
   /**
    * Seals `plain[start, end)` into `sealed`, which must have room for it and for 100 bytes with each 512 begun, the smallest records that a
    * client may ask for; returns how many bytes that are. Without plain bytes: the next part of what the session has to say, 0 if that is nothing.
+   * @deprecated Use node:tls.
    */
   tlsSend(session: number, plain: Uint8Array, start: number, end: number, sealed: Uint8Array): number
-  /** Has the session say that no more comes. */
+  /** Has the session say that no more comes. @deprecated Use node:tls. */
   tlsEnd(session: number): void
+  /** @deprecated Use node:tls. */
   tlsClose(session: number): void
   /**
    * Has the sockets of this thread (`socketAdd`) read together: `deliver(count)` is called with `count` entries of three numbers in `found`,
@@ -144,6 +150,7 @@ const functionNames = [
   'fallocate',
   'dropCached',
   'lock',
+  'lockDirectory',
   'isLocked',
   'unlock',
   'duplicate',

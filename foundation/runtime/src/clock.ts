@@ -1,9 +1,12 @@
 /**
- * The clock door: time and timers.
+ * Time and timers.
  *
  * Code below `apps` never calls Date.now, performance.now or setTimeout: it is handed a Clock. Implementations:
  * `realClock` here and `SimulatedClock` (simulated/clock.ts), whose time moves only when told.
  */
+
+// Not the globals: jsdom replaces or removes those.
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers'
 
 export interface Clock {
   /** Milliseconds since 1970, whole. May step backwards: whoever needs order takes the larger of two. */

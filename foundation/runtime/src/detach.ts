@@ -2,5 +2,5 @@
 
 /** Moves the memory into a buffer that nobody keeps: `buffer` and every view of it have length 0 afterwards. */
 export function detach(buffer: ArrayBuffer): void {
-  structuredClone(buffer, { transfer: [buffer] })
+  buffer.transfer(0)
 }

@@ -8,7 +8,7 @@ import { posix } from 'node:path'
 import { after, before, beforeEach, describe, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import fc from 'fast-check'
-import { type Disk, type DiskFile, type MapAdvice, type Mapping, mapAlignmentBytes } from './disk.ts'
+import { type Disk, type DiskFile, type MapAdvice, type Mapping, mapAlignmentBytes, mappingsSeeWrites } from './disk.ts'
 
 export interface DiskUnderTest {
   readonly disk: Disk
@@ -369,8 +369,7 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
       const file = create('a', new Uint8Array(mapAlignmentBytes + 1000))
       const mapping = file.map(mapAlignmentBytes, 1000)
       file.write(Uint8Array.of(1, 2, 3, 4), 0, 4, mapAlignmentBytes - 2)
-      const shown =
-        disk.kind === 'javascript' || disk.kind === 'memory' ? mapping.bytes.slice(0, 2) : Uint8Array.of(3, 4)
+      const shown = mappingsSeeWrites(disk) ? Uint8Array.of(3, 4) : mapping.bytes.slice(0, 2)
       assert.deepEqual(mapping.bytes.slice(0, 2), shown)
       mapping.release()
       file.close()

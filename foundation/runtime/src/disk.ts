@@ -45,6 +45,7 @@ export interface Disk {
   /**
    * Takes the one lock on `path` (made if absent) or throws `disk.locked`. The lock belongs to this open file: a
    * second attempt in the same process fails too, and the end of the process, however it ends, releases it.
+   * A file named `lock` stands for its directory, which stays locked even if the file is removed.
    */
   lock(path: string): DiskLock
   /** Whether somebody has the lock on `path`; false where there is no such file. Takes nothing and writes nothing. */
@@ -87,10 +88,15 @@ export interface DiskFile {
   truncate(size: number): void
   /**
    * Reads a range through memory. `offset` is a multiple of `mapAlignmentBytes`. Later writes to the range through
-   * this door are visible in it only with `kind` native and simulated: map what is no longer written.
+   * this interface are visible in it only if `mappingsSeeWrites`.
    */
   map(offset: number, length: number): Mapping
   close(): void
+}
+
+/** Whether a mapping shows later writes to its file. POSIX leaves this open for MAP_PRIVATE; only Linux is relied on. */
+export function mappingsSeeWrites({ kind }: Disk): boolean {
+  return kind === 'simulated' || (kind === 'native' && process.platform === 'linux')
 }
 
 /** Page size that holds on all platforms we map on. */

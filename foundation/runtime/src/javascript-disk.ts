@@ -4,7 +4,11 @@
  */
 
 import fs from 'node:fs'
+import { dirname } from 'node:path'
 import { promisify } from 'node:util'
+import { MiB } from '@orbitkv/base'
+import { warnWithoutAddon } from './addon-warning.ts'
+import { detach } from './detach.ts'
 import type { DiskFile, DiskLock, Mapping, OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
@@ -14,6 +18,10 @@ import { RealFile } from './real-file.ts'
 import { openDescriptor, openOrCreateDescriptor, RealFolders } from './real-folders.ts'
 
 const fdatasync = promisify(fs.fdatasync)
+
+const copiedBytesQuietMax = 128 * MiB
+/** The size of this thread's open mappings. */
+let copiedBytes = 0
 
 export class JavaScriptDisk extends RealFolders {
   override readonly kind = 'javascript'
@@ -25,17 +33,15 @@ export class JavaScriptDisk extends RealFolders {
   override lock(path: string): DiskLock {
     fs.closeSync(openOrCreateDescriptor(path))
     try {
-      const entry = takeEntry(path)
-      if (entry !== undefined) return entry
+      return takeEntry(path)
     } catch (error) {
       throw diskFailure(error, 'locking', path)
     }
-    throw diskErrors.locked({ path })
   }
 
   override isLocked(path: string): boolean {
     try {
-      return fs.existsSync(path) && (hasHolder(path) || isLockedByKernel(path))
+      return fs.existsSync(dirname(path)) && (hasHolder(path) || isLockedByKernel(path))
     } catch (error) {
       throw diskFailure(error, 'look-up', path)
     }
@@ -78,6 +84,11 @@ class JavaScriptFile extends RealFile {
     if (this.readFrom(fd, bytes, 0, length, offset) < length) {
       throw diskErrors.failed({ operation: 'mapping', path: this.path, reason: 'the file was cut meanwhile' })
     }
-    return new HeapMapping(this.path, bytes)
+    copiedBytes += length
+    if (copiedBytes > copiedBytesQuietMax) warnWithoutAddon('the addon is turned off')
+    return new HeapMapping(this.path, bytes, () => {
+      copiedBytes -= length
+      detach(bytes.buffer)
+    })
   }
 }

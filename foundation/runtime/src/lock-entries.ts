@@ -1,30 +1,24 @@
 /**
- * The lock of the plain JavaScript disk: an empty file beside the locked path, whose name says who holds it.
+ * Locking without the addon: each holder creates an empty file whose name identifies it,
+ * `<path>.held-<pid>-<start>-<boot>-<pid namespace>-<thread>-<count>-<kernel thread>`.
  *
- * Node offers no lock that the kernel lets go of when a process dies, so an entry can outlive its holder and somebody
- * has to take over. With one lock file for all, two who find it stale race: the slower removes what the faster has just
- * made. So each holder has an entry of its own, `<path>.held-<pid>-<start>-<boot>-<pids>-<thread>-<count>`:
- *  1. Whoever wants the lock makes its entry first, and only then looks for those of others.
- *  2. If it finds one of a living holder, it removes its own and has not got the lock.
- *  3. Entries of the dead it removes. That cannot hit a living one: process id, start time and boot together never
- *     come again.
- * Of two who try at once, at least one sees the other's entry, because both wrote before they looked; both may be
- * refused, never both admitted. The name carries everything, so there is no moment at which an entry exists
- * half-written.
+ * Node has no lock that the kernel releases, so an entry can outlive its holder. With one shared file, two processes
+ * that found it stale would race to replace it. Instead a contender:
+ *  1. creates its own entry, then lists the others, so that of two contenders at least one sees the other;
+ *  2. removes the entries of holders that have provably ended;
+ *  3. withdraws if an entry remains, or if /proc/locks shows the kernel lock of a holder with the addon.
  *
- * A holder on the native disk has no entry but a lock of the kernel on the path itself; Linux lists those in
- * /proc/locks.
- *
- * Limits: a process of another container (its own process ids) or, away from Linux, one whose number was given again
- * counts as living, and its entry must then be removed by hand. A worker that is terminated leaves its entry until its
- * process ends. On a folder shared between machines this lock does not hold.
+ * A holder in another PID namespace, or on a system without /proc, may be impossible to verify. It keeps the lock until
+ * `orbit unlock`. These locks do not work on a directory shared between machines.
  */
 
 import fs from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { threadId } from 'node:worker_threads'
+import { OrbitError } from '@orbitkv/base'
 import type { DiskLock } from './disk.ts'
-import { isErrno } from './disk-failure.ts'
+import { diskFailure, isErrno } from './disk-failure.ts'
+import { diskErrors } from './errors.ts'
 
 interface Holder {
   readonly pid: number
@@ -34,39 +28,84 @@ interface Holder {
   readonly boot: string
   /** Which numbering of processes the pid belongs to; 0 where there is only one. */
   readonly pids: string
+  /** The kernel's id of the thread; 0 if unknown. */
+  readonly task: string
 }
 
 let entriesMade = 0
 
-/** Takes the lock; undefined if somebody else has it. Errors of the system are thrown as they come. */
-export function takeEntry(path: string): DiskLock | undefined {
-  const { pid, start, boot, pids } = thisProcess()
-  const own = `${prefixOf(path)}${pid}-${start}-${boot}-${pids}-${threadId}-${++entriesMade}`
+/** Takes the lock or throws `disk.locked`. System errors pass through. */
+export function takeEntry(path: string): DiskLock {
+  const { pid, start, boot, pids, task } = thisProcess()
+  const own = `${prefixOf(path)}${pid}-${start}-${boot}-${pids}-${threadId}-${++entriesMade}-${task}`
   const entry = join(dirname(path), own)
-  fs.writeFileSync(entry, '', { flag: 'wx' })
-  let taken = false
+  const release = (): void => fs.rmSync(entry, { force: true })
   try {
-    taken = findHolder(path, own) === undefined && !isLockedByKernel(path)
-  } finally {
-    if (!taken) fs.rmSync(entry, { force: true })
+    fs.writeFileSync(entry, '', { flag: 'wx' })
+  } catch (error) {
+    // A second copy of this module in the same thread holds the lock.
+    throw isErrno(error, 'EEXIST') ? diskErrors.locked({ path }) : error
   }
-  if (!taken) return undefined
-  return { release: () => fs.rmSync(entry, { force: true }) }
+  try {
+    if (isLockedByKernel(path)) throw diskErrors.locked({ path })
+    refuseIfHeld(path, own)
+  } catch (error) {
+    release()
+    throw error
+  }
+  return { release }
 }
 
-/** The process id of a living holder of an entry for `path`, apart from `own`; removes the entries of the dead. */
-export function findHolder(path: string, own?: string): number | undefined {
+/** Removes the entries of ended holders, and throws `disk.locked` if one other than `own` remains. */
+export function refuseIfHeld(path: string, own?: string): void {
   for (const { name, holder } of entriesOf(path)) {
     if (name === own) continue
-    if (!hasEnded(holder)) return holder.pid
+    const state = stateOf(holder)
+    if (state === 'running') throw diskErrors.locked({ path })
+    if (state === 'unverified') throw unverifiedHolder(path, holder)
     fs.rmSync(join(dirname(path), name), { force: true })
   }
-  return undefined
 }
 
-/** Whether there is an entry of a living holder. Writes nothing. */
+/** Callers match on `disk.locked`, so only the text and the details differ. */
+function unverifiedHolder(path: string, { pid }: Holder): OrbitError {
+  const text =
+    '{path} is held by process {pid}, which cannot be checked from here (it may be in another container); ' +
+    'if it has stopped, run: orbit unlock --data {directory}'
+  return new OrbitError(
+    'disk.locked',
+    { retry: 'later', text },
+    { path, pid, directory: dirname(path), unverified: true },
+  )
+}
+
+/** Whether a holder may still be running. Writes nothing. */
 export function hasHolder(path: string): boolean {
-  return entriesOf(path).some(({ holder }) => !hasEnded(holder))
+  return entriesOf(path).some(({ holder }) => stateOf(holder) !== 'ended')
+}
+
+/**
+ * Removes the entries of these locks on the operator's word that their holders have stopped, and returns their paths.
+ * Throws `disk.locked`, with nothing removed, if any holder is known to be running.
+ */
+export function removeUnverifiedLocks(paths: readonly string[]): string[] {
+  try {
+    const files = paths.flatMap((path) => {
+      const entries = entriesOf(path)
+      const isRunning = isLockedByKernel(path) || entries.some(({ holder }) => stateOf(holder) === 'running')
+      if (isRunning) throw diskErrors.locked({ path })
+      return entries.map(({ name }) => join(dirname(path), name))
+    })
+    for (const file of files) fs.rmSync(file, { force: true })
+    return files
+  } catch (error) {
+    throw diskFailure(error, 'unlocking', paths[0] ?? '')
+  }
+}
+
+/** The directory that a lock file stands for, if any (see `Disk.lock`). */
+export function lockedDirectory(path: string): string | undefined {
+  return basename(path) === 'lock' ? dirname(path) : undefined
 }
 
 function entriesOf(path: string): { name: string; holder: Holder }[] {
@@ -74,9 +113,9 @@ function entriesOf(path: string): { name: string; holder: Holder }[] {
   const entries: { name: string; holder: Holder }[] = []
   for (const name of fs.readdirSync(dirname(path))) {
     if (!name.startsWith(prefix)) continue
-    const [pid, start, boot, pids] = name.slice(prefix.length).split('-')
+    const [pid, start, boot, pids, , , task = '0'] = name.slice(prefix.length).split('-')
     if (pid === undefined || start === undefined || boot === undefined || pids === undefined) continue
-    entries.push({ name, holder: { pid: Number(pid), start, boot, pids } })
+    entries.push({ name, holder: { pid: Number(pid), start, boot, pids, task } })
   }
   return entries
 }
@@ -86,20 +125,28 @@ function prefixOf(path: string): string {
 }
 
 function thisProcess(): Holder {
-  return { pid: process.pid, start: startOf(process.pid) ?? '0', boot: bootId(), pids: processNumbering() }
+  return {
+    pid: process.pid,
+    start: startOf(process.pid) ?? '0',
+    boot: bootId(),
+    pids: pidNamespace(),
+    task: linkedNumber('/proc/thread-self'),
+  }
 }
 
-function hasEnded(holder: Holder): boolean {
-  if (holder.boot !== bootId()) return true
-  if (holder.pids !== processNumbering()) return false
+function stateOf(holder: Holder): 'running' | 'ended' | 'unverified' {
+  if (holder.boot !== bootId()) return 'ended'
+  if (holder.pids !== pidNamespace()) return 'unverified'
   try {
     process.kill(holder.pid, 0)
   } catch (error) {
     // Not ESRCH: it is there, but belongs to another user.
-    if (isErrno(error, 'ESRCH')) return true
+    if (isErrno(error, 'ESRCH')) return 'ended'
   }
   const start = startOf(holder.pid)
-  return start !== undefined && start !== holder.start
+  if (start === undefined) return 'unverified'
+  if (start !== holder.start) return 'ended'
+  return holder.task === '0' || fs.existsSync(`/proc/${holder.pid}/task/${holder.task}`) ? 'running' : 'ended'
 }
 
 /** When a process started; `ended` for one that only waits for its parent to notice; undefined if we cannot know. */
@@ -116,9 +163,14 @@ function bootId(): string {
   return readIfThere('/proc/sys/kernel/random/boot_id')?.slice(0, 8) ?? '0'
 }
 
-function processNumbering(): string {
+function pidNamespace(): string {
+  return linkedNumber('/proc/self/ns/pid')
+}
+
+/** The last number in the target of a link; 0 if there is no such link. */
+function linkedNumber(link: string): string {
   try {
-    return /\d+/.exec(fs.readlinkSync('/proc/self/ns/pid'))?.[0] ?? '0'
+    return fs.readlinkSync(link).match(/\d+/g)?.at(-1) ?? '0'
   } catch (error) {
     if (isErrno(error, 'ENOENT') || isErrno(error, 'EACCES')) return '0'
     throw error
@@ -128,7 +180,14 @@ function processNumbering(): string {
 export function isLockedByKernel(path: string): boolean {
   const locks = readIfThere('/proc/locks')
   if (locks === undefined) return false
-  const { dev, ino } = fs.statSync(path)
+  const directory = lockedDirectory(path)
+  return isListed(locks, path) || (directory !== undefined && isListed(locks, directory))
+}
+
+function isListed(locks: string, path: string): boolean {
+  const status = fs.statSync(path, { throwIfNoEntry: false })
+  if (status === undefined) return false
+  const { dev, ino } = status
   // The C library's encoding of a device number, and the kernel's spelling of it: hexadecimal, two digits at least.
   const major = (dev >>> 8) & 0xfff
   const minor = (dev & 0xff) | ((dev >>> 12) & 0xfff00)

@@ -255,7 +255,7 @@ class MemoryFile implements DiskFile {
   write(source: Uint8Array, start: number, length: number, offset: number): void {
     const content = this.#toWrite()
     checkSpan(source, start, length, offset)
-    content.write(source.subarray(start, start + length), offset)
+    if (length > 0) content.write(source.subarray(start, start + length), offset)
   }
 
   read(target: Uint8Array, start: number, length: number, offset: number): number {

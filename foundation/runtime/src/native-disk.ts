@@ -3,11 +3,12 @@
  */
 
 import fs from 'node:fs'
+import { dirname } from 'node:path'
 import type { NativeBinding } from '@orbitkv/native'
 import type { DiskFile, DiskLock, MapAdvice, Mapping, OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
-import { findHolder, hasHolder } from './lock-entries.ts'
+import { hasHolder, lockedDirectory, refuseIfHeld } from './lock-entries.ts'
 import { RealFile } from './real-file.ts'
 import { openDescriptor, openOrCreateDescriptor, RealFolders } from './real-folders.ts'
 import { WriteWindow } from './write-window.ts'
@@ -32,32 +33,42 @@ export class NativeDisk extends RealFolders {
    */
   override lock(path: string): DiskLock {
     const fd = openOrCreateDescriptor(path)
-    let held = false
+    const descriptors = [fd]
+    const release = (): void => {
+      for (const descriptor of descriptors.splice(0)) fs.closeSync(descriptor)
+    }
     try {
-      held = this.#native.lock(fd) && findHolder(path) === undefined
+      if (!this.#native.lock(fd)) throw diskErrors.locked({ path })
+      const directory = lockedDirectory(path)
+      if (directory !== undefined) {
+        const directoryFd = fs.openSync(directory, 'r')
+        descriptors.unshift(directoryFd)
+        if (!this.#native.lockDirectory(directoryFd)) throw diskErrors.locked({ path })
+      }
+      refuseIfHeld(path)
     } catch (error) {
+      release()
       throw diskFailure(error, 'locking', path)
-    } finally {
-      if (!held) fs.closeSync(fd)
     }
-    if (!held) throw diskErrors.locked({ path })
-    let released = false
-    return {
-      release: () => {
-        if (released) return
-        released = true
-        fs.closeSync(fd)
-      },
-    }
+    return { release }
   }
 
   override isLocked(path: string): boolean {
-    if (!fs.existsSync(path)) return false
-    const fd = openDescriptor(path, 'read')
+    if (!fs.existsSync(dirname(path))) return false
+    // Elsewhere a probe takes the directory's lock for a moment, which could turn a writer away.
+    const directory = process.platform === 'linux' ? lockedDirectory(path) : undefined
     try {
-      return this.#native.isLocked(fd) || hasHolder(path)
+      return this.#hasKernelLock(path) || hasHolder(path) || (directory !== undefined && this.#hasKernelLock(directory))
     } catch (error) {
       throw diskFailure(error, 'look-up', path)
+    }
+  }
+
+  #hasKernelLock(path: string): boolean {
+    if (!fs.existsSync(path)) return false
+    const fd = fs.openSync(path, 'r')
+    try {
+      return this.#native.isLocked(fd)
     } finally {
       fs.closeSync(fd)
     }

@@ -22,7 +22,7 @@ export interface Network {
 }
 
 export interface ListenOptions {
-  /** Several listeners of this process have the address together, and each gets a part of the connections. */
+  /** Listeners share the address and split its connections. Without `supportsSharedPorts` only the first can listen. */
   readonly isShared?: boolean
 }
 

@@ -29,6 +29,9 @@ export interface RealNetworkOptions {
   readonly path?: NetworkPath
 }
 
+/** Whether several listeners can share a port (`ListenOptions.isShared`). Node refuses `reusePort` on macOS and Windows. */
+export const supportsSharedPorts: boolean = ['linux', 'freebsd', 'sunos', 'aix'].includes(process.platform)
+
 /** One read takes at most this much; all sockets of a process share the buffer. */
 const readBytesMax = 64 * 1024
 /** Connections that wait to be accepted, as far as the system allows; what Redis asks for, too. */
@@ -75,7 +78,7 @@ function listen(
     const server = net.createServer(acceptOptions)
     server.on('error', (error) => reject(listenError(error, address)))
     const { host, port } = address
-    server.listen({ host, port, backlog: backlogConnections, reusePort: isShared }, () => {
+    server.listen({ host, port, backlog: backlogConnections, reusePort: isShared && supportsSharedPorts }, () => {
       server.removeAllListeners('error')
       server.on('error', (error) => process.emitWarning(`a connection was not accepted: ${error.message}`))
       const accepted = (handle: object | null | undefined) => gate.accepted(handle)

@@ -12,7 +12,6 @@ import { hasCode, Random } from '@orbitkv/base'
 import { type Issued, makeAuthority, missingOpenssl } from './certificates.ts'
 import type { Connection } from './network.ts'
 import { networkSuite } from './network-suite.ts'
-import type { NetworkPath } from './real-network.ts'
 import { createTlsNetwork, type TlsOptions } from './tls-network.ts'
 
 const skip = missingOpenssl()
@@ -33,23 +32,21 @@ else {
   })
 
   const halfOpen = { ca: ours.certificate, allowHalfOpen: true }
-  for (const path of ['automatic', 'public'] as const) {
-    networkSuite(`TLS, ${path}`, () => ({
-      network: createTlsNetwork(optionsOf(server), () => {}, path),
-      host: '127.0.0.1',
-      sendsLater: true,
-      halfOpen: (address) => tls.connect({ ...halfOpen, ...address }),
-      pass: (promise) => promise,
-    }))
-    describe(`certificates, ${path}`, () => certificates(path))
-    describe(`records, ${path}`, () => records(path))
-  }
+  networkSuite('TLS', () => ({
+    network: createTlsNetwork(optionsOf(server)),
+    host: '127.0.0.1',
+    sendsLater: true,
+    halfOpen: (address) => tls.connect({ ...halfOpen, ...address }),
+    pass: (promise) => promise,
+  }))
+  describe('certificates', certificates)
+  describe('records', records)
 
-  function certificates(path: NetworkPath): void {
+  function certificates(): void {
     /** Whether a client that shows this is let in: it gets a greeting only then. */
     async function isLetIn(clients: TlsOptions['clients'], shown: Issued | undefined): Promise<boolean> {
       const failures: string[] = []
-      const network = createTlsNetwork(optionsOf(server, { clients }), (_, reason) => failures.push(reason), path)
+      const network = createTlsNetwork(optionsOf(server, { clients }), (_, reason) => failures.push(reason))
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, greet)
       try {
         const own = shown === undefined ? {} : { cert: shown.certificate, key: shown.key }
@@ -72,7 +69,7 @@ else {
     })
 
     test('clients hear whose certificates are asked for', async () => {
-      const network = createTlsNetwork(optionsOf(server, { clients: 'optional' }), () => {}, path)
+      const network = createTlsNetwork(optionsOf(server, { clients: 'optional' }))
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => connection.end())
       const child = spawn('openssl', ['s_client', '-connect', `127.0.0.1:${listener.address.port}`])
       let output = ''
@@ -85,7 +82,7 @@ else {
     })
 
     test('new certificates hold for new connections; open ones go on; unusable ones change nothing', async () => {
-      const network = createTlsNetwork(optionsOf(stranger), () => {}, path)
+      const network = createTlsNetwork(optionsOf(stranger))
       const accepted: Connection[] = []
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
         accepted.push(connection)
@@ -118,7 +115,7 @@ else {
 
     test('who does not speak TLS is turned away, and who says nothing is not handed out', async () => {
       const failures: string[] = []
-      const network = createTlsNetwork(optionsOf(server), (_, reason) => failures.push(reason), path)
+      const network = createTlsNetwork(optionsOf(server), (_, reason) => failures.push(reason))
       let handedOut = 0
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, () => void handedOut++)
       const plain = net.connect(listener.address.port, '127.0.0.1', () => plain.write('PING\r\n'))
@@ -136,7 +133,7 @@ else {
 
     test('who ends the connection during the handshake is gone at once', async () => {
       const failures: string[] = []
-      const network = createTlsNetwork(optionsOf(server), (_, reason) => failures.push(reason), path)
+      const network = createTlsNetwork(optionsOf(server), (_, reason) => failures.push(reason))
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, greet)
       // Nothing, and the beginning of a record.
       for (const said of [[], [22, 3, 1, 2, 0, 1]]) {
@@ -154,7 +151,7 @@ else {
       const { DEFAULT_MIN_VERSION: min, DEFAULT_MAX_VERSION: max } = tls
       for (const only of ['TLSv1.2', 'TLSv1.3'] as const) {
         tls.DEFAULT_MIN_VERSION = tls.DEFAULT_MAX_VERSION = only
-        const network = createTlsNetwork(optionsOf(server), () => {}, path)
+        const network = createTlsNetwork(optionsOf(server))
         const listener = await network.listen({ host: '127.0.0.1', port: 0 }, greet)
         tls.DEFAULT_MIN_VERSION = min
         tls.DEFAULT_MAX_VERSION = max
@@ -167,7 +164,7 @@ else {
     })
 
     test('who comes again with a ticket is let in, also where certificates are asked for', async () => {
-      const network = createTlsNetwork(optionsOf(server, { clients: 'required' }), () => {}, path)
+      const network = createTlsNetwork(optionsOf(server, { clients: 'required' }))
       const listener = await network.listen({ host: '127.0.0.1', port: 0 }, greet)
       const own = { port: listener.address.port, ca: ours.certificate, cert: client.certificate, key: client.key }
       const first = tls.connect({ host: '127.0.0.1', ...own })
@@ -182,10 +179,10 @@ else {
     })
   }
 
-  function records(path: NetworkPath): void {
+  function records(): void {
     for (const version of ['-tls1_2', '-tls1_3']) {
       test(`${version}: a client may ask for records of 512 bytes`, async () => {
-        const network = createTlsNetwork(optionsOf(server), () => {}, path)
+        const network = createTlsNetwork(optionsOf(server))
         const sent = Buffer.alloc(200_000, 'a')
         const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
           connection.send(sent, 0, sent.length)
@@ -214,7 +211,7 @@ else {
 
     for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
       test(`${maxVersion}: what comes in small parts is put together, what is large is taken apart`, async () => {
-        const network = createTlsNetwork(optionsOf(server), () => {}, path)
+        const network = createTlsNetwork(optionsOf(server))
         const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
           connection.onData = (bytes, start, end) => void connection.send(bytes.slice(start, end), 0, end - start)
         })

@@ -1,21 +1,15 @@
 /**
- * The network door over TLS: the same byte streams, encrypted, with certificates on one side or both.
+ * The network interface over node:tls.
  *
- * What must hold: no byte of a connection is handed out before its handshake is whole and its certificate, where one is
- * asked for or shown, is good. New keys and certificates (`use`) hold for connections accepted from then on; those that are
- * open stay open. Handshakes under way are bounded in number and time, since nobody has been told of them yet.
- *
- * There are two ways to serve, with the same contract, both in the suite:
- * - Where the addon knows TLS, it seals what goes over connections of the network without TLS (sealed-connections.ts).
- * - Elsewhere (`public`) a net.Server accepts, and hands each socket to a tls.Server that listens nowhere, which is replaced when the
- *   certificates are: documented API only.
- * Figures: docs/decisions/network-path.md.
+ * A connection is handed out only after its handshake has finished and any client certificate has been verified.
+ * Pending handshakes are limited in number and time. A net.Server accepts sockets and passes them to a tls.Server that
+ * does not listen; `use` replaces that server, so new certificates apply to new connections and open ones stay open.
  */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import net from 'node:net'
 import tls from 'node:tls'
-import { native, type TlsContext } from '@orbitkv/native'
+import { isError } from '@orbitkv/base'
 import { AcceptGate } from './accept-gate.ts'
 import { networkErrors } from './errors.ts'
 import type { Address, Connection, Listener, Network } from './network.ts'
@@ -23,20 +17,22 @@ import {
   acceptOptions,
   backlogConnections,
   closeServer,
-  createRealNetwork,
   keepAliveDelayMs,
   listenError,
   type NetworkPath,
   PublicConnection,
+  supportsSharedPorts,
 } from './real-network.ts'
-import {
-  type ClientCertificates,
-  type HandshakeFailed,
-  handshakeMsMax,
-  handshakesMax,
-  listenSealed,
-  tooManyHandshakes,
-} from './sealed-connections.ts'
+
+/** Whether clients must present a certificate. `optional` accepts none, but rejects an invalid one. */
+export type ClientCertificates = 'none' | 'optional' | 'required'
+
+/** Reports a failed handshake. The reason contains no key material. */
+export type HandshakeFailed = (remote: Address, reason: string) => void
+
+const handshakeMsMax = 10_000
+const handshakesMax = 1024
+const tooManyHandshakes = 'too many handshakes are under way'
 
 export interface TlsOptions {
   /** In PEM, with those that it depends on. */
@@ -53,33 +49,22 @@ export interface TlsNetwork extends Network {
   use(options: TlsOptions): void
 }
 
-/** What was found good, and for the addon where it knows TLS. */
-interface Usable {
-  readonly options: TlsOptions
-  readonly sealing: TlsContext | undefined
-}
-
-/** Error: `network.tls_unusable`. */
+/** Throws `network.tls_unusable`. The third argument is accepted for compatibility and has no effect. */
 export function createTlsNetwork(
   options: TlsOptions,
   onFailure: HandshakeFailed = () => {},
-  path: NetworkPath = 'automatic',
+  _path?: NetworkPath,
 ): TlsNetwork {
   let used = checked(options)
   const listeners = new Set<TlsListener>()
   return {
     use(next) {
       used = checked(next)
-      for (const listener of listeners) listener.use(used.options)
+      for (const listener of listeners) listener.use(used)
     },
     async listen(address, onConnection, listenOptions = {}) {
-      if (native !== undefined && used.sealing !== undefined && path !== 'public') {
-        const context = (): TlsContext => used.sealing as TlsContext
-        const host = { addon: native, context, onConnection, onFailure }
-        return listenSealed(createRealNetwork({ path }), address, listenOptions, host)
-      }
       const listener = new TlsListener(onConnection, onFailure)
-      listener.use(used.options)
+      listener.use(used)
       await listener.listen(address, listenOptions.isShared === true)
       listeners.add(listener)
       return {
@@ -90,19 +75,19 @@ export function createTlsNetwork(
         },
       }
     },
-    connect: (address) => connect(address, used.options),
+    connect: (address) => connect(address, used),
   }
 }
 
 /** Throws where a key does not go with its certificate, or is none. */
-function checked(options: TlsOptions): Usable {
+function checked(options: TlsOptions): TlsOptions {
   try {
     tls.createSecureContext(contextOf(options))
     // OpenSSL itself compares only those of one kind: an EC key beside an RSA certificate would fail with the first client.
     if (!new X509Certificate(options.certificate).checkPrivateKey(createPrivateKey(options.key))) {
       throw new Error('the key is not that of the certificate')
     }
-    return { options, sealing: sealingOf(options) }
+    return options
   } catch (error) {
     throw networkErrors.tls_unusable({ reason: reasonOf(error) }, error)
   }
@@ -112,26 +97,6 @@ function contextOf({ certificate, key, authorities }: TlsOptions): tls.SecureCon
   // Node's flags may ask for more than we do (--tls-min-v1.3), not for less.
   const minVersion = tls.DEFAULT_MIN_VERSION === 'TLSv1.3' ? 'TLSv1.3' : 'TLSv1.2'
   return { cert: certificate, key, minVersion, ...(authorities === undefined ? {} : { ca: authorities }) }
-}
-
-const clientsCodes = { none: 0, optional: 1, required: 2 } as const
-
-/** With what node:tls would take; undefined where that is not both of TLS 1.2 and 1.3, or there is no addon that knows TLS. */
-function sealingOf({ certificate, key, authorities, clients }: TlsOptions): TlsContext | undefined {
-  const ciphers = tls.DEFAULT_CIPHERS.split(':')
-  const suites = ciphers.filter((name) => name.startsWith('TLS_'))
-  const hasBoth = tls.DEFAULT_MIN_VERSION !== 'TLSv1.3' && tls.DEFAULT_MAX_VERSION === 'TLSv1.3'
-  if (native?.hasTls !== true || !hasBoth || suites.length === 0 || suites.length === ciphers.length) return undefined
-  const trusted = authorities ?? (clients === 'none' ? '' : tls.getCACertificates().join('\n'))
-  const others = ciphers.filter((name) => !suites.includes(name))
-  return native.tlsContext(
-    Buffer.from(certificate),
-    Buffer.from(key),
-    Buffer.from(trusted),
-    clientsCodes[clients],
-    Buffer.from(`${others.join(':')}\0`),
-    Buffer.from(`${suites.join(':')}\0`),
-  )
 }
 
 class TlsListener implements Listener {
@@ -172,14 +137,17 @@ class TlsListener implements Listener {
     return new Promise((resolve, reject) => {
       this.#server.once('error', (error) => reject(listenError(error, address)))
       const { host, port } = address
-      this.#server.listen({ host, port, backlog: backlogConnections, reusePort: isShared }, () => {
-        this.#server.removeAllListeners('error')
-        this.#server.on('error', (error) => process.emitWarning(`a connection was not accepted: ${error.message}`))
-        this.#gate = new AcceptGate(this.#server)
-        const bound = this.#server.address() as net.AddressInfo
-        this.address = { host: bound.address, port: bound.port }
-        resolve()
-      })
+      this.#server.listen(
+        { host, port, backlog: backlogConnections, reusePort: isShared && supportsSharedPorts },
+        () => {
+          this.#server.removeAllListeners('error')
+          this.#server.on('error', (error) => process.emitWarning(`a connection was not accepted: ${error.message}`))
+          this.#gate = new AcceptGate(this.#server)
+          const bound = this.#server.address() as net.AddressInfo
+          this.address = { host: bound.address, port: bound.port }
+          resolve()
+        },
+      )
     })
   }
 
@@ -247,6 +215,6 @@ function nameOf(socket: net.Socket): string {
 }
 
 function reasonOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error)
+  if (!isError(error)) return String(error)
   return (error as NodeJS.ErrnoException).code ?? error.message
 }

@@ -1,0 +1,16 @@
+/** Tells the user, once per process, what running without the native addon costs and how to get it. */
+
+import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
+
+/** Environment data is inherited by threads that start later. */
+const warnedKey = 'orbitkv: warned about the missing addon'
+
+export function warnWithoutAddon(reason: string): void {
+  if (getEnvironmentData(warnedKey) === true) return
+  setEnvironmentData(warnedKey, true)
+  process.stderr.write(
+    `orbitkv: using the plain JavaScript disk, which is slower and loads the whole store into memory (${reason}). ` +
+      'In a bundle, mark orbitkv as external (docs/bundling.md); otherwise install a C compiler and run npm rebuild. ' +
+      'ORBIT_NATIVE=0 turns the addon off and silences this for stores under 128 MiB.\n',
+  )
+}
