@@ -9,7 +9,7 @@ import { isMainThread, workerData } from 'node:worker_threads'
 
 const lookMs = 10
 
-if (!isMainThread && workerData?.worker === 1) {
+if (!isMainThread && workerData?.index === 1) {
   setInterval(() => {
     if (existsSync(process.env.DIES_WHEN ?? '')) throw new Error('a fault made by a test')
   }, lookMs)

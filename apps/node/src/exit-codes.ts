@@ -47,6 +47,7 @@ export const exitCodes = {
       'engine',
       'store',
       'open',
+      'server',
       'backup',
       'objects',
       'cli.server_error',
@@ -81,6 +82,7 @@ export const exitCodes = {
     means: 'The server cannot be reached, or the port cannot be listened on.',
     errors: [
       'network',
+      'routing',
       'objects.unreachable',
       'objects.overloaded',
       'objects.server_failed',

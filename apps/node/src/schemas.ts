@@ -39,6 +39,8 @@ const list = (means: string, fields: Fields): Field => ({ type: 'list', means, f
 const optional = (field: Field): Field => ({ ...field, optional: true })
 const nullable = (field: Field): Field => ({ ...field, nullable: true })
 
+const listenerFields = { host: text('Address.'), port: number('Port.'), url: text('Base URL.') }
+
 const transfer = {
   file: text('The file, as the command line names it.'),
   target: text('The folder or the address of the server.'),
@@ -78,6 +80,8 @@ export const schemas = {
         url: text('What --url takes.'),
         tls_port: nullable(number('Port for TLS; null where there is none.')),
       }),
+      http: optional(object('The HTTP API.', listenerFields)),
+      etcd: optional(object('The etcd API.', listenerFields)),
       metrics: nullable(text('Where the metrics for Prometheus are; null where there are none.')),
       data: nullable(text('The folder; null with the backend memory.')),
       backend: text('mmap or memory.'),

@@ -47,6 +47,11 @@ export class ShardHost implements Endpoint {
     }
   }
 
+  /** Refuses new calls until the next `attach`, and resolves when those in flight have replied. The caller limits the wait. */
+  async drain(id: number): Promise<void> {
+    await this.#serving(id)?.drain()
+  }
+
   /** Stops the shard's services. The store stays open. */
   detach(id: number): void {
     const shard = this.#shards.get(id)
@@ -59,21 +64,26 @@ export class ShardHost implements Endpoint {
   }
 
   shard(id: number): Shard | undefined {
-    return this.#shards.get(id)
+    return this.#serving(id)
   }
 
   /** The current instance of a service, for a protocol that calls it directly and gates its own replies. */
   service<Instance extends Service>(id: number, definition: ServiceDefinition<Instance>): Instance | undefined {
-    return this.#shards.get(id)?.services.get(definition.name) as Instance | undefined
+    return this.#serving(id)?.services.get(definition.name) as Instance | undefined
   }
 
   call(call: Call): Promise<Reply> {
-    return this.#shards.get(call.shard)?.call(call) ?? Promise.reject(routingErrors.not_leader({ shard: call.shard }))
+    return this.#serving(call.shard)?.call(call) ?? Promise.reject(routingErrors.not_leader({ shard: call.shard }))
   }
 
   stop(): void {
     this.#timer.cancel()
     for (const id of this.#shards.keys()) this.detach(id)
+  }
+
+  #serving(id: number): HostedShard | undefined {
+    const shard = this.#shards.get(id)
+    return shard?.isDraining ? undefined : shard
   }
 
   #tick(): void {

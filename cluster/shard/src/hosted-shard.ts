@@ -33,6 +33,10 @@ export class HostedShard implements Shard {
   readonly router: Router
   readonly signal: AbortSignal
   readonly services = new Map<string, Service>()
+  /** Takes no new calls. */
+  isDraining = false
+  #callsInFlight = 0
+  #onIdle: (() => void) | undefined
   readonly #onError: ShardHostOptions['onError']
   readonly #lifetime = new AbortController()
   /** The commits that calls of the current turn share. */
@@ -58,7 +62,26 @@ export class HostedShard implements Shard {
     this.services.set(definition.name, definition.start(this))
   }
 
-  async call(call: Call): Promise<Reply> {
+  call(call: Call): Promise<Reply> {
+    this.#callsInFlight++
+    const reply = this.#run(call)
+    reply.then(this.#callEnded, this.#callEnded)
+    return reply
+  }
+
+  async drain(): Promise<void> {
+    this.isDraining = true
+    if (this.#callsInFlight === 0) return
+    await new Promise<void>((resolve) => {
+      this.#onIdle = resolve
+    })
+  }
+
+  readonly #callEnded = (): void => {
+    if (--this.#callsInFlight === 0) this.#onIdle?.()
+  }
+
+  async #run(call: Call): Promise<Reply> {
     const service = this.services.get(call.service)
     const { owner } = this.store
     // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
@@ -66,7 +89,7 @@ export class HostedShard implements Shard {
     if (this.role === 'follower' && (isStrong || service === undefined))
       throw routingErrors.not_leader({ shard: this.id })
     if (service?.call === undefined) throw routingErrors.no_such_service({ shard: this.id, service: call.service })
-    if (isStrong && call.consistency !== 'strong') return this.call({ ...call, consistency: 'strong' })
+    if (isStrong && call.consistency !== 'strong') return this.#run({ ...call, consistency: 'strong' })
     owner.beginTurn()
     try {
       const result = service.call(call.request, call)

@@ -2,7 +2,7 @@
 
 import { BackupSchedule, type ScheduleEvent } from '@orbitkv/backup'
 import { realDisk } from '@orbitkv/runtime'
-import type { Store } from 'orbitkv'
+import type { Store } from '@orbitkv/store'
 import type { Logger } from '../serve/log.ts'
 import { openVault, type PlaceOptions, scheduleConfig } from './place.ts'
 

@@ -1,10 +1,16 @@
 /** Who may connect and do what, from the configuration, as the Redis front takes it. */
 
-import { accessConfig } from '@orbitkv/access'
-import type { AccessSettings } from '@orbitkv/redis'
+import { type AccessRegistry, accessConfig } from '@orbitkv/access'
+import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { accessSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
+import type { WorkerContext } from './component.ts'
 import { usersFile } from './users-file.ts'
+
+/** The worker's one user registry. Use through `worker.shared`. */
+export function accessRegistry({ config }: WorkerContext): AccessRegistry {
+  return createAccessRegistry(accessOf(config))
+}
 
 export function accessOf(config: Configuration): AccessSettings {
   const path = config.text('redis.acl_file')

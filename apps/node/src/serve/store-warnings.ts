@@ -2,7 +2,7 @@
 
 import { minute } from '@orbitkv/base'
 import { type Clock, openFilesLeft, type Timer } from '@orbitkv/runtime'
-import type { Store } from 'orbitkv'
+import type { Store } from '@orbitkv/store'
 import type { Logger } from './log.ts'
 
 /** The store goes on without what these are about, so nobody else would hear of them. */

@@ -10,7 +10,9 @@
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
 import { type Disk, type DiskLock, makeDurableDirectory, realRandomUint32 } from '@orbitkv/runtime'
+import { open } from 'orbitkv'
 import { cliErrors } from '../../errors.ts'
+import { serverErrors } from '../errors.ts'
 
 export interface ShardFolder {
   readonly shards: number
@@ -22,6 +24,8 @@ const formatVersion = 1
 const lockName = 'lock'
 /** What a crash may leave of the file while it was being made. */
 const stagedName = `${shardsFileName}.new`
+/** An empty file that exists once every shard does. */
+const createdName = 'shards.created'
 const shardsMax = 1024
 const fileBytesMax = 64 * 1024
 
@@ -59,10 +63,33 @@ export async function openShardFolder(
     const { shards } = folder
     if (asked !== 0 && asked !== shards) throw cliErrors.shards_fixed({ path, shards, asked })
     if (workers > shards) throw cliErrors.too_few_shards({ path, shards })
+    await assertNoShardLost(disk, path, shards)
     return { ...folder, lock }
   } catch (error) {
     lock.release()
     throw error
+  }
+}
+
+/** From now on a missing shard is data loss, not an interrupted first start. */
+export async function markShardsCreated(disk: Disk, path: string): Promise<void> {
+  if (disk.exists(`${path}/${createdName}`)) return
+  disk.open(`${path}/${createdName}`, 'create').close()
+  await disk.syncDirectory(path)
+}
+
+/** Fails with `server.shard_missing`. A directory without the marker counts as created once any shard has a write. */
+export async function assertNoShardLost(disk: Disk, path: string, shardCount: number): Promise<void> {
+  const paths = Array.from({ length: shardCount }, (_, shard) => shardPath(path, shard))
+  const present = paths.filter((shard) => disk.exists(`${shard}/orbit.json`))
+  const missing = paths.find((shard) => !present.includes(shard))
+  if (missing === undefined) return
+  if (disk.exists(`${path}/${createdName}`)) throw serverErrors.shard_missing({ path: missing })
+  for (const shard of present) {
+    const store = await open(shard, { disk, readOnly: true })
+    const { revision } = store.stats()
+    await store.close()
+    if (revision > 0) throw serverErrors.shard_missing({ path: missing })
   }
 }
 

@@ -1,0 +1,14 @@
+/** The features of a server in start order. A disabled one is never loaded. */
+
+import type { Configuration } from '../../config/load.ts'
+import type { ComponentModule } from '../component.ts'
+
+export function loadComponents(config: Configuration): Promise<ComponentModule[]> {
+  const modules: (Promise<ComponentModule> | false)[] = [
+    import('./shards.ts'),
+    import('./store-warnings.ts'),
+    config.text('backup.target') !== '' && import('./backup.ts'),
+    import('./redis.ts'),
+  ]
+  return Promise.all(modules.filter((module) => module !== false))
+}

@@ -1,0 +1,10 @@
+/** Errors of starting a server. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const serverErrors = defineErrors('server', {
+  shard_missing: {
+    retry: 'no',
+    text: 'the shard directory {path} is missing or has no orbit.json; mount it or restore it from a backup',
+  },
+})

@@ -1,0 +1,107 @@
+/**
+ * The composition root: takes any number of workers through the phases of component.ts.
+ *
+ * A single worker runs in the calling thread. With several, each has its own, and this one takes no part in requests.
+ * Invariant: no client is accepted before every shard is open, and no store closes before every worker has drained.
+ */
+
+import { type MetricsPage, mergeFamilies } from '@orbitkv/metrics'
+import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
+import { loadComponents } from './components/index.ts'
+import type { DataDirectory } from './data-directory.ts'
+import { startNodeMetrics } from './metrics.ts'
+import { spawnWorker } from './workers/spawn.ts'
+import { LocalWorker, type WorkerControl, type WorkerOptions, type WorkerReport } from './workers/worker.ts'
+
+export interface Server {
+  readonly layout: Layout
+  readonly workers: readonly WorkerControl[]
+  readonly listenersByWorker: readonly Listeners[]
+  readonly metrics: MetricsPage | undefined
+  /** Resolves to the error after which the server cannot go on. */
+  readonly failure: Promise<Error>
+  report(): Promise<WorkerReport>
+  /** Answers requests in progress for at most `deadlineMs`, then stops. */
+  close(deadlineMs: number): Promise<void>
+  /** Stops without draining. */
+  stop(): Promise<void>
+}
+
+/** Takes ownership of the directory. */
+export async function startServer(options: NodeOptions, directory: DataDirectory): Promise<Server> {
+  const { config, logger } = options
+  const { layout } = directory
+  let fail: (error: Error) => void
+  const failure = new Promise<Error>((resolve) => {
+    fail = resolve
+  })
+  let workers: WorkerControl[] = []
+  let metrics: MetricsPage | undefined
+  const stop = async (): Promise<void> => {
+    await metrics?.close()
+    await onAll(workers, (worker) => worker.stop()).finally(() => directory.release())
+  }
+  try {
+    workers = createWorkers({ ...options, fail: (error) => fail(error) }, layout, await loadComponents(config))
+    await onAll(workers, (worker) => worker.start())
+    await directory.markCreated()
+    const first = await workers[0]!.listen(undefined)
+    const listenersByWorker = [first, ...(await onAll(workers.slice(1), (worker) => worker.listen(first)))]
+    await onAll(workers, (worker) => worker.joined(listenersByWorker))
+    metrics = await startNodeMetrics({
+      ...options,
+      collect: async (machine) => mergeFamilies(await onAll(workers, (worker) => worker.metrics(machine))),
+      folder: config.text('persistence.backend') === 'memory' ? undefined : config.text('persistence.mmap.data_dir'),
+    })
+    const close = async (deadlineMs: number): Promise<void> => {
+      try {
+        await onAll(workers, (worker) => worker.drain(deadlineMs))
+      } finally {
+        await stop()
+      }
+    }
+    return { layout, workers, listenersByWorker, metrics, failure, report: () => report(workers), close, stop }
+  } catch (error) {
+    await stop().catch((stopError: unknown) => logger.log('error', 'cleanup after a failed start failed', stopError))
+    // A dead thread is the cause of the failed call to it.
+    throw await Promise.race([failure, error])
+  }
+}
+
+function createWorkers(options: WorkerOptions, layout: Layout, modules: readonly ComponentModule[]): WorkerControl[] {
+  const workerCount = layout.shardsByWorker.length
+  const sharesByModule = modules.map((module) => module.share?.(workerCount))
+  const bytesDone: number[] = []
+  const bytesTotal: number[] = []
+  return layout.shardsByWorker.map((_, index) => {
+    const shares = sharesByModule.map((byWorker) => byWorker?.[index])
+    const setup = { index, layout, shares: shares.map((share) => share?.data) }
+    if (workerCount === 1) return new LocalWorker(options, setup, modules)
+    const recovering = (done: number, total: number): void => {
+      bytesDone[index] = done
+      bytesTotal[index] = total
+      options.recovering(sum(bytesDone), sum(bytesTotal))
+    }
+    const transfer = shares.flatMap((share) => share?.transfer ?? [])
+    return spawnWorker({ ...options, recovering }, setup, transfer)
+  })
+}
+
+/** Waits for every worker even if one fails, so that no phase overlaps the next. */
+async function onAll<Result>(
+  workers: readonly WorkerControl[],
+  run: (worker: WorkerControl) => Promise<Result>,
+): Promise<Result[]> {
+  const results = workers.map(run)
+  await Promise.allSettled(results)
+  return Promise.all(results)
+}
+
+async function report(workers: readonly WorkerControl[]): Promise<WorkerReport> {
+  const reports = await onAll(workers, (worker) => worker.report())
+  return { keysLive: sum(reports.map((one) => one.keysLive)), connections: sum(reports.map((one) => one.connections)) }
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0)
+}

@@ -1,0 +1,30 @@
+/** Message ports between threads, and channels over them. */
+
+import { MessageChannel, type MessagePort } from 'node:worker_threads'
+import { Channel, type ChannelMessage, type ChannelOptions } from '@orbitkv/routing'
+import { realClock } from '@orbitkv/runtime'
+
+/** A worker's port to each other worker, by index. */
+export type PeerPorts = readonly (MessagePort | undefined)[]
+
+/** Connects every pair of workers. */
+export function portMesh(workerCount: number): PeerPorts[] {
+  const mesh: (MessagePort | undefined)[][] = Array.from({ length: workerCount }, () => [])
+  for (let from = 0; from < workerCount; from++) {
+    for (let to = from + 1; to < workerCount; to++) {
+      const { port1, port2 } = new MessageChannel()
+      mesh[from]![to] = port1
+      mesh[to]![from] = port2
+    }
+  }
+  return mesh
+}
+
+export function channelOver<Request, Response>(
+  port: MessagePort,
+  serve: ChannelOptions<Request, Response>['serve'],
+): Channel<Request, Response> {
+  const channel = new Channel({ clock: realClock, send: (batch) => port.postMessage(batch), serve })
+  port.on('message', (batch: ChannelMessage[]) => channel.receive(batch))
+  return channel
+}

@@ -1,0 +1,115 @@
+/**
+ * One event loop of a server: a shard host, a router and the enabled components. It runs in the main thread or in its own.
+ *
+ * Invariant: resources are released in reverse order, so stores close last, and a failed start leaves nothing open.
+ */
+
+import { type Family, mergeFamilies } from '@orbitkv/metrics'
+import type { MachineFacts } from '@orbitkv/redis'
+import { Router, SlotMap } from '@orbitkv/routing'
+import { ShardHost } from '@orbitkv/shard'
+import type { Component, ComponentModule, Layout, Listeners, NodeOptions, WorkerContext } from '../component.ts'
+
+export interface WorkerSetup {
+  readonly index: number
+  readonly layout: Layout
+  /** For each component, this worker's part of what its `share` returned. */
+  readonly shares: readonly unknown[]
+}
+
+export interface WorkerReport {
+  readonly keysLive: number
+  readonly connections: number
+}
+
+/** What the server asks of a worker; component.ts describes the phases. */
+export interface WorkerControl {
+  start(): Promise<void>
+  listen(first: Listeners | undefined): Promise<Listeners>
+  joined(listenersByWorker: readonly Listeners[]): Promise<void>
+  report(): Promise<WorkerReport>
+  metrics(machine: MachineFacts): Promise<Family[]>
+  drain(deadlineMs: number): Promise<void>
+  stop(): Promise<void>
+}
+
+export type WorkerOptions = NodeOptions & Pick<WorkerContext, 'fail'>
+
+export class LocalWorker implements WorkerControl {
+  readonly context: WorkerContext
+  readonly #modules: readonly ComponentModule[]
+  readonly #shares: readonly unknown[]
+  readonly #components: Component[] = []
+  readonly #releases: (() => unknown)[] = []
+  readonly #shared = new Map<unknown, unknown>()
+
+  constructor(options: WorkerOptions, { index, layout, shares }: WorkerSetup, modules: readonly ComponentModule[]) {
+    const { clock, config, logger } = options
+    this.#modules = modules
+    this.#shares = shares
+    // The first component opens the shards and replaces this locator.
+    const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, clock)
+    const onError = (error: unknown, shard: number): void =>
+      logger.log('error', `background work failed on shard ${shard}`, error)
+    const host = new ShardHost({ clock, router, onError })
+    this.#releases.push(() => host.stop())
+    this.context = {
+      ...options,
+      index,
+      workerCount: layout.shardsByWorker.length,
+      layout,
+      serviceShards: modules.flatMap((module) => module.serviceShards?.(config) ?? []),
+      host,
+      router,
+      shared: <Value>(create: (worker: WorkerContext) => Value): Value => {
+        if (!this.#shared.has(create)) this.#shared.set(create, create(this.context))
+        return this.#shared.get(create) as Value
+      },
+      onStop: (release) => void this.#releases.push(release),
+    }
+  }
+
+  async start(): Promise<void> {
+    for (const [index, module] of this.#modules.entries()) {
+      this.#components.push(await module.start(this.context, this.#shares[index]))
+    }
+  }
+
+  async listen(first: Listeners | undefined): Promise<Listeners> {
+    const listeners: Listeners = {}
+    for (const component of this.#components) Object.assign(listeners, await component.listen?.(first))
+    return listeners
+  }
+
+  async joined(listenersByWorker: readonly Listeners[]): Promise<void> {
+    for (const component of this.#components) await component.joined?.(listenersByWorker)
+  }
+
+  async report(): Promise<WorkerReport> {
+    return {
+      keysLive: this.context.host.shards.reduce((sum, { store }) => sum + store.stats().keysLive, 0),
+      connections: this.#components.reduce((sum, component) => sum + (component.connections?.() ?? 0), 0),
+    }
+  }
+
+  async metrics(machine: MachineFacts): Promise<Family[]> {
+    return mergeFamilies(this.#components.map((component) => component.metrics?.(machine) ?? []))
+  }
+
+  async drain(deadlineMs: number): Promise<void> {
+    await Promise.all(this.#components.map((component) => component.leave?.(deadlineMs)))
+    await Promise.all(this.#components.map((component) => component.drain?.(deadlineMs)))
+  }
+
+  async stop(): Promise<void> {
+    const failures: unknown[] = []
+    for (const release of this.#releases.splice(0).reverse()) {
+      try {
+        await release()
+      } catch (error) {
+        failures.push(error)
+      }
+    }
+    if (failures.length > 0) throw failures[0]
+  }
+}
