@@ -250,6 +250,11 @@ export const schemas = {
       recordsKept: number('Records of the log and of sorted segments.'),
     },
   },
+  unlock: {
+    name: 'unlock',
+    where: 'standard output, one document',
+    fields: { path: text('The data directory.'), removed: number('Number of locks removed.') },
+  },
   compact: {
     name: 'compact',
     where: 'standard output, one document',

@@ -1,5 +1,6 @@
 /** Text and bytes, which are stored as they are, and structured values: JSON, and MessagePack by a library of the caller's. */
 
+import { isBytes } from '@orbitkv/base'
 import { decodeText, prefixEnd } from '@orbitkv/bytes'
 import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
 
@@ -18,7 +19,7 @@ export const utf8: Codec<string> = {
 export const bytes: Codec<Uint8Array> = {
   name: 'bytes',
   encode(value) {
-    if (value instanceof Uint8Array) return value
+    if (isBytes(value)) return value
     throw cannotEncode('bytes', 'a Uint8Array', value)
   },
   // Of a Buffer `source.slice` would be a view.

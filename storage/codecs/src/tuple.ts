@@ -16,6 +16,7 @@
  * What must hold: codes are above 00 and below ff, so that `[bytes, bytes ff)` are the tuples that begin with a tuple.
  */
 
+import { isBytes } from '@orbitkv/base'
 import { copyBytes, encodeText } from '@orbitkv/bytes'
 import { type Codec, cannotDecode, cannotEncode } from './codec.ts'
 import { readFloat, writeFloat } from './numbers.ts'
@@ -92,7 +93,7 @@ function writeElement(element: TupleElement, depth: number): void {
   else if (typeof element === 'string') {
     assertWellFormed('tuple', element)
     writeEscaped(code.text, encodeText(element))
-  } else if (element instanceof Uint8Array) writeEscaped(code.bytes, element)
+  } else if (isBytes(element)) writeEscaped(code.bytes, element)
   else if (Array.isArray(element)) {
     if (depth === depthMax) throw cannotEncode('tuple', `at most ${depthMax} tuples within one another`, element)
     writeByte(code.tuple)

@@ -18,6 +18,7 @@ import {
 } from './flags.ts'
 import { planCommand } from './plan-command.ts'
 import { exportCommand, importCommand } from './transfer-commands.ts'
+import { unlockCommand } from './unlock-command.ts'
 
 const serve: Command = {
   name: 'serve',
@@ -323,6 +324,7 @@ export const commands: readonly Command[] = [
   backupCommand,
   restoreCommand,
   compact,
+  unlockCommand,
   bench,
   planCommand,
   config,

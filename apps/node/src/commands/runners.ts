@@ -17,6 +17,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   backup: async () => (await import('./backup.ts')).backup,
   restore: async () => (await import('./restore.ts')).restore,
   compact: async () => (await import('./compact.ts')).compact,
+  unlock: async () => (await import('./unlock.ts')).unlock,
   bench: async () => (await import('./bench.ts')).bench,
   plan: async () => (await import('./plan.ts')).plan,
   config: async () => (await import('./config.ts')).config,

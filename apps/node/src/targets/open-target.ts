@@ -1,6 +1,6 @@
 /** Opens what a client command works on: the server of --url, else the folder of --data and the configuration. */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, type OrbitError } from '@orbitkv/base'
 import type { Durability, OpenOptions, Store } from 'orbitkv'
 import type { Arguments } from '../args/parse.ts'
 import { storeSettings } from '../config/keys.ts'
@@ -69,7 +69,9 @@ export async function openFolder({ args, config }: Pick<Context, 'args' | 'confi
 export function folderInUse(path: string, { command }: Arguments, cause: unknown): Error {
   const hasUrl = command.flags.some(({ name }) => name === 'url')
   const wayOut = hasUrl ? 'talk to its server with --url redis://HOST:PORT, or stop it first' : 'stop that one first'
-  return cliErrors.folder_in_use({ path, wayOut }, cause)
+  const isUnverified = (cause as OrbitError | undefined)?.details?.unverified === true
+  const unlock = isUnverified ? `; if it has already stopped, run: orbit unlock --data ${path}` : ''
+  return cliErrors.folder_in_use({ path, wayOut: wayOut + unlock }, cause)
 }
 
 /** What the configuration says to `open`. */

@@ -7,7 +7,7 @@
  */
 
 import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
-import type { Disk, DiskFile, Mapping } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, type Mapping, mappingsSeeWrites } from '@orbitkv/runtime'
 
 /** In the folder of a store: what is between its writer and its readers. */
 export const readersFolder = 'readers'
@@ -160,7 +160,7 @@ export class PublishedLineReader {
       return false
     }
     this.#file = file
-    if (disk.kind === 'native' || disk.kind === 'simulated') {
+    if (mappingsSeeWrites(disk)) {
       this.#mapping = file.map(0, lineBytes)
       this.#bytes = this.#mapping.bytes as Uint8Array<ArrayBuffer>
       this.#words = new Uint32Array(this.#bytes.buffer, 0, lineBytes / 4)
