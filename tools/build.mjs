@@ -6,11 +6,15 @@
  * so packages go in dependency order. A package is skipped when its sources and all that it depends on are unchanged
  * (.cache/build holds the hashes). dist/ is never emptied while it is rebuilt: a running program keeps its files,
  * and what no longer belongs there is removed afterwards.
+ *
+ * Other files in src/ (a .proto, say) are copied to dist/. A package that generates assets, such as a web bundle,
+ * declares a `build:assets` script that writes to build/, and lists build/ in `files`.
  */
 
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { removeBundle, writeEntryPoints } from './package/assemble.mjs'
 import {
   filesBelow,
   hashFiles,
@@ -20,6 +24,7 @@ import {
   run,
   runTool,
   ToolError,
+  toolEnvironment,
   workspacePackages,
 } from './toolchain.mjs'
 
@@ -47,12 +52,16 @@ export async function build({ only, print = console.log } = {}) {
       if (!isUpToDate(one, hash)) {
         print(`build: ${one.folder}`)
         await compile(one)
+        await buildAssets(one)
         writeStamp(one, hash)
         builtCount += 1
       }
       hashes.set(one.name, hash)
     }
   }
+  writeEntryPoints()
+  // A bundle left by an interrupted `npm pack` would hide what was just built.
+  if (builtCount > 0) removeBundle()
   return builtCount
 }
 
@@ -71,14 +80,22 @@ const testSource = /\.test\.ts$|\/src\/[^/]+-suite\.ts$/
 
 /** @param {WorkspacePackage} one */
 function sourcesOf(one) {
-  return filesBelow(`${one.folder}/src`).filter((path) => path.endsWith('.ts') && !testSource.test(path))
+  return filesBelow(`${one.folder}/src`).filter((path) => !testSource.test(path))
+}
+
+/** @param {WorkspacePackage} one @returns {string | undefined} */
+function assetScriptOf(one) {
+  return readJson(join(root, one.folder, 'package.json')).scripts?.['build:assets']
 }
 
 /** @param {WorkspacePackage} one @param {Map<string, string>} hashes */
 function inputHash(one, hashes) {
   const settings = ['tsconfig.base.json', `${one.folder}/tsconfig.json`, `${one.folder}/package.json`]
   const compiler = readJson(join(root, 'node_modules/typescript/package.json')).version
-  return hashFiles([...settings, ...sourcesOf(one)], [compiler, ...one.needs.map((name) => hashes.get(name) ?? '')])
+  const inputs = assetScriptOf(one)
+    ? filesBelow(one.folder, new Set(['node_modules', 'dist', 'build']))
+    : sourcesOf(one)
+  return hashFiles([...settings, ...inputs], [compiler, ...one.needs.map((name) => hashes.get(name) ?? '')])
 }
 
 /** @param {WorkspacePackage} one */
@@ -89,6 +106,7 @@ function stampPath(one) {
 /** @param {WorkspacePackage} one @param {string} hash */
 function isUpToDate(one, hash) {
   if (!existsSync(stampPath(one)) || readFileSync(stampPath(one), 'utf8') !== hash) return false
+  if (assetScriptOf(one) && !existsSync(join(root, one.folder, 'build'))) return false
   return outputsOf(one).every((path) => existsSync(join(root, path)))
 }
 
@@ -102,6 +120,7 @@ function writeStamp(one, hash) {
 function outputsOf(one) {
   return sourcesOf(one).flatMap((path) => {
     const stem = path.replace(`${one.folder}/src/`, `${one.folder}/dist/`).replace(/\.ts$/, '')
+    if (!path.endsWith('.ts')) return [stem]
     return path.endsWith('.d.ts') ? [] : [`${stem}.js`, `${stem}.d.ts`]
   })
 }
@@ -113,6 +132,20 @@ async function compile(one) {
   if (code !== 0) throw new ToolError(`${one.folder} does not build; see the messages above`)
   const outputs = new Set(outputsOf(one))
   for (const path of filesBelow(`${one.folder}/dist`)) if (!outputs.has(path)) rmSync(join(root, path))
+}
+
+/** @param {WorkspacePackage} one */
+async function buildAssets(one) {
+  for (const path of sourcesOf(one).filter((source) => !source.endsWith('.ts'))) {
+    const output = join(root, path.replace(`${one.folder}/src/`, `${one.folder}/dist/`))
+    mkdirSync(dirname(output), { recursive: true })
+    copyFileSync(join(root, path), output)
+  }
+  const script = assetScriptOf(one)
+  if (script === undefined) return
+  const env = toolEnvironment(pinnedNode())
+  const code = await run(script, [], { cwd: join(root, one.folder), env, shell: true, stdio: ['ignore', 2, 2] })
+  if (code !== 0) throw new ToolError(`${one.folder}: build:assets failed; see the messages above`)
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

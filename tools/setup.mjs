@@ -60,6 +60,8 @@ async function installPackages() {
   console.error('setup: installing npm packages')
   const { command, args, env } = npmCommand()
   const flags = ['--no-save', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error', '--no-progress']
+  // Override what an enclosing `npm pack --dry-run` or `npm install --global --omit=dev` leaves in the environment.
+  flags.push('--no-dry-run', '--no-global', '--include=dev', '--include=optional')
   const code = await run(command, [...args, 'install', ...flags], { env, stdio, shell: command.endsWith('.cmd') })
   if (code !== 0) throw new ToolError(`npm install failed (exit code ${code}); see its messages above`)
   writeFileSync(stampPath, wanted)
@@ -72,6 +74,8 @@ async function installPackages() {
 function linkPinnedNode() {
   const carrier = nodePackage()
   const link = join(binFolder, 'node')
+  // npm links the glibc binary on musl too, where it cannot run.
+  if (!carrier) rmSync(link, { force: true })
   if (!carrier || process.platform === 'win32' || existsSync(link)) return
   mkdirSync(binFolder, { recursive: true })
   rmSync(link, { force: true })

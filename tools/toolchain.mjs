@@ -29,6 +29,13 @@ const nodePackages = {
 
 export const platform = `${process.platform}-${process.arch}`
 
+/** The C library that this process runs on; undefined outside Linux. */
+export function libc() {
+  if (process.platform !== 'linux') return undefined
+  const maps = '/proc/self/maps'
+  return existsSync(maps) && readFileSync(maps, 'latin1').includes('/ld-musl-') ? 'musl' : 'glibc'
+}
+
 /** Flags under which the workspace's TypeScript runs from source, without a build. */
 export const sourceFlags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning']
 
@@ -37,6 +44,8 @@ export class ToolError extends Error {}
 
 /** Name and binary of the package that carries Node for this machine; undefined where there is none. */
 export function nodePackage() {
+  // The Linux binaries are linked against glibc.
+  if (libc() === 'musl') return undefined
   return nodePackages[/** @type {keyof typeof nodePackages} */ (platform)]
 }
 
@@ -50,7 +59,7 @@ export function pinnedNode() {
   throw new ToolError(
     carrier
       ? `the pinned Node is not installed (node_modules/${carrier.name}); run: node tools/setup.mjs`
-      : `no package carries Node for ${platform}; install Node 22.18 or newer and try again`,
+      : `there is no pinned Node for this platform; install Node 22.18 or newer and try again`,
   )
 }
 

@@ -6,18 +6,14 @@
  */
 
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { promisify } from 'node:util'
-import { npmCommand, pinnedNode, root, toolEnvironment, workspacePackages } from '../../tools/toolchain.mjs'
+import { pinnedNode, root, toolEnvironment, workspacePackages } from '../../tools/toolchain.mjs'
+import { npmOutput, output } from './npm.ts'
 
-const commandTimeoutMs = 5 * 60_000
-const execute = promisify(execFile)
 const node = pinnedNode()
-const npm = npmCommand()
 const publicPackages = workspacePackages().filter((one) => !one.isPrivate)
 
 interface Packed {
@@ -29,25 +25,9 @@ interface Packed {
 let folder = ''
 let packed: readonly Packed[] = []
 
-/** A command's standard output; what it wrote to both outputs stands in the error when it fails. */
-async function output(command: string, args: readonly string[], cwd: string, env: NodeJS.ProcessEnv): Promise<string> {
-  const options = { cwd, env, timeout: commandTimeoutMs, maxBuffer: 64 * 1024 * 1024 }
-  const { stdout } = await execute(command, args, options).catch((cause) => {
-    throw new Error(`${command} ${args.join(' ')} failed\n${cause.stdout}\n${cause.stderr}`, { cause })
-  })
-  return stdout
-}
-
-/** npm as an outsider runs it: what this run of npm told its scripts must not reach it. */
-function npmOutput(args: readonly string[], cwd: string, env: NodeJS.ProcessEnv = npm.env): Promise<string> {
-  const told = /^(npm_(package|lifecycle|config_(local_)?prefix|command|config_workspace)|INIT_CWD|ORBIT_)/i
-  const clean = Object.fromEntries(Object.entries(env).filter(([name]) => !told.test(name)))
-  return output(npm.command, [...npm.args, '--loglevel=error', ...args], cwd, clean)
-}
-
 before(async () => {
   folder = await mkdtemp(join(tmpdir(), 'orbit-pack-'))
-  const workspaces = publicPackages.flatMap((one) => ['--workspace', one.name])
+  const workspaces = publicPackages.flatMap((one) => ['--workspace', one.folder])
   packed = JSON.parse(await npmOutput(['pack', '--json', '--pack-destination', folder, ...workspaces], root))
   await writeFile(join(folder, 'package.json'), '{ "private": true, "type": "module" }\n')
   // npm 9 gives the name of a scoped package's file as "@scope/name-1.0.0.tgz"; the file has a hyphen.

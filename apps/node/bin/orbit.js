@@ -21,10 +21,10 @@
  */
 
 import { spawn } from 'node:child_process'
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 
 const nodeOldest = [22, 18]
 // As "configuration" in src/exit-codes.ts: what this machine has installed does not fit.
@@ -40,11 +40,11 @@ const built = join(packageFolder, 'dist', 'main.js')
 
 if (existsSync(source)) await runSource()
 else if (!suitable(process.versions.node)) refuse()
-else await import(built)
+else await import(pathToFileURL(built).href)
 
 async function runSource() {
   if (process.execArgv.includes(flags[0]) && suitable(process.versions.node)) {
-    await import(source)
+    await import(pathToFileURL(source).href)
     return
   }
   const node = workspaceNode() ?? (suitable(process.versions.node) ? process.execPath : undefined)
@@ -62,6 +62,8 @@ async function runSource() {
 
 /** The Node that the workspace installs, looked for in every node_modules from here upward. */
 function workspaceNode() {
+  // It is linked against glibc.
+  if (existsSync('/proc/self/maps') && readFileSync('/proc/self/maps', 'latin1').includes('/ld-musl-')) return undefined
   const names = [
     join(`node-${process.platform}-${process.arch}`, 'bin', process.platform === 'win32' ? 'node.exe' : 'node'),
     join('.bin', 'node'),

@@ -6,6 +6,7 @@
  */
 
 import type { BackupKind, Moment, RestoreReport, Vault } from '@orbitkv/backup'
+import { isBytes, isDate } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
 import { type Clock, type Disk, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { EngineStore, type EngineStoreOptions, type Store as OpenStore, storeErrors } from '@orbitkv/store'
@@ -113,9 +114,12 @@ export class EmbeddedStore extends EngineStore implements Store {
     checkOptions(options)
     const running = this.#backUp(target, options)
     this.#running.add(running)
+    // Rate limits and retries wait on timers that do not keep the process alive.
+    const keepAlive = setInterval(() => undefined, 2 ** 30)
     try {
       return await running
     } finally {
+      clearInterval(keepAlive)
       this.#running.delete(running)
     }
   }
@@ -169,7 +173,7 @@ async function openVault(target: string, { key, s3 }: PlaceOptions, { disk, cloc
     import('@orbitkv/backup'),
     import('@orbitkv/objects'),
   ])
-  if (key !== undefined && typeof key !== 'string' && !(key instanceof Uint8Array)) {
+  if (key !== undefined && typeof key !== 'string' && !isBytes(key)) {
     throw wrong('key', 'text or a Uint8Array', key)
   }
   const parts = { clock, randomUint32: realRandomUint32 }
@@ -181,7 +185,7 @@ async function openVault(target: string, { key, s3 }: PlaceOptions, { disk, cloc
 
 function momentOf(at: number | Date | undefined): Moment {
   if (at === undefined) return undefined
-  if (at instanceof Date && !Number.isNaN(at.getTime())) return { time: at.getTime() }
+  if (isDate(at) && !Number.isNaN(at.getTime())) return { time: at.getTime() }
   if (typeof at === 'number' && Number.isSafeInteger(at) && at >= 0) return { revision: at }
   throw wrong('at', 'a whole number from 0 on, or a Date', at)
 }

@@ -1,0 +1,118 @@
+/** What must hold for the `orbitkv` package installed in an empty directory, whichever route it took. */
+
+import assert from 'node:assert/strict'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { delimiter, dirname, join } from 'node:path'
+import { createInterface } from 'node:readline'
+import { after, before, test } from 'node:test'
+import { MiB } from '@orbitkv/base'
+import { importsOf } from '../../tools/tidy/repository.ts'
+import { pinnedNode, readJson, root } from '../../tools/toolchain.mjs'
+import { npmOutput, output } from './npm.ts'
+
+const node = pinnedNode()
+const env = { PATH: [dirname(node), process.env.PATH].join(delimiter) }
+const subpaths = Object.keys(readJson(join(root, 'apps/orbitkv/package.json')).exports)
+const entryPoints = subpaths.filter((path) => path !== './package.json').map((path) => `orbitkv${path.slice(1)}`)
+
+/** `specifier` returns what to pass to `npm install`. */
+export function installedSuite(specifier: (folder: string) => Promise<string>): void {
+  const folder = mkdtempSync(join(tmpdir(), 'orbit-install-'))
+  const command = (name: string): string => join(folder, 'node_modules/.bin', name)
+  const orbit = (...args: string[]): Promise<string> => output(command('orbit'), args, folder, env)
+  const evaluate = (code: string, runtime = node): Promise<string> =>
+    output(runtime, ['--input-type=module', '-e', code], folder, env)
+  let files: string[] = []
+
+  before(async () => {
+    writeFileSync(join(folder, 'package.json'), '{ "private": true, "type": "module" }\n')
+    await npmOutput(['install', '--prefer-offline', '--no-audit', '--no-fund', await specifier(folder)], folder)
+    files = readdirSync(join(folder, 'node_modules'), { recursive: true, withFileTypes: true })
+      .filter((entry) => entry.isFile())
+      .map((entry) => join(entry.parentPath, entry.name))
+  })
+  after(() => rmSync(folder, { recursive: true, force: true }))
+
+  test('it takes under 20 MiB in 4 KiB blocks, without a Node binary, tests or documentation generators', () => {
+    const bytes = files.reduce((sum, file) => sum + Math.ceil(statSync(file).size / 4096) * 4096, 0)
+    assert.ok(bytes < 20 * MiB, `${bytes} bytes`)
+    const unwanted = /\/bin\/node$|@orbitkv\/.*(\.test\.|suite|\/simulated\/|\/docs\.js|\/documentation\.js)/
+    assert.deepEqual(
+      files.filter((file) => unwanted.test(file)),
+      [],
+    )
+  })
+
+  test('no module imports a file that was left out', () => {
+    for (const file of files.filter((path) => /@orbitkv\/[^/]+\/dist\/.*\.js$/.test(path))) {
+      for (const path of importsOf(readFileSync(file, 'utf8')).filter((one) => one.startsWith('.'))) {
+        assert.ok(existsSync(join(dirname(file), path)), `${file} imports ${path}`)
+      }
+    }
+  })
+
+  test("the README's example prints what the README says", async () => {
+    const readme = readFileSync(join(root, 'README.md'), 'utf8')
+    writeFileSync(join(folder, 'example.ts'), /^```ts\n([\s\S]*?)^```$/m.exec(readme)?.[1] ?? '')
+    const expected = /^It prints:\n\n```\n([\s\S]*?)^```$/m.exec(readme)?.[1]
+    assert.equal(await output(node, ['example.ts'], folder, env), expected)
+  })
+
+  test('every entry point can be required and has types', async () => {
+    const loads = `${JSON.stringify(entryPoints)}.every((name) => Object.keys(require(name)).length > 0)`
+    assert.equal(await output(node, ['--input-type=commonjs', '-p', loads], folder, env), 'true\n')
+    const program = [
+      ...entryPoints.map((name, index) => `export * as entry${index} from '${name}'`),
+      `import { open } from 'orbitkv'`,
+      `export const store = await open('./typed')`,
+      `export const value: Uint8Array | undefined = store.get('key')`,
+    ]
+    writeFileSync(join(folder, 'typed.ts'), program.join('\n'))
+    const flags = ['--strict', '--declaration', '--noEmit', '--module', 'nodenext', '--types', 'node']
+    const compiler = join(root, 'node_modules/typescript/bin/tsc')
+    await output(node, [compiler, ...flags, '--typeRoots', join(root, 'node_modules/@types'), 'typed.ts'], folder, env)
+  })
+
+  const hasAddon = existsSync(join(root, 'foundation/native/build'))
+  test('the addon loads', { skip: !hasAddon && 'needs a C compiler' }, async () => {
+    const loaded = `process.report.getReport().sharedObjects.some((path) => path.includes('orbitkv_native'))`
+    assert.equal(await evaluate(`import 'orbitkv'; console.log(${loaded})`), 'true\n')
+  })
+
+  test('the command has two names and finds its assets', async () => {
+    const { version } = readJson(join(root, 'package.json'))
+    assert.equal(await output(command('orbitkv'), ['--version'], folder, env), `orbit ${version}\n`)
+    assert.match(await orbit('plan', '--preset', 'orbit-1pb'), /nodes/)
+  })
+
+  test('orbit serve takes an import on two workers and stops cleanly', async (t) => {
+    const args = ['serve', '--data', 'served', '--workers', '2', '--redis-port', '0', '--metrics-port', '0', '--json']
+    const server = spawn(command('orbit'), args, { cwd: folder, env, stdio: ['ignore', 'pipe', 'inherit'] })
+    t.after(() => server.kill('SIGKILL'))
+    const exited = once(server, 'exit')
+    const [ready] = await Promise.race([once(createInterface(server.stdout), 'line'), exited])
+    const url = `redis://127.0.0.1:${JSON.parse(ready).redis.port}`
+    writeFileSync(join(folder, 'users.csv'), 'id,name\n7,Ada\n')
+    await orbit('import', 'users.csv', '--key', 'id', '--value', 'name', '--url', url)
+    assert.equal((await orbit('get', '7', '--url', url)).trim(), 'Ada')
+    server.kill('SIGTERM')
+    assert.deepEqual(await exited, [0, null])
+  })
+
+  const oldNode = findOldNode()
+  test('an old Node is told which version is needed', { skip: !oldNode && 'needs Node 18 or 20 on PATH' }, async () => {
+    const message = await evaluate(`await import('orbitkv').catch((error) => console.log(error.message))`, oldNode)
+    assert.match(message, /^orbitkv needs Node 22\.18 or later, but this is Node [\d.]+\n$/)
+    await assert.rejects(output(oldNode as string, [command('orbit')], folder, env), /too old; use Node 22\.18/)
+  })
+}
+
+function findOldNode(): string | undefined {
+  return (process.env.PATH ?? '')
+    .split(delimiter)
+    .map((folder) => join(folder, 'node'))
+    .find((path) => existsSync(path) && /^v(18|20)\./.test(String(spawnSync(path, ['--version']).stdout)))
+}

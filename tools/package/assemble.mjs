@@ -1,0 +1,125 @@
+// @ts-check
+/**
+ * Assembles the `orbitkv` package in the root's dist/. Design: docs/decisions/packaging.md
+ *
+ *   dist/exports/             one entry point for each export of apps/orbitkv
+ *   dist/node_modules/        the workspace packages and their dependencies, as the lockfile resolves them
+ *
+ * The manifests decide what is included: `dependencies` selects packages, and `files` selects their contents.
+ * Without dist/node_modules, the entry points resolve to the workspace.
+ */
+
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { dirname, join, posix } from 'node:path'
+import { filesBelow, libc, platform, readJson, root, ToolError, workspacePackages } from '../toolchain.mjs'
+
+const library = 'apps/orbitkv'
+const commandLine = 'apps/node'
+const bundle = 'dist/node_modules'
+
+/** Test scaffolding and documentation generators in workspace packages. */
+const developmentOnly = [
+  /[/-]suite[./-]/,
+  /\/dist\/(docs|documentation|in-process)\./,
+  /^foundation\/runtime\/dist\/(simulated\/|certificates\.)/,
+  /^apps\/node\/dist\/plan\/page\./,
+]
+/** Files of third-party packages that are never loaded. Licenses and notices are kept. */
+const unused = /^(tests?|docs|examples?|benchmarks?)\/|(^|\/)\.|\.(md|map)$/
+const legal = /licen[cs]e|notice|copying/i
+
+export function writeEntryPoints() {
+  // Its own package scope makes `orbitkv` below mean apps/orbitkv rather than the root package.
+  writeIfChanged('dist/package.json', '{ "type": "module" }\n')
+  for (const subpath of Object.keys(manifestOf(library).exports)) {
+    if (subpath === './package.json') continue
+    const name = subpath === '.' ? 'index' : subpath.slice(2)
+    const text = `export * from '${posix.join('orbitkv', subpath)}'\n`
+    // Not dist/index.d.ts: TypeScript treats files with the same package name, version and path as one file.
+    for (const extension of ['js', 'd.ts']) writeIfChanged(`dist/exports/${name}.${extension}`, text)
+  }
+}
+
+export function removeBundle() {
+  rmSync(join(root, bundle), { recursive: true, force: true })
+}
+
+/** The workspace must be built. */
+export function writeBundle() {
+  removeBundle()
+  const workspace = workspacePackages()
+  for (const folder of bundledFolders()) {
+    const owner = workspace.find((one) => `${folder}/`.startsWith(`${one.folder}/`))
+    const destination = owner ? `${bundle}/${owner.name}${folder.slice(owner.folder.length)}` : `dist/${folder}`
+    const files = owner?.folder === folder ? workspaceFiles(folder) : thirdPartyFiles(folder)
+    for (const file of files) copy(file, destination + file.slice(folder.length))
+  }
+  // Shipped as a prebuild, so that it also works where install scripts are disabled.
+  const addon = 'foundation/native/build/Release/orbitkv_native.node'
+  const name = ['orbitkv_native', libc(), 'node'].filter(Boolean).join('.')
+  if (existsSync(join(root, addon))) copy(addon, `${bundle}/@orbitkv/native/prebuilds/${platform}/${name}`)
+}
+
+/** The library, the command line and their transitive dependencies, relative to the root. */
+export function bundledFolders() {
+  const workspace = new Map(workspacePackages().map(({ name, folder }) => [name, folder]))
+  const folders = new Set([library, commandLine])
+  for (const folder of folders) {
+    const { dependencies = {}, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(folder)
+    const requiredPeers = Object.keys(peerDependencies).filter((name) => !peerDependenciesMeta[name]?.optional)
+    for (const name of [...Object.keys(dependencies), ...requiredPeers]) {
+      if (name !== '@types/node') folders.add(workspace.get(name) ?? resolvePackage(name, folder))
+    }
+  }
+  return [...folders]
+}
+
+/** @param {string} name @param {string} from */
+function resolvePackage(name, from) {
+  for (let folder = from; ; folder = posix.dirname(folder)) {
+    const candidate = posix.join(folder, 'node_modules', name)
+    if (existsSync(join(root, candidate, 'package.json'))) return candidate
+    if (folder === '.') throw new ToolError(`${from} depends on ${name}, which is not installed; run npm install`)
+  }
+}
+
+/** @param {string} folder */
+function workspaceFiles(folder) {
+  /** @type {string[]} */
+  const entries = manifestOf(folder).files
+  const pattern = entries.find((entry) => /[*!]/.test(entry))
+  if (pattern) throw new ToolError(`${folder}/package.json: "files" must list files and directories, not ${pattern}`)
+  return ['package.json', ...entries]
+    .map((entry) => posix.join(folder, entry))
+    .filter((path) => existsSync(join(root, path)))
+    .flatMap((path) => (statSync(join(root, path)).isDirectory() ? filesBelow(path) : [path]))
+    .filter((path) => !developmentOnly.some((excluded) => excluded.test(path)))
+}
+
+/** @param {string} folder */
+function thirdPartyFiles(folder) {
+  const files = filesBelow(folder, new Set(['node_modules']))
+  if (files.some((path) => /\.node$|\/binding\.gyp$/.test(path))) {
+    throw new ToolError(`${folder} has native code and cannot be bundled; make it an optional peer dependency`)
+  }
+  return files.filter((path) => legal.test(posix.basename(path)) || !unused.test(path.slice(folder.length + 1)))
+}
+
+/** @param {string} folder */
+function manifestOf(folder) {
+  return readJson(join(root, folder, 'package.json'))
+}
+
+/** @param {string} from @param {string} to */
+function copy(from, to) {
+  mkdirSync(dirname(join(root, to)), { recursive: true })
+  copyFileSync(join(root, from), join(root, to))
+}
+
+/** A running program may be loading the file. @param {string} file @param {string} text */
+function writeIfChanged(file, text) {
+  const path = join(root, file)
+  if (existsSync(path) && readFileSync(path, 'utf8') === text) return
+  mkdirSync(dirname(path), { recursive: true })
+  writeFileSync(path, text)
+}
