@@ -69,7 +69,9 @@ export function checkReasons(page: string, packages: readonly Package[]): string
 
 const reasonsPath = 'docs/decisions/dependencies.md'
 const packages = repositoryPackages(repositoryFiles())
-const workspace: Package = { folder: '', manifest: JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) }
+const tooling = ['', 'tools/node'].map(
+  (folder): Package => ({ folder, manifest: JSON.parse(readFileSync(join(root, folder, 'package.json'), 'utf8')) }),
+)
 
 test('every package has its files and fields', () => {
   assert.deepEqual(checkPackages(packages, existsInRepository), [])
@@ -77,12 +79,12 @@ test('every package has its files and fields', () => {
 
 test('the lockfile is in step with the manifests', () => {
   const lockfile = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8'))
-  assert.deepEqual(checkLockfile(lockfile, [workspace, ...packages]), [])
+  assert.deepEqual(checkLockfile(lockfile, [...tooling, ...packages]), [])
 })
 
 test('every dependency from outside has its reason', () => {
   const page = readFileSync(join(root, reasonsPath), 'utf8')
-  assert.deepEqual(checkReasons(page, [workspace, ...packages]), [])
+  assert.deepEqual(checkReasons(page, [...tooling, ...packages]), [])
 })
 
 test('canary: a bare package, a stale lockfile and a dependency without reason are found', () => {
