@@ -3,7 +3,7 @@
  *
  *   DIR/orbit.json   format, store id, number of shards (manifest.ts)
  *   DIR/lock         held while a writer has the folder open
- *   DIR/log-00/      log segments, `durable`, `reserve`
+ *   DIR/log-00/      log segments, `durable`, `reserve`, and in a replica `committed`
  *   DIR/shard-000/   sorted segments, `contents` (contents.ts), `checkpoint` (checkpoint/); there once it was compacted, or has grown
  */
 
@@ -28,6 +28,7 @@ import { Teller } from './readers/teller.ts'
 import { loadEngine } from './recovery/load.ts'
 import { findStrays } from './recovery/sorted-recovery.ts'
 import { runAtOnce } from './recovery/steps.ts'
+import { createCommitMark, readCommitMark } from './replication/commit-mark.ts'
 
 export interface OpenLogOptions {
   readonly disk: Disk
@@ -39,6 +40,8 @@ export interface OpenLogOptions {
   readonly createIfMissing?: boolean
   /** Reads a store that others may write, now or later (readers/). */
   readonly readOnly?: boolean
+  /** Opens for replication: batches not known to be committed stay unpublished. The directory remains a replica. */
+  readonly replica?: boolean
   /** Called while recovery reads, with bytes done and in all. */
   readonly progress?: (bytesDone: number, bytesTotal: number) => void
 }
@@ -62,7 +65,11 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     log = new Log({ disk, clock, directory, config, storeId, randomUint32 })
     // Memory is nobody else's to read.
     if (disk.kind !== 'memory') log.teller = new Teller({ disk, clock, path, log })
-    const loading = { disk, clock, path, config, storeId, log, lock, progress: options.progress }
+    const { replica = false, progress } = options
+    const committedPosition = readCommitMark(disk, directory)
+    // A local write would take a position that the leader has given to another batch.
+    const readOnly = committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
+    const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }
     const { engine, faults, cut, orphans, isFromCheckpoint, opening } = runAtOnce(loadEngine(loading))
     const shard = `${path}/${shardName}`
     const strays = findStrays({ disk, log, storeId, directory: shard }, faults)
@@ -71,6 +78,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
       if (!isFromCheckpoint) await removeCheckpoint(disk, shard)
       await log.start(cut)
       await log.finish()
+      if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
     }
     if (config.prefault) await prefaultSegments(log, config)
     engine.start(faults, opening())

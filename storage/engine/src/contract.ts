@@ -13,6 +13,7 @@
  */
 
 import type { RecordView } from './record.ts'
+import type { LogReplication } from './replication.ts'
 
 /** Which state a read sees: a revision, or one of these two. */
 export type At = number
@@ -59,6 +60,7 @@ export interface Batch {
   readonly revision: number
   /** Milliseconds since 1970; the engine stores the larger of this and the time of the batch before. */
   readonly time: number
+  /** By default that of the batch before. A lower one fails with `engine.stale_epoch`. */
   readonly epoch?: number
 }
 
@@ -182,10 +184,15 @@ export interface Capabilities {
   readonly follows?: boolean
 }
 
-export interface Engine {
-  readonly name: string
-  readonly capabilities: Capabilities
+export interface Health {
+  /** `damaged`: stored data is corrupt or missing. `failed`: a write or sync failed, and the engine must be reopened. */
+  readonly status: 'ok' | 'damaged' | 'failed'
+  /** Empty while the status is `ok`. */
+  readonly reason: string
+}
 
+/** The ordered, durable sequence of batches. */
+export interface Log {
   /** Position and revision of the newest batch, published or not; 0 in an empty engine. */
   readonly appendedPosition: number
   readonly appendedRevision: number
@@ -193,8 +200,6 @@ export interface Engine {
   readonly appendedTime: number
   readonly publishedPosition: number
   readonly publishedRevision: number
-  /** Versions kept beside the newest of their key. */
-  readonly versionsRetained: number
   /** Time of the newest published batch. */
   readonly publishedTime: number
 
@@ -230,7 +235,21 @@ export interface Engine {
   publish(position: number): void
   /** Removes every batch above `position`; refuses to remove a published one (`engine.published`). */
   truncateAfter(position: number): Promise<void>
+  /**
+   * Every published batch whose position is above `position`, in order; asked again after its end, it goes on with what has
+   * been published since. `engine.compacted` where they are gone.
+   */
+  changes(position: number): IterableIterator<CommittedBatch>
+  /** The time of the newest batch at or before a revision: a snapshot's own now. */
+  timeAt(revision: number): number
+  placeAt(revision: number): StatePlace
 
+  /** Present if the log was opened as a replica. */
+  readonly replication?: LogReplication | undefined
+}
+
+/** The multi-version ordered map that results from applying a log. */
+export interface State {
   /**
    * The record of a key, or undefined where there is none or a delete. `key[start, end)` is the key. The view is
    * reused: it is valid until the next call on the engine, and its bytes are never copied.
@@ -256,21 +275,21 @@ export interface Engine {
   /** Keyspaces that hold at least one key or tombstone, ascending. */
   keyspaces(): Keyspace[]
   /**
-   * Every published batch whose position is above `position`, in order; asked again after its end, it goes on with what has
-   * been published since. `engine.compacted` where they are gone.
-   */
-  changes(position: number): IterableIterator<CommittedBatch>
-  /** The time of the newest batch at or before a revision: a snapshot's own now. */
-  timeAt(revision: number): number
-  placeAt(revision: number): StatePlace
-
-  /**
    * States older than `revision` may go: reads below it fail with `engine.compacted`. Never goes back. Drops a bounded
    * number of versions at a time: false when a further call has more to do.
    */
   retain(revision: number): boolean
   readonly oldestRevision: number
+  /** Versions kept beside the newest of their key. */
+  readonly versionsRetained: number
+}
 
+/** A log and its state, with the maintenance of their files. */
+export interface Engine extends Log, State {
+  readonly name: string
+  readonly capabilities: Capabilities
+  /** Absent if the engine does not track it. */
+  readonly health?: Health
   /**
    * Rewrites what holds garbage, a bounded part of the store at a time, while reads and writes go on; with `all` everything
    * that lies behind the oldest kept state, in the order of keys. Resolves to the bytes given back, 0 where there was nothing

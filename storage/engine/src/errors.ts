@@ -52,5 +52,8 @@ export const engineErrors = defineErrors('engine', {
     text: '{path} holds the shards of a server with several workers and no store of its own; serve it with `orbit serve`, or name a shard of it, such as {path}/shard-000',
   },
   not_a_store: { retry: 'no', text: '{path} holds {found} and no store; name an empty or a new folder' },
+  stale_epoch: { retry: 'no', text: 'epoch {epoch} is stale: the log has reached epoch {current}' },
+  bad_batch: { retry: 'no', text: 'cannot append replicated batches: {problem}' },
+  bad_snapshot: { retry: 'no', text: 'cannot install the snapshot: {problem}' },
   not_supported: { retry: 'no', text: 'the engine {engine} cannot {what}' },
 })

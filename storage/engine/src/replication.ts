@@ -1,9 +1,7 @@
 /** The part of a log that replication uses: shipping batches, epochs and snapshots. */
 
-import type { Keyspace } from './contract.ts'
-
 /** Holds the epoch history, so that it is truncated, compacted and copied with the data. Spec: docs/formats/replica-v1.md */
-export const epochKeyspace: Keyspace = 5
+export const epochKeyspace = 5
 
 export interface EpochStart {
   readonly epoch: number
@@ -38,14 +36,11 @@ export interface LogReplication {
   startEpoch(epoch: number): number
   /** Batches after a position, published or not: one, and more while they fit. Undefined at the end. Throws `engine.compacted`. */
   read(after: number, bytesMax: number): EncodedBatches | undefined
-  /** Appends batches read from another log, all or none. Throws `engine.bad_batch`, `engine.stale_epoch`, `engine.full`. */
-  append(bytes: Uint8Array): void
+  /**
+   * Appends batches read from another log, all or none, and returns their number of records.
+   * Throws `engine.bad_batch`, `engine.stale_epoch`, `engine.full`.
+   */
+  append(bytes: Uint8Array): number
   exportSnapshot(): Promise<LogSnapshot>
 }
 
-export interface Health {
-  /** `damaged`: stored data is corrupt or missing. `failed`: a write or sync failed, and the engine must be reopened. */
-  readonly status: 'ok' | 'damaged' | 'failed'
-  /** Empty while the status is `ok`. */
-  readonly reason: string
-}

@@ -1,6 +1,6 @@
 /** The limits of what is appended: what is larger is refused by name, before anything has changed. */
 
-import { type Change, defaultLimits, engineErrors } from '@orbitkv/engine'
+import { type Change, defaultLimits, engineErrors, epochKeyspace } from '@orbitkv/engine'
 import { batchHeaderBytes } from './format.ts'
 import { recordBytesMax } from './record.ts'
 
@@ -28,8 +28,11 @@ export function fitsLimits({ keyStart, keyEnd, valueStart, valueEnd }: Change, v
   return keyEnd - keyStart <= defaultLimits.keyBytesMax && valueEnd - valueStart <= valueBytesMax
 }
 
-/** Whether a batch gives space back sooner or later, so that it may use the reserve. */
-export function onlyDeletes(changes: readonly Change[]): boolean {
-  for (let i = 0; i < changes.length; i++) if ((changes[i] as Change).kind === 'put') return false
+/** Deletes may use the disk reserve, and so may the start of an epoch, without which nobody could delete. */
+export function mayUseReserve(changes: readonly Change[]): boolean {
+  for (let i = 0; i < changes.length; i++) {
+    const { kind, keyspace } = changes[i] as Change
+    if (kind === 'put' && keyspace !== epochKeyspace) return false
+  }
   return true
 }

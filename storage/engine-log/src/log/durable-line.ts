@@ -1,7 +1,7 @@
 /**
  * The file `durable` beside the segments: how far the log was durable when it was last closed.
  *
- * What it says stays true for ever, so a stale one does no harm: it only makes recovery sure that what is missing below
+ * What it says stays true until the log is truncated, so a stale one does no harm: it only makes recovery sure that what is missing below
  * the line is damage and not what a crash left. Sixteen bytes: magic u32, segment u32, bytes u32, CRC-32C of the first
  * twelve. Spec: docs/formats/log-v1.md
  */
@@ -42,6 +42,14 @@ export async function writeDurableLine(disk: Disk, directory: string, address: L
     return
   }
   disk.rename(staged, path)
+  await disk.syncDirectory(directory)
+}
+
+/** Removes the line if it lies above an address where the log is about to be cut: recovery would report the cut as damage. */
+export async function retractDurableLine(disk: Disk, directory: string, cut: LogAddress): Promise<void> {
+  const { segment, bytes } = readDurableLine(disk, directory)
+  if (segment < cut.segment || (segment === cut.segment && bytes <= cut.bytes)) return
+  disk.remove(`${directory}/${fileName}`)
   await disk.syncDirectory(directory)
 }
 

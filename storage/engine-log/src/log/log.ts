@@ -7,7 +7,7 @@
  * 3. After a failed write or sync nothing is written any more (`poisoned`): the kernel may have dropped the bytes.
  */
 
-import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
+import { assert, hasCode, KiB, MiB, messageOf } from '@orbitkv/base'
 import { align8, takePages } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, type Disk, diskErrors, writeZeros } from '@orbitkv/runtime'
@@ -16,7 +16,7 @@ import { PageTables } from '../memory/page-tables.ts'
 import type { Teller } from '../readers/teller.ts'
 import { Blocks } from '../sorted/blocks.ts'
 import { type Contents, noContents } from '../sorted/contents.ts'
-import { writeDurableLine } from './durable-line.ts'
+import { retractDurableLine, writeDurableLine } from './durable-line.ts'
 import { segmentFileName, segmentHeaderBytes } from './format.ts'
 import { Images } from './images.ts'
 import { createSegment, type Segment } from './segment.ts'
@@ -322,12 +322,13 @@ export class Log {
     const segment = this.segment(address.segment)
     assert(address.bytes <= segment.end, 'only what is there is cut')
     this.#cuts++
+    const laterPaths: string[] = []
     for (let number = this.segments.length - 1; number > address.segment; number--) {
       const later = this.segments[number]
       if (later === undefined || later.kind === 'sorted') continue
       later.close()
       this.images.forget(later)
-      if (this.#poison === undefined) disk.remove(later.file.path)
+      laterPaths.push(later.file.path)
       this.segments[number] = undefined
       this.bytesOf[number] = noBytes
       this.wordsOf[number] = noWords
@@ -344,12 +345,22 @@ export class Log {
     segment.end = address.bytes
     this.#active = segment
     if (this.#poison !== undefined) return
-    segment.file.truncate(address.bytes)
     segment.writtenEnd = Math.min(segment.writtenEnd, address.bytes)
     segment.zeroedEnd = address.bytes
     segment.durableEnd = 0
     if (this.#durable.segment >= address.segment) this.#durable = { segment: address.segment, bytes: 0 }
     this.#directoryDirty = true
+    try {
+      await retractDurableLine(disk, this.directory, address)
+      // Newest first and one at a time, so that a crash leaves a prefix of the log and never a gap.
+      for (const path of laterPaths) {
+        disk.remove(path)
+        await disk.syncDirectory(this.directory)
+      }
+      segment.file.truncate(address.bytes)
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
     await this.sync()
   }
 
@@ -522,7 +533,7 @@ export class Log {
   /** Ends writing, since nobody knows any more what the disk has; returns the error to throw. */
   poisonWith(error: unknown): Error {
     if (hasCode(error, 'engine.poisoned')) return error as Error
-    this.#poison ??= error instanceof Error ? error.message : String(error)
+    this.#poison ??= messageOf(error)
     return engineErrors.poisoned({ path: this.directory, reason: this.#poison }, error)
   }
 }

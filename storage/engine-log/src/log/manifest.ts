@@ -50,10 +50,14 @@ export function manifestPath(path: string): string {
 export async function openManifest(disk: Disk, path: string, options: OpenManifestOptions): Promise<Manifest> {
   const file = `${path}/${fileName}`
   if (disk.exists(file)) return readManifest(disk, file)
-  const storeId = Array.from({ length: 4 }, () => options.randomUint32().toString(16).padStart(8, '0')).join('')
+  const storeId = newStoreId(options.randomUint32)
   const manifest: Manifest = { format: formatVersion, storeId, createdAt: options.now, shards: 1 }
   await writeManifest(disk, path, manifest)
   return manifest
+}
+
+export function newStoreId(randomUint32: () => number): string {
+  return Array.from({ length: 4 }, () => randomUint32().toString(16).padStart(8, '0')).join('')
 }
 
 export async function writeManifest(disk: Disk, path: string, manifest: Manifest): Promise<void> {

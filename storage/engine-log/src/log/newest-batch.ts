@@ -1,12 +1,13 @@
 /**
  * The newest batch of the log, while changes may still be added to it: all of it stands in its segment but the checksums, which
- * it gets when it is sealed. Used by engine.ts.
+ * it gets when it is sealed.
  *
  * What must hold: it is sealed before anybody else reads it, or another begins behind it.
  */
 
 import { align8, crc32cMany, writeUint64 } from '@orbitkv/bytes'
 import { batchHeader, batchMagic } from './format.ts'
+import type { LogAddress } from './log.ts'
 import type { Segment } from './segment.ts'
 
 /** What its header says beside its size. */
@@ -15,8 +16,6 @@ export interface NewestBatchHead {
   readonly revision: number
   readonly time: number
   readonly epoch: number
-  /** Up to where the log is known to be durable. */
-  readonly durable: { readonly segment: number; readonly bytes: number }
 }
 
 export class NewestBatch {
@@ -51,7 +50,7 @@ export class NewestBatch {
     segment.end = end
   }
 
-  writeHead({ position, revision, time, epoch, durable }: NewestBatchHead): void {
+  writeHead({ position, revision, time, epoch }: NewestBatchHead, durable: LogAddress): void {
     const { words } = this.segment
     const word = this.start >>> 2
     words[word] = batchMagic

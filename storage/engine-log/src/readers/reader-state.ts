@@ -169,23 +169,12 @@ export class ReaderState {
 
   /** Takes in what was published since; false where the log has no way there any more, and the store is to be read again. */
   follow(line: PublishedLine): boolean {
-    const isThere = this.#tail.follow(line)
-    this.#publish()
-    return isThere
+    return this.#tail.follow(line)
   }
 
   /** As `follow`, where the writer is gone: to the end of the log. */
   finish(isGone: () => boolean): boolean {
-    const isThere = this.#tail.finish(isGone)
-    this.#publish()
-    return isThere
-  }
-
-  #publish(): void {
-    const { engine } = this
-    engine.publishedPosition = engine.appendedPosition
-    engine.publishedRevision = engine.appendedRevision
-    engine.publishedTime = engine.appendedTime
+    return this.#tail.finish(isGone)
   }
 
   /** Of the contents that it was made from. */

@@ -8,7 +8,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import type { Clock, Disk, Timer } from '@orbitkv/runtime'
-import type { Log } from '../log/log.ts'
+import type { Log, LogAddress } from '../log/log.ts'
 import { countReaders } from './presence.ts'
 import { PublishedLineWriter, telling } from './published-line.ts'
 
@@ -46,10 +46,9 @@ export class Teller {
     this.#tell()
   }
 
-  /** The store is open, and all that is in the log is published. */
-  start(position: number): void {
-    const { newestLog } = this.#options.log
-    this.#published = { position, segment: newestLog?.number ?? 0, end: newestLog?.end ?? 0 }
+  /** The store is open, and published up to a position that ends at an address. */
+  start(position: number, { segment, bytes }: LogAddress): void {
+    this.#published = { position, segment, end: bytes }
     this.#telling = telling.sometimes
     this.#look()
   }

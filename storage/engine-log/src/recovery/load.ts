@@ -8,7 +8,7 @@ import type { Clock, Disk, DiskLock } from '@orbitkv/runtime'
 import type { Opening } from '../checkpoint/checkpoints.ts'
 import { type LoadedCheckpoint, readCheckpoint } from '../checkpoint/read-checkpoint.ts'
 import type { LogConfig } from '../config.ts'
-import { LogEngine } from '../engine.ts'
+import { LogEngine, type LogEngineOptions } from '../engine.ts'
 import { BatchDirectory } from '../log/batch-directory.ts'
 import { shardName } from '../log/format.ts'
 import type { Log, LogAddress } from '../log/log.ts'
@@ -20,7 +20,7 @@ import { logFileBytes, recoverLog, type Tail } from './recovery.ts'
 import { recoverSorted } from './sorted-recovery.ts'
 import type { Steps } from './steps.ts'
 
-export interface LoadOptions {
+export interface LoadOptions extends Pick<LogEngineOptions, 'replica' | 'committedPosition' | 'readOnly'> {
   readonly disk: Disk
   readonly clock: Clock
   /** The folder of the store. */
@@ -62,7 +62,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     ...options,
     index,
     directory: loaded?.directory ?? new BatchDirectory(),
-    readOnly: reader?.reason,
+    readOnly: reader?.reason ?? options.readOnly,
   })
   engine.recoverBase(loaded ?? log.contents)
   const done = tellProgress(options.progress, () => bytesToRead(disk, log, loaded?.tail))
@@ -86,6 +86,11 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   index.newKeys = undefined
   index.parts.point.takeRestored()
   faults.push(...recovered.faults)
+  const { committedPosition = 0 } = options
+  if (faults.length === 0 && engine.appendedPosition < committedPosition) {
+    const problem = `the log ends at position ${engine.appendedPosition}, but was committed up to ${committedPosition}`
+    faults.push({ file: log.newestLog?.file.path ?? log.directory, offset: log.newestLog?.end ?? 0, problem })
+  }
   const opening = (): Opening => ({
     checkpoint: loaded?.known,
     problem: 'problem' in checkpoint ? checkpoint.problem : '',

@@ -21,7 +21,7 @@ import {
   segmentNumberOf,
   shardName,
 } from '../log/format.ts'
-import { writeManifest } from '../log/manifest.ts'
+import { newStoreId, writeManifest } from '../log/manifest.ts'
 import { newBatchHead, readBatchHead, skipZeros } from '../log/scan.ts'
 import { decodeHeader, encodeHeader, type SegmentHeader } from '../log/segment.ts'
 import { type Contents, commitContents, type LogBase, stageContents } from '../sorted/contents.ts'
@@ -60,7 +60,7 @@ export function storeFilePath(folder: string, kind: 'log' | 'sorted', number: nu
 /** Turns the files in a folder into a store. Errors: `engine.corrupt`, and what the disk throws. */
 export async function restoreStore(path: string, options: RestoreStoreOptions): Promise<RestoredState> {
   const { disk, clock, randomUint32, contents, revisionNext } = options
-  const storeId = Array.from({ length: 4 }, () => randomUint32().toString(16).padStart(8, '0')).join('')
+  const storeId = newStoreId(randomUint32)
   const logDirectory = `${path}/log-00`
   const shardDirectory = `${path}/${shardName}`
   const end = await cutLog(logDirectory, options)
@@ -70,7 +70,7 @@ export async function restoreStore(path: string, options: RestoreStoreOptions): 
   for (const { number } of contents.sorted) await giveHeader(disk, storeFilePath(path, 'sorted', number), storeId)
   const number = Math.max(contents.logStart - 1, ...numbers) + 1
   const header: SegmentHeader = { kind: 'log', number, seed: randomUint32(), createdAt: clock.now(), storeId }
-  const first = firstBatch(header, {
+  const first = firstBatch(header, end.epoch, {
     position: end.position + 1,
     revision: revisionNext,
     time: Math.max(end.time, clock.now()),
@@ -90,6 +90,7 @@ export async function restoreStore(path: string, options: RestoreStoreOptions): 
 }
 
 interface LogEnd extends LogBase {
+  readonly epoch: number
   /** Segments that are kept. */
   readonly numbers: readonly number[]
 }
@@ -100,6 +101,7 @@ async function cutLog(directory: string, options: RestoreStoreOptions): Promise<
   const { revisionMax = Number.POSITIVE_INFINITY, timeMax = Number.POSITIVE_INFINITY } = options
   const numbers: number[] = []
   let { position, revision, time } = contents.base
+  let epoch = 0
   let isOver = false
   const head = newBatchHead()
   for (const name of disk.list(directory)) {
@@ -127,6 +129,7 @@ async function cutLog(directory: string, options: RestoreStoreOptions): Promise<
       position = head.position
       revision = head.revision
       time = head.time
+      epoch = head.epoch
       at += head.batchBytes
     }
     if (!isOver && skipZeros(words, at, size & ~3) < (size & ~3)) throw corrupt(at, 'damaged from here on')
@@ -141,7 +144,7 @@ async function cutLog(directory: string, options: RestoreStoreOptions): Promise<
     }
     await clock.turn()
   }
-  return { numbers, position, revision, time }
+  return { numbers, position, revision, time, epoch }
 }
 
 /** Writes a file's header anew, with the id of another store; it is durable then, with all of the file. */
@@ -160,7 +163,7 @@ async function giveHeader(disk: Disk, path: string, storeId: string): Promise<vo
 }
 
 /** A log segment with one batch of no records. */
-function firstBatch(header: SegmentHeader, { position, revision, time }: LogBase): Uint8Array {
+function firstBatch(header: SegmentHeader, epoch: number, { position, revision, time }: LogBase): Uint8Array {
   const bytes = new Uint8Array(segmentHeaderBytes + batchHeaderBytes)
   const words = new Uint32Array(bytes.buffer)
   encodeHeader(bytes, header)
@@ -170,6 +173,7 @@ function firstBatch(header: SegmentHeader, { position, revision, time }: LogBase
   writeUint64(words, word + batchHeader.position / 4, position)
   writeUint64(words, word + batchHeader.revision / 4, revision)
   writeUint64(words, word + batchHeader.time / 4, time)
+  writeUint64(words, word + batchHeader.epoch / 4, epoch)
   const from = segmentHeaderBytes + batchHeader.batchBytes
   words[word + batchHeader.checksum / 4] = crc32c(header.seed, bytes, from, bytes.length)
   return bytes

@@ -1,0 +1,78 @@
+/** Encodes changes straight into the active segment and enters them in the index, with one lookup per key. */
+
+import { assert } from '@orbitkv/base'
+import { type Change, epochKeyspace } from '@orbitkv/engine'
+import type { RecordWriter } from './log/batch-log.ts'
+import type { NewestBatch } from './log/newest-batch.ts'
+import { encodeRecord, type Lineage, LogRecord } from './log/record.ts'
+import type { IndexCap } from './memory/index-cap.ts'
+import { prefetchedMin } from './state.ts'
+import { prefetchedMost } from './versions/prefetch.ts'
+import type { VersionIndex } from './versions/version-index.ts'
+
+export class IndexingWriter implements RecordWriter {
+  readonly #index: VersionIndex
+  readonly #cap: IndexCap
+  readonly #lineage: Lineage = { exists: false, createRevision: 0, previousRevision: 0, version: 0 }
+  readonly #record = new LogRecord()
+
+  constructor(index: VersionIndex, cap: IndexCap) {
+    this.#index = index
+    this.#cap = cap
+  }
+
+  admit(changes: readonly Change[]): void {
+    // A full index must not prevent an election: only a leader can delete keys.
+    if (changes[0]?.keyspace !== epochKeyspace) this.#cap.admit(changes)
+  }
+
+  write(batch: NewestBatch, offset: number, changes: readonly Change[], revision: number, mayRewrite: boolean): number {
+    for (let i = 0; i < changes.length; i++) {
+      if (!mayRewrite && i % prefetchedMost === 0 && changes.length - i >= prefetchedMin) {
+        this.#index.prefetch.changes(changes, i, Math.min(prefetchedMost, changes.length - i))
+      }
+      const change = changes[i] as Change
+      if (change.kind === 'delete-range') offset = this.#writeRangeDelete(batch, offset, change, revision)
+      else offset = this.#writeKey(batch, offset, change, revision, mayRewrite)
+    }
+    return offset
+  }
+
+  extend(batch: NewestBatch, change: Change, revision: number): number | undefined {
+    const { segment } = batch
+    const offset = segment.end
+    const { key, keyStart, keyEnd } = change
+    const isPut = change.kind === 'put'
+    const lineage = this.#lineage
+    const space = this.#index.space(change.keyspace)
+    const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
+    // Each change of a key has a revision of its own.
+    if (lineage.previousRevision === revision) return undefined
+    if (isPut && !found && !this.#cap.admitsOne()) return undefined
+    const end = encodeRecord(segment, offset, change, revision, lineage)
+    this.#index.place(space, found, key, keyStart, keyEnd, segment.number, offset >>> 3, isPut, revision)
+    return batch.add(offset, end)
+  }
+
+  #writeKey(batch: NewestBatch, offset: number, change: Change, revision: number, mayRewrite: boolean): number {
+    const { segment } = batch
+    const { key, keyStart, keyEnd } = change
+    const isPut = change.kind === 'put'
+    const lineage = this.#lineage
+    const space = this.#index.space(change.keyspace)
+    const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
+    if (mayRewrite && isPut && lineage.previousRevision === revision && this.#index.rewrite(change)) return offset
+    const end = encodeRecord(segment, offset, change, revision, lineage)
+    this.#index.place(space, found, key, keyStart, keyEnd, segment.number, offset >>> 3, isPut, revision)
+    return batch.add(offset, end)
+  }
+
+  #writeRangeDelete(batch: NewestBatch, offset: number, change: Change, revision: number): number {
+    assert(batch.changesUserData, 'a batch that deletes a range has a revision of its own')
+    const { segment } = batch
+    this.#lineage.exists = false
+    const end = encodeRecord(segment, offset, change, revision, this.#lineage)
+    this.#index.applyDeleteRange(this.#record.moveTo(segment.bytes, segment.words, offset), segment.number)
+    return batch.add(offset, end)
+  }
+}

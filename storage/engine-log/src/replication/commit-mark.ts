@@ -1,0 +1,68 @@
+/**
+ * The file `committed`: marks a directory as a replica and holds a position that is both committed and durable there.
+ *
+ * Any lower bound is correct, so updates are not synced and a torn one reads as 0. Spec: docs/formats/replica-v1.md
+ */
+
+import { OrbitError } from '@orbitkv/base'
+import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
+import type { Disk, DiskFile } from '@orbitkv/runtime'
+
+/** `OBc1` in file order. */
+const magic = 0x3163424f
+const markBytes = 16
+const mark = layout('commit mark', markBytes, { magic: u32(0), checksum: u32(4), position: u64(8) })
+
+const markPath = (logDirectory: string): string => `${logDirectory}/committed`
+
+/** Undefined for a standalone store. */
+export function readCommitMark(disk: Disk, logDirectory: string): number | undefined {
+  if (!disk.exists(markPath(logDirectory))) return undefined
+  const bytes = new Uint8Array(markBytes)
+  const words = new Uint32Array(bytes.buffer)
+  const file = disk.open(markPath(logDirectory), 'read')
+  try {
+    file.read(bytes, 0, markBytes, 0)
+  } finally {
+    file.close()
+  }
+  const isValid = words[0] === magic && words[mark.checksum / 4] === crc32c(0, bytes, mark.position, markBytes)
+  return isValid ? readUint64(words, mark.position / 4) : 0
+}
+
+/** Turns a directory into a replica, atomically and durably. */
+export async function createCommitMark(disk: Disk, logDirectory: string, position: number): Promise<void> {
+  const staged = `${markPath(logDirectory)}.new`
+  if (disk.exists(staged)) disk.remove(staged)
+  const file = disk.open(staged, 'create')
+  try {
+    writeMark(file, position)
+    await file.sync()
+  } finally {
+    file.close()
+  }
+  disk.rename(staged, markPath(logDirectory))
+  await disk.syncDirectory(logDirectory)
+}
+
+export function updateCommitMark(disk: Disk, logDirectory: string, position: number): void {
+  let file: DiskFile | undefined
+  try {
+    file = disk.open(markPath(logDirectory), 'write')
+    writeMark(file, position)
+  } catch (error) {
+    // The previous mark is still a lower bound.
+    if (!(error instanceof OrbitError)) throw error
+  } finally {
+    file?.close()
+  }
+}
+
+function writeMark(file: DiskFile, position: number): void {
+  const bytes = new Uint8Array(markBytes)
+  const words = new Uint32Array(bytes.buffer)
+  words[0] = magic
+  writeUint64(words, mark.position / 4, position)
+  words[mark.checksum / 4] = crc32c(0, bytes, mark.position, markBytes)
+  file.write(bytes, 0, markBytes, 0)
+}
