@@ -4,6 +4,8 @@
  * This file may know everything below it: it wires an engine, the real disk and clock, and the store.
  */
 
+import './node-version.ts'
+
 export type { RestoreReport } from '@orbitkv/backup'
 export { OrbitError } from '@orbitkv/base'
 export {
@@ -32,6 +34,7 @@ export type {
   CachePolicy,
   CacheSettings,
   CacheStats,
+  CompactOptions,
   ConditionOptions,
   DeleteOptions,
   Durability,

@@ -2,7 +2,15 @@
 
 import { defineErrors, type Values } from '@orbitkv/base'
 import { logConfig, openLogEngine } from '@orbitkv/engine-log'
-import { type Clock, type Disk, MemoryDisk, realClock, realDisk } from '@orbitkv/runtime'
+import {
+  type Clock,
+  type Disk,
+  MemoryDisk,
+  type RandomUint32,
+  realClock,
+  realDisk,
+  realRandomUint32,
+} from '@orbitkv/runtime'
 import { storeConfig, storeErrors } from '@orbitkv/store'
 import { EmbeddedStore, type Store } from './backup.ts'
 import { backends, openConfig } from './config.ts'
@@ -19,11 +27,14 @@ export interface OpenOptions extends Partial<Values<typeof openConfig.settings>>
    * written: `engine.read_only`. False by default: the one who writes it.
    */
   readonly readOnly?: boolean
+  /** Opens a replica of a cluster, as a follower. From then on the directory is read-only without this option. */
+  readonly replica?: boolean
   /** Called while the log is read, with bytes done and in all. */
   readonly progress?: (bytesDone: number, bytesTotal: number) => void
-  /** The disk and clock to use instead of the real ones. */
+  /** The disk, clock and random source to use instead of the real ones. */
   readonly disk?: Disk
   readonly clock?: Clock
+  readonly randomUint32?: RandomUint32
 }
 
 /**
@@ -35,7 +46,16 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   if (typeof options !== 'object' || options === null) {
     throw storeErrors.bad_argument({ name: 'options', expected: 'an object', found: String(options) })
   }
-  const { createIfMissing, readOnly = false, progress, disk, clock = realClock, ...raw } = options
+  const {
+    createIfMissing,
+    readOnly = false,
+    replica = false,
+    randomUint32 = realRandomUint32,
+    progress,
+    disk,
+    clock = realClock,
+    ...raw
+  } = options
   const backend = raw.backend as string | undefined
   if (backend !== undefined && !(backends as readonly string[]).includes(backend)) {
     throw openErrors.no_such_backend({ backend, backends: backends.join(', ') })
@@ -56,6 +76,8 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
       ...(inMemory ? { reserveBytes: 0, checkpointBytes: 0, scrubBytesPerSecond: 0 } : {}),
     },
     readOnly,
+    replica,
+    randomUint32,
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),
   })
@@ -63,7 +85,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   const cacheBytesMax = readOnly ? 0 : values.cacheBytesMax
   const config = storeConfig.parse({ ...pick(values, storeConfig.settings), cacheBytesMax })
   try {
-    return new EmbeddedStore(engine, { path, clock, config, disk: own, targetDisk: disk ?? realDisk() })
+    return new EmbeddedStore(engine, { path, clock, config, randomUint32, disk: own, targetDisk: disk ?? realDisk() })
   } catch (error) {
     // Damage in the store's own records, with every read checked: the folder is free for who mends it.
     await engine.close()

@@ -68,7 +68,8 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const { replica = false, progress } = options
     const committedPosition = readCommitMark(disk, directory)
     // A local write would take a position that the leader has given to another batch.
-    const readOnly = committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
+    const readOnly =
+      committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
     const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }
     const { engine, faults, cut, orphans, isFromCheckpoint, opening } = runAtOnce(loadEngine(loading))
     const shard = `${path}/${shardName}`

@@ -43,4 +43,3 @@ export interface LogReplication {
   append(bytes: Uint8Array): number
   exportSnapshot(): Promise<LogSnapshot>
 }
-

@@ -6,22 +6,21 @@ import { defaultKeyspace } from './keyspaces.ts'
 import { checkOptions, leaseOf } from './options.ts'
 import { toBytes } from './reader.ts'
 import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.ts'
+import type { WritePath } from './write-path.ts'
 
 /** What a batch needs of its store. */
-export interface BatchTarget {
-  readonly engine: Engine
-  /** The time at which a ttl given now ends; throws for a bad one. */
-  expiry(ttl: number | undefined): number
-  commit(changes: readonly Change[], options: WriteOptions): Promise<number>
-}
+export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'commit'>
 
 export class StoreBatch implements BatchBuilder {
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
+  /** Its changes hold keyspace ids, which a role change can reassign. */
+  readonly #tenure: number
   #committed = false
 
   constructor(target: BatchTarget) {
     this.#target = target
+    this.#tenure = target.gate.tenure
   }
 
   get size(): number {
@@ -58,6 +57,7 @@ export class StoreBatch implements BatchBuilder {
   async commit(options: WriteOptions = {}): Promise<number> {
     this.#assertOpen()
     checkOptions(options)
+    this.#target.gate.assertLeader(this.#tenure)
     // Refused at once it has changed nothing, and may be tried again: a full disk has room again some day.
     const written = this.#target.commit(this.#changes, options)
     this.#committed = true

@@ -1,5 +1,5 @@
 /**
- * Group commit: from appended to published and acknowledged.
+ * The local commit policy. Group commit takes batches from appended to published and acknowledged.
  *
  * Every batch that arrived while the last sync ran goes with the next one. Writes are published in the order of their
  * position, each once its level is met, so a write of a lower level waits for those ahead of it. After a failure
@@ -113,8 +113,26 @@ export class Committer {
     })
   }
 
+  publish(position: number): void {
+    this.#engine.publish(position)
+    this.onPublished?.()
+  }
+
   stop(): void {
     this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  /** Stops committing and returns the waiters. Their batches stay in the log. */
+  suspend(): Done[] {
+    this.stop()
+    this.#unsyncedWrites = 0
+    return this.#queue.splice(0).map(({ done }) => done)
+  }
+
+  /** Goes on in a log that may have been truncated meanwhile. */
+  resume(durablePosition: number): void {
+    this.#written = this.#durable = durablePosition
   }
 
   /** Whether a writer is to wait before it is acknowledged. */
@@ -189,8 +207,7 @@ export class Committer {
     }
     if (count === 0) return
     this.#writesThisTurn += count
-    this.#engine.publish((queue[count - 1] as Waiting).position)
-    this.onPublished?.()
+    this.publish((queue[count - 1] as Waiting).position)
     // Mostly one waits, alone: so the queue keeps its memory.
     if (queue.length === 1) {
       const { done } = queue.pop() as Waiting

@@ -7,7 +7,7 @@
  * never lets the event loop turn would outrun the timer.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { isError, OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
 import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
 import { atEase, paceOf } from './compaction-pace.ts'
@@ -232,7 +232,7 @@ export class Compactor {
       }
     } catch (error) {
       // A full disk, or damage: the store goes on with its garbage, and says so (`stats`).
-      this.#failure = error instanceof Error ? error : new Error(String(error))
+      this.#failure = isError(error) ? error : new Error(String(error))
       this.#failedAtBytes = engine.reclaimableBytes
       const mayPass = error instanceof OrbitError && error.retry === 'later'
       this.#retryAtMs = mayPass ? clock.monotonic() + retryMs : Number.POSITIVE_INFINITY

@@ -54,6 +54,12 @@ export class DueIndex {
 
   constructor(engine: Engine) {
     this.#engine = engine
+  }
+
+  /** Forgets what is cached about the entries, which another leader may have changed. */
+  reload(): void {
+    this.#hasEntries = true
+    this.#dueFrom = 0
     this.next()
   }
 

@@ -4,6 +4,14 @@ import { defineErrors } from '@orbitkv/base'
 
 export const storeErrors = defineErrors('store', {
   closed: { retry: 'no', text: 'the store in {path} is closed' },
+  not_leader: {
+    retry: 'now',
+    text: 'the store in {path} is not the leader, or was not when the request began; retry on the leader',
+  },
+  leadership_lost: {
+    retry: 'later',
+    text: 'the store in {path} lost leadership before the request committed; a write may or may not take effect',
+  },
   snapshot_closed: { retry: 'no', text: 'the snapshot of revision {revision} is closed' },
   committed: { retry: 'no', text: 'this batch is committed already; make a new one with store.batch()' },
   conflict: { retry: 'no', text: 'the key is at revision {found}, not at {expected} (0: it is not there)' },

@@ -18,13 +18,17 @@ export class Expirer {
   readonly #expire: (most: number) => Expired
   #timer: Timer | undefined
   #dueAt = Number.POSITIVE_INFINITY
-  #stopped = false
+  #stopped = true
   #isOn = true
 
   constructor(due: DueIndex, clock: Clock, expire: (most: number) => Expired) {
     this.#due = due
     this.#clock = clock
     this.#expire = expire
+  }
+
+  start(): void {
+    this.#stopped = false
     this.#schedule()
   }
 

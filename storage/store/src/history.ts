@@ -4,7 +4,7 @@
  */
 
 import type { OrbitError } from '@orbitkv/base'
-import { type Change, copyValue, type Engine, engineErrors, latest, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, type Engine, engineErrors, putChange } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
@@ -78,7 +78,7 @@ export class History {
   readonly #config: StoreConfig
   readonly #pins = new Set<HeldRevision>()
   /** States before it were given up by name. */
-  #compactedTo: number
+  #compactedTo = 0
   #timer: Timer | undefined
   #stopped = false
 
@@ -86,13 +86,15 @@ export class History {
     this.#engine = engine
     this.#clock = clock
     this.#config = config
-    this.#compactedTo = this.#compactedInStore
+    this.reload()
     this.#schedule(tickMs)
   }
 
-  get #compactedInStore(): number {
-    const record = this.#engine.get(historyKeyspace, empty, 0, 0, latest)
-    return record === undefined ? 0 : new DataView(copyValue(record).buffer).getFloat64(0)
+  /** Applies the published `compactTo`, which another process or replica may have written. */
+  reload(): void {
+    const record = this.#engine.get(historyKeyspace, empty, 0, 0)
+    if (record === undefined) return
+    this.#compactedTo = Math.max(this.#compactedTo, new DataView(copyValue(record).buffer).getFloat64(0))
   }
 
   get snapshotsOpen(): number {
@@ -159,7 +161,7 @@ export class History {
   /** Lets go of what need not be kept; true when nothing more can go now. */
   tick(): boolean {
     const engine = this.#engine
-    if (engine.capabilities.follows === true) this.#compactedTo = this.#compactedInStore
+    if (engine.capabilities.follows === true) this.reload()
     this.#breakPins()
     if (engine.versionsRetained === 0 && engine.oldestRevision === engine.publishedRevision) return true
     const target = this.#heldFrom(this.#oldestKept())

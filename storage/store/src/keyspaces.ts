@@ -9,8 +9,11 @@ export const leaseKeyspace = 2
 export const leasedKeyspace = 3
 /** The revision that was compacted to, under the empty key (history.ts). */
 export const historyKeyspace = 4
+// 5 holds the epoch history (`epochKeyspace` of @orbitkv/engine).
 /** The directory of named keyspaces and indexes (keyspaces/directory.ts). */
 export const directoryKeyspace = 16
+/** Whether a keyspace holds the store's own bookkeeping. */
+export const isInternalKeyspace = (id: number): boolean => id >= 1 && id <= 31
 /** Whether a keyspace holds elements of Redis collections. */
 export const isCollectionKeyspace = (id: number): boolean => id >= 32 && id <= 159
 /** The first number that a named keyspace, or an index, may have. */

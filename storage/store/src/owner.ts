@@ -1,54 +1,48 @@
-/** The owner's door: see `Owner` in types.ts. It reads the latest state and appends; `settle` is the committer's. */
+/** The interface for servers: see `Owner` in types.ts. */
 
-import { type Change, type Engine, type Keyspace, latest, type Range, type RecordView } from '@orbitkv/engine'
-import type { RandomUint32 } from '@orbitkv/runtime'
-import type { Cache } from './cache/cache.ts'
-import type { Durability, Owner } from './types.ts'
-
-/** What the owner's door needs of its store. */
-export interface OwnerOptions {
-  readonly engine: Engine
-  readonly now: () => number
-  readonly append: (changes: readonly Change[], now: number, how: Joining) => void
-  readonly settle: (durability: Durability | undefined, done: (error?: Error) => void) => void
-  readonly assertOpen: () => void
-  readonly randomUint32: RandomUint32
-}
-
-/** Whether changes may become part of the batch before: one that changes no key of it, as `Engine.extend` has it, or all, as `Engine.join`. */
-export type Joining = 'alone' | 'extend' | 'join'
+import {
+  type At,
+  type Change,
+  type CommittedBatch,
+  type Engine,
+  type Keyspace,
+  latest,
+  published,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
+import type { AckLevel } from './replication/types.ts'
+import type { Durability, ShardOwner } from './types.ts'
+import type { WritePath } from './write-path.ts'
 
 /** Random picks that meet a deleted or expired key try this often before they walk on in key order. */
 const randomTriesMax = 100
 
-export class StoreOwner implements Owner {
-  readonly #options: OwnerOptions
+export class StoreOwner implements ShardOwner {
+  readonly #writes: WritePath
   readonly #engine: Engine
   #now: number
   #isBatchOver = false
-  /** Hears of look-ups, where the store is a cache. */
-  cache: Cache | undefined
 
-  constructor(options: OwnerOptions, cache: Cache | undefined) {
-    this.cache = cache
-    this.#options = options
-    this.#engine = options.engine
-    this.#now = options.now()
+  constructor(writes: WritePath) {
+    this.#writes = writes
+    this.#engine = writes.engine
+    this.#now = writes.now()
   }
 
   beginTurn(): void {
-    this.#options.assertOpen()
-    this.#now = this.#options.now()
+    this.#writes.assertOpen()
+    this.#now = this.#writes.now()
   }
 
   now(): number {
     return this.#now
   }
 
-  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined {
-    const record = this.#engine.get(keyspace, key, start, end, latest)
-    const isThere = record !== undefined && !this.#isExpired(record)
-    const { cache } = this
+  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined {
+    const record = this.#engine.get(keyspace, key, start, end, this.#stateOf(at))
+    const isThere = record !== undefined && !this.#isExpired(record, at)
+    const { cache } = this.#writes
     if (cache !== undefined) cache.noteRead(keyspace, key, start, end, isThere)
     return isThere ? record : undefined
   }
@@ -57,39 +51,55 @@ export class StoreOwner implements Owner {
     this.#engine.prefetch(keyspace, bytes, spans, count)
   }
 
+  warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    return this.#engine.warm?.(keyspace, key, start, end)
+  }
+
   *range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
     let left = range.limit ?? Number.POSITIVE_INFINITY
     if (left <= 0) return
-    const { limit: _, at = latest, ...bounds } = range
-    // What had expired in an older state is what had by its own time.
-    const now = at >= 0 ? this.#engine.timeAt(at) : this.#now
-    for (const record of this.#engine.range(keyspace, { ...bounds, at })) {
-      if (isExpired(record, now)) continue
+    const { limit: _, ...bounds } = range
+    let now: number | undefined
+    for (const record of this.#engine.range(keyspace, { ...bounds, at: this.#stateOf(range.at) })) {
+      if (record.expiresAt !== 0) {
+        now ??= this.#timeOf(range.at)
+        if (record.expiresAt <= now) continue
+      }
       yield record
       if (--left <= 0) return
     }
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {
-    return this.#engine.count(keyspace, { ...range, at: range.at ?? latest })
+    return this.#engine.count(keyspace, { ...range, at: this.#stateOf(range.at) })
   }
 
   random(keyspace: Keyspace): RecordView | undefined {
+    // A sample is of the latest state, which a follower must not show.
+    const revisionMax = this.revision
     for (let tries = 0; tries < randomTriesMax; tries++) {
-      const record = this.#engine.sample(keyspace, this.#options.randomUint32() / 2 ** 32)
-      if (record !== undefined && !this.#isExpired(record)) return record
+      const record = this.#engine.sample(keyspace, this.#writes.randomUint32() / 2 ** 32)
+      if (record !== undefined && record.revision <= revisionMax && !this.#isExpired(record)) return record
     }
     for (const record of this.range(keyspace, { limit: 1 })) return record
     return undefined
   }
 
   write(changes: readonly Change[], mayJoin = false): void {
-    this.#options.append(changes, this.#now, this.#isBatchOver ? 'alone' : mayJoin ? 'join' : 'extend')
+    this.#writes.append(changes, this.#now, this.#isBatchOver ? 'alone' : mayJoin ? 'join' : 'extend')
     this.#isBatchOver = false
   }
 
+  writeHousekeeping(changes: readonly Change[]): void {
+    this.#writes.appendHousekeeping(changes)
+  }
+
+  changes(afterRevision: number): IterableIterator<CommittedBatch> {
+    return this.#engine.changes(this.#engine.placeAt(afterRevision).position)
+  }
+
   get revision(): number {
-    return this.#engine.appendedRevision
+    return this.#writes.gate.role === 'leader' ? this.#engine.appendedRevision : this.#engine.publishedRevision
   }
 
   endBatch(): void {
@@ -97,18 +107,25 @@ export class StoreOwner implements Owner {
   }
 
   get settled(): boolean {
-    return this.#engine.publishedPosition === this.#engine.appendedPosition
+    return this.#writes.gate.settled
   }
 
-  settle(done: (error?: Error) => void, durability?: Durability): void {
-    this.#options.settle(durability, done)
+  settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void {
+    this.#writes.settleReplies(done, durability, level)
   }
 
-  #isExpired(record: RecordView): boolean {
-    return isExpired(record, this.#now)
+  /** The newest state is the latest on a leader and the committed one on a follower. */
+  #stateOf(at: At = latest): At {
+    if (at !== latest && (at <= this.#engine.publishedRevision || at !== this.revision)) return at
+    return this.#writes.gate.role === 'leader' ? latest : published
   }
-}
 
-function isExpired({ expiresAt }: RecordView, now: number): boolean {
-  return expiresAt !== 0 && expiresAt <= now
+  /** Expiry in an older state is judged by that state's own time. */
+  #timeOf(at: At = latest): number {
+    return at >= 0 && at <= this.#engine.publishedRevision ? this.#engine.timeAt(at) : this.#now
+  }
+
+  #isExpired({ expiresAt }: RecordView, at?: At): boolean {
+    return expiresAt !== 0 && expiresAt <= this.#timeOf(at)
+  }
 }

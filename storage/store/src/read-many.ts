@@ -1,5 +1,6 @@
 /** Reads of many keys that never hold up the event loop: what the readers of stores, keyspaces and transactions share. Within the store only. */
 
+import { isBytes } from '@orbitkv/base'
 import { ownBytes } from '@orbitkv/bytes'
 import { checkArray } from './options.ts'
 import type { ReadMeter } from './read-meter.ts'
@@ -26,5 +27,5 @@ export async function readMany<Key, Value>(
 }
 
 function holdKey<Key>(key: Key): Key {
-  return key instanceof Uint8Array ? (ownBytes(key) as Key & Uint8Array) : key
+  return isBytes(key) ? (ownBytes(key) as Key & Uint8Array) : key
 }

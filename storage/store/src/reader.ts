@@ -6,6 +6,7 @@
  */
 
 import { markAsUntransferable } from 'node:worker_threads'
+import { isBytes } from '@orbitkv/base'
 import { copyBytes, encodeText, encodeTextInto, ownBytes, prefixEnd, utf8BytesPerCharMax } from '@orbitkv/bytes'
 import type { At, Engine, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Cache } from './cache/cache.ts'
@@ -29,7 +30,7 @@ export function keyEnd(key: Bytes): number {
     keySource = encodeText(key)
     return keySource.length
   }
-  if (!(key instanceof Uint8Array)) {
+  if (!isBytes(key)) {
     throw storeErrors.bad_argument({ name: 'a key', expected: 'a string or a Uint8Array', found: typeof key })
   }
   keySource = key
@@ -39,7 +40,7 @@ export function keyEnd(key: Bytes): number {
 /** A key or value as bytes; text is encoded, bytes are taken as they are. */
 export function toBytes(value: Bytes, name: string): Uint8Array {
   if (typeof value === 'string') return encodeText(value)
-  if (value instanceof Uint8Array) return value
+  if (isBytes(value)) return value
   throw storeErrors.bad_argument({ name, expected: 'a string or a Uint8Array', found: typeof value })
 }
 

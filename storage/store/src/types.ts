@@ -3,13 +3,24 @@
  * store.ts implements both.
  */
 
-import type { Change, EngineStats, FilesHold, Keyspace, Range, RecordView, VerifyReport } from '@orbitkv/engine'
+import type {
+  At,
+  Change,
+  CommittedBatch,
+  EngineStats,
+  FilesHold,
+  Health,
+  Keyspace,
+  Range,
+  RecordView,
+  VerifyReport,
+} from '@orbitkv/engine'
 
 import type { CacheSettings, CacheStats } from './cache/types.ts'
 import type { PinStats } from './history.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspaces/types.ts'
 import type { Leases } from './leases/types.ts'
-import type { AckLevel } from './replication/types.ts'
+import type { AckLevel, Replica } from './replication/types.ts'
 import type { Transaction, TransactOptions } from './transactions/types.ts'
 import type { Watch, WatchChange, Watcher, WatchOptions } from './watch/types.ts'
 
@@ -152,8 +163,16 @@ export interface StoreStats extends EngineStats {
   readonly cache?: CacheStats
 }
 
-export interface Store extends Reader, AsyncDisposable {
+export interface CompactOptions {
+  /** Reclaim only what the retention settings have already released. */
+  readonly keepHistory?: boolean
+}
+
+export interface Store extends Reader, Replica, AsyncDisposable {
   readonly path: string
+  /** The newest revision that readers see. */
+  readonly publishedRevision: number
+  readonly health: Health
   /** Resolves to the revision of the write. The bytes of key and value are read before it returns. */
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
   /** Resolves to whether the key was there. */
@@ -204,7 +223,7 @@ export interface Store extends Reader, AsyncDisposable {
    * on; resolves to the bytes given back. The store compacts itself in the background: this is for scans that want
    * neighbours side by side, and for a store that is to be as small as it can. Takes as much free space as there are live bytes.
    */
-  compact(): Promise<number>
+  compact(options?: CompactOptions): Promise<number>
   /** Checks every byte on the disk. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
   /**
@@ -228,7 +247,7 @@ export interface Store extends Reader, AsyncDisposable {
   /** Whether a server keeps, or once kept, collections here: keys with a tag, under which more lies than their value. */
   readonly mayHoldCollections: boolean
   /** The owner's door, for servers: see `Owner`. */
-  readonly owner: Owner
+  readonly owner: ShardOwner
 }
 
 /**
@@ -245,6 +264,8 @@ export interface Owner {
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined
   /** A hint: these keys are looked up or written next; see Engine.prefetch. */
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void
+  /** Undefined if `get` of this key would not wait for the disk; otherwise reads its pages off the event loop. Never rejects. */
+  warm?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /** Live records in key order; each valid until the next step or write. */
   range(keyspace: Keyspace, range: Range): Iterable<RecordView>
   /** Keys in the keyspace, or in a range of it, those included that have expired but are not yet removed. */
@@ -261,11 +282,21 @@ export interface Owner {
   readonly revision: number
   /** What is written from now on has later revisions than what was: for who remembers the revision of a record, to tell whether it changes. */
   endBatch(): void
-  /** Whether everything appended is published, so that a reply may go out at once. */
+  /** Whether a reply may go out at once. Never on a follower or under a commit policy, which must confirm its epoch. */
   readonly settled: boolean
   /**
-   * Calls `done` once everything appended so far is published at the durability asked for (the store's own if
-   * absent), perhaps before it returns; with an error if that failed, in which case the store takes no more writes.
+   * Calls `done` once everything appended so far has met the durability (by default the store's) or, under a commit policy,
+   * the level (by default `quorum`), perhaps before it returns. Fails with `engine.poisoned`, `store.leadership_lost`, or
+   * on a follower `store.not_leader`. A follower's reads show committed data only, so stale reads need not settle.
    */
   settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void
+}
+
+/** A store's own `Owner`, with access to history. `at` may be a retained revision or `revision` itself. */
+export interface ShardOwner extends Owner {
+  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined
+  /** Appends a batch that takes no revision. Only for plain puts and deletes, without expiry, lease or index. */
+  writeHousekeeping(changes: readonly Change[]): void
+  /** The published batches after a retained revision. See `Log.changes`. */
+  changes(afterRevision: number): IterableIterator<CommittedBatch>
 }

@@ -83,7 +83,10 @@ export class Shipping implements LogReplication {
     let last = after
     while (end < segment.end && (end === start || prefixBytes + end - start < bytesMax)) {
       // Verified here, so that damage is blamed on the replica that has it.
-      if (!readBatchHead(segment.bytes, segment.words, segment.seed, end, segment.end, head) || head.position !== last + 1) {
+      if (
+        !readBatchHead(segment.bytes, segment.words, segment.seed, end, segment.end, head) ||
+        head.position !== last + 1
+      ) {
         throw engine.reportDamage({ file: segment.file.path, offset: end, problem: 'batch checksum mismatch' })
       }
       if (end > start && prefixBytes + end + head.batchBytes - start > bytesMax) break

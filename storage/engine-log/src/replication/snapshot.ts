@@ -54,7 +54,8 @@ async function* readFile(disk: Disk, held: HeldFile, damaged: (fault: Fault) => 
     for (let offset = 0; offset < held.bytes; offset += chunkBytes) {
       const chunk = new Uint8Array(Math.min(chunkBytes, held.bytes - offset))
       const read = await file.readAsync(chunk, 0, chunk.length, offset)
-      if (read < chunk.length) throw damaged({ file: held.path, offset: offset + read, problem: 'the file is truncated' })
+      if (read < chunk.length)
+        throw damaged({ file: held.path, offset: offset + read, problem: 'the file is truncated' })
       const fault = check.take(chunk) ?? (offset + read === held.bytes ? check.end() : undefined)
       if (fault !== undefined) throw damaged({ file: held.path, ...fault })
       yield chunk

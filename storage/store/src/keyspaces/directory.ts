@@ -7,7 +7,7 @@
  */
 
 import { decodeTuple, encodeTuple, jsonOf } from '@orbitkv/codecs'
-import { type Change, type Engine, type Keyspace, latest, putChange } from '@orbitkv/engine'
+import { type At, type Change, type Engine, type Keyspace, putChange } from '@orbitkv/engine'
 import { directoryKeyspace, namedKeyspaceMin } from '../keyspaces.ts'
 import { toBytes } from '../reader.ts'
 
@@ -46,13 +46,13 @@ export interface Directory {
 type Stored<Record> = Omit<Record, 'id'>
 const codec = jsonOf<Stored<KeyspaceRecord> | Stored<IndexRecord>>()
 
-export function readDirectory(engine: Engine): Directory {
+export function readDirectory(engine: Engine, at: At): Directory {
   const keyspaces: KeyspaceRecord[] = []
   const indexes: IndexRecord[] = []
   // Of a store that was damaged a record may be lost, and what stood under its number is still there.
   let nextId = Math.max(namedKeyspaceMin, (engine.keyspaces().at(-1) ?? 0) + 1)
   let damage: unknown
-  for (const { bytes, keyStart, keyBytes, valueStart, valueBytes } of engine.range(directoryKeyspace, { at: latest })) {
+  for (const { bytes, keyStart, keyBytes, valueStart, valueBytes } of engine.range(directoryKeyspace, { at })) {
     let kind: string
     let id: Keyspace
     let stored: Stored<KeyspaceRecord> | Stored<IndexRecord>
@@ -71,9 +71,9 @@ export function readDirectory(engine: Engine): Directory {
 }
 
 /** How often the directory was written, in all. */
-export function directoryVersion(engine: Engine): number {
+export function directoryVersion(engine: Engine, at: At): number {
   let version = 0
-  for (const record of engine.range(directoryKeyspace, { at: latest })) version += record.version
+  for (const record of engine.range(directoryKeyspace, { at })) version += record.version
   return version
 }
 

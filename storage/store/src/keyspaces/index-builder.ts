@@ -8,7 +8,7 @@
  * What must hold: an index counts as built from the revision of its last slice on, and not before that is published.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { isError, OrbitError } from '@orbitkv/base'
 import { copyKey, latest } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
@@ -42,7 +42,7 @@ export class IndexBuilder {
     index.failure = undefined
     index.building ??= this.#build(keyspace, index)
       .catch((error: unknown) => {
-        index.failure = error instanceof Error ? error : new Error(String(error))
+        index.failure = isError(error) ? error : new Error(String(error))
       })
       .finally(() => {
         index.building = undefined
@@ -54,7 +54,7 @@ export class IndexBuilder {
     if (index.record.builtAt === undefined) this.start(keyspace, index)
     await index.building
     if (index.failure !== undefined) throw index.failure
-    this.#host.assertReadable()
+    this.#host.assertOpen()
     if (index.record.builtAt === undefined) {
       throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: index.record.name })
     }
@@ -110,7 +110,7 @@ export class IndexBuilder {
     const record = isLast
       ? { ...rest, builtAt: engine.appendedRevision }
       : { ...rest, cursor: Buffer.from(last as Uint8Array).toString('hex') }
-    this.#host.append([...writer.changes, indexChange(record)], 'housekeeping')
+    this.#host.appendHousekeeping([...writer.changes, indexChange(record)])
     return record
   }
 }

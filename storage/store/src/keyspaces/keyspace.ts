@@ -3,6 +3,7 @@
  * makes one; any number of them may stand for one name.
  */
 
+import { isPromise, messageOf } from '@orbitkv/base'
 import type { Codec } from '@orbitkv/codecs'
 import { type Change, deleteChange, latest, putChange, type RecordView } from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
@@ -15,10 +16,11 @@ import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
-import type { IndexSettings, KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
+import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { shown, validated } from './schema.ts'
 import { StateReader } from './state-reader.ts'
+import type { IndexSettings } from './store-index.ts'
 import type {
   IndexOptions,
   KeyspaceBatch,
@@ -47,12 +49,12 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
 
   constructor(keyspaces: Keyspaces, name: string, options: KeyspaceOptions<Key, Value, IndexName>) {
     const { host } = keyspaces
-    host.assertReadable()
+    keyspaces.assertReadable()
     checkKeyspace(name, options)
     const indexes = Object.entries<IndexOptions<Key, Value>>(options.indexes ?? {})
     const settings = indexes.map(([indexName, index]) => indexSettings(name, options, indexName, index))
     const keyspace = keyspaces.open(name, options.key.name, settings)
-    const state = stateNow(host)
+    const state = stateNow({ now: () => host.now(), assertReadable: () => keyspaces.assertReadable() })
     super({
       engine: host.engine,
       meter: host.meter,
@@ -73,6 +75,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (!(snapshot instanceof StoreSnapshot) || !snapshot.isOf(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'snapshot', expected: 'a snapshot of this store', found: typeof snapshot })
     }
+    this.#keyspaces.assertReadable()
     const { revision, time } = snapshot
     const state = { at: revision, now: () => time, assertReadable: () => snapshot.assertReadable() }
     return new StateReader({ ...this.reading, state })
@@ -82,6 +85,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     if (!(tx instanceof StoreTransaction) || !tx.isOf(this.#host.engine)) {
       throw storeErrors.bad_argument({ name: 'tx', expected: 'a transaction of this store', found: typeof tx })
     }
+    this.#keyspaces.assertReadable()
     return new TypedTransaction(this.reading, tx, this.#changes)
   }
 
@@ -93,7 +97,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
-    this.#host.assertReadable()
+    this.#keyspaces.assertReadable()
     checkOptions(options)
     const expected = expectedRevision(options)
     const change = this.#deleteChange(key)
@@ -110,12 +114,12 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   }
 
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value> {
-    this.#host.assertReadable()
-    const { engine, expiry, commit } = this.#host
+    this.#keyspaces.assertReadable()
+    const { engine } = this.#host
     if (shared !== undefined && !(shared instanceof StoreBatch && shared.isOf(engine))) {
       throw storeErrors.bad_argument({ name: 'batch', expected: 'one of store.batch()', found: typeof shared })
     }
-    return new TypedBatch(shared ?? new StoreBatch({ engine, expiry, commit }), this.#changes)
+    return new TypedBatch(shared ?? new StoreBatch(this.#host), this.#changes)
   }
 
   async merge(
@@ -123,7 +127,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     change: (value: Value | undefined) => Value | undefined,
     options: MergeOptions = {},
   ): Promise<Value | undefined> {
-    this.#host.assertReadable()
+    this.#keyspaces.assertReadable()
     checkOptions(options)
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
@@ -134,7 +138,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const lease = options.lease === undefined ? (live?.lease ?? 0) : leaseOf(options)
     const before = live && decodedValue(this.reading, key, live)
     const made = this.#keyspaces.merging(() => change(before))
-    if (made instanceof Promise) {
+    if (isPromise(made)) {
       // What it comes to is nobody's, and a rejection must not end the process.
       made.catch(ignoredOfMistake)
       throw storeErrors.bad_argument({
@@ -214,7 +218,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     try {
       valueBytes = toBytes(this.#options.value.encode(value), 'a value')
     } catch (cause) {
-      const issue = cause instanceof Error ? cause.message : String(cause)
+      const issue = messageOf(cause)
       throw storeErrors.invalid_value({ keyspace: this.name, key: shown(key), issue }, cause)
     }
     return putChange(this.#keyspace.record.id, keyBytes, valueBytes, expiry)

@@ -6,11 +6,9 @@
  * changes an indexed keyspace without its entries. What is given out in memory only becomes the directory's with a write.
  */
 
-import { type Change, deleteRangeChange, type Engine, type Keyspace } from '@orbitkv/engine'
-import type { Clock } from '@orbitkv/runtime'
+import { type Change, deleteRangeChange, type Keyspace, latest, published } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
-import type { ReadMeter } from '../read-meter.ts'
-import type { WriteOptions } from '../types.ts'
+import type { WritePath } from '../write-path.ts'
 import {
   directoryVersion,
   type IndexRecord,
@@ -21,27 +19,26 @@ import {
 } from './directory.ts'
 import { IndexBuilder } from './index-builder.ts'
 import { IndexWriter } from './index-writer.ts'
-import { type Declared, StoreIndex } from './store-index.ts'
+import { type IndexSettings, StoreIndex } from './store-index.ts'
 
 const noBytes = new Uint8Array(0)
 const noKeyspace: Keyspace = 2 ** 32 - 1
 
 /** What keyspaces need of their store. */
-export interface KeyspaceHost {
-  readonly engine: Engine
-  readonly meter: ReadMeter
-  readonly clock: Clock
-  now(): number
-  /** The time at which a ttl given now ends; throws for a bad one. */
-  expiry(ttl: number | undefined): number
-  assertReadable(): void
-  /** Writes a batch of a user's; appends it before it returns, and resolves to its revision once it is published. */
-  commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number>
-  /** Appends a batch, with a revision or as housekeeping. Throws with nothing changed. */
-  append(changes: readonly Change[], kind: 'user' | 'housekeeping'): void
-  /** Resolves once all that was appended is published. */
-  settle(options: WriteOptions): Promise<void>
-}
+export type KeyspaceHost = Pick<
+  WritePath,
+  | 'engine'
+  | 'meter'
+  | 'clock'
+  | 'gate'
+  | 'now'
+  | 'expiry'
+  | 'assertOpen'
+  | 'commit'
+  | 'append'
+  | 'appendHousekeeping'
+  | 'settle'
+>
 
 export interface NamedKeyspace {
   record: KeyspaceRecord
@@ -52,19 +49,15 @@ export interface NamedKeyspace {
   unwritten: readonly Change[]
 }
 
-export interface IndexSettings extends Declared {
-  readonly name: string
-  readonly unique: boolean
-  readonly version: number
-}
-
 export class Keyspaces {
   readonly host: KeyspaceHost
   readonly #byName = new Map<string, NamedKeyspace>()
   /** Those whose writes need something more. */
   readonly #special = new Map<Keyspace, NamedKeyspace>()
   readonly #builder: IndexBuilder
-  #nextId: Keyspace
+  #nextId: Keyspace = 0
+  /** What a follower last loaded. */
+  readonly #followed = { tenure: -1, position: 0, version: 0 }
   /** Those whose directory records are in the batch that is being appended. */
   #announcing: NamedKeyspace[] = []
   #isMerging = false
@@ -73,44 +66,54 @@ export class Keyspaces {
   constructor(host: KeyspaceHost) {
     this.host = host
     this.#builder = new IndexBuilder(host, (keyspace) => this.#announce(keyspace))
-    this.#nextId = this.#load()
   }
 
-  /** Takes over what the directory says; returns the first number that was never given out. */
-  #load(): Keyspace {
-    const { keyspaces, indexes, nextId, damage } = readDirectory(this.host.engine)
+  /**
+   * Replaces what is in memory by what the directory says, then applies this program's declarations again. Open handles
+   * stay valid. Ids that never reached the log, or were truncated from it, are assigned anew.
+   */
+  reload(): void {
+    const { keyspaces, indexes, nextId, damage } = readDirectory(this.host.engine, this.#follows ? published : latest)
     this.#damage = damage
-    const byId = new Map<Keyspace, NamedKeyspace>()
-    for (const record of keyspaces) {
-      const keyspace = this.#byName.get(record.name) ?? { record, indexes: [], isNew: false, unwritten: [] }
-      Object.assign(keyspace, { record, isNew: false, unwritten: [] })
-      this.#byName.set(record.name, keyspace)
-      byId.set(record.id, keyspace)
+    this.#nextId = nextId
+    this.#special.clear()
+    const stored = new Map(keyspaces.map((record) => [record.name, record]))
+    for (const [name, record] of stored) {
+      if (!this.#byName.has(name)) this.#byName.set(name, { record, indexes: [], isNew: false, unwritten: [] })
     }
-    for (const record of indexes) {
-      const keyspace = byId.get(record.of)
-      // Lost by damage: without it nobody asks for its index.
-      if (keyspace === undefined) continue
-      const known = keyspace.indexes.find((index) => index.record.name === record.name)
-      if (known === undefined) keyspace.indexes.push(new StoreIndex(keyspace.record.name, record))
-      else known.record = record
-      this.#special.set(record.of, keyspace)
+    for (const [name, keyspace] of this.#byName) {
+      keyspace.isNew = !stored.has(name)
+      keyspace.record = stored.get(name) ?? { ...keyspace.record, id: this.#takeId() }
+      keyspace.unwritten = keyspace.isNew ? [keyspaceChange(keyspace.record)] : []
+      this.#reloadIndexes(
+        keyspace,
+        indexes.filter(({ of }) => of === keyspace.record.id),
+      )
+      if (keyspace.isNew || keyspace.indexes.length > 0) this.#special.set(keyspace.record.id, keyspace)
     }
-    return nextId
   }
 
-  #followedPosition = 0
-  #followedVersion = 0
+  #reloadIndexes(keyspace: NamedKeyspace, records: readonly IndexRecord[]): void {
+    const known = keyspace.indexes.splice(0)
+    for (const record of records) {
+      const index = known.find((one) => one.record.name === record.name) ?? new StoreIndex(keyspace.record.name, record)
+      index.record = record
+      keyspace.indexes.push(index)
+    }
+    for (const index of known) if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
+  }
 
-  /** Where another writes the store: what came to be of its keyspaces since. To be called before one is read. */
-  follow(): void {
-    const { engine } = this.host
-    const { publishedPosition } = engine
-    if (publishedPosition === this.#followedPosition) return
-    this.#followedPosition = publishedPosition
-    const version = directoryVersion(engine)
-    if (version !== this.#followedVersion) this.#load()
-    this.#followedVersion = version
+  /** Called before each read. Where another process or replica writes, it picks up changes of the directory. */
+  assertReadable(): void {
+    this.host.assertOpen()
+    if (!this.#follows) return
+    const { engine, gate } = this.host
+    const followed = this.#followed
+    const position = engine.publishedPosition
+    if (gate.tenure === followed.tenure && position === followed.position) return
+    const version = directoryVersion(engine, published)
+    if (gate.tenure !== followed.tenure || version !== followed.version) this.reload()
+    Object.assign(followed, { tenure: gate.tenure, position, version })
   }
 
   /** A number for a new keyspace or index; where another gives them out, one under which there is nothing. */
@@ -119,7 +122,7 @@ export class Keyspaces {
   }
 
   get #follows(): boolean {
-    return this.host.engine.capabilities.follows === true
+    return this.host.engine.capabilities.follows === true || this.host.gate.role === 'follower'
   }
 
   /** The keyspace of a name, new if there is none, with its indexes declared. */
@@ -138,7 +141,8 @@ export class Keyspaces {
     return keyspace
   }
 
-  #declare(keyspace: NamedKeyspace, { name, unique, version, ...declared }: IndexSettings): void {
+  #declare(keyspace: NamedKeyspace, declared: IndexSettings, reused?: StoreIndex): void {
+    const { name, unique, version } = declared
     const { id: of, name: keyspaceName } = keyspace.record
     let index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index !== undefined && (index.record.unique !== unique || index.record.version !== version)) {
@@ -149,7 +153,9 @@ export class Keyspaces {
     if (index === undefined) {
       // Where nothing was ever written there is nothing to build.
       const built = keyspace.isNew ? { builtAt: 0 } : {}
-      index = new StoreIndex(keyspaceName, { id: this.#takeId(), of, name, unique, version, ...built })
+      const record = { id: this.#takeId(), of, name, unique, version, ...built }
+      index = reused ?? new StoreIndex(keyspaceName, record)
+      index.record = record
       keyspace.indexes.push(index)
       keyspace.unwritten = [...keyspace.unwritten, indexChange(index.record)]
       this.#special.set(of, keyspace)
@@ -164,11 +170,11 @@ export class Keyspaces {
   }
 
   async drop(keyspace: NamedKeyspace, name: string): Promise<void> {
-    this.host.assertReadable()
+    this.assertReadable()
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
     this.#announce(keyspace)
-    this.host.append(dropChanges(index.record), 'user')
+    this.host.append(dropChanges(index.record))
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)
     this.#forget(keyspace)
     await this.host.settle({})
@@ -177,7 +183,7 @@ export class Keyspaces {
   /** Writes what the directory does not say yet. */
   #announce(keyspace: NamedKeyspace): void {
     if (keyspace.unwritten.length === 0) return
-    this.host.append(keyspace.unwritten, 'user')
+    this.host.append(keyspace.unwritten)
     this.#written(keyspace)
   }
 

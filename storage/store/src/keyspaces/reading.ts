@@ -2,6 +2,7 @@
  * What the readers of a keyspace share: which state they see, and how a record becomes a key and a value. Within the store only.
  */
 
+import { messageOf } from '@orbitkv/base'
 import { type At, type Engine, published, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { ReadMeter } from '../read-meter.ts'
@@ -96,6 +97,6 @@ export function decodedValue<Key, Value>(
 }
 
 function badRecord({ record }: NamedKeyspace, key: string, cause: unknown): Error {
-  const problem = cause instanceof Error ? cause.message : String(cause)
+  const problem = messageOf(cause)
   return storeErrors.bad_record({ keyspace: record.name, key, problem }, cause)
 }

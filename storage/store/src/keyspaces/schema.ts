@@ -1,5 +1,6 @@
 /** Validation of values by a Standard Schema, and how keys and values are told in errors. Within the store only. */
 
+import { isBytes, isPromise } from '@orbitkv/base'
 import { storeErrors } from '../errors.ts'
 import type { SchemaIssue, StandardSchema } from './types.ts'
 
@@ -10,7 +11,7 @@ const shownCharsMax = 80
 /** The value as the schema gives it. Throws `store.invalid_value` with the key and what the schema says. */
 export function validated<Value>(schema: StandardSchema<Value>, keyspace: string, key: unknown, value: Value): Value {
   const result = schema['~standard'].validate(value)
-  if (result instanceof Promise) {
+  if (isPromise(result)) {
     // What it comes to is nobody's: a rejection must not end the process.
     result.catch(() => {})
     throw storeErrors.schema_async({ keyspace })
@@ -34,7 +35,7 @@ export function shown(value: unknown): string {
 }
 
 function textOf(value: unknown): string {
-  if (value instanceof Uint8Array) return `bytes ${Buffer.from(value.subarray(0, shownCharsMax)).toString('hex')}`
+  if (isBytes(value)) return `bytes ${Buffer.from(value.subarray(0, shownCharsMax)).toString('hex')}`
   if (Array.isArray(value)) return `[${value.map(textOf).join(', ')}]`
   return typeof value === 'string' ? JSON.stringify(value) : String(value)
 }

@@ -9,6 +9,7 @@
  * while the value under its key, at the state that is read, is live and would have that entry.
  */
 
+import { messageOf } from '@orbitkv/base'
 import { encodeTuple, type TupleElement } from '@orbitkv/codecs'
 import { type Change, defaultLimits, deleteChange, putChange, type RecordView } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
@@ -23,10 +24,16 @@ export interface Declared {
   readonly shownKey: (key: Uint8Array) => string
 }
 
+export interface IndexSettings extends Declared {
+  readonly name: string
+  readonly unique: boolean
+  readonly version: number
+}
+
 export class StoreIndex {
   readonly keyspace: string
   record: IndexRecord
-  declared: Declared | undefined
+  declared: IndexSettings | undefined
   /** Why it cannot be built. */
   failure: Error | undefined
   /** Its building, while that is under way. */
@@ -48,7 +55,7 @@ export class StoreIndex {
       if (by === undefined) return undefined
       stem = encodeTuple(elementsOf(by))
     } catch (cause) {
-      throw this.#failed(key, cause instanceof Error ? cause.message : String(cause), cause)
+      throw this.#failed(key, messageOf(cause), cause)
     }
     const entry = new Uint8Array(stem.length + 1 + key.length)
     const { keyBytesMax } = defaultLimits

@@ -11,12 +11,13 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { type Change, deleteChange, type Engine, type Keyspace, latest, putChange } from '@orbitkv/engine'
-import type { Clock, RandomUint32, Timer } from '@orbitkv/runtime'
+import { type Change, deleteChange, type Keyspace, latest, putChange } from '@orbitkv/engine'
+import type { Timer } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { defaultKeyspace, leasedKeyspace, leaseKeyspace } from '../keyspaces.ts'
 import { checkOptions } from '../options.ts'
-import type { Durability, WriteOptions } from '../types.ts'
+import type { WriteOptions } from '../types.ts'
+import type { WritePath } from '../write-path.ts'
 import { leasedKey, leaseKey, leaseValue, parseLease, parseLeased } from './lease-records.ts'
 import type { GrantOptions, Leases } from './types.ts'
 import { Wakes } from './wakes.ts'
@@ -49,31 +50,39 @@ interface Lease {
 }
 
 /** What leases need of their store. */
-export interface LeasesOptions {
-  readonly engine: Engine
-  readonly clock: Clock
-  readonly randomUint32: RandomUint32
-  /** Throws for a time to live that is none, and for a durability. */
-  readonly checkGrant: (ttl: number, options: WriteOptions) => void
-  /** Throws where the store takes no writes now. */
-  readonly assertWritable: () => void
-  /** Appends a batch, with what follows from it where it changes keys of users. Throws with nothing changed. */
-  readonly append: (changes: readonly Change[], kind: 'user' | 'housekeeping') => void
-  /** Resolves once everything appended so far is published at a level; the store's own if absent. */
-  readonly settle: (durability?: Durability) => Promise<void>
-}
+export type LeasesOptions = Pick<
+  WritePath,
+  | 'engine'
+  | 'clock'
+  | 'gate'
+  | 'randomUint32'
+  | 'expiry'
+  | 'durabilityOf'
+  | 'assertWritable'
+  | 'append'
+  | 'appendHousekeeping'
+  | 'settle'
+>
 
 export class StoreLeases implements Leases {
   readonly #options: LeasesOptions
   readonly #leases = new Map<number, Lease>()
-  readonly #wakes = new Wakes()
+  #wakes = new Wakes()
   #timer: Timer | undefined
   #timerAtMs = Number.POSITIVE_INFINITY
   #stopped = false
 
   constructor(options: LeasesOptions) {
     this.#options = options
-    const { engine, clock } = options
+  }
+
+  /** Loads the leases from the log. Each runs from now for the time that the log says it has left. */
+  start(): void {
+    this.#stopped = false
+    const { engine, clock } = this.#options
+    this.#leases.clear()
+    this.#wakes = new Wakes()
+    this.#timerAtMs = Number.POSITIVE_INFINITY
     const nowMs = clock.monotonic()
     for (const record of engine.range(leaseKeyspace, { at: latest })) {
       const { id, ttlMs, leftMs, isEnding } = parseLease(record)
@@ -83,16 +92,18 @@ export class StoreLeases implements Leases {
   }
 
   get size(): number {
-    return this.#leases.size
+    const { engine, gate } = this.#options
+    return gate.role === 'leader' ? this.#leases.size : engine.count(leaseKeyspace, {})
   }
 
   async grant(ttl: number, options: GrantOptions = {}): Promise<number> {
-    const { clock, checkGrant, assertWritable } = this.#options
-    assertWritable()
+    const { clock } = this.#options
+    this.#options.assertWritable()
     checkOptions(options)
-    const { id = this.#freeId(), durability } = options
+    const { id = this.#freeId() } = options
     // A put may do without, a lease may not.
-    checkGrant(ttl ?? Number.NaN, options)
+    this.#options.expiry(ttl ?? Number.NaN)
+    this.#options.durabilityOf(options)
     if (!Number.isSafeInteger(id) || id < 1) {
       throw storeErrors.bad_argument({ name: 'id', expected: 'a whole number from 1 to 2^53 - 1', found: String(id) })
     }
@@ -107,7 +118,7 @@ export class StoreLeases implements Leases {
       writing: undefined,
       ended: undefined,
     }
-    const written = this.#writeWhole(lease, durability)
+    const written = this.#writeWhole(lease, options)
     this.#add(lease)
     await written
     return id
@@ -120,6 +131,8 @@ export class StoreLeases implements Leases {
       const { ttlMs } = lease
       if (lease.loggedMs !== 0) void this.#writeWhole(lease)
       lease.endsAtMs = this.#options.clock.monotonic() + ttlMs
+      // A deposed leader must not promise time that its successor is already counting down.
+      if (!this.#options.gate.isLocal) return this.#options.settle().then(() => ttlMs)
       return lease.writing === undefined ? Promise.resolve(ttlMs) : lease.writing.then(() => ttlMs)
     } catch (error) {
       return Promise.reject(error)
@@ -143,6 +156,7 @@ export class StoreLeases implements Leases {
   }
 
   keys(id: number, keyspace: Keyspace = defaultKeyspace): Uint8Array[] {
+    this.#options.gate.assertLeader()
     const { engine } = this.#options
     const bounds = { gte: leasedKey(id, keyspace, empty), lt: leasedKey(id, keyspace + 1, empty), at: latest }
     const keys = Array.from(engine.range(leasedKeyspace, bounds), (record) => parseLeased(record).key)
@@ -150,6 +164,7 @@ export class StoreLeases implements Leases {
   }
 
   ids(): number[] {
+    this.#options.gate.assertLeader()
     return [...this.#leases.keys()].filter((id) => this.#held(id) !== undefined).sort((a, b) => a - b)
   }
 
@@ -160,10 +175,13 @@ export class StoreLeases implements Leases {
     return lease
   }
 
-  /** Writes down what each lease has left, so that it goes on from there when the store is opened again. */
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
+  }
+
+  /** Writes down what each lease has left, so that it goes on from there when the store is opened again. */
+  saveTimeLeft(): void {
     const changes: Change[] = []
     for (const lease of this.#leases.values()) {
       const change = this.#leftPut(lease)
@@ -175,11 +193,11 @@ export class StoreLeases implements Leases {
   }
 
   /** Has the log say that all of a lease is left; resolves once it does. */
-  #writeWhole(lease: Lease, durability?: Durability): Promise<void> {
+  #writeWhole(lease: Lease, options?: WriteOptions): Promise<void> {
     const { id, ttlMs } = lease
-    this.#options.append([leasePut(id, { ttlMs, leftMs: 0, isEnding: false })], 'housekeeping')
+    this.#options.appendHousekeeping([leasePut(id, { ttlMs, leftMs: 0, isEnding: false })])
     lease.loggedMs = 0
-    const written = this.#options.settle(durability)
+    const written = this.#options.settle(options)
     lease.writing = written
     const isWritten = (): void => {
       if (lease.writing === written) lease.writing = undefined
@@ -189,6 +207,7 @@ export class StoreLeases implements Leases {
   }
 
   #held(id: number): Lease | undefined {
+    this.#options.gate.assertLeader()
     const lease = this.#leases.get(id)
     const isHeld = lease !== undefined && !lease.isEnding && lease.endsAtMs > this.#options.clock.monotonic()
     return isHeld ? lease : undefined
@@ -271,7 +290,7 @@ export class StoreLeases implements Leases {
   /** False where the store refused it: then the log still says more than is left, which does no harm. */
   #tryAppend(changes: readonly Change[]): boolean {
     try {
-      this.#options.append(changes, 'housekeeping')
+      this.#options.appendHousekeeping(changes)
     } catch (error) {
       if (error instanceof OrbitError) return false
       throw error
@@ -303,18 +322,20 @@ export class StoreLeases implements Leases {
   }
 
   async #removeAll(lease: Lease, isExpiry: boolean): Promise<void> {
-    const { clock, settle } = this.#options
+    const { clock, gate } = this.#options
+    const { tenure } = gate
     while (!this.#removeSome(lease, isExpiry)) {
-      await settle()
+      await this.#options.settle()
       await clock.turn()
+      gate.assertLeader(tenure)
     }
     this.#leases.delete(lease.id)
-    await settle()
+    await this.#options.settle()
   }
 
   /** Removes some of its keys, in one batch, and with the last of them the lease; true when all are gone. */
   #removeSome({ id, ttlMs }: Lease, isExpiry: boolean): boolean {
-    const { engine, append } = this.#options
+    const { engine } = this.#options
     const bounds = { gte: leaseKey(id), lt: leaseKey(id + 1), limit: keysPerBatch, at: latest }
     const entries = Array.from(engine.range(leasedKeyspace, bounds), parseLeased)
     const changes: Change[] = []
@@ -329,7 +350,8 @@ export class StoreLeases implements Leases {
     const isLast = entries.length < keysPerBatch
     if (isLast) changes.push(deleteChange(leaseKeyspace, leaseKey(id)))
     else changes.push(leasePut(id, { ttlMs, leftMs: 0, isEnding: true }))
-    append(changes, isHousekeeping ? 'housekeeping' : 'user')
+    if (isHousekeeping) this.#options.appendHousekeeping(changes)
+    else this.#options.append(changes)
     return isLast
   }
 }

@@ -10,11 +10,11 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type Change, latest } from '@orbitkv/engine'
-import type { Clock, RandomUint32 } from '@orbitkv/runtime'
+import { latest } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, checkSignal } from '../options.ts'
-import type { Durability, WriteOptions } from '../types.ts'
+import type { Durability } from '../types.ts'
+import type { WritePath } from '../write-path.ts'
 import { Retries } from './retries.ts'
 import { Touched } from './touched.ts'
 import { StoreTransaction, type TransactionSource } from './transaction.ts'
@@ -25,18 +25,8 @@ const attemptsByDefault = 10
 const spareMax = 64
 
 /** What transactions need of their store. */
-export interface TransactionsOptions extends TransactionSource {
-  readonly clock: Clock
-  readonly randomUint32: RandomUint32
-  now(): number
-  durabilityOf(options: WriteOptions): Durability
-  /** Appends a batch; throws with nothing changed. */
-  append(changes: readonly Change[]): void
-  /** Calls `done` once everything appended so far is published at a level. */
-  settle(durability: Durability, done: (error?: Error) => void): void
-  /** Leaves a part of what was read unchecked: for tests that must notice it. */
-  readonly unsound: 'keys' | 'ranges' | undefined
-}
+export type TransactionsOptions = TransactionSource &
+  Pick<WritePath, 'clock' | 'gate' | 'randomUint32' | 'now' | 'durabilityOf' | 'append' | 'settleWrite'>
 
 type Run<Result> = (tx: Transaction) => Result | PromiseLike<Result>
 
@@ -44,6 +34,7 @@ type Run<Result> = (tx: Transaction) => Result | PromiseLike<Result>
 interface Call<Result> {
   readonly run: Run<Result>
   readonly durability: Durability
+  readonly tenure: number
   readonly attempts: number
   readonly readOnly: boolean
   readonly signal: AbortSignal | undefined
@@ -55,12 +46,15 @@ export class Transactions {
   readonly #options: TransactionsOptions
   readonly #retries: Retries
   readonly #spare: Touched[] = []
+  /** Leaves a part of what was read unchecked: for tests that must notice it. */
+  readonly #unsound: 'keys' | 'ranges' | undefined
   #open = 0
   #conflicts = 0
   /** The function of a transaction that runs alone is on the stack. */
   #runsAlone = false
 
-  constructor(options: TransactionsOptions) {
+  constructor(options: TransactionsOptions, unsound?: 'keys' | 'ranges') {
+    this.#unsound = unsound
     this.#options = options
     this.#retries = new Retries(options.clock, options.randomUint32)
   }
@@ -118,8 +112,9 @@ export class Transactions {
     }
     checkSignal(signal)
     signal?.throwIfAborted()
+    if (!readOnly) this.#options.gate.assertLeader()
     if (this.#open >= openMax) throw storeErrors.transactions_open({ open: this.#open, max: openMax })
-    return { run, durability, attempts, readOnly, signal }
+    return { run, durability, attempts, readOnly, signal, tenure: this.#options.gate.tenure }
   }
 
   /** Begins an attempt, as one that runs alone if it may turn out so: then nobody can write before it commits. */
@@ -153,31 +148,36 @@ export class Transactions {
   }
 
   /** Commits, if anything was written, and resolves once all that the transaction saw and did is published. */
-  #finish<Result>({ durability }: Call<Result>, tx: StoreTransaction, result: Result): Promise<Result> {
+  #finish<Result>(call: Call<Result>, tx: StoreTransaction, result: Result): Promise<Result> {
     const { isWriting } = tx
-    const sawUnpublished = tx.at === latest
+    const mustSettle = isWriting || this.#mustConfirm(tx, call)
     try {
       this.#options.assertOpen()
+      if (mustSettle) this.#options.gate.assertLeader(call.tenure)
       if (isWriting) this.#options.append(tx.touched.changes())
     } catch (error) {
       this.#end(tx)
       return Promise.reject(error)
     }
     this.#end(tx)
-    if (!isWriting && !sawUnpublished) return Promise.resolve(result)
-    return this.#settled(durability, result)
+    return mustSettle ? this.#settled(call.durability, result) : Promise.resolve(result)
+  }
+
+  /** Whether what a transaction read may be uncommitted, or stale because another replica leads by now. */
+  #mustConfirm(tx: StoreTransaction, { readOnly }: Call<unknown>): boolean {
+    return tx.at === latest || (!readOnly && !this.#options.gate.isLocal)
   }
 
   /** The function has thrown: nothing is written, and what it threw is passed on, once what it saw is published. */
-  async #giveUp(tx: StoreTransaction, { durability }: Call<unknown>, error: unknown): Promise<never> {
+  async #giveUp(tx: StoreTransaction, call: Call<unknown>, error: unknown): Promise<never> {
     this.#end(tx)
-    if (tx.at === latest) await this.#settled(durability, undefined)
+    if (this.#mustConfirm(tx, call)) await this.#settled(call.durability, undefined)
     throw error
   }
 
   #settled<Result>(durability: Durability, result: Result): Promise<Result> {
     return new Promise((resolve, reject) => {
-      this.#options.settle(durability, (error) => (error === undefined ? resolve(result) : reject(error)))
+      this.#options.settleWrite(durability, (error) => (error === undefined ? resolve(result) : reject(error)))
     })
   }
 
@@ -220,12 +220,12 @@ export class Transactions {
       result = await running
       this.#options.assertOpen()
     } catch (error) {
+      if (tx.lostIn < 0) return this.#giveUp(tx, call, error)
       this.#end(tx)
-      if (tx.lostIn < 0) throw error
       return { lostIn: tx.lostIn }
     }
     // Nothing may come between this and the commit.
-    if (tx.lostIn < 0 && tx.isWriting) tx.lose(tx.changed(this.#options.now(), this.#options.unsound))
+    if (tx.lostIn < 0 && tx.isWriting) tx.lose(tx.changed(this.#options.now(), this.#unsound))
     if (tx.lostIn < 0) return { result: await this.#finish(call, tx, result) }
     this.#end(tx)
     return { lostIn: tx.lostIn }

@@ -142,6 +142,11 @@ export class WatchHub implements WatcherHub {
     if (isBatch) this.#quietUpTo = Math.max(this.#quietUpTo, position)
   }
 
+  /** The unpublished batches may be replaced by others, so none of them can be skipped. */
+  forgetUnpublished(): void {
+    this.#quietUpTo = this.#passed
+  }
+
   /** Every watch ends: quietly where there is no failure. */
   end(failure: Error | undefined): void {
     for (const watcher of this.#watchers) watcher.end(failure)

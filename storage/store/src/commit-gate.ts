@@ -1,0 +1,76 @@
+/**
+ * The gate between appending and acknowledging. It holds the store's role and sends each waiter to the commit policy in
+ * force: the local disk (committer.ts), or the one that `lead` was given.
+ *
+ * Every waiter is called exactly once, and never with success after its leader has stepped down.
+ */
+
+import type { Engine } from '@orbitkv/engine'
+import type { Committer, Done } from './committer.ts'
+import { storeErrors } from './errors.ts'
+import type { AckLevel, CommitPolicy, Role } from './replication/types.ts'
+import type { Durability } from './types.ts'
+
+export class CommitGate {
+  role: Role
+  /** Counts role changes. Work prepared in one tenure must not be appended in another. */
+  tenure = 0
+  readonly #engine: Engine
+  readonly #local: Committer
+  readonly #path: string
+  #policy: CommitPolicy | undefined
+  readonly #pending = new Set<Done>()
+
+  constructor(engine: Engine, local: Committer, path: string) {
+    this.#engine = engine
+    this.#local = local
+    this.#path = path
+    this.role = engine.replication === undefined ? 'leader' : 'follower'
+  }
+
+  /** Whether the local disk alone decides, so that no other replica can be ahead. */
+  get isLocal(): boolean {
+    return this.role === 'leader' && this.#policy === undefined
+  }
+
+  /** Whether a reply about the latest state may go out without waiting. */
+  get settled(): boolean {
+    return this.#engine.publishedPosition === this.#engine.appendedPosition && this.isLocal
+  }
+
+  get waiting(): number {
+    return this.#local.waiting + this.#pending.size
+  }
+
+  assertLeader(tenure: number = this.tenure): void {
+    if (this.role !== 'leader' || tenure !== this.tenure) throw storeErrors.not_leader({ path: this.#path })
+  }
+
+  /** Calls `done` once everything appended so far is acknowledged. `now`: see `Committer.settle`. */
+  settle(durability: Durability, done: Done, now: boolean, level: AckLevel = 'quorum'): void {
+    if (this.role !== 'leader') done(storeErrors.not_leader({ path: this.#path }))
+    else if (this.#policy === undefined) this.#local.settle(durability, done, now)
+    else {
+      const once: Done = (error) => {
+        if (this.#pending.delete(once)) done(error)
+      }
+      this.#pending.add(once)
+      this.#policy.settle(this.#engine.appendedPosition, level, once)
+    }
+  }
+
+  lead(policy: CommitPolicy | undefined): void {
+    this.role = 'leader'
+    this.tenure++
+    this.#policy = policy
+    this.#local.resume(this.#engine.replication?.durablePosition ?? 0)
+  }
+
+  follow(): void {
+    this.role = 'follower'
+    this.tenure++
+    this.#policy = undefined
+    const lost = storeErrors.leadership_lost({ path: this.#path })
+    for (const done of [...this.#local.suspend(), ...this.#pending]) done(lost)
+  }
+}

@@ -1,0 +1,100 @@
+/** `store.log`: the engine's replicated log, kept in step with the store's watches, history and compaction. */
+
+import { assert, hasCode } from '@orbitkv/base'
+import type { EncodedBatches, EpochStart, Log, LogReplication, LogSnapshot } from '@orbitkv/engine'
+import type { CommitGate } from '../commit-gate.ts'
+import type { Committer } from '../committer.ts'
+import type { Compactor } from '../compactor.ts'
+import type { History } from '../history.ts'
+import type { ReplicaLog } from './types.ts'
+
+export interface ReplicaLogOptions {
+  readonly engine: Log
+  readonly gate: CommitGate
+  readonly committer: Committer
+  readonly compactor: Compactor
+  readonly history: History
+  readonly assertOpen: () => void
+}
+
+export class StoreReplicaLog implements ReplicaLog {
+  readonly #replication: LogReplication
+  readonly #options: ReplicaLogOptions
+
+  constructor(replication: LogReplication, options: ReplicaLogOptions) {
+    this.#replication = replication
+    this.#options = options
+  }
+
+  get head(): number {
+    return this.#options.engine.appendedPosition
+  }
+
+  get durable(): number {
+    return this.#replication.durablePosition
+  }
+
+  get committed(): number {
+    return this.#options.engine.publishedPosition
+  }
+
+  epochs(): readonly EpochStart[] {
+    this.#options.assertOpen()
+    return this.#replication.epochs()
+  }
+
+  startEpoch(epoch: number): number {
+    return this.#replication.startEpoch(epoch)
+  }
+
+  read(after: number, bytesMax: number): EncodedBatches | undefined {
+    return this.#replication.read(after, bytesMax)
+  }
+
+  append(bytes: Uint8Array): void {
+    const { gate, compactor, assertOpen } = this.#options
+    assertOpen()
+    assert(gate.role === 'follower', 'only a follower appends batches of another log')
+    try {
+      compactor.noteWrites(this.#replication.append(bytes))
+    } catch (error) {
+      if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.noteFull()
+      throw error
+    }
+  }
+
+  sync(): Promise<number> {
+    return this.#options.engine.sync()
+  }
+
+  trySync(): number | undefined {
+    return this.#options.engine.trySync()
+  }
+
+  commit(position: number): void {
+    const { engine, committer, history, assertOpen } = this.#options
+    if (position <= engine.publishedPosition) return
+    assertOpen()
+    // Other replicas may have formed the majority, and reader processes find published batches in the file.
+    if (position > this.durable) engine.write()
+    committer.publish(position)
+    history.reload()
+  }
+
+  async truncateAfter(position: number): Promise<void> {
+    assert(this.#options.gate.role === 'follower', 'only a follower truncates its log')
+    await this.#options.engine.truncateAfter(position)
+  }
+
+  async exportSnapshot(): Promise<LogSnapshot> {
+    const { engine, history } = this.#options
+    const pin = history.pin(engine.publishedRevision, 'snapshot', 'replica')
+    try {
+      const snapshot = await this.#replication.exportSnapshot()
+      return { ...snapshot, release: () => snapshot.release().finally(() => pin.release()) }
+    } catch (error) {
+      pin.release()
+      throw error
+    }
+  }
+}

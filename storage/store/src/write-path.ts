@@ -1,0 +1,326 @@
+/**
+ * The write path: validate, add what expiry, leases and indexes require, append, and acknowledge under backpressure.
+ *
+ * Writes of users, servers and the store's own timers all end in `#appendBatch`. A refused write changes nothing.
+ * The in-memory state that is derived from the log lives here too, and is rebuilt when the store becomes leader.
+ */
+
+import { hasCode, OrbitError } from '@orbitkv/base'
+import { type Change, type Engine, engineErrors, latest, userKeyBytesMax } from '@orbitkv/engine'
+import type { RandomUint32 } from '@orbitkv/runtime'
+import type { Cache } from './cache/cache.ts'
+import { Evictor } from './cache/evictor.ts'
+import type { CommitGate } from './commit-gate.ts'
+import type { Committer, Done } from './committer.ts'
+import type { Compactor } from './compactor.ts'
+import type { StoreConfig } from './config.ts'
+import { DueIndex } from './due-index.ts'
+import { storeErrors } from './errors.ts'
+import { type Expired, Expirer } from './expirer.ts'
+import { Keyspaces } from './keyspaces/keyspaces.ts'
+import { shown } from './keyspaces/schema.ts'
+import { defaultKeyspace, isCollectionKeyspace, leasedKeyspace } from './keyspaces.ts'
+import { StoreLeases } from './leases/leases.ts'
+import type { ReadMeter } from './read-meter.ts'
+import type { AckLevel } from './replication/types.ts'
+import type { SteadyClock } from './steady-clock.ts'
+import { conflictAt } from './transactions/condition.ts'
+import { Transactions } from './transactions/transactions.ts'
+import type { Durability, WriteOptions } from './types.ts'
+import type { WatchHub } from './watch/hub.ts'
+
+const durabilities: readonly Durability[] = ['always', 'interval', 'none']
+/** A ttl above a hundred years is a mistake. */
+const ttlMsMax = 100 * 365 * 86_400_000
+
+/** Whether changes may become part of the previous batch, by the rules of `Log.extend` or `Log.join`. */
+export type Joining = 'alone' | 'extend' | 'join'
+
+export interface WritePathOptions {
+  readonly engine: Engine
+  readonly clock: SteadyClock
+  readonly config: StoreConfig
+  readonly meter: ReadMeter
+  readonly randomUint32: RandomUint32
+  readonly gate: CommitGate
+  readonly committer: Committer
+  readonly compactor: Compactor
+  readonly watches: WatchHub
+  readonly assertOpen: () => void
+  readonly unsoundTransactions?: 'keys' | 'ranges' | undefined
+}
+
+export class WritePath {
+  readonly engine: Engine
+  readonly clock: SteadyClock
+  readonly meter: ReadMeter
+  readonly randomUint32: RandomUint32
+  readonly gate: CommitGate
+  readonly assertOpen: () => void
+  readonly leases: StoreLeases
+  readonly keyspaces: Keyspaces
+  readonly transactions: Transactions
+  readonly expirer: Expirer
+  /** Both are present on the leader of a cache. */
+  cache: Cache | undefined
+  evictor: Evictor | undefined
+  keysExpired = 0
+  readonly #options: WritePathOptions
+  readonly #due: DueIndex
+  #hasCollections: boolean
+
+  constructor(options: WritePathOptions) {
+    this.#options = options
+    this.engine = options.engine
+    this.clock = options.clock
+    this.meter = options.meter
+    this.randomUint32 = options.randomUint32
+    this.gate = options.gate
+    this.assertOpen = options.assertOpen
+    this.#hasCollections = this.#findCollections()
+    this.#due = new DueIndex(this.engine)
+    this.keyspaces = new Keyspaces(this)
+    this.leases = new StoreLeases(this)
+    this.transactions = new Transactions(this, options.unsoundTransactions)
+    this.expirer = new Expirer(this.#due, this.clock, (most) => this.#expire(most))
+  }
+
+  /** Loads what a leader keeps in memory, and starts the timers that write. */
+  start(): void {
+    this.#hasCollections ||= this.#findCollections()
+    this.#due.reload()
+    this.keyspaces.reload()
+    this.leases.start()
+    this.expirer.start()
+  }
+
+  /** Stops the timers that write. */
+  stop(): void {
+    this.leases.stop()
+    this.expirer.stop()
+    this.evictor?.stop()
+  }
+
+  get mayHoldCollections(): boolean {
+    return this.#hasCollections || (this.gate.role === 'follower' && this.#findCollections())
+  }
+
+  useCache(cache: Cache | undefined): void {
+    this.evictor?.stop()
+    this.cache = cache
+    this.evictor = cache && this.#newEvictor(cache)
+  }
+
+  // ---- arguments
+
+  /** Never before the newest batch, which another clock may have dated. */
+  now(): number {
+    return this.clock.notBefore(this.engine.appendedTime)
+  }
+
+  /** When a ttl given now ends; 0 for none. */
+  expiry(ttl: number | undefined): number {
+    if (ttl === undefined) return 0
+    if (!Number.isInteger(ttl) || ttl < 1 || ttl > ttlMsMax) throw storeErrors.bad_ttl({ value: ttl, max: ttlMsMax })
+    return this.now() + ttl
+  }
+
+  durabilityOf({ durability }: WriteOptions): Durability {
+    if (durability === undefined) return this.#options.config.durability
+    if (durabilities.includes(durability)) return durability
+    const expected = durabilities.join(' or ')
+    throw storeErrors.bad_argument({ name: 'durability', expected, found: String(durability) })
+  }
+
+  assertWritable(): void {
+    this.assertOpen()
+    this.transactions.assertOutside()
+    this.gate.assertLeader()
+  }
+
+  // ---- appending
+
+  /**
+   * Appends before it returns, so the caller may reuse its bytes, and resolves to the revision once acknowledged.
+   * `expected` is the revision that the first change's key must have. Not `async`: the extra promises would be a good
+   * part of a put's cost.
+   */
+  commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number> {
+    this.assertOpen()
+    const durability = this.durabilityOf(options)
+    if (expected !== undefined) {
+      const conflict = conflictAt(this.engine, changes[0] as Change, expected, this.now())
+      // The state that caused the conflict may still be rolled back.
+      if (conflict !== undefined) return this.settle(options).then(() => Promise.reject(conflict))
+    }
+    if (changes.length === 0) return Promise.resolve(this.engine.publishedRevision)
+    const revision = this.append(changes)
+    return new Promise((resolve, reject) => {
+      this.settleWrite(durability, (error) => (error === undefined ? resolve(revision) : reject(error)))
+    })
+  }
+
+  /** Appends user data and returns its revision. Only servers pass `joining`, and only they may overwrite a collection. */
+  append(changes: readonly Change[], now: number = this.now(), joining?: Joining): number {
+    this.assertWritable()
+    const firstDue = this.#validate(changes, now, joining !== undefined)
+    this.evictor?.assertRoomFor(changes)
+    const completed = this.#complete(changes, now)
+    const heard = this.evictor?.heard(completed)
+    this.#appendBatch(completed, now, joining ?? 'alone', heard)
+    this.keyspaces.appended()
+    const revision = this.engine.appendedRevision
+    if (firstDue !== Number.POSITIVE_INFINITY) this.expirer.note(firstDue)
+    this.evictor?.run()
+    return revision
+  }
+
+  /** Appends a batch that changes no user data. It takes no revision, and so cannot move the time of the last one. */
+  appendHousekeeping(changes: readonly Change[]): void {
+    this.assertOpen()
+    this.#appendBatch(changes, this.engine.appendedTime, 'housekeeping')
+  }
+
+  #appendBatch(changes: readonly Change[], time: number, how: Joining | 'housekeeping', heard = changes): void {
+    const { engine, committer, compactor } = this.#options
+    this.gate.assertLeader()
+    if (committer.failure !== undefined) throw committer.failure
+    const hasJoined =
+      how === 'join'
+        ? engine.join(changes, time)
+        : how === 'extend' && changes.length === 1 && engine.extend(changes[0] as Change, time)
+    if (!hasJoined) {
+      try {
+        engine.append({ changes, revision: engine.appendedRevision + (how === 'housekeeping' ? 0 : 1), time })
+      } catch (error) {
+        if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.noteFull()
+        throw error
+      }
+    }
+    this.#appended(changes, !hasJoined, heard)
+  }
+
+  #appended(changes: readonly Change[], isWholeBatch: boolean, heard = changes): void {
+    this.#options.watches.noteAppended(changes, isWholeBatch)
+    this.#options.compactor.noteWrites(changes.length)
+    this.cache?.noteWritten(heard)
+  }
+
+  /** Returns the earliest expiry among the changes. */
+  #validate(changes: readonly Change[], now: number, isServer: boolean): number {
+    let firstDue = Number.POSITIVE_INFINITY
+    for (let i = 0; i < changes.length; i++) {
+      const change = changes[i] as Change
+      const { keyStart, keyEnd, expiresAt, lease, kind, keyspace, tag } = change
+      if (keyEnd - keyStart > userKeyBytesMax && keyspace !== leasedKeyspace) {
+        throw engineErrors.key_too_large({ bytes: keyEnd - keyStart, max: userKeyBytesMax })
+      }
+      if (lease !== 0 && kind === 'put') this.leases.assertHeld(lease)
+      if (tag !== 0) this.#hasCollections ||= keyspace === defaultKeyspace || isCollectionKeyspace(keyspace)
+      else if (this.#hasCollections && !isServer && keyspace === defaultKeyspace) this.#assertNoCollection(change, now)
+      if (expiresAt > 0 && expiresAt < firstDue) firstDue = expiresAt
+    }
+    return firstDue
+  }
+
+  /** Overwriting a collection's key would orphan its elements. */
+  #assertNoCollection({ keyspace, key, keyStart, keyEnd }: Change, now: number): void {
+    const record = this.engine.get(keyspace, key, keyStart, keyEnd, latest)
+    if (record === undefined || record.tag === 0 || (record.expiresAt !== 0 && record.expiresAt <= now)) return
+    throw storeErrors.key_of_server({ key: shown(key.slice(keyStart, keyEnd)), tag: record.tag })
+  }
+
+  #findCollections(): boolean {
+    return this.engine.keyspaces().some(isCollectionKeyspace)
+  }
+
+  #complete(changes: readonly Change[], now: number): readonly Change[] {
+    return this.keyspaces.complete(this.#due.complete(changes, now), now)
+  }
+
+  /** Removes keys that are due. A timer calls this, so a refusal is a result and not an exception. */
+  #expire(most: number): Expired {
+    const now = this.now()
+    try {
+      const { changes, expired } = this.#due.expire(now, most)
+      if (changes.length === 0) return 'done'
+      if (expired === 0) this.appendHousekeeping(changes)
+      else {
+        this.#appendBatch(this.keyspaces.complete(changes, now), now, 'alone')
+        this.keyspaces.appended()
+      }
+      this.keysExpired += expired
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      return error.retry === 'no' ? 'never' : 'later'
+    }
+    this.settleInBackground()
+    return 'done'
+  }
+
+  #newEvictor(cache: Cache): Evictor {
+    return new Evictor({
+      cache,
+      engine: this.engine,
+      clock: this.clock,
+      now: () => this.now(),
+      expire: (now, most) => {
+        if (!this.expirer.isDue(now) || this.#expire(most) !== 'done') return false
+        return (this.#due.next() ?? Number.POSITIVE_INFINITY) <= now
+      },
+      complete: (changes, now) => this.#complete(changes, now),
+      appended: (changes) => {
+        this.keyspaces.appended()
+        this.#appended(changes, false)
+      },
+      settle: (done) => this.settleInBackground(done),
+    })
+  }
+
+  // ---- acknowledging
+
+  /** Resolves once everything appended so far is acknowledged. */
+  settle(options: WriteOptions = {}): Promise<void> {
+    const durability = this.durabilityOf(options)
+    return new Promise((resolve, reject) => {
+      this.gate.settle(durability, (error) => (error === undefined ? resolve() : reject(error)), false)
+    })
+  }
+
+  /** Commits writes that nobody awaits. A failure shows in the next write. */
+  settleInBackground(done: () => void = () => {}): void {
+    this.gate.settle(this.#options.config.durability, done, false)
+  }
+
+  /** As `settle`, and delays the writer while compaction, eviction or a watch is behind. */
+  settleWrite(durability: Durability, done: Done): void {
+    const settled: Done = (error) => {
+      if (error !== undefined || !this.#mustWait) done(error)
+      else void this.#wait().then(() => done())
+    }
+    this.gate.settle(durability, settled, false)
+  }
+
+  /** A server's clients all wait together, so it is delayed only when compaction is far behind. */
+  settleReplies(done: Done, durability: Durability | undefined, level: AckLevel | undefined): void {
+    const { compactor, config } = this.#options
+    const settled: Done = (error) => {
+      if (error !== undefined || !compactor.mustServerWait) done(error)
+      else void compactor.wait(true).then(() => done())
+    }
+    this.gate.settle(durability ?? config.durability, settled, true, level)
+  }
+
+  get #mustWait(): boolean {
+    const { committer, compactor, watches } = this.#options
+    return committer.mustWait || compactor.mustWait || watches.mustWait || this.evictor?.mustWait === true
+  }
+
+  async #wait(): Promise<void> {
+    const { committer, compactor, watches } = this.#options
+    if (committer.mustWait) await committer.wait()
+    if (watches.mustWait) await watches.wait()
+    if (compactor.mustWait) await compactor.wait()
+    await this.evictor?.wait()
+  }
+}
