@@ -13,12 +13,14 @@ import type { Clock } from '@orbitkv/runtime'
 import { checkRecord } from './log/check-record.ts'
 import { recordHeaderBytes } from './log/format.ts'
 import type { Log } from './log/log.ts'
-import { LogRecord } from './log/record.ts'
+import { LogRecord, recordBytesAt } from './log/record.ts'
+import { isResident } from './memory/read-ahead.ts'
 import type { VersionIndex } from './versions/version-index.ts'
 
 /** Each try brings in a page that the look-up needs, and it needs few: more tries mean that the state moves all the time. */
 const triesMax = 64
 const headBytes = 64
+const pageShift = 12
 /** Records of a range between two turns of the loop: reading them may wait for nothing. */
 const recordsPerTurn = 256
 
@@ -58,6 +60,38 @@ export async function readCold(
     }
   }
   throw engineErrors.evicting({ tries: triesMax })
+}
+
+/**
+ * Whether a `get` of the key would wait for the disk, judged by the first and last page of its record. It makes no system
+ * call for a record in a segment image.
+ */
+export function isCold(
+  log: Log,
+  index: VersionIndex,
+  keyspace: Keyspace,
+  key: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  const { records, point } = index.parts
+  records.guard = (segment, offset8) => {
+    const { mapping, words, end: segmentEnd } = log.segment(segment)
+    if (mapping === undefined) return
+    const first = offset8 << 3
+    if (!isResident(mapping, first)) throw new ColdPage(segment, first, 1)
+    const last = Math.min(first + (recordBytesAt(words, offset8) >>> 0), segmentEnd) - 1
+    if (last >>> pageShift !== first >>> pageShift && !isResident(mapping, last)) throw new ColdPage(segment, last, 1)
+  }
+  try {
+    point.find(keyspace, key, start, end)
+    return false
+  } catch (error) {
+    if (error instanceof ColdPage) return true
+    throw error
+  } finally {
+    records.guard = undefined
+  }
 }
 
 export interface ColdRangeOptions {
@@ -118,11 +152,12 @@ function beyond({ gt, gte, lt, lte, reverse, at }: Range, key: Uint8Array): Rang
 /** Brings in what a look-up needs of a record, off the loop: only its beginning tells how much that is. */
 async function fetch(log: Log, { segment, offset, bytes }: ColdPage, fetched: Set<string>): Promise<void> {
   const { file, end } = log.segment(segment)
+  const isVerified = log.segment(segment).isVerified(offset >>> 3)
   const head = new Uint8Array(align8(bytes))
   await file.readAsync(head, 0, bytes, offset)
   // Compaction may have given the segment up meanwhile: then the look-up finds the record elsewhere.
   if (log.segments[segment]?.file !== file) return
-  const needed = Math.min(neededBytes(head, new Uint32Array(head.buffer)), end - offset)
+  const needed = Math.min(neededBytes(head, new Uint32Array(head.buffer), isVerified), end - offset)
   if (needed > bytes) await file.readAsync(new Uint8Array(needed), 0, needed, offset)
   fetched.add(`${segment}:${offset}`)
 }
@@ -145,7 +180,7 @@ function guarded(
   fetched: ReadonlySet<string>,
   find: () => LogRecord | undefined,
 ): LogRecord | undefined | ColdPage {
-  index.guard = (segment, offset8) => {
+  index.records.guard = (segment, offset8) => {
     const cold = coldKey(log, segment, offset8 << 3)
     if (cold !== undefined && !fetched.has(`${cold.segment}:${cold.offset}`)) throw cold
   }
@@ -155,14 +190,14 @@ function guarded(
     if (error instanceof ColdPage) return error
     throw error
   } finally {
-    index.guard = undefined
+    index.records.guard = undefined
   }
 }
 
-/** What a look-up touches of the record that a buffer begins with: header and key; of a packed one, and of a block, all. */
-function neededBytes(bytes: Uint8Array, words: Uint32Array): number {
+/** What a look-up touches of the record that a buffer begins with: header and key; all of it to unpack or verify it. */
+function neededBytes(bytes: Uint8Array, words: Uint32Array, isVerified: boolean): number {
   const { isPacked, isBlock, valueStart, valueBytes } = beginning.moveTo(bytes, words, 0)
-  return isPacked || isBlock ? valueStart + valueBytes : valueStart
+  return isPacked || isBlock || !isVerified ? valueStart + valueBytes : valueStart
 }
 
 /** Whether what a look-up needs of the record at a place would have to be waited for. */
@@ -171,7 +206,10 @@ function coldKey(log: Log, segment: number, offset: number): ColdPage | undefine
   if (mapping === undefined) return undefined
   const head = Math.min(headBytes, end - offset)
   if (file.readResident(scratch, 0, head, offset) !== head) return new ColdPage(segment, offset, head)
-  const needed = neededBytes(scratch, scratchWords)
+  const needed = Math.min(
+    neededBytes(scratch, scratchWords, log.segment(segment).isVerified(offset >>> 3)),
+    end - offset,
+  )
   if (needed <= head) return undefined
   const into = needed <= scratch.length ? scratch : new Uint8Array(needed)
   return file.readResident(into, 0, needed, offset) === needed ? undefined : new ColdPage(segment, offset, needed)
@@ -182,7 +220,7 @@ function coldKey(log: Log, segment: number, offset: number): ColdPage | undefine
  * bytes may stand in its place then.
  */
 async function copyRecord(log: Log, index: VersionIndex, record: LogRecord): Promise<LogRecord | undefined> {
-  const { foundSegment, checksReads } = index
+  const { foundSegment, checksReads } = index.reader
   const { cuts } = log
   // Compaction may give it up meanwhile.
   const segment = log.segment(foundSegment)
@@ -190,10 +228,12 @@ async function copyRecord(log: Log, index: VersionIndex, record: LogRecord): Pro
   const { start } = record
   const bytes = record.valueStart + record.valueBytes - start
   const copy = new Uint8Array(align8(Math.max(bytes, recordHeaderBytes)))
-  if (mapping === undefined || record.bytes !== segment.bytes) copy.set(record.bytes.subarray(start, start + bytes))
+  const isFromFile = mapping !== undefined && record.bytes === segment.bytes
+  if (!isFromFile) copy.set(record.bytes.subarray(start, start + bytes))
   else if (file.readResident(copy, 0, bytes, start) !== bytes) await file.readAsync(copy, 0, bytes, start)
   if (log.cuts !== cuts) return undefined
   const copied = new LogRecord().moveTo(copy, new Uint32Array(copy.buffer), 0)
-  if (checksReads) checkRecord(log, segment, start, copied)
+  // A copy from the file is not the memory that was verified.
+  if (checksReads || isFromFile) checkRecord(log, segment, start, copied)
   return copied
 }

@@ -6,21 +6,39 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type At, engineErrors, type Keyspace, latest, published, type Range, type RecordView } from '@orbitkv/engine'
+import {
+  type At,
+  engineErrors,
+  type Fault,
+  type Keyspace,
+  latest,
+  published,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
 import type { Clock, Disk } from '@orbitkv/runtime'
-import { rangeCold, readCold } from './cold-reads.ts'
+import { isCold, rangeCold, readCold } from './cold-reads.ts'
 import type { LogConfig } from './config.ts'
+import type { BatchDirectory } from './log/batch-directory.ts'
 import type { Log } from './log/log.ts'
 import { LogRecord } from './log/record.ts'
 import { type BatchHead, forEachRecord } from './log/scan.ts'
 import type { Segment } from './log/segment.ts'
+import { walkBatches } from './log/walk.ts'
+import { RangeCount } from './ordered/range-count.ts'
 import { RangeCursor } from './ordered/range-cursor.ts'
+import { LostKeys } from './recovery/lost-keys.ts'
+import { checkIndexes } from './versions/check-indexes.ts'
 import type { VersionIndex } from './versions/version-index.ts'
+import type { VersionReader } from './versions/version-reader.ts'
 
 /** How many retired versions one call of `retain` drops: a quarter of a millisecond of the loop, about. */
 const retiredPerCall = 1024
 /** Fewer keys gain nothing from being brought in together. */
 export const prefetchedMin = 8
+/** A probe is a system call. After this many without a cold page, `warm` probes only once per interval. */
+const probedInFull = 4096
+const probeInterval = 61
 
 export interface LogStateOptions {
   readonly disk: Disk
@@ -29,6 +47,7 @@ export interface LogStateOptions {
   readonly config: LogConfig
   readonly log: Log
   readonly index: VersionIndex
+  readonly directory: BatchDirectory
 }
 
 export abstract class LogState {
@@ -43,13 +62,20 @@ export abstract class LogState {
   protected readonly index: VersionIndex
   readonly #options: LogStateOptions
   readonly #log: Log
+  readonly #reader: VersionReader
+  readonly #rangeCount: RangeCount
+  #hasGaps = false
+  /** Calls of `warm` since it last found a cold page. */
+  #warmStreak = 0
   readonly #record = new LogRecord()
 
   constructor(options: LogStateOptions) {
     this.#options = options
     this.#log = options.log
     this.index = options.index
-    if (options.config.checksums === 'always') this.index.checkReads()
+    this.#reader = options.index.reader
+    this.#rangeCount = new RangeCount(this.index, (at) => (this.#isLatest(at) ? undefined : this.#unseenBatches(at)))
+    if (options.config.checksums === 'always') this.#reader.checkEveryRead()
   }
 
   /** Whether a checkpoint is reading the retained versions. */
@@ -57,7 +83,7 @@ export abstract class LogState {
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
     if (at >= 0) this.assertKept(at)
-    return this.index.get(keyspace, key, start, end, at)
+    return this.#reader.get(keyspace, key, start, end, at)
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
@@ -69,10 +95,21 @@ export abstract class LogState {
     return readCold(this.#log, this.index, keyspace, key, at)
   }
 
+  warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    const streak = this.#warmStreak++
+    if (streak >= probedInFull && streak % probeInterval !== 0) return undefined
+    if (!isCold(this.#log, this.index, keyspace, key, start, end)) return undefined
+    this.#warmStreak = 0
+    // The read that follows reports any error.
+    const ignore = (): void => {}
+    return this.getAsync(keyspace, Uint8Array.from(key.subarray(start, end)), latest).then(ignore, ignore)
+  }
+
   range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
     if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
     const space = this.index.existing(keyspace)
-    return space === undefined ? [] : new RangeCursor(this.index, space, range)
+    if (space === undefined) return []
+    return new RangeCursor(this.index, space, range.offset ? this.#rangeCount.skipOffset(space, range) : range)
   }
 
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
@@ -80,20 +117,28 @@ export abstract class LogState {
   }
 
   count(keyspace: Keyspace, range: Range): number {
+    if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
     const space = this.index.existing(keyspace)
-    const { at = published } = range
-    const isNewest = at === latest || (this.index.allPublished && (at === published || at === this.publishedRevision))
-    if (isNewest) return space === undefined ? 0 : this.index.rangeCount.count(space, range)
-    let count = 0
-    for (const _ of this.range(keyspace, range)) count++
-    return count
+    return space === undefined ? 0 : this.#rangeCount.count(space, range)
+  }
+
+  #isLatest(at: At): boolean {
+    return at === latest || (at === published ? this.#reader.allPublished : at >= this.appendedRevision)
+  }
+
+  *#unseenBatches(at: At): Iterable<{ segment: Segment; head: BatchHead }> {
+    const { directory } = this.#options
+    const position = at === published ? this.publishedPosition : (directory.before('revision', at)?.position ?? 0)
+    for (const batch of walkBatches(this.#log, directory, position, this.#hasGaps)) {
+      if (batch.head.revision > at) yield batch
+    }
   }
 
   sample(keyspace: Keyspace, fraction: number): RecordView | undefined {
     const space = this.index.existing(keyspace)
     if (space === undefined || !space.index.sample(fraction)) return undefined
-    this.index.newest(space, space.index.placeLeaf, space.index.placeSlot)
-    return this.index.resolve(this.index.newestSegment, this.index.newestOffset8, latest, this.#record)
+    this.#reader.newest(space, space.index.placeLeaf, space.index.placeSlot)
+    return this.#reader.resolve(this.#reader.newestSegment, this.#reader.newestOffset8, latest, this.#record)
   }
 
   keyspaces(): Keyspace[] {
@@ -104,7 +149,7 @@ export abstract class LogState {
     assert(revision <= this.publishedRevision, 'only published states are given up')
     this.oldestRevision = Math.max(this.oldestRevision, revision)
     // A checkpoint is made from what was kept when it began: the next call goes on.
-    return this.isCheckpointing || this.index.retire(this.oldestRevision, retiredPerCall)
+    return this.isCheckpointing || this.index.history.retire(this.oldestRevision, retiredPerCall)
   }
 
   get versionsRetained(): number {
@@ -113,7 +158,18 @@ export abstract class LogState {
 
   /** Throws an AssertionError where the index or the log breaks an invariant. For tests; visits everything. */
   validate(): void {
-    this.index.validate()
+    checkIndexes(this.#log, this.index.parts)
+  }
+
+  /** Damage that reads, `verify` or the scrub found since opening: the first fault of each file. */
+  get damage(): readonly Fault[] {
+    return this.#log.segments.flatMap((segment) => segment?.damage ?? [])
+  }
+
+  /** Makes reads fail for the keys in the regions that recovery skipped. */
+  refuseDamaged(faults: readonly Fault[]): void {
+    this.#hasGaps = faults.length > 0
+    if (this.#hasGaps) this.#reader.refuse(new LostKeys(this.#options.disk, faults))
   }
 
   /** Indexes an encoded batch, found by recovery or received from a leader. */
@@ -132,20 +188,20 @@ export abstract class LogState {
     const starts: number[] = []
     forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => void starts.push(record.start))
     for (const start of starts.reverse()) {
-      this.index.undoRecord(this.#record.moveTo(segment.bytes, segment.words, start), segment.number)
+      this.index.history.undo(this.#record.moveTo(segment.bytes, segment.words, start), segment.number)
     }
   }
 
   /** Records from this offset on are unpublished: only reads at `latest` see them. */
   hideFrom(segment: number, offset: number): void {
-    this.index.allPublished = false
-    this.index.publishedSegment = segment
-    this.index.publishedOffset8 = offset >>> 3
+    this.#reader.allPublished = false
+    this.#reader.publishedSegment = segment
+    this.#reader.publishedOffset8 = offset >>> 3
   }
 
   /** Every record is published. */
   showAll(): void {
-    this.index.allPublished = true
+    this.#reader.allPublished = true
   }
 
   protected assertOpen(): void {

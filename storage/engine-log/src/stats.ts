@@ -11,8 +11,8 @@ export function logStats(log: Log, index: VersionIndex, directory: BatchDirector
   let keysIndexed = 0
   let keysLive = 0
   for (const space of index.spaces()) {
-    keysIndexed += space.index.size
-    keysLive += space.live
+    keysIndexed += space.index.size + space.tombstones
+    keysLive += space.index.size
   }
   let logBytes = 0
   let diskBytes = 0
@@ -22,7 +22,14 @@ export function logStats(log: Log, index: VersionIndex, directory: BatchDirector
     diskBytes += Math.max(segment.end, segment.zeroedEnd)
     segments++
   }
-  return { keysIndexed, keysLive, indexBytes: index.bytes + directory.bytes, logBytes, diskBytes, segments }
+  return {
+    keysIndexed,
+    keysLive,
+    indexBytes: index.bytes + index.deletedKeys.bytes + directory.bytes,
+    logBytes,
+    diskBytes,
+    segments,
+  }
 }
 
 /** Why nothing may be written to a damaged store: the first fault in words. */

@@ -1,5 +1,5 @@
 /**
- * Format v1 of checkpoints: where every byte stands. Spec: docs/formats/checkpoint-v1.md
+ * Format v2 of checkpoints: where every byte stands. Spec: docs/formats/checkpoint-v2.md
  *
  * A header, then blocks without a gap up to the end of the file. A block is a head and words; the words of all blocks of
  * one kind, joined, are items. Numbers are little-endian, and u64 means a whole number below 2^53.
@@ -12,8 +12,8 @@ import { KiB } from '@orbitkv/base'
 import { crc32c, layout, raw, u16, u32, u64 } from '@orbitkv/bytes'
 import { segmentHeaderBytes } from '../log/format.ts'
 
-/** Another number for every change of what the items mean: a checkpoint of another version is not used. */
-export const checkpointVersion = 1
+/** Another number for every change of what the items mean: a checkpoint of a newer version is not used. */
+export const checkpointVersion = 2
 
 export const checkpointMagic = 'ORBITCKP'
 
@@ -75,6 +75,7 @@ export const blockKind = {
   leaves: 8,
   notes: 9,
   superseded: 10,
+  lateEntries: 11,
 } as const
 
 export type BlockKind = (typeof blockKind)[keyof typeof blockKind]

@@ -20,6 +20,7 @@ import {
 export class Unusable extends Error {}
 
 export class CheckpointReader {
+  readonly version: number
   readonly #file: DiskFile
   readonly #seed: number
   readonly #blocks: number
@@ -51,7 +52,8 @@ export class CheckpointReader {
       }
       const version =
         (bytes[checkpointHeader.version] as number) | ((bytes[checkpointHeader.version + 1] as number) << 8)
-      if (version !== checkpointVersion) throw new Unusable(`its version is ${version}`)
+      if (version < 1 || version > checkpointVersion) throw new Unusable(`its version is ${version}`)
+      this.version = version
       let owner = ''
       for (let i = 0; i < 16; i++) {
         owner += (bytes[checkpointHeader.storeId + i] as number).toString(16).padStart(2, '0')

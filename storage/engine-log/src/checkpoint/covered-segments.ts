@@ -45,12 +45,13 @@ export interface CoveredOptions {
   readonly tail: { readonly segment: number; readonly bytes: number; readonly checksum: number }
 }
 
-/** Checks the files, and opens all but the one of the tail. */
-export function openCovered(options: CoveredOptions): Segment[] {
+/** Checks the files, and opens all but the one of the tail, whose covered bytes it returns. */
+export function openCovered(options: CoveredOptions): { opened: Segment[]; tailImage: Uint8Array } {
   const { disk, log, covered, tail } = options
   checkNumbers(options)
   const sorted = new Map(log.contents.sorted.map((entry) => [entry.number, entry]))
   const opened: Segment[] = []
+  let tailImage: Uint8Array = new Uint8Array(0)
   try {
     for (const segment of covered) {
       const path = pathOf(options, segment)
@@ -59,7 +60,7 @@ export function openCovered(options: CoveredOptions): Segment[] {
       try {
         const header = checkHeader(options, segment, file)
         if (segment.kind === 'log' && segment.number === tail.segment) {
-          checkTail(options, file, header)
+          tailImage = checkTail(options, file, header)
           file.close()
         } else opened.push(openSegment(options, segment, file, header, sorted.get(segment.number)))
       } catch (error) {
@@ -67,7 +68,7 @@ export function openCovered(options: CoveredOptions): Segment[] {
         throw error
       }
     }
-    return opened
+    return { opened, tailImage }
   } catch (error) {
     for (const { file } of opened) file.close()
     throw error
@@ -126,7 +127,7 @@ function openSegment(
   const segment = new Segment(header, file, image, end)
   if (!isMapped && file.read(image, 0, end, 0) < end) throw new Unusable(`${file.path} cannot be read whole`)
   Object.assign(segment.lastBatch, lastBatch)
-  segment.durableEnd = end
+  segment.durableEnd = segment.unverifiedEnd = end
   segment.checkedAt = checkedAt
   if (kind === 'sorted') {
     if (entry === undefined || entry.bytes !== size || size !== end + sortedFooterBytes) {
@@ -157,7 +158,7 @@ function checkFooter(segment: Segment, size: number, { records }: SortedEntry): 
 }
 
 /** The batches before the tail are whole and sound, and the last one of them is the checkpoint's newest. */
-function checkTail({ position, tail }: CoveredOptions, file: DiskFile, { seed }: SegmentHeader): void {
+function checkTail({ position, tail }: CoveredOptions, file: DiskFile, { seed }: SegmentHeader): Uint8Array {
   const bytes = new Uint8Array(align8(tail.bytes))
   const words = new Uint32Array(bytes.buffer)
   if (file.read(bytes, 0, tail.bytes, 0) < tail.bytes) throw new Unusable(`${file.path} ends before its tail`)
@@ -169,4 +170,5 @@ function checkTail({ position, tail }: CoveredOptions, file: DiskFile, { seed }:
   if (at > segmentHeaderBytes && head.position !== position) {
     throw new Unusable(`${file.path} has position ${head.position} before its tail, not ${position}`)
   }
+  return bytes
 }

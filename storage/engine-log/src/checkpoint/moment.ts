@@ -3,11 +3,10 @@
  *
  * The moment is the end of a batch. A location behind it is followed back along the notes to the record that was the key's newest
  * then; a key without one was not there. For that to be right, from the moment on until all is told:
- *   - no note is dropped (`retain` waits), so that a key deleted by then is still in the indexes, and every way back is whole;
+ *   - no note is dropped (`retain` waits), so that a key deleted by then is still in the point index, and every way back is whole;
  *   - no record moves (compaction waits) and none is taken back: who tells stops when the log is cut.
  */
 
-import { assert } from '@orbitkv/base'
 import type { Log } from '../log/log.ts'
 import type { IndexParts } from '../versions/index-parts.ts'
 import { deadBit, segmentMask } from '../versions/versions.ts'
@@ -47,11 +46,11 @@ export class Moment {
       const segment = found.segment & segmentMask
       const at = found.offset8
       if (segment === 0) {
-        if (!this.#isBehind(aliases.segment(at), aliases.offset8(at))) break
+        if (!this.isAfter(aliases.segment(at), aliases.offset8(at))) break
         found.segment = aliases.olderSegment(at)
         found.offset8 = aliases.olderOffset8(at)
       } else {
-        if (!this.#isBehind(segment, at)) break
+        if (!this.isAfter(segment, at)) break
         if (!versions.find(segment, at)) return undefined
         found.segment = versions.olderSegment
         found.offset8 = versions.olderOffset8
@@ -60,19 +59,13 @@ export class Moment {
     return found
   }
 
-  /** As `locate`, for a location of the ordered index, which has no aliases. */
-  readonly locateOrdered = (segmentWord: number, offset8: number): Readonly<Location> | undefined => {
+  /** As `locate`, for keys that were live at the moment. */
+  readonly locateLive = (segmentWord: number, offset8: number): Readonly<Location> | undefined => {
     const found = this.locate(segmentWord, offset8)
-    if (found === undefined || (found.segment & segmentMask) !== 0) return found
-    const { aliases } = this.#parts
-    const alias = found.offset8
-    this.#found.segment = aliases.olderSegment(alias)
-    this.#found.offset8 = aliases.olderOffset8(alias)
-    assert((this.#found.segment & deadBit) === 0, 'what a range deletes was a put')
-    return this.#found
+    return found !== undefined && found.segment < deadBit ? found : undefined
   }
 
-  #isBehind(segment: number, offset8: number): boolean {
+  isAfter(segment: number, offset8: number): boolean {
     return this.#known[segment] !== 1 || (segment === this.tailSegment && offset8 >= this.#tailOffset8)
   }
 }

@@ -19,6 +19,7 @@ import { deadBit, newNote, segmentMask } from '../versions/versions.ts'
 import { blockKind, checkpointPath } from './checkpoint-format.ts'
 import { CheckpointReader, Unusable } from './checkpoint-reader.ts'
 import type { KnownCheckpoint } from './checkpoints.ts'
+import { insertLateEntries, restoreTombstones, upgradeVersion1 } from './complete-index.ts'
 import { type CoveredSegment, openCovered } from './covered-segments.ts'
 
 export interface ReadCheckpointOptions {
@@ -89,8 +90,9 @@ class Loading {
     return alias
   }
   readonly #leaf = new LeafCopy()
-  /** By keyspace, how many entries it is to have. */
-  readonly #sizes = new Map<number, number>()
+  /** By keyspace, its number of live keys. */
+  readonly #liveCounts = new Map<number, number>()
+  readonly #lateEntries: number[] = []
 
   constructor(options: ReadCheckpointOptions, reader: CheckpointReader) {
     this.#options = options
@@ -110,7 +112,7 @@ class Loading {
     this.#checkSizes()
     const lastBatch = this.#covered.find((segment) => segment.number === head.tailSegment)?.lastBatch
     if (lastBatch === undefined) throw new Unusable('the segment of its tail is not in it')
-    const opened = openCovered({
+    const { opened, tailImage } = openCovered({
       ...this.#options,
       covered: this.#covered,
       position: head.position,
@@ -120,6 +122,7 @@ class Loading {
       log.adopt(segment)
       log.seal(segment)
     }
+    this.#complete(tailImage)
     const { number, createdAt, position, revision, time, oldestRevision, tailSegment, tailBytes } = head
     return {
       known: { number, createdAt, position, bytes: fileBytes },
@@ -130,6 +133,19 @@ class Loading {
       tail: { segment: tailSegment, bytes: tailBytes, position, lastBatch },
       coveredBytes: this.#covered.reduce((sum, { end }) => sum + end, 0),
     }
+  }
+
+  #complete(tailImage: Uint8Array): void {
+    const { log } = this.#options
+    const { parts } = this.#index
+    const { tailSegment, tailBytes } = this.#reader.head
+    // Keys in the tail segment are read from this copy until recovery opens the file.
+    log.bytesOf[tailSegment] = tailImage
+    log.wordsOf[tailSegment] = new Uint32Array(tailImage.buffer)
+    parts.superseded.addLive(tailSegment, tailBytes - parts.superseded.deadBytes(tailSegment))
+    insertLateEntries(parts, this.#lateEntries)
+    if (parts.point.isSparse) restoreTombstones(parts)
+    else if (this.#reader.version === 1) upgradeVersion1(parts)
   }
 
   *#readBlocks(): Steps<void> {
@@ -145,6 +161,7 @@ class Loading {
       [blockKind.leaves]: () => this.#readLeaf(),
       [blockKind.notes]: () => this.#readNote(),
       [blockKind.superseded]: () => this.#readMarks(),
+      [blockKind.lateEntries]: () => this.#lateEntries.push(reader.next(), reader.next(), reader.next()),
     }
     while (reader.nextBlock()) {
       const read = readers[reader.kind]
@@ -203,8 +220,9 @@ class Loading {
   #readSpace(): void {
     const reader = this.#reader
     const space = this.#index.space(reader.next())
-    space.live = reader.next64()
-    this.#sizes.set(space.id, reader.next64())
+    const live = reader.next64()
+    this.#liveCounts.set(space.id, live)
+    space.tombstones = reader.next64() - live
   }
 
   #readLeaf(): void {
@@ -223,7 +241,7 @@ class Loading {
 
   #readNote(): void {
     const reader = this.#reader
-    const { point, versions, aliases } = this.#index.parts
+    const { versions, aliases } = this.#index.parts
     const note = newNote()
     note.keyspace = reader.next()
     const segment = reader.next()
@@ -241,9 +259,8 @@ class Loading {
       note.olderOffset8 = older ?? 0
     }
     if (alias !== 0) {
-      note.alias = aliases.add(note.segment, note.offset8, note.olderSegment, note.olderOffset8)
+      note.alias = aliases.add(note.segment, note.offset8, note.olderSegment, note.olderOffset8, versions.nextNumber)
       this.#aliases.set(alias, note.alias)
-      point.restoreAlias(note.alias, note.olderSegment, note.olderOffset8)
     }
     versions.push(note)
   }
@@ -259,14 +276,22 @@ class Loading {
   }
 
   #checkSizes(): void {
+    const { point } = this.#index.parts
+    const isVersion1 = this.#reader.version === 1
     let entries = 0
-    for (const { id, index } of this.#index.spaces()) {
-      if (index.size !== this.#sizes.get(id)) {
-        throw new Unusable(`keyspace ${id} has ${index.size} entries, not ${this.#sizes.get(id)}`)
+    for (const [id, live] of this.#liveCounts) {
+      const { index, tombstones } = this.#index.space(id)
+      if (isVersion1 && point.isSparse && tombstones > 0) {
+        throw new Unusable('it is of version 1, with deleted keys and no point index')
       }
-      entries += index.size
+      const expected = isVersion1 ? live + tombstones : live
+      if (index.size > expected || index.size + this.#lateEntries.length / 3 < expected) {
+        throw new Unusable(`keyspace ${id} has ${index.size} entries, not ${expected}`)
+      }
+      entries += live + tombstones
     }
-    const { size } = this.#index.parts.point
-    if (entries !== size) throw new Unusable(`the point index has ${size} entries, not ${entries}`)
+    if (!point.isSparse && entries !== point.size) {
+      throw new Unusable(`the point index has ${point.size} entries, not ${entries}`)
+    }
   }
 }

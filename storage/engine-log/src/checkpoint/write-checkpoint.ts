@@ -1,12 +1,13 @@
 /**
  * Making a checkpoint while the store goes on: what the indexes were at one moment (moment.ts), walked in slices and written
- * beside the present checkpoint, which it then replaces. Spec of the items: docs/formats/checkpoint-v1.md
+ * beside the present checkpoint, which it then replaces. Spec of the items: docs/formats/checkpoint-v2.md
  *
  * What must hold: it takes the present one's place only once the log is durable up to its moment and published so far, so
  * that neither a power cut nor a truncation can take back what is in it.
  */
 
-import { assert, hasCode } from '@orbitkv/base'
+import { hasCode } from '@orbitkv/base'
+import { compareKeys } from '@orbitkv/bytes'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { BatchDirectory } from '../log/batch-directory.ts'
@@ -17,7 +18,7 @@ import { hashBits } from '../point/point-table.ts'
 import type { LogBase } from '../sorted/contents.ts'
 import type { IndexParts } from '../versions/index-parts.ts'
 import type { KeyspaceIndex } from '../versions/version-index.ts'
-import { noteWords } from '../versions/versions.ts'
+import { endsLiveKey, newNote, noteWords } from '../versions/versions.ts'
 import {
   blockKind,
   type CheckpointHead,
@@ -109,7 +110,11 @@ class CheckpointTask {
       ...{ createdAt, number, generation, oldestRevision, position, revision, time, tailSegment, tailBytes },
       tailChecksum: tailChecksum(log.active.bytes, tailBytes),
     }
-    this.#spaces = Array.from(parts.index.spaces(), (space) => ({ space, live: space.live, size: space.index.size }))
+    this.#spaces = Array.from(parts.index.spaces(), (space) => ({
+      space,
+      live: space.index.size,
+      size: space.index.size + space.tombstones,
+    }))
     this.#used = Array.from({ length: tableCount }, (_, table) => parts.point.usedOf(table))
     this.#notes = { from: parts.versions.firstNumber, to: parts.versions.nextNumber }
     this.#places = directory.count
@@ -156,7 +161,8 @@ class CheckpointTask {
     await this.#writeDirectory()
     await this.#writeNotes()
     for (let table = 0; table < tableCount; table++) await this.#writeTable(table)
-    for (const { space, size } of this.#spaces) await this.#writeLeaves(space, size)
+    for (const { space } of this.#spaces) await this.#writeLeaves(space)
+    await this.#writeLateEntries()
     // Marks are only ever added: later ones do no harm.
     await this.#writeMarks()
   }
@@ -219,16 +225,18 @@ class CheckpointTask {
     flush()
   }
 
-  /** All leaves up to the one with the last of so many entries: behind it there may be new ones without end. */
-  async #writeLeaves({ id, index }: KeyspaceIndex, size: number): Promise<void> {
+  /** Writes the leaves that exist now: writers may keep appending new ones. */
+  async #writeLeaves({ id, index }: KeyspaceIndex): Promise<void> {
     const writer = this.#writer
     const leaf = new LeafCopy()
+    const { records } = this.#options.parts
+    if (!index.select(index.size - 1)) return
+    const { segment, offset8 } = index
+    const last = records.isIntact(segment, offset8) ? records.keyCopy(segment, offset8) : undefined
     let from: Uint8Array | undefined = new Uint8Array(0)
-    let left = size
-    while (left > 0) {
-      assert(from !== undefined, 'the leaves have all entries of the moment')
+    while (from !== undefined && (last === undefined || compareKeys(from, last) <= 0)) {
       if (!this.#mayGoOn()) await this.#slice()
-      const next: Uint8Array | undefined = index.copyLeaf(from, leaf, this.#moment.locateOrdered)
+      const next: Uint8Array | undefined = index.copyLeaf(from, leaf, this.#moment.locateLive)
       if (leaf.count > 0) {
         const words = leaf.count * leafEntryWords
         writer.item(blockKind.leaves, 3 + wordsOfBytes(leaf.prefix) + wordsOfBytes(from) + words)
@@ -239,8 +247,29 @@ class CheckpointTask {
         writer.pushBytes(from)
         writer.pushWords(leaf.words, 0, words)
       }
-      left -= leaf.count
       from = next
+    }
+  }
+
+  /** Writes the keys that were live at the moment and deleted since: the leaves may lack them. */
+  async #writeLateEntries(): Promise<void> {
+    const { versions, records } = this.#options.parts
+    const writer = this.#writer
+    const link = newNote()
+    for (let number = this.#notes.to, end = versions.nextNumber; number < end; number++) {
+      if (number % notesPerLook === 0 && !this.#mayGoOn()) await this.#slice()
+      versions.load(number, link)
+      if (!endsLiveKey(link)) continue
+      const { olderSegment, olderOffset8 } = link
+      // Follow a key's versions only for its first delete since the moment.
+      const isRecent = this.#moment.isAfter(olderSegment, olderOffset8)
+      if (isRecent && records.keyAt(olderSegment, olderOffset8).createRevision > this.#head.revision) continue
+      const entry = this.#moment.locateLive(olderSegment, olderOffset8)
+      if (entry === undefined) continue
+      writer.item(blockKind.lateEntries, 3)
+      writer.push(link.keyspace)
+      writer.push(entry.segment)
+      writer.push(entry.offset8)
     }
   }
 

@@ -16,6 +16,9 @@ import type { Segment } from './segment.ts'
 /** Of this share overwritten, a segment gives its image up though there is memory: few reads come to it, and a used image spares new pages. */
 const deadShareMax = 31 / 32
 
+/** `trim` releases the image of a segment with at least this share of dead bytes. */
+const trimmedDeadShare = 3 / 4
+
 /** Of all stores of the thread together. */
 let heldInAll = 0
 
@@ -25,6 +28,8 @@ export class Images {
   readonly #spares: Uint8Array[] = []
   /** Sealed segments that have theirs, oldest first. */
   readonly #kept: Segment[] = []
+  /** Called when a sealed segment keeps its image. */
+  onKeep = (): void => {}
 
   /** `bytes`: what most users need; larger images are not kept. `bytesMax`: for sealed segments. */
   constructor(bytes: number, bytesMax = 0) {
@@ -66,6 +71,7 @@ export class Images {
   keep(segment: Segment, deadBytesOf: (segment: number) => number = () => 0): Segment | undefined {
     if (!this.areKept || segment.capacity !== this.#bytes) return segment
     this.#kept.push(segment)
+    this.onKeep()
     heldInAll += this.#bytes
     this.#dropSpares()
     let given = this.#kept[0] as Segment
@@ -79,6 +85,21 @@ export class Images {
     if (!this.#areTooMany && deadShare < deadShareMax) return undefined
     this.forget(given)
     return given
+  }
+
+  /**
+   * Releases the images of mostly dead segments, which `map` switches to their files, and all spares but one. Returns whether
+   * any segment still keeps its image.
+   */
+  trim(deadBytesOf: (segment: number) => number, map: (segment: Segment) => void): boolean {
+    for (const segment of this.#kept.filter(({ number, end }) => deadBytesOf(number) >= end * trimmedDeadShare)) {
+      const image = segment.bytes
+      map(segment)
+      this.forget(segment)
+      this.giveBack(image)
+    }
+    heldInAll -= this.#spares.splice(1).length * this.#bytes
+    return this.#kept.length > 0
   }
 
   /** The segment is gone, or written again. */

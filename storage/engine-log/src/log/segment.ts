@@ -8,9 +8,9 @@
  * `words` and `view` are one buffer.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, MiB } from '@orbitkv/base'
 import { crc32c, readUint64, writeUint64 } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
+import { engineErrors, type Fault } from '@orbitkv/engine'
 import type { Disk, DiskFile, MapAdvice, Mapping } from '@orbitkv/runtime'
 import {
   blocksFormatVersion,
@@ -31,6 +31,10 @@ export interface SegmentHeader {
   /** Absent: that of a segment without blocks. */
   readonly version?: number
 }
+
+/** Memory per thread for remembering verified records: enough for 24 GiB. Beyond it, every read is verified. */
+const verifiedBytesMax = 128 * MiB
+let verifiedBytes = 0
 
 export class Segment {
   readonly kind: SegmentKind
@@ -65,6 +69,12 @@ export class Segment {
   /** Up to here the file is durable. */
   durableEnd: number
   mapping: Mapping | undefined
+  /** Bytes below this offset come from the file and must be verified before use. */
+  unverifiedEnd = 0
+  /** The first damage found since it was opened. From then on every read of the file is verified. */
+  damage: Fault | undefined
+  /** One bit per 24 bytes, the size of the smallest record: set if the record or batch starting there is verified. */
+  #verified: Int32Array | undefined
 
   constructor(header: SegmentHeader, file: DiskFile, image: Uint8Array, end: number) {
     this.kind = header.kind
@@ -85,8 +95,36 @@ export class Segment {
     return this.bytes.length
   }
 
+  isVerified(offset8: number): boolean {
+    if (offset8 << 3 >= this.unverifiedEnd) return true
+    const bit = (offset8 / 3) | 0
+    return this.#verified !== undefined && ((this.#verified[bit >>> 5] as number) & (1 << bit)) !== 0
+  }
+
+  markVerified(offset8: number): void {
+    if (this.#verified === undefined) {
+      if (this.damage !== undefined || verifiedBytes >= verifiedBytesMax) return
+      this.#verified = new Int32Array(Math.ceil(this.unverifiedEnd / (24 * 32)))
+      verifiedBytes += this.#verified.byteLength
+    }
+    const bit = (offset8 / 3) | 0
+    this.#verified[bit >>> 5] = (this.#verified[bit >>> 5] as number) | (1 << bit)
+  }
+
+  markDamaged(offset: number, problem: string): void {
+    this.damage ??= { file: this.file.path, offset, problem }
+    this.forgetVerified()
+  }
+
+  forgetVerified(): void {
+    verifiedBytes -= this.#verified?.byteLength ?? 0
+    this.#verified = undefined
+  }
+
   /** Has its bytes in another buffer from now on. */
   moveTo(image: Uint8Array): void {
+    this.unverifiedEnd = 0
+    this.forgetVerified()
     this.bytes = image
     this.words = wordsOf(image)
     this.view = viewOf(image)
@@ -105,9 +143,11 @@ export class Segment {
     mapping.advise(advice)
     this.mapping = mapping
     this.moveTo(mapping.bytes)
+    this.unverifiedEnd = this.end
   }
 
   close(): void {
+    this.forgetVerified()
     this.mapping?.release()
     this.file.close()
   }

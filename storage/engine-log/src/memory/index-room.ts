@@ -6,6 +6,7 @@ import { KiB } from '@orbitkv/base'
 import { entryBytesMax } from '../ordered/learned-pool.ts'
 import type { PointIndex } from '../point/point-index.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
+import { deadBit } from '../versions/versions.ts'
 
 /** Of a keyspace with its first key, about, and how many of them one batch may begin. */
 const newKeyspaceBytes = 32 * KiB
@@ -49,8 +50,8 @@ export class IndexRoom {
     return bytes
   }
 
-  /** Whether there is an entry for a key: of a put, or of a delete that old states do not see yet. */
+  /** Whether a key is live, and so has an entry in the ordered index. */
   holds(keyspace: number, key: Uint8Array, start: number, end: number): boolean {
-    return this.#point.find(keyspace, key, start, end)
+    return this.#point.find(keyspace, key, start, end) && this.#point.segment < deadBit
   }
 }

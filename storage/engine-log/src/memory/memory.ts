@@ -7,7 +7,9 @@ import { largeBufferPlacement, placeLargeBuffers } from '@orbitkv/bytes'
 import { type Clock, type Disk, hugePageBytes, numaNodeCount } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { Log } from '../log/log.ts'
+import type { VersionIndex } from '../versions/version-index.ts'
 import type { Accesses } from './accesses.ts'
+import { ImageTrimmer } from './image-trimmer.ts'
 import { Residency } from './residency.ts'
 
 export interface MemoryOptions {
@@ -15,6 +17,7 @@ export interface MemoryOptions {
   readonly clock: Clock
   readonly config: LogConfig
   readonly log: Log
+  readonly index: VersionIndex
   readonly accesses: Accesses
 }
 
@@ -31,20 +34,24 @@ export function placeBuffers({ hugePages, numaNode }: LogConfig): void {
 export class Memory {
   readonly #options: MemoryOptions
   readonly #residency: Residency
+  readonly #trimmer: ImageTrimmer
   #hugeBytes: number | undefined
   #askedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: MemoryOptions) {
     this.#options = options
     this.#residency = new Residency(options)
+    this.#trimmer = new ImageTrimmer(options.log, options.clock, options.index.parts.superseded)
   }
 
   start(): void {
+    this.#trimmer.start()
     this.#residency.start()
     this.#ask()
   }
 
   stop(): Promise<void> {
+    this.#trimmer.stop()
     return this.#residency.stop()
   }
 

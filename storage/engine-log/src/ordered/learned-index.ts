@@ -297,13 +297,18 @@ export class LearnedIndex {
 
   /** Keys below `key[start, end)`, or with `past` up to it. Moves the place, as `find` does. */
   rank(key: Uint8Array, start: number, end: number, past = false): number {
-    const tree = this.#tree
     const found = this.find(key, start, end)
+    return this.placeRank + (found && past ? 1 : 0)
+  }
+
+  /** The number of keys below the key of the last `find`. */
+  get placeRank(): number {
+    const tree = this.#tree
     let below = tree.entriesBefore(this.#leaf, this.#slot)
     for (let level = 1; level <= tree.height; level++) {
       below += tree.entriesBefore(tree.pathNode[level] as number, tree.pathSlot[level] as number)
     }
-    return found && past ? below + 1 : below
+    return below
   }
 
   /** Moves the place to the entry before which there are `rank` others, and loads it; false where there is none. */
@@ -403,6 +408,15 @@ export class LearnedIndex {
       }
       at = this.nextLeaf(at)
       from = 0
+    }
+    return false
+  }
+
+  /** Moves to the last entry before a slot and loads it; false at the start. */
+  toEntryBefore(leaf: number, slot: number): boolean {
+    for (let at = leaf; at !== noNode; at = this.previousLeaf(at)) {
+      const entry = this.entryBefore(at, at === leaf ? slot : this.leafSlots(at))
+      if (entry >= 0) return this.toEntry(at, entry)
     }
     return false
   }

@@ -1,78 +1,124 @@
 /**
- * Counting the live keys of a range in the newest state, by ranks in the ordered index instead of a walk.
+ * Count and select by rank in the ordered index: O(log n) at the latest state.
  *
- * The ordered index also has keys that were deleted and that an older state still sees. What must hold for the count to be
- * right: such a key has exactly one note that deletes it and is its newest, for as long as it is in the index. Where a
- * keyspace has such keys, the notes are read, or else the range is walked, whichever is less.
+ * At an older state the count is the latest one, plus the keys deleted since, minus the keys created since. Creating a key
+ * leaves no version link, so those changes are read from the log, unless scanning the range is cheaper.
  */
 
-import { assert } from '@orbitkv/base'
-import { compareBytes } from '@orbitkv/bytes'
-import { latest, type Range } from '@orbitkv/engine'
-import type { LogRecord } from '../log/record.ts'
-import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
-import { newNote, type Versions } from '../versions/versions.ts'
+import { type At, published, type Range } from '@orbitkv/engine'
+import { batchHeaderBytes } from '../log/format.ts'
+import { LogRecord } from '../log/record.ts'
+import type { BatchHead } from '../log/scan.ts'
+import type { Segment } from '../log/segment.ts'
+import type { KeyspaceIndex } from '../versions/index-parts.ts'
+import type { VersionIndex } from '../versions/version-index.ts'
+import { endsLiveKey, newNote, replacesLiveKey } from '../versions/versions.ts'
+import { contains } from './bounds.ts'
 import { RangeCursor } from './range-cursor.ts'
+
+/** The batches that a state does not see, in order; undefined for the latest state. */
+export type UnseenBatches = (at: At) => Iterable<{ segment: Segment; head: BatchHead }> | undefined
+
+/** Stepping over this many records is cheaper than computing ranks. */
+const steppedMax = 16
 
 export class RangeCount {
   readonly #index: VersionIndex
-  readonly #versions: Versions
-  readonly #note = newNote()
+  readonly #unseen: UnseenBatches
+  readonly #link = newNote()
+  readonly #record = new LogRecord()
 
-  constructor({ index, versions }: { readonly index: VersionIndex; readonly versions: Versions }) {
+  constructor(index: VersionIndex, unseen: UnseenBatches) {
     this.#index = index
-    this.#versions = versions
+    this.#unseen = unseen
   }
 
-  /** Keys in a range whose newest record is a put; at most its limit. Its `at` is taken for the newest state. */
+  /** The number of records that a scan of the range would return. */
   count(space: KeyspaceIndex, range: Range): number {
-    const limit = range.limit ?? Number.POSITIVE_INFINITY
-    const entries = entriesIn(space, range)
-    const dead = space.index.size - space.live
-    assert(dead >= 0, 'every live key is in the index')
-    if (entries === 0 || dead === 0) return Math.min(entries, limit)
-    if (entries === space.index.size) return Math.min(space.live, limit)
-    const walked = Math.min(entries, limit)
-    if (walked <= this.#versions.count) return walk(this.#index, space, range)
-    return Math.min(entries - this.#deadIn(space, range, dead), limit)
+    const { at = published, offset = 0, limit = Number.POSITIVE_INFINITY } = range
+    const live = Math.max(0, this.#endRank(space, range) - this.#startRank(space, range))
+    const growth = this.#growthSince(space, range, at, Math.min(live, offset + limit))
+    if (growth !== undefined) return Math.min(Math.max(0, live - growth - offset), limit)
+    let count = 0
+    for (const _ of new RangeCursor(this.#index, space, range)) count++
+    return count
   }
 
-  /** Deleted keys of the index in a range, of which the keyspace has `dead`. */
-  #deadIn(space: KeyspaceIndex, range: Range, dead: number): number {
-    const note = this.#note
-    let left = dead
-    let within = 0
-    for (let number = this.#versions.firstNumber; left > 0; number++) {
-      assert(number < this.#versions.nextNumber, 'every deleted key of the index has a note')
-      this.#versions.load(number, note)
-      if (!note.isDelete || note.keyspace !== space.id) continue
-      const record = this.#index.deletedBy(note)
-      if (record === undefined) continue
-      left--
-      if (isWithin(record, range)) within++
+  /** An equivalent range whose offset is at most the number of changes since its state. */
+  skipOffset(space: KeyspaceIndex, range: Range): Range {
+    const { at = published, offset = 0, reverse = false } = range
+    const { reader, records, parts } = this.#index
+    // Each unseen link may have deleted a key that counts towards the offset.
+    const certain = offset - (parts.versions.nextNumber - reader.firstUnseenLink(at))
+    if (certain <= steppedMax) return range
+    const start = this.#startRank(space, range)
+    const end = this.#endRank(space, range)
+    const jump = Math.min(certain, end - start)
+    if (jump <= 0) return range
+    space.index.select(reverse ? end - jump : start + jump - 1)
+    const { bytes, keyStart, valueStart } = records.read(space.index.segment, space.index.offset8)
+    const last = bytes.slice(keyStart, valueStart)
+    const { gt: _gt, ...withoutGt } = range
+    const { lt: _lt, ...withoutLt } = range
+    const growth = this.#growthSince(
+      space,
+      reverse ? { ...withoutGt, gte: last } : { ...withoutLt, lte: last },
+      at,
+      jump,
+    )
+    if (growth === undefined) return range
+    const left = offset - (jump - growth)
+    return reverse ? { ...range, lt: last, offset: left } : { ...range, gt: last, offset: left }
+  }
+
+  #startRank(space: KeyspaceIndex, { gt, gte }: Range): number {
+    const low = gt ?? gte
+    return low === undefined ? 0 : this.#rank(space, low, gt !== undefined)
+  }
+
+  #endRank(space: KeyspaceIndex, { lt, lte }: Range): number {
+    const high = lt ?? lte
+    return high === undefined ? space.index.size : this.#rank(space, high, lt === undefined)
+  }
+
+  #rank({ index }: KeyspaceIndex, key: Uint8Array, isPast: boolean): number {
+    const found = this.#index.records.seek(index, key)
+    return index.placeRank + (found && isPast ? 1 : 0)
+  }
+
+  /** Keys created minus keys deleted in a range since a state; undefined if that takes more than `stepsMax` records. */
+  #growthSince(space: KeyspaceIndex, range: Range, at: At, stepsMax: number): number | undefined {
+    const batches = this.#unseen(at)
+    if (batches === undefined) return 0
+    const { reader, records, parts } = this.#index
+    const { versions } = parts
+    const link = this.#link
+    const record = this.#record
+    let number = reader.firstUnseenLink(at)
+    if (stepsMax <= steppedMax || versions.nextNumber - number > stepsMax) return undefined
+    let steps = 0
+    let growth = 0
+    for (const { segment, head } of batches) {
+      steps += head.recordCount
+      if (steps > stepsMax) return undefined
+      const end = head.offset + head.batchBytes
+      for (let offset = head.offset + batchHeaderBytes; offset < end; offset += record.recordBytes) {
+        records.read(segment.number, offset >>> 3, record)
+        let creates = record.isPut && record.keyspace === space.id
+        // Links are in log order, so those of this record come next.
+        for (; number < versions.nextNumber; number++) {
+          versions.load(number, link)
+          if (link.segment !== segment.number || link.offset8 !== offset >>> 3) break
+          if (replacesLiveKey(link)) creates = false
+          if (link.keyspace === space.id && endsLiveKey(link) && isWithin(records.readDeleted(link), range)) growth--
+        }
+        if (creates && isWithin(record, range)) growth++
+      }
     }
-    return within
+    return growth
   }
 }
 
-/** Entries of the index in a range, of deleted keys too. */
-function entriesIn({ index }: KeyspaceIndex, { gt, gte, lt, lte }: Range): number {
-  const low = gt ?? gte
-  const high = lt ?? lte
-  const before = low === undefined ? 0 : index.rank(low, 0, low.length, gt !== undefined)
-  const until = high === undefined ? index.size : index.rank(high, 0, high.length, lt === undefined)
-  return Math.max(0, until - before)
-}
-
-function walk(index: VersionIndex, space: KeyspaceIndex, range: Range): number {
-  let count = 0
-  for (const _ of new RangeCursor(index, space, { ...range, at: latest })) count++
-  return count
-}
-
-function isWithin({ bytes, keyStart, keyBytes }: LogRecord, { gt, gte, lt, lte }: Range): boolean {
-  const orderTo = (bound: Uint8Array): number =>
-    compareBytes(bytes, keyStart, keyStart + keyBytes, bound, 0, bound.length)
-  if (gt !== undefined ? orderTo(gt) <= 0 : gte !== undefined && orderTo(gte) < 0) return false
-  return lt !== undefined ? orderTo(lt) < 0 : lte === undefined || orderTo(lte) <= 0
+function isWithin({ bytes, keyStart, valueStart }: LogRecord, range: Range): boolean {
+  return contains(range, bytes, keyStart, valueStart)
 }

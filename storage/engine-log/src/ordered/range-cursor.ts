@@ -3,17 +3,17 @@
  *
  * The bounds are places in the index, so a step compares no keys. Where the index has changed since the last step, the
  * cursor seeks its last key and its bounds again: it neither repeats nor skips a key that was there all along.
+ *
+ * The index holds only live keys. At an older state the cursor stops at each key deleted since (deleted-keys.ts), looks
+ * that key up, and seeks again.
  */
 
-import { compareBytes } from '@orbitkv/bytes'
 import { type At, published, type Range } from '@orbitkv/engine'
 import { LogRecord } from '../log/record.ts'
 import type { Superseded } from '../versions/superseded.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
-import { segmentMask } from '../versions/versions.ts'
+import { contains, isEmpty } from './bounds.ts'
 import type { LeafEntries, LearnedIndex } from './learned-index.ts'
-
-const noKey = new Uint8Array(0)
 
 /** Entries are taken from the index so many at a time; few at first where nobody says how many are wanted: most ranges are short. */
 const firstEntries = 8
@@ -21,6 +21,7 @@ const entriesMax = 24
 /** Memory for them that ended cursors leave to the next ones. */
 const spares: LeafEntries[] = []
 const sparesMax = 8
+const staleLocations = new Uint32Array(2 * entriesMax)
 
 export class RangeCursor implements IterableIterator<LogRecord> {
   readonly #versions: VersionIndex
@@ -51,6 +52,8 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   #lastKey: Uint8Array | undefined
   #lastSegment = 0
   #lastOffset8 = 0
+  /** The deleted key at which the cursor stops next. */
+  #deletedKey: Uint8Array | undefined
   isOpen = false
 
   constructor(versions: VersionIndex, space: KeyspaceIndex, range: Range) {
@@ -75,11 +78,15 @@ export class RangeCursor implements IterableIterator<LogRecord> {
 
   next(): IteratorResult<LogRecord> {
     const index = this.#index
-    const versions = this.#versions
+    const { reader } = this.#versions
     if (!this.isOpen) this.#open()
     while (this.#left > 0) {
       if (this.#changes !== index.changeCount) this.#place()
-      if (this.#next === this.#taken && !this.#take()) break
+      if (this.#next === this.#taken && !this.#take()) {
+        if (this.#deletedKey === undefined) break
+        if (this.#visitDeleted(this.#deletedKey) && this.#accept()) return this.#result as IteratorResult<LogRecord>
+        continue
+      }
       const { locations, slots } = this.#entries as LeafEntries
       const next = this.#next++
       const slot = slots[next] as number
@@ -88,18 +95,46 @@ export class RangeCursor implements IterableIterator<LogRecord> {
       this.#slot = this.#isReverse ? slot : slot + 1
       this.#lastSegment = segment
       this.#lastOffset8 = offset8
-      if (this.#superseded.has(segment & segmentMask, offset8)) {
+      if (this.#superseded.has(segment, offset8)) {
         index.load(this.#leaf, slot)
-        versions.newest(this.#space, this.#leaf, slot)
-        segment = versions.newestSegment
-        offset8 = versions.newestOffset8
+        reader.newest(this.#space, this.#leaf, slot)
+        segment = reader.newestSegment
+        offset8 = reader.newestOffset8
       }
-      if (versions.resolve(segment, offset8, this.#at, this.#record) === undefined) continue
-      if (this.#toSkip-- > 0) continue
-      this.#left--
-      return this.#result as IteratorResult<LogRecord>
+      if (reader.resolve(segment, offset8, this.#at, this.#record) === undefined) continue
+      if (this.#accept()) return this.#result as IteratorResult<LogRecord>
     }
     return this.return()
+  }
+
+  /** Counts a visible record; false while the offset is being skipped. */
+  #accept(): boolean {
+    if (this.#toSkip > 0) {
+      this.#toSkip--
+      return false
+    }
+    this.#left--
+    return true
+  }
+
+  #visitDeleted(key: Uint8Array): boolean {
+    this.#lastKey = key
+    this.#lastSegment = 0
+    this.#changes = -1
+    return this.#versions.reader.get(this.#space.id, key, 0, key.length, this.#at, this.#record) !== undefined
+  }
+
+  /** The next key of the range that may have been deleted since the cursor's state. */
+  #nextDeleted(): Uint8Array | undefined {
+    if (this.#space.tombstones === 0) return undefined
+    const { reader, deletedKeys, parts } = this.#versions
+    const first = reader.firstUnseenLink(this.#at)
+    if (first === parts.versions.nextNumber) return undefined
+    const { gt, gte, lt, lte } = this.#range
+    const exclusive = this.#lastKey ?? (this.#isReverse ? lt : gt)
+    const bound = exclusive ?? (this.#isReverse ? lte : gte)
+    const key = deletedKeys.since(this.#space.id, first).next(bound, exclusive === undefined, this.#isReverse, first)
+    return key !== undefined && contains(this.#range, key, 0, key.length) ? key : undefined
   }
 
   return(): IteratorResult<LogRecord> {
@@ -117,7 +152,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   leave(segment?: number): void {
     // Where they are now, the index knows.
     this.#next = this.#taken
-    const last = this.#lastSegment & segmentMask
+    const last = this.#lastSegment
     if (last !== 0 && (segment === undefined || last === segment)) this.#keepKey()
   }
 
@@ -132,7 +167,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   }
 
   #keepKey(): void {
-    this.#lastKey = this.#versions.keyCopy(this.#lastSegment, this.#lastOffset8)
+    this.#lastKey = this.#versions.records.keyCopy(this.#lastSegment, this.#lastOffset8)
     this.#lastSegment = 0
   }
 
@@ -140,7 +175,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   #take(): boolean {
     const index = this.#index
     const entries = this.#entries as LeafEntries
-    const count = Math.min(this.#wanted, this.#left)
+    const count = Math.min(this.#wanted, this.#left + this.#toSkip)
     while (this.#leaf !== 0) {
       const taken = index.entriesBetween(this.#leaf, this.#slot, this.#leafEnd(), count, entries)
       if (taken > 0) {
@@ -170,7 +205,15 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     const versions = this.#versions
     const isRun = !this.#isReverse && versions.accesses.readAhead.look(locations, count)
     // Where pages may be cold, touching them would wait for the disk (cold-reads.ts).
-    if (!isRun && versions.guard === undefined) versions.prefetch.records(locations, count)
+    if (versions.records.guard !== undefined) return
+    if (!isRun) versions.prefetch.records(locations, count)
+    let stale = 0
+    for (let i = 0; i < 2 * count; i += 2) {
+      if (!this.#superseded.has(locations[i] as number, locations[i + 1] as number)) continue
+      staleLocations[stale++] = locations[i] as number
+      staleLocations[stale++] = locations[i + 1] as number
+    }
+    if (stale > 2) versions.prefetch.keysAt(staleLocations, stale >>> 1)
   }
 
   /** Finds the bounds, and the place to go on from. */
@@ -179,8 +222,9 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     const reverse = this.#isReverse
     const { gt, gte, lt, lte } = this.#range
     if (this.#lastSegment !== 0) this.#keepKey()
-    const low = reverse ? undefined : this.#lastKey
-    const high = reverse ? this.#lastKey : undefined
+    this.#deletedKey = this.#nextDeleted()
+    const low = reverse ? this.#deletedKey : this.#lastKey
+    const high = reverse ? this.#lastKey : this.#deletedKey
     if (low !== undefined) this.#seek(low, true)
     else if (gt !== undefined) this.#seek(gt, true)
     else if (gte !== undefined) this.#seek(gte, false)
@@ -205,7 +249,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
 
   /** Moves to the first entry at the key or, with `past`, after it. */
   #seek(key: Uint8Array, past: boolean): void {
-    const found = this.#index.find(key, 0, key.length)
+    const found = this.#versions.records.seek(this.#index, key)
     this.#set(this.#index.placeLeaf, this.#index.placeSlot + (found && past ? 1 : 0))
   }
 
@@ -213,13 +257,4 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     this.#leaf = leaf
     this.#slot = slot
   }
-}
-
-/** Whether no key can be in the range. */
-function isEmpty({ gt, gte, lt, lte }: Range): boolean {
-  const low = gt ?? gte ?? noKey
-  const high = lt ?? lte
-  if (high === undefined) return false
-  const order = compareBytes(low, 0, low.length, high, 0, high.length)
-  return order > 0 || (order === 0 && (gt !== undefined || lt !== undefined))
 }

@@ -7,7 +7,7 @@
  * (point-hash.ts) and a location in 40 bits: a window of the log (point-windows.ts) and an offset in it, or an alias.
  * That the key is the right one is checked in the log (`PointKeys`).
  *
- * What must hold: it has exactly the entries of the ordered indexes, with the same locations (version-index.ts checks).
+ * What must hold: it has exactly the keys of the ordered indexes and the tombstones (check-indexes.ts).
  */
 
 import { assert } from '@orbitkv/base'
@@ -311,9 +311,6 @@ export class PointIndex {
     ;(this.#tables[table] as PointTable).restore(hash, low, at)
     this.#size++
   }
-
-  /** A note says that an alias took over from the record at a location. Here the entries of the table tell where it counts. */
-  restoreAlias(_alias: number, _olderSegment: number, _olderOffset8: number): void {}
 
   /** The log is whole: what needed it can be taken in. */
   takeRestored(): void {}

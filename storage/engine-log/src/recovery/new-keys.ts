@@ -9,7 +9,7 @@
 import { PlaceList } from '../sorted/place-list.ts'
 import { prefetchedMost } from '../versions/prefetch.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
-import { deadBit, segmentMask } from '../versions/versions.ts'
+import { deadBit } from '../versions/versions.ts'
 
 /** More than that, with their heads, are not exact in a double. */
 const keysMost = 2 ** 20
@@ -32,7 +32,7 @@ export class NewKeys {
       this.#firstKey = key.slice(start, end)
       this.#shared = end - start
     }
-    places.push(segment & segmentMask, offset8, segment & deadBit)
+    places.push(segment, offset8, 0)
     const first = this.#firstKey
     const most = Math.min(this.#shared, end - start)
     let shared = 0
@@ -60,10 +60,14 @@ export class NewKeys {
   #enter(item: number): void {
     const segment = this.#places.segment(item)
     const offset8 = this.#places.offset8(item)
-    const { keyspace, bytes, keyStart, keyBytes } = this.#index.keyAt(segment, offset8)
+    const { keyspace, bytes, keyStart, keyBytes } = this.#index.records.keyAt(segment, offset8)
     const { index } = this.#index.space(keyspace)
-    index.find(bytes, keyStart, keyStart + keyBytes)
-    index.insert(bytes, keyStart, keyStart + keyBytes, segment | this.#places.tag(item), offset8)
+    const { point, superseded } = this.#index.parts
+    const keyEnd = keyStart + keyBytes
+    // The key may have been deleted since, or deleted and added again.
+    if (superseded.has(segment, offset8) && point.find(keyspace, bytes, keyStart, keyEnd) && point.segment >= deadBit)
+      return
+    if (!index.find(bytes, keyStart, keyEnd)) index.insert(bytes, keyStart, keyEnd, segment, offset8)
   }
 
   /** The keys' numbers in the list, below their heads. */
@@ -71,7 +75,7 @@ export class NewKeys {
     const places = this.#places
     const order = new Float64Array(places.length)
     for (let item = 0; item < order.length; item++) {
-      const { bytes, keyStart, keyBytes } = this.#index.keyAt(places.segment(item), places.offset8(item))
+      const { bytes, keyStart, keyBytes } = this.#index.records.keyAt(places.segment(item), places.offset8(item))
       const at = keyStart + this.#shared
       let head = 0
       for (let i = at; i < at + 4; i++) head = head * 256 + (i < keyStart + keyBytes ? (bytes[i] as number) : 0)

@@ -122,7 +122,10 @@ export class Scrub {
     if (log.segments[segment.number] !== segment) return
     const file = segment.file.path
     const faults: Fault[] = []
-    const fault = (offset: number, problem: string): void => void faults.push({ file, offset, problem })
+    const fault = (offset: number, problem: string): void => {
+      segment.markDamaged(offset, problem)
+      faults.push({ file, offset, problem })
+    }
     let bytesRead = 0
     try {
       const step = async (bytes: number): Promise<void> => {

@@ -42,7 +42,6 @@ export class SortedReplay {
       space.index.find(bytes, keyStart, keyEnd)
       space.index.insert(bytes, keyStart, keyEnd, segment, offset8)
       point.insert(segment, offset8)
-      space.live++
     } else if (this.#isFoundBefore(record.revision, segment + 1)) {
       this.#supersede(point.segment, point.offset8)
       point.replace(segment, offset8)
@@ -74,8 +73,8 @@ export class SortedReplay {
     index.find(from, 0, from.length)
     if (!index.toEntry(index.placeLeaf, index.placeSlot)) return undefined
     const { segment, offset8 } = index
-    if (end.length > 0 && this.#index.compareKeyAt(segment, offset8, end, 0, end.length) >= 0) return undefined
-    return this.#index.keyCopy(segment, offset8)
+    if (end.length > 0 && this.#index.records.compareKeyAt(segment, offset8, end, 0, end.length) >= 0) return undefined
+    return this.#index.records.keyCopy(segment, offset8)
   }
 
   /** The key goes, if its newest record is older than the delete: at the same revision, if it stands before a segment. */
@@ -87,13 +86,12 @@ export class SortedReplay {
     space.index.find(key, 0, key.length)
     space.index.remove()
     point.remove()
-    space.live--
   }
 
   /** Whether the found record has a lower revision, or the same and stands before a segment. */
   #isFoundBefore(revision: number, segment: number): boolean {
     const { segment: foundSegment, offset8 } = this.#point
-    const found = this.#index.keyAt(foundSegment, offset8).revision
+    const found = this.#index.records.keyAt(foundSegment, offset8).revision
     return found < revision || (found === revision && (foundSegment & segmentMask) < segment)
   }
 }

@@ -29,6 +29,7 @@ export async function verifyLog(
   for (const { segment, end } of targets) {
     const { path } = segment.file
     const fault = (offset: number, problem: string): void => {
+      segment.markDamaged(offset, problem)
       const isKnown = faults.some((other) => other.file === path && other.offset === offset)
       if (!isKnown) faults.push({ file: path, offset, problem })
     }

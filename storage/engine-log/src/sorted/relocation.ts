@@ -11,24 +11,11 @@
  */
 
 import { assert } from '@orbitkv/base'
+import type { Log } from '../log/log.ts'
 import type { LogRecord } from '../log/record.ts'
-import type { LedTo } from '../ordered/led-to.ts'
-import type { PointIndex } from '../point/point-index.ts'
-import type { Aliases } from '../versions/aliases.ts'
+import type { IndexParts, KeyspaceIndex } from '../versions/index-parts.ts'
 import { prefetchedMost } from '../versions/prefetch.ts'
-import type { Superseded } from '../versions/superseded.ts'
-import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
-import { deadBit, segmentMask, type Versions } from '../versions/versions.ts'
-
-interface RelocationParts {
-  readonly index: VersionIndex
-  readonly point: PointIndex
-  readonly versions: Versions
-  readonly aliases: Aliases
-  readonly superseded: Superseded
-  readonly ledTo: LedTo
-  readonly supersede: (segment: number, offset8: number) => void
-}
+import { deadBit, segmentMask } from '../versions/versions.ts'
 
 /** By segment number: 1 for the segments of a set. */
 export type SegmentSet = Uint8Array
@@ -48,13 +35,15 @@ const notesMax = 2 ** 32 - 2
 const stepsPerLook = prefetchedMost
 
 export class Relocation {
-  readonly #parts: RelocationParts
+  readonly #log: Log
+  readonly #parts: IndexParts
   // Of `sweep`: the entries of one look (leaf, slot), where they lead, and those places of them that are marked superseded.
   readonly #entries = new Int32Array(2 * stepsPerLook)
   readonly #places = new Uint32Array(2 * stepsPerLook)
   readonly #stale = new Uint32Array(2 * stepsPerLook)
 
-  constructor(parts: RelocationParts) {
+  constructor(log: Log, parts: IndexParts) {
+    this.#log = log
     this.#parts = parts
   }
 
@@ -98,7 +87,7 @@ export class Relocation {
       this.#sweepEntries(space, count, inputs, push)
       if (!isEntry) break
       index.toEntry(placeLeaf, placeSlot)
-      if (!mayGoOn()) return this.#parts.index.keyCopy(index.segment, index.offset8)
+      if (!mayGoOn()) return this.#parts.records.keyCopy(index.segment, index.offset8)
     }
     return undefined
   }
@@ -127,21 +116,13 @@ export class Relocation {
   }
 
   #sweepEntry(space: KeyspaceIndex, leaf: number, slot: number, inputs: SegmentSet, push: Push): void {
-    const { index, aliases } = this.#parts
-    index.newest(space, leaf, slot)
-    const { newestSegment, newestOffset8 } = index
-    const segment = newestSegment & segmentMask
-    if (segment === 0) {
-      // Deleted with its range: the ordered index holds the record that the delete took over from. It moves even if its
-      // note is dropped meanwhile: the entry stays when the key is written again.
-      const olderSegment = aliases.olderSegment(newestOffset8)
-      const olderOffset8 = aliases.olderOffset8(newestOffset8)
-      space.index.storeAt(leaf, slot, olderSegment, olderOffset8)
-      if (inputs[olderSegment & segmentMask] === 1) push(olderSegment & segmentMask, olderOffset8)
-    } else if (inputs[segment] === 1) {
-      assert((newestSegment & deadBit) === 0, 'a delete that all states have behind them has left the index')
-      push(segment, newestOffset8)
-    }
+    const { reader } = this.#parts.index
+    reader.newest(space, leaf, slot)
+    if (inputs[reader.newestSegment] === 1) push(reader.newestSegment, reader.newestOffset8)
+  }
+
+  #findOrdered({ index }: KeyspaceIndex, record: LogRecord, segment: number, offset8: number): boolean {
+    return this.#parts.records.findExpected(index, record.bytes, record.keyStart, record.valueStart, segment, offset8)
   }
 
   /** Whether a put, which stands at `offset8` of a segment, is the newest record of its key. */
@@ -163,7 +144,7 @@ export class Relocation {
   leave(record: LogRecord, segment: number, inputs: SegmentSet): void {
     const { index } = this.#parts
     const space = index.existing(record.keyspace)
-    if (space === undefined || !index.findOrdered(space, record, segment, record.start >>> 3)) return
+    if (space === undefined || !this.#findOrdered(space, record, segment, record.start >>> 3)) return
     const { placeLeaf, placeSlot, segment: entrySegment } = space.index
     if (inputs[entrySegment & segmentMask] === 1) this.#sweepEntry(space, placeLeaf, placeSlot, inputs, () => {})
   }
@@ -194,6 +175,7 @@ export class Relocation {
   /** Readies the indexes for records of a segment that compaction made. */
   admit(segment: number, bytes: number): void {
     this.#parts.point.admit(segment, bytes)
+    this.#parts.superseded.addLive(segment, bytes)
   }
 
   /** Redirects whatever leads to a record's old place to its new one, where `record` stands. `note` as it was found with. */
@@ -218,39 +200,36 @@ export class Relocation {
       supersede(segment, offset8)
       if (!point.find(keyspace, bytes, keyStart, keyEnd)) return
       this.#relink(oldSegment, oldOffset8, segment, offset8)
+      if (point.segment >= deadBit) return
     }
     const space = index.space(keyspace)
-    const found = index.findOrdered(space, record, oldSegment, oldOffset8)
-    assert(found, 'a key of the point index is in the ordered index')
+    const found = this.#findOrdered(space, record, oldSegment, oldOffset8)
+    assert(found, 'a live key is in the ordered index')
     if (inputs[space.index.segment & segmentMask] === 1) space.index.replace(segment, offset8)
   }
 
-  /**
-   * Redirects the note with which a record was found, if it still leads there; false where more may lead to the record: that of
-   * a range's delete leaves the key in the ordered index as it was.
-   */
+  /** Redirects the version link through which a record was found; false if it no longer leads there. */
   #redirectNote(note: number, oldSegment: number, oldOffset8: number, segment: number, offset8: number): boolean {
-    const { versions } = this.#parts
+    const { versions, aliases } = this.#parts
     const first = versions.firstNumber
     const number = first + ((((note - 1 - first) % notesMax) + notesMax) % notesMax)
-    if (number >= versions.nextNumber || versions.aliasOf(number) !== 0) return false
+    if (number >= versions.nextNumber) return false
     versions.loadOlder(number)
     if (versions.olderSegment !== oldSegment || versions.olderOffset8 !== oldOffset8) return false
     versions.storeOlder(number, segment, offset8)
+    const alias = versions.aliasOf(number)
+    if (alias !== 0) aliases.relocateOlder(alias, segment, offset8)
     return true
   }
 
   /** Follows the found key's notes from its newest record, and redirects the one that leads to the old place. */
   #relink(oldSegment: number, oldOffset8: number, segment: number, offset8: number): void {
-    const { point, versions, aliases } = this.#parts
+    const { index, point, versions, aliases } = this.#parts
     let atSegment = point.segment & segmentMask
     let at = point.offset8
     for (;;) {
       const alias = atSegment === 0 ? at : 0
-      const number =
-        alias === 0
-          ? versions.numberOf(atSegment, at, 0)
-          : versions.numberOf(aliases.segment(alias), aliases.offset8(alias), alias)
+      const number = index.history.linkOf(atSegment, at)
       if (number === -1) return
       versions.loadOlder(number)
       const { olderSegment, olderOffset8 } = versions
@@ -271,5 +250,6 @@ export class Relocation {
     this.#parts.point.release(segment)
     this.#parts.superseded.forget(segment)
     this.#parts.ledTo.forget(segment)
+    this.#log.segment(segment).forgetVerified()
   }
 }

@@ -2,13 +2,13 @@
  * Aliases: numbers that stand for "this key, deleted by that delete-range record". A delete-range is one record for many
  * keys, while the point index and the notes of versions want one location a key.
  *
- * An alias is four words: the delete-range record's segment and offset8, and those of the record of the key that it
- * deleted, which holds the key. A free alias has segment 0 and, in the second word, the next free one.
+ * An alias is five words: the location of the delete-range record, that of the deleted record (which holds the key), and
+ * the number of its version link. A free alias has segment 0 and, in the second word, the next free one.
  */
 
 import { assert } from '@orbitkv/base'
 
-const aliasWords = 4
+const aliasWords = 5
 const aliasesMin = 64
 
 export class Aliases {
@@ -21,7 +21,7 @@ export class Aliases {
   }
 
   /** A new alias: the delete-range record at a location deleted the record at another. */
-  add(segment: number, offset8: number, olderSegment: number, olderOffset8: number): number {
+  add(segment: number, offset8: number, olderSegment: number, olderOffset8: number, link = 0): number {
     let alias = this.#free
     if (alias !== 0) this.#free = this.#words[alias * aliasWords + 1] as number
     else alias = this.#used++
@@ -35,7 +35,13 @@ export class Aliases {
     this.#words[at + 1] = offset8
     this.#words[at + 2] = olderSegment
     this.#words[at + 3] = olderOffset8
+    this.#words[at + 4] = link
     return alias
+  }
+
+  /** The low 32 bits of the number of its version link. */
+  link(alias: number): number {
+    return this.#words[alias * aliasWords + 4] as number
   }
 
   /** Location of the delete-range record. */

@@ -13,29 +13,27 @@ export function checkIndexes(log: Log, parts: IndexParts): void {
   for (const space of index.spaces()) {
     const ordered = space.index
     ordered.validate()
-    entries += ordered.size
-    let live = 0
+    entries += ordered.size + space.tombstones
     for (let isEntry = ordered.toEntry(ordered.firstLeaf(), 0); isEntry; isEntry = ordered.toNext()) {
-      if (isLive(log, parts, space)) live++
+      checkEntry(log, parts, space)
     }
-    assert(live === space.live, 'the number of live keys is right')
   }
   point.validate()
-  assert(entries === point.size, 'the point index has the keys of the ordered ones and no others')
+  assert(entries === point.size, 'the point index has the live keys and the tombstones')
 }
 
-/** Checks the loaded entry of a keyspace; true where its key is live. */
-function isLive(log: Log, { index, point, superseded, ledTo }: IndexParts, space: KeyspaceIndex): boolean {
+/** Checks the loaded entry of a keyspace. */
+function checkEntry(log: Log, { records, point, superseded, ledTo }: IndexParts, space: KeyspaceIndex): void {
   const { segment, offset8 } = space.index
   const inSegment = segment & segmentMask
   assert(inSegment !== 0, 'the ordered index has no aliases')
   assert(ledTo.mayHave(inSegment, offset8), 'the ordered index leads only where it is known to')
-  const record = index.keyAt(segment, offset8)
+  const record = records.keyAt(segment, offset8)
   assert(record.start < log.segment(inSegment).end, 'an entry points into the log')
-  assert(record.isPut === ((segment & deadBit) === 0), 'an entry is dead just when its record is a delete')
+  assert(record.isPut && segment < deadBit, 'an entry points to a put')
   const found = point.find(space.id, record.bytes, record.keyStart, record.keyStart + record.keyBytes)
   assert(found, 'a key of the ordered index is in the point index')
   const isNewest = point.segment === segment && point.offset8 === offset8
   assert(isNewest || superseded.has(inSegment, offset8), 'what is not the newest is marked superseded')
-  return (point.segment & deadBit) === 0
+  assert(point.segment < deadBit, 'the ordered index has only live keys')
 }

@@ -16,6 +16,8 @@ export class Superseded {
   readonly #deadBytes: number[] = []
   /** By segment number: whether a mark may be that of a record which is the newest. */
   readonly #isVague: boolean[] = []
+  /** By segment number: bytes of puts that are the newest of their key. An estimate, for releasing images. */
+  readonly #liveBytes: number[] = []
   #bytes = 0
 
   get bytes(): number {
@@ -43,6 +45,14 @@ export class Superseded {
   /** A marked record of a segment is the newest of its key again. */
   revive(segment: number): void {
     this.#isVague[segment] = true
+  }
+
+  liveBytes(segment: number): number {
+    return this.#liveBytes[segment] ?? 0
+  }
+
+  addLive(segment: number, bytes: number): void {
+    this.#liveBytes[segment] = this.liveBytes(segment) + bytes
   }
 
   deadBytes(segment: number): number {

@@ -46,6 +46,16 @@ export function newNote(): Note {
   }
 }
 
+/** Whether the older record of a link is a put. */
+export function replacesLiveKey({ olderSegment }: Note): boolean {
+  return olderSegment !== 0 && olderSegment < deadBit
+}
+
+/** Whether a link removed its key from the ordered index. */
+export function endsLiveKey(link: Note): boolean {
+  return link.isDelete && replacesLiveKey(link)
+}
+
 const chunkShift = 12
 const chunkNotes = 1 << chunkShift
 export const noteWords = 8
@@ -111,6 +121,29 @@ export class Versions {
 
   get nextNumber(): number {
     return this.#shifted + this.count
+  }
+
+  /** The number of the retained link with these low 32 bits; -1 if there is none. */
+  widen(low: number): number {
+    const distance = (low - this.#shifted) >>> 0
+    return distance < this.count ? this.#shifted + distance : -1
+  }
+
+  /** The number of the first link at or after a location. */
+  firstFrom(segment: number, offset8: number): number {
+    return this.#firstAt(segment, offset8) - this.#head + this.#shifted
+  }
+
+  /** The number of the first link with a higher revision. */
+  firstAfterRevision(revision: number): number {
+    let from = this.firstNumber
+    let to = this.nextNumber
+    // Most reads are of the newest revision, so the last link is tried first.
+    for (let middle = to - 1; from < to; middle = from + ((to - from) >>> 1)) {
+      if (readUint64(this.#chunkOf(middle), this.#wordOf(middle) + 5) <= revision) from = middle + 1
+      else to = middle
+    }
+    return from
   }
 
   /** Loads a note by its number. */

@@ -1,0 +1,116 @@
+/**
+ * Shortens the version history at either end: retention drops the oldest version links, and truncation undoes the
+ * newest records.
+ */
+
+import { assert } from '@orbitkv/base'
+import type { Log } from '../log/log.ts'
+import type { LogRecord } from '../log/record.ts'
+import type { IndexParts, KeyspaceIndex } from './index-parts.ts'
+import { deadBit, type Note, newNote, segmentMask } from './versions.ts'
+
+export class History {
+  readonly #log: Log
+  readonly #parts: IndexParts
+  readonly #link = newNote()
+
+  constructor(log: Log, parts: IndexParts) {
+    this.#log = log
+    this.#parts = parts
+  }
+
+  /** Drops up to `countMax` versions and tombstones that no state from `revision` on needs. True when none is left. */
+  retire(revision: number, countMax: number): boolean {
+    const { index, versions } = this.#parts
+    const link = this.#link
+    let count = 0
+    for (; count < countMax && versions.first(link); count++) {
+      if (link.revision > revision || !index.reader.isPublished(link.segment, link.offset8)) break
+      versions.shift()
+      this.#retireLink(link)
+    }
+    if (count > 0) index.deletedKeys.dropRetired()
+    return count < countMax
+  }
+
+  #retireLink(link: Note): void {
+    const { index, point, aliases, superseded } = this.#parts
+    const deleted = link.isDelete ? this.findTombstone(link) : undefined
+    if (deleted !== undefined) {
+      if (link.alias === 0) superseded.countDelete(this.#log.segment(link.segment), deleted.recordBytes)
+      else aliases.remove(link.alias)
+      point.remove()
+      index.space(link.keyspace).tombstones--
+    }
+    const olderIsAlias = (link.olderSegment & segmentMask) === 0 && link.olderOffset8 !== 0
+    if (olderIsAlias) aliases.remove(link.olderOffset8)
+  }
+
+  /** If a link's delete is still the newest version of its key, finds it in the point index and returns a record with the key. */
+  findTombstone({ keyspace, segment, offset8, alias }: Note): LogRecord | undefined {
+    const { records, point } = this.#parts
+    const entrySegment = alias === 0 ? segment | deadBit : deadBit
+    const entryOffset8 = alias === 0 ? offset8 : alias
+    const record = records.keyAt(entrySegment, entryOffset8)
+    const { bytes, keyStart, valueStart } = record
+    return point.findAt(keyspace, bytes, keyStart, valueStart, entrySegment, entryOffset8) ? record : undefined
+  }
+
+  /** Undoes the newest record of the log, which must be unpublished. */
+  undo(record: LogRecord, segment: number): void {
+    const { index, records, point, versions, aliases } = this.#parts
+    const space = index.space(record.keyspace)
+    const offset8 = record.start >>> 3
+    const link = this.#link
+    const popLink = (): boolean => {
+      const isOwn = versions.last(link) && link.segment === segment && link.offset8 === offset8
+      if (isOwn) versions.pop()
+      return isOwn
+    }
+    index.deletedKeys.clear()
+    if (record.kind !== 'delete-range') {
+      const found = point.find(space.id, record.bytes, record.keyStart, record.valueStart)
+      assert(found, 'the key is in the point index')
+      assert((point.segment & segmentMask) === segment && point.offset8 === offset8, 'the newest record is undone')
+      if (popLink()) this.#revert(space, record, link.olderSegment, link.olderOffset8)
+      else this.#revert(space, record, 0, 0)
+      return
+    }
+    while (popLink()) {
+      assert(this.findTombstone(link) !== undefined, 'the newest delete is undone')
+      this.#revert(space, records.keyAt(deadBit, link.alias), link.olderSegment, link.olderOffset8)
+      aliases.remove(link.alias)
+    }
+  }
+
+  /** Makes an older location (0, 0 for none) the newest of the key that the point index has just found. */
+  #revert(space: KeyspaceIndex, { bytes, keyStart, valueStart }: LogRecord, segment: number, offset8: number): void {
+    const { point, aliases, superseded } = this.#parts
+    const ordered = space.index
+    const isLive = segment !== 0 && segment < deadBit
+    const isTombstone = segment >= deadBit && this.#isDeleteRetained(segment & segmentMask, offset8)
+    if (point.segment >= deadBit) space.tombstones--
+    if (isTombstone) space.tombstones++
+    if (isLive || isTombstone) {
+      point.replace(segment, offset8)
+      superseded.revive(segment & segmentMask)
+    } else {
+      point.remove()
+      if (segment === deadBit) aliases.remove(offset8)
+    }
+    if (ordered.find(bytes, keyStart, valueStart)) {
+      if (isLive) ordered.replace(segment, offset8)
+      else ordered.remove()
+    } else if (isLive) ordered.insert(bytes, keyStart, valueStart, segment, offset8)
+  }
+
+  #isDeleteRetained(segment: number, offset8: number): boolean {
+    return this.linkOf(segment, offset8) !== -1
+  }
+
+  /** The number of the version link of a record, or of an alias (segment 0); -1 if it has none. */
+  linkOf(segment: number, offset8: number): number {
+    const { versions, aliases } = this.#parts
+    return segment === 0 ? versions.widen(aliases.link(offset8)) : versions.numberOf(segment, offset8, 0)
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * Visibility: which version of a key a read sees, at a revision, at the published watermark or at the latest state.
+ * Every record that a result depends on is verified first.
+ */
+
+import { type At, type Keyspace, latest, published } from '@orbitkv/engine'
+import { checkRecord, refuseLost } from '../log/check-record.ts'
+import type { Log } from '../log/log.ts'
+import { LogRecord } from '../log/record.ts'
+import type { Accesses } from '../memory/accesses.ts'
+import type { PointIndex } from '../point/point-index.ts'
+import type { LostKeys } from '../recovery/lost-keys.ts'
+import type { Aliases } from './aliases.ts'
+import type { IndexParts, KeyspaceIndex } from './index-parts.ts'
+import type { Records } from './records.ts'
+import type { Superseded } from './superseded.ts'
+import { deadBit, segmentMask, type Versions } from './versions.ts'
+
+export class VersionReader {
+  readonly #log: Log
+  readonly #wordsOf: readonly Uint32Array[]
+  readonly #records: Records
+  readonly #point: PointIndex
+  readonly #versions: Versions
+  readonly #aliases: Aliases
+  readonly #superseded: Superseded
+  readonly #accesses: Accesses
+  readonly #record = new LogRecord()
+  #lostKeys: LostKeys | undefined
+  /** One flag for the uncommon cases: compression, `checksums: 'always'` and lost keys. */
+  #hasSlowPath = false
+
+  /** Unless `allPublished`, records from this location on are unpublished. */
+  allPublished = true
+  publishedSegment = 0
+  publishedOffset8 = 0
+  /** Whether a record is verified on every read instead of the first. */
+  checksReads = false
+
+  /** The segment of the record that `resolve` last returned. */
+  foundSegment = 0
+  /** The result of `newest`. */
+  newestSegment = 0
+  newestOffset8 = 0
+  /** Stored so that the compiler keeps the load in `#touchValue`. */
+  touched = 0
+
+  constructor(log: Log, parts: IndexParts, accesses: Accesses) {
+    this.#log = log
+    this.#wordsOf = log.wordsOf
+    this.#records = parts.records
+    this.#point = parts.point
+    this.#versions = parts.versions
+    this.#aliases = parts.aliases
+    this.#superseded = parts.superseded
+    this.#accesses = accesses
+    log.onBlocks = () => {
+      this.#hasSlowPath = true
+    }
+  }
+
+  checkEveryRead(): void {
+    this.checksReads = this.#hasSlowPath = true
+  }
+
+  /** Makes reads of these keys fail instead of returning an older version. */
+  refuse(lostKeys: LostKeys): void {
+    this.#lostKeys = lostKeys
+    this.#hasSlowPath = true
+  }
+
+  /** The version of a key that a state sees. */
+  get(
+    keyspace: Keyspace,
+    key: Uint8Array,
+    start: number,
+    end: number,
+    at: At,
+    into: LogRecord = this.#record,
+  ): LogRecord | undefined {
+    const point = this.#point
+    if (point.find(keyspace, key, start, end)) {
+      this.#touchValue(point.segment, point.offset8)
+      const record = this.resolve(point.segment, point.offset8, at, into)
+      if (record !== undefined) return record
+    } else if (this.#records.mismatched) this.#verifyMiss(keyspace, key, start, end)
+    this.#lostKeys?.assertNotLost(keyspace, key.subarray(start, end), { at, foundRevision: 0 })
+    return undefined
+  }
+
+  /** Repeats a failed lookup with verification: a damaged key must not read as absent. */
+  #verifyMiss(keyspace: Keyspace, key: Uint8Array, start: number, end: number): void {
+    const records = this.#records
+    records.verifiesKeys = true
+    try {
+      this.#point.find(keyspace, key, start, end)
+    } finally {
+      records.verifiesKeys = records.mismatched = false
+    }
+  }
+
+  /** Loads a word two cache lines into the record, so that the cache misses of header and value overlap. */
+  #touchValue(segment: number, offset8: number): void {
+    if (segment >= deadBit || this.#records.guard !== undefined) return
+    const words = this.#wordsOf[segment] as Uint32Array
+    const word = (offset8 << 1) + 32
+    if (word < words.length) this.touched = (words[word] as number) | 0
+  }
+
+  /** Finds the newest record for the loaded entry of an ordered index, and updates the entry. */
+  newest(space: KeyspaceIndex, leaf: number, slot: number): void {
+    const { segment, offset8 } = space.index
+    this.newestSegment = segment
+    this.newestOffset8 = offset8
+    if (!this.#superseded.has(segment, offset8)) return
+    const point = this.#point
+    const records = this.#records
+    // Only the key of the old record matters, so damage to its value does not fail the read.
+    const isOwnKey = records.isIntact(segment, offset8) || records.isInOrder(space.index, leaf, slot)
+    const { bytes, keyStart, valueStart } = records.keyAt(segment, offset8)
+    if (!isOwnKey || !point.find(space.id, bytes, keyStart, valueStart) || point.segment >= deadBit) {
+      refuseLost(this.#log.segment(segment), offset8)
+    }
+    this.newestSegment = point.segment
+    this.newestOffset8 = point.offset8
+    space.index.storeAt(leaf, slot, point.segment, point.offset8)
+  }
+
+  /** Moves `into` from a key's newest location to the version that a state sees; undefined for none or a delete. */
+  resolve(entrySegment: number, entryOffset8: number, at: At, into: LogRecord): LogRecord | undefined {
+    let segment = entrySegment
+    let offset8 = entryOffset8
+    if (at !== latest && (at !== published || !this.allPublished)) {
+      while (!this.#sees(segment & segmentMask, offset8, at)) {
+        if ((segment & segmentMask) === 0) {
+          const alias = offset8
+          segment = this.#aliases.olderSegment(alias)
+          offset8 = this.#aliases.olderOffset8(alias)
+        } else {
+          if (!this.#versions.find(segment & segmentMask, offset8)) return undefined
+          segment = this.#versions.olderSegment
+          offset8 = this.#versions.olderOffset8
+        }
+      }
+    }
+    if (segment & deadBit) return undefined
+    this.#records.read(segment, offset8, into)
+    this.foundSegment = segment
+    this.#accesses.read(segment)
+    if (this.#hasSlowPath) this.#finishRead(segment, offset8, at, into)
+    return into
+  }
+
+  #finishRead(number: number, offset8: number, at: At, record: LogRecord): void {
+    const segment = this.#log.segment(number)
+    const { guard } = this.#records
+    if (record.isPacked) this.#log.blocks.unpack(record, segment, guard)
+    // A cold read checks its copy instead.
+    if (this.checksReads && guard === undefined) checkRecord(this.#log, segment, offset8 << 3, record)
+    if (this.#lostKeys === undefined) return
+    const key = record.bytes.subarray(record.keyStart, record.valueStart)
+    this.#lostKeys.assertNotLost(record.keyspace, key, { at, foundRevision: record.revision })
+  }
+
+  isPublished(segment: number, offset8: number): boolean {
+    return (
+      this.allPublished ||
+      segment < this.publishedSegment ||
+      (segment === this.publishedSegment && offset8 < this.publishedOffset8) ||
+      // Compaction copies only published records, into segments with higher numbers.
+      this.#log.segment(segment).kind === 'sorted'
+    )
+  }
+
+  /** The number of the first version link that a state does not see; `versions.nextNumber` if it sees all. */
+  firstUnseenLink(at: At): number {
+    const versions = this.#versions
+    if (at >= 0) return versions.firstAfterRevision(at)
+    if (at === latest || this.allPublished) return versions.nextNumber
+    return versions.firstFrom(this.publishedSegment, this.publishedOffset8)
+  }
+
+  #sees(entrySegment: number, entryOffset8: number, at: At): boolean {
+    const segment = entrySegment === 0 ? this.#aliases.segment(entryOffset8) : entrySegment
+    const offset8 = entrySegment === 0 ? this.#aliases.offset8(entryOffset8) : entryOffset8
+    if (at === published) return this.isPublished(segment, offset8)
+    this.#records.verify(segment, offset8)
+    const word = (offset8 << 1) + 4
+    const words = this.#wordsOf[segment] as Uint32Array
+    return (words[word] as number) + (words[word + 1] as number) * 2 ** 32 <= at
+  }
+}
