@@ -104,6 +104,7 @@ export const exitCodes = {
     errors: [
       'simulation',
       'cli.bad_record',
+      'cli.bad_file',
       'cli.bad_entry',
       'cli.not_that_source',
       'cli.source_in_use',

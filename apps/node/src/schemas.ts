@@ -41,7 +41,14 @@ const nullable = (field: Field): Field => ({ ...field, nullable: true })
 
 const listenerFields = { host: text('Address.'), port: number('Port.'), url: text('Base URL.') }
 
+/** A sharded directory, or one with an etcd store, holds several stores. */
+const perStore = optional({
+  type: 'any',
+  means: 'With several stores: a list of the same fields for each. The top level then has totals and the first store.',
+})
+
 const transfer = {
+  notes: optional({ type: 'any', means: 'What was left out, as a list of strings.' }),
   file: text('The file, as the command line names it.'),
   target: text('The folder or the address of the server.'),
   finished: boolean('False when it was interrupted.'),
@@ -51,6 +58,7 @@ const transfer = {
 }
 
 const backupFields = {
+  directory: optional(text('The subdirectory of the store, such as shard-000 or etcd.')),
   store: text('Id of the store.'),
   backup: number('Its number; those of a store ascend.'),
   kind: text('full, incremental or archive.'),
@@ -267,7 +275,12 @@ export const schemas = {
   backup: {
     name: 'backup',
     where: 'standard output, one document',
-    fields: { path: text('The folder.'), target: text('Where it was backed up to.'), ...backupFields },
+    fields: {
+      path: text('The folder.'),
+      target: text('Where it was backed up to.'),
+      ...backupFields,
+      stores: perStore,
+    },
   },
   backupList: {
     name: 'backup list',
@@ -316,6 +329,7 @@ export const schemas = {
       keys: number('Keys in it.'),
       bytes: number('Bytes of files.'),
       files: number('Files.'),
+      stores: perStore,
       seconds: number('Time that it took, opening included.'),
     },
   },

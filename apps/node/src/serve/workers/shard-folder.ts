@@ -59,7 +59,7 @@ export async function openShardFolder(
   await makeDurableDirectory(disk, path)
   const lock = disk.lock(`${path}/${lockName}`)
   try {
-    const folder = hasShards(disk, path) ? readFile(disk, path) : await makeFile(disk, path, options)
+    const folder = hasShards(disk, path) ? readShardsFile(disk, path) : await createShardsFile(disk, path, options)
     const { shards } = folder
     if (asked !== 0 && asked !== shards) throw cliErrors.shards_fixed({ path, shards, asked })
     if (workers > shards) throw cliErrors.too_few_shards({ path, shards })
@@ -107,7 +107,7 @@ function refuseOthers(disk: Disk, path: string): void {
   if (foreign !== undefined) throw engineErrors.not_a_store({ path, found: foreign })
 }
 
-async function makeFile(
+export async function createShardsFile(
   disk: Disk,
   path: string,
   { workers, shards, now }: OpenShardFolderOptions,
@@ -129,7 +129,7 @@ async function makeFile(
   return folder
 }
 
-function readFile(disk: Disk, path: string): ShardFolder {
+export function readShardsFile(disk: Disk, path: string): ShardFolder {
   const name = `${path}/${shardsFileName}`
   const bytes = new Uint8Array(fileBytesMax)
   const file = disk.open(name, 'read')
