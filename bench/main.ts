@@ -3,7 +3,7 @@
  * their names, reads the options they share, and shows what came out.
  *
  * What must hold: contestants of one comparison run in one call, in turns, so that what the machine does meanwhile meets
- * both; a figure on docs/performance.md comes from a standard run (no --quick, --keys, --rounds, --peers) and nowhere else.
+ * both. docs/performance.md quotes each figure with the command that measured it.
  */
 
 import { parseArgs } from 'node:util'
@@ -11,7 +11,6 @@ import { engines } from './engines/main.ts'
 import { first } from './first/main.ts'
 import type { Bench, BenchOptions } from './harness/bench.ts'
 import { describeMachine } from './harness/machine.ts'
-import { writePage } from './harness/page.ts'
 import { formatReport, holdsEveryBar, type Report } from './harness/report.ts'
 import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
@@ -31,9 +30,7 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --json         the report as one JSON document on standard output; what it does meanwhile on standard error
   --help         this text
 
-A standard run, one without --quick, --keys, --rounds and --peers, also rewrites its section of docs/performance.md; with --part only
-those parts of it.
-Exit code: 0 when every bar holds, 1 when one does not, 2 for a wrong command line.`
+Exit code: 0 when every target is met, 1 when one is not, 2 for a wrong command line.`
 
 async function main(args: string[]): Promise<number> {
   const { values, positionals } = readArguments(args)
@@ -76,10 +73,8 @@ async function main(args: string[]): Promise<number> {
     standard,
     machine: describeMachine(),
     ...findings,
-    ...(standard && bench.draw !== undefined ? { charts: bench.draw(findings) } : {}),
   }
   console.log(values.json === true ? JSON.stringify(report, undefined, 2) : formatReport(report))
-  if (standard) process.stderr.write(`wrote ${writePage(report, parts !== undefined)}\n`)
   return holdsEveryBar(report) ? 0 : 1
 }
 

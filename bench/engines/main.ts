@@ -9,7 +9,6 @@
 import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
 import { withPageCache } from '../harness/page-cache.ts'
 import type { Findings } from '../harness/report.ts'
-import { drawCharts } from './charts.ts'
 import { callRoster, contestants } from './contestants/registry.ts'
 import { keySeed } from './data/keys.ts'
 import { addDocumentTables } from './document.ts'
@@ -43,7 +42,6 @@ export const engines: Bench = {
   peers: Object.keys(contestants).filter((name) => name !== 'orbit'),
   keysMin: 5000,
   run: (options) => withPageCache(options, () => run(options)),
-  draw: drawCharts,
 }
 
 async function run(options: BenchOptions): Promise<Findings> {

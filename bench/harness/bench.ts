@@ -28,6 +28,4 @@ export interface Bench {
   /** Names for `--peers`, where it takes that. */
   readonly peers?: readonly string[]
   run(options: BenchOptions): Promise<Findings>
-  /** Draws what a standard run found; returns the pictures for its page. */
-  draw?(findings: Findings): NonNullable<Findings['charts']>
 }

@@ -1,6 +1,6 @@
 /**
  * What a bench found, for the terminal (`formatReport`) and, with `--json`, as it is here: `Report` is the schema of that
- * document. docs/performance.md is made from it by page.ts.
+ * document.
  */
 
 import type { Machine } from './machine.ts'
@@ -64,8 +64,6 @@ export interface Findings {
   readonly figures: readonly Figure[]
   readonly limits?: readonly Limit[]
   readonly grids?: readonly Grid[]
-  /** Pictures of it, as paths relative to docs/. */
-  readonly charts?: readonly { readonly part: string; readonly title: string; readonly path: string }[]
 }
 
 /** What parts found, as one; an absent list is an empty one. */
@@ -98,10 +96,10 @@ export function comparisonTable(comparisons: readonly Comparison[]): Table {
     `${one.ratio.median.toFixed(2)}x`,
     `${one.ratio.min.toFixed(2)} - ${one.ratio.max.toFixed(2)}`,
     one.bar === undefined ? '' : `${one.bar}x`,
-    one.bar === undefined ? '' : one.ratio.median >= one.bar ? 'holds' : 'MISSED',
+    one.bar === undefined ? '' : one.ratio.median >= one.bar ? 'met' : 'missed',
   ])
   return {
-    columns: ['what', 'unit', 'ours', 'theirs', 'ratio', 'least - most', 'bar', ''],
+    columns: ['what', 'unit', 'ours', 'theirs', 'ratio', 'least - most', 'target', ''],
     numeric: [false, false, true, true, true, true, true, false],
     rows,
   }
@@ -122,7 +120,7 @@ export function figureTable(figures: readonly Figure[]): Table {
 
 export function limitTable(limits: readonly Limit[]): Table {
   return {
-    columns: ['what', 'unit', 'measured', 'bar', '', 'why'],
+    columns: ['what', 'unit', 'measured', 'target', '', 'why'],
     numeric: [false, false, true, true, false, false],
     rows: limits.map((one) => [
       one.name,
@@ -136,8 +134,8 @@ export function limitTable(limits: readonly Limit[]): Table {
 }
 
 function stateOf(limit: Limit): string {
-  if (limit.value === undefined) return 'NOT YET'
-  return holdsLimit(limit) ? 'holds' : 'MISSED'
+  if (limit.value === undefined) return 'not measured'
+  return holdsLimit(limit) ? 'met' : 'missed'
 }
 
 function holdsLimit({ value, bound, isAtMost }: Limit): boolean {

@@ -1,4 +1,4 @@
-/** Tables as aligned text for a terminal, and as Markdown. */
+/** Tables for the terminal. */
 
 export interface Table {
   readonly columns: readonly string[]
@@ -19,9 +19,4 @@ export function formatTable({ columns, numeric, rows }: Table): string {
         .trimEnd(),
     )
     .join('\n')
-}
-
-export function formatMarkdown({ columns, numeric, rows }: Table): string {
-  const line = (cells: readonly string[]) => `| ${cells.join(' | ')} |`
-  return [line(columns), line(numeric.map((right) => (right ? '--:' : '---'))), ...rows.map(line)].join('\n')
 }
