@@ -10,6 +10,7 @@
  */
 
 import { redisVersion, redisVersionNumber } from '../core/version.ts'
+import { luaIntegers } from './lua-integers.ts'
 
 /** Tables inside tables that a script may return. */
 const depthMax = 100
@@ -177,13 +178,15 @@ local function line()
   end
 end
 
-local function worded(text)
+local function worded(text, number)
+  text = gsub(text, '^(%u* ?)orbit:%d+: ', number and '%1user_script:' .. number .. ': ' or '%1')
   return (gsub(text, '__RLUA_E__:global%-read:(.*)', "Script attempted to access nonexistent global variable '%1'"))
 end
 
 local function failed(err)
   local text = type(err) == 'table' and (rawget(err, 'err') or 'unknown error') or 'ERR ' .. tostring(err)
-  return {worded(tostring(text)), line()}
+  local number = line()
+  return {worded(tostring(text), number), number}
 end
 
 local function caught(isDone, err, ...)
@@ -231,7 +234,10 @@ end
 `
 
 /** Evaluated once, before the globals are locked. Named otherwise than scripts, so that its lines are not taken for theirs. */
-export const luaSetup = `assert(loadstring([==[${driver}]==], '@orbit'))() return true`
+export const luaSetup = `
+assert(loadstring([==[${driver}]==], '@orbit'))()
+assert(loadstring([==[${luaIntegers}]==], '@orbit'))()
+return true`
 
 /** Evaluated for each script. */
 export const luaEntry = `return redis['\\0']()`

@@ -24,7 +24,7 @@ export interface LuaHost {
   log(level: number, text: string): void
   useProtocol(version: 2 | 3): void
   sha1(bytes: Uint8Array): string
-  /** Called every hundred instructions or so; throws to end the script. */
+  /** Called every hundred instructions or so, and from long loops in C; throws to end the script. */
   tick(): void
 }
 
@@ -67,6 +67,8 @@ const setup = encodeText(luaSetup)
 const entry = encodeText(luaEntry)
 /** The state of Lua is made when there is little else. */
 const stateEndMax = 2 * MiB
+/** The module's own C stack has 64 KiB and no guard, so nested input would overwrite its data. This one replaces it. */
+const stackBytes = 4 * MiB
 
 export class LuaMachine {
   readonly memory: Uint8Array
@@ -84,11 +86,16 @@ export class LuaMachine {
     this.#exports = exports
     this.memory = new Uint8Array(exports.memory.buffer)
     this.#view = new DataView(exports.memory.buffer)
+    const table = exports.__indirect_function_table
+    const hook = hookFunction(() => host.tick())
+    // The slot that loops call (loop-polling.ts).
+    table.set(table.length - 1, hook)
     exports.__wasm_call_ctors()
     // Redis 7.0: no `print`, no `os`, no `server`.
     exports.set_compat(0)
     assert(exports.init() === 0, 'the Lua machine starts')
-    this.#takeHook()
+    this.#takeHook(hook)
+    exports._emscripten_stack_restore((this.#allocate(stackBytes) + stackBytes) & ~15)
     this.#pair = this.#allocate(pairBytes)
     this.#entry = this.#put(entry)
   }
@@ -200,7 +207,7 @@ export class LuaMachine {
    * whether it may be called, after how many instructions, how many are left, and the hook; with the step that the
    * module sets there is one such place.
    */
-  #takeHook(): void {
+  #takeHook(hook: unknown): void {
     const view = this.#view
     const places: number[] = []
     for (let at = 4; at < stateEndMax; at += 4) {
@@ -211,7 +218,6 @@ export class LuaMachine {
     const at = places[0] as number
     view.setInt32(at, instructionsPerTick, true)
     view.setInt32(at + 4, instructionsPerTick, true)
-    const hook = hookFunction(() => this.#host.tick())
     this.#exports.__indirect_function_table.set(view.getInt32(at + 8, true), hook)
   }
 }

@@ -4,6 +4,7 @@
 
 import { fileURLToPath } from 'node:url'
 import { realDisk } from '@orbitkv/runtime'
+import { withLoopPolling } from './loop-polling.ts'
 import { type WasmModule, wasm } from './wasm.ts'
 
 let compiled: Promise<WasmModule> | undefined
@@ -19,7 +20,7 @@ async function compile(): Promise<WasmModule> {
   try {
     const bytes = new Uint8Array(file.size())
     file.read(bytes, 0, bytes.length, 0)
-    return await wasm.compile(bytes)
+    return await wasm.compile(withLoopPolling(bytes))
   } finally {
     file.close()
   }

@@ -39,6 +39,8 @@ class ScriptStopped extends Error {
   override readonly name = 'ScriptStopped'
 }
 
+/** Some source text takes quadratic time to compile. This allows about 300 million loop iterations. */
+const compileTicksMax = 20_000
 const compileMode = Buffer.from('compile')
 const runMode = Buffer.from('run')
 const logLevels = ['debug', 'debug', 'info', 'warn'] as const
@@ -58,6 +60,7 @@ export class Scripts implements LuaHost {
   readonly #arguments = new Arguments()
   readonly #list = new Bytes()
   #bytes = 0
+  #compileTicksLeft = 0
   #machine: LuaMachine | undefined
   #run: Run | undefined
 
@@ -97,6 +100,7 @@ export class Scripts implements LuaHost {
     }
     const script = readScript(source.slice())
     this.#fill(script, [], compileMode)
+    this.#compileTicksLeft = compileTicksMax
     let fault: string | undefined
     this.#withMachine((machine) =>
       machine.run(this.#list, 0, (memory, start, end) => {
@@ -181,7 +185,7 @@ export class Scripts implements LuaHost {
   }
 
   log(level: number, text: string): void {
-    this.#log(logLevels[level] ?? 'info', `a script says: ${text}`)
+    this.#log(logLevels[level] ?? 'info', `script log: ${text}`)
   }
 
   useProtocol(version: 2 | 3): void {
@@ -194,15 +198,18 @@ export class Scripts implements LuaHost {
 
   tick(): void {
     const run = this.#run
-    if (run === undefined) return
+    if (run === undefined) {
+      if (--this.#compileTicksLeft > 0) return
+      throw new CommandError('ERR Error compiling script (new function): the script is too complex')
+    }
     if (--run.ticksLeft <= 0 || run.call.server.clock.monotonic() > run.endsAtMs) throw new ScriptStopped()
   }
 
   /** A machine that anything but Lua has left half-way is not used again. */
   #withMachine(use: (machine: LuaMachine) => void): void {
-    const machine = this.#machine ?? new LuaMachine(this.#module, this)
-    this.#machine = undefined
     try {
+      const machine = this.#machine ?? new LuaMachine(this.#module, this)
+      this.#machine = undefined
       use(machine)
       this.#machine = machine
     } catch (error) {
