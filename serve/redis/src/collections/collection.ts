@@ -5,17 +5,36 @@
  * committed nothing is written.
  */
 
+import { assert, MiB } from '@orbitkv/base'
 import { copyBytes, equalBytes, prefixEnd } from '@orbitkv/bytes'
-import type { Range, RecordView } from '@orbitkv/engine'
+import { defaultLimits, type Range, type RecordView } from '@orbitkv/engine'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError, wrongType } from '../protocol/command-error.ts'
 import type { Collections } from './collections.ts'
 import type { CompactLimits } from './compact-limits.ts'
 import type { Context } from './context.ts'
-import { elementHeadBytes, elementOrder, generationStart, orderStart } from './element-keys.ts'
-import { type Header, headerBytesList, headerBytesMax, headerBytesShort, readHeader, writeHeader } from './header.ts'
+import {
+  elementHeadBytes,
+  elementOrder,
+  generationStart,
+  memberBytesMax,
+  orderStart,
+  prefixBytes,
+  tailOrder,
+} from './element-keys.ts'
+import {
+  type Header,
+  headerBytesList,
+  headerBytesMax,
+  headerBytesShort,
+  readHeader,
+  unknownSize,
+  writeHeader,
+} from './header.ts'
 import { elementKeyspace, redisKeyspace } from './keyspaces.ts'
-import { nth } from './nth.ts'
+import { longMark, withWholeMembers } from './long-members.ts'
+import { PendingChanges } from './pending.ts'
+import { absent, elementSize, estimateSize } from './sizes.ts'
 
 /** What tags say: a string is 0. */
 export const hashTag = 1
@@ -30,11 +49,21 @@ export const flagLarge = 1
 export const flagNotIntegers = 2
 /** Of a list: its positions have gaps, so that the n-th item has to be looked for. */
 export const flagGaps = 4
+/** It may have members that are too long for a key. */
+const flagLongMembers = 8
+
+/** A new generation is written in batches of about this size. */
+const stagedBatchBytes = 4 * MiB
+/** Edits up to this size are written in place. The margin is for the header and for GC markers. */
+const editBytesMax = defaultLimits.batchBytesMax - MiB
+/** Smaller removals are not worth a new generation, which also restarts open scans. */
+const rebuildElementsMin = 1000
 
 const noBytes = new Uint8Array(0)
 
 export class Collection implements Header {
   flags = 0
+  sizeBytes = 0
   generation = 0
   length = 0
   head = 0
@@ -46,6 +75,10 @@ export class Collection implements Header {
   readonly #keyBytes: Uint8Array
   readonly #keyStart: number
   readonly #keyEnd: number
+  /** The change in size since the header was read. */
+  #growthBytes = 0
+  /** No stored header refers to this generation yet. */
+  #mayStage = false
 
   /** Its key is `key[start, end)`, which has to stay as it is while the collection is used. */
   constructor(collections: Collections, tag: number, key: Uint8Array, start: number, end: number) {
@@ -76,22 +109,121 @@ export class Collection implements Header {
     return this.get(member, 0, member.length) !== undefined
   }
 
-  put(member: Uint8Array, start: number, end: number, value: Uint8Array, valueStart: number, valueEnd: number): void {
+  /** A caller that knows the size of the old value, or that it is `absent`, saves a look-up by passing it. */
+  put(
+    member: Uint8Array,
+    start: number,
+    end: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    oldValueBytes: number = this.valueBytes(member, start, end),
+  ): void {
     const { keys, pending } = this.#collections
     keys.element(this.generation, member, start, end)
     pending.put(elementKeyspace, keys.bytes, 0, keys.end, value, valueStart, valueEnd)
+    if (end - start > memberBytesMax && oldValueBytes === absent) {
+      this.putOf(tailOrder, keys.digest(), member.subarray(start + prefixBytes, end))
+      this.flags |= flagLongMembers
+    }
+    this.#growthBytes += elementSize(end - start, valueEnd - valueStart) - elementSize(end - start, oldValueBytes)
+    this.#stageIfLarge()
   }
 
-  delete(member: Uint8Array, start: number, end: number): void {
+  delete(
+    member: Uint8Array,
+    start: number,
+    end: number,
+    oldValueBytes: number = this.valueBytes(member, start, end),
+  ): void {
     const { keys, pending } = this.#collections
     keys.element(this.generation, member, start, end)
     pending.delete(elementKeyspace, keys.bytes, 0, keys.end)
+    if (end - start > memberBytesMax) this.deleteOf(tailOrder, keys.digest())
+    this.#growthBytes -= elementSize(end - start, oldValueBytes)
+  }
+
+  /** The size of an element's value, or `absent`. */
+  valueBytes(member: Uint8Array, start: number, end: number): number {
+    return this.get(member, start, end)?.valueBytes ?? absent
+  }
+
+  /** Takes elements out of the length and the size without reading them. They count as of average size. */
+  forget(count: number): void {
+    if (this.sizeBytes !== unknownSize) {
+      this.#growthBytes -= Math.round(((this.sizeBytes + this.#growthBytes) * count) / this.length)
+    }
+    this.length -= count
+  }
+
+  /** Adds the records of another generation as they are. The caller sets the header fields. */
+  copyRecords(records: Iterable<RecordView>): void {
+    const { pending } = this.#collections
+    const prefix = generationStart(this.generation)
+    for (const { bytes, keyStart, keyBytes, valueStart, valueBytes } of records) {
+      const key = bytes.slice(keyStart, keyStart + keyBytes)
+      key.set(prefix)
+      pending.put(elementKeyspace, key, 0, keyBytes, bytes, valueStart, valueStart + valueBytes)
+      this.#stageIfLarge()
+    }
+  }
+
+  /** Whether to remove this many elements by `clear` and adding the others again, rather than one by one. */
+  prefersRebuild(removedCount: number): boolean {
+    return removedCount > rebuildElementsMin && removedCount > this.length - removedCount
+  }
+
+  /** Removes every element in O(1) and keeps the expiry. */
+  clear(): void {
+    this.startGeneration()
+    this.length = 0
+    this.sizeBytes = 0
+    this.#growthBytes = 0
+    this.flags &= ~(flagGaps | flagLongMembers)
+  }
+
+  /** Switches to an unused generation and hands the current one, if any, to the reaper. */
+  startGeneration(): void {
+    const collections = this.#collections
+    const key = [this.#keyBytes, this.#keyStart, this.#keyEnd] as const
+    if (this.generation !== 0) collections.discard(this.generation, this.expiresAt, ...key)
+    this.generation = collections.newGeneration()
+    collections.changeExpiry(this.generation, 0, this.expiresAt, ...key)
+    this.#mayStage = true
+  }
+
+  #stageIfLarge(): void {
+    if (this.#mayStage && this.#collections.pending.batchBytes > stagedBatchBytes) {
+      this.#mayStage = this.#collections.stage(this.generation)
+    }
+  }
+
+  /** Applies edits that exceed one batch by copying the edited collection to a new generation, which can be staged. */
+  #rewrite(): void {
+    const { pending } = this.#collections
+    const gte = generationStart(this.generation)
+    const lt = generationStart(this.generation + 1)
+    const edited = new PendingChanges(pending.base)
+    edited.write(pending.extract(elementKeyspace, gte))
+    this.startGeneration()
+    if (!this.isGone) this.copyRecords(edited.range(elementKeyspace, { gte, lt }))
+  }
+
+  #updateSize(): void {
+    if (this.sizeBytes === unknownSize) this.sizeBytes = estimateSize(this.#collections.pending, elementKeyspace, this)
+    else this.sizeBytes = this.length === 0 ? 0 : Math.max(0, this.sizeBytes + this.#growthBytes)
+    this.#growthBytes = 0
   }
 
   putScored(score: number, member: Uint8Array, start: number, end: number): void {
     const { keys, pending } = this.#collections
     keys.scored(this.generation, score, member, start, end)
-    pending.put(elementKeyspace, keys.bytes, 0, keys.end, noBytes, 0, 0)
+    // Only a member that was made to equal the prefix and digest of a long one can find its key taken.
+    if (end - start >= memberBytesMax && pending.get(elementKeyspace, keys.bytes, 0, keys.end) !== undefined) {
+      throw new CommandError('ERR the member has the same index key as another member with this score')
+    }
+    const value = end - start > memberBytesMax ? longMark : noBytes
+    pending.put(elementKeyspace, keys.bytes, 0, keys.end, value, 0, value.length)
   }
 
   deleteScored(score: number, member: Uint8Array, start: number, end: number): void {
@@ -141,7 +273,9 @@ export class Collection implements Header {
 
   /** Records in the order of their keys; those of an order, within bounds. Valid until the next step. */
   records(order: number = elementOrder, within: Range = {}): Iterable<RecordView> {
-    return this.#collections.pending.range(elementKeyspace, this.bounds(order, within))
+    const records = this.#collections.pending.range(elementKeyspace, this.bounds(order, within))
+    if ((this.flags & flagLongMembers) === 0) return records
+    return withWholeMembers(records, order, (digest) => this.getOf(tailOrder, digest))
   }
 
   /** The records of all orders, from a key on where one is given. */
@@ -171,9 +305,11 @@ export class Collection implements Header {
     return this.#collections.pending.count(elementKeyspace, this.bounds(order, within))
   }
 
-  /** The key of the n-th record of an order, from 0 on. */
-  nthKey(order: number, place: number): Uint8Array {
-    return nth(this, order, place)
+  /** The element at an index from 0, in key order. */
+  at(index: number, within: Range = {}): RecordView {
+    const [record] = this.records(elementOrder, { ...within, offset: index, limit: 1 })
+    assert(record !== undefined, 'a collection has as many elements as its header says')
+    return record
   }
 
   /** Whether it has no key: a stream without entries has one. */
@@ -199,11 +335,14 @@ export class Collection implements Header {
     const key = this.#keyBytes
     const start = this.#keyStart
     const end = this.#keyEnd
+    // A stream's GC markers name its generation, so it cannot be rewritten.
+    if (pending.batchBytes > editBytesMax && this.tag !== streamTag) this.#rewrite()
     if (this.isGone) {
       pending.delete(redisKeyspace, key, start, end)
       this.#collections.forgetExpiry(this.generation, this.expiresAt)
       return
     }
+    this.#updateSize()
     const bytes = writeHeader(this)
     pending.put(redisKeyspace, key, start, end, bytes, 0, headerBytesOf(this.tag), this.tag, this.expiresAt)
   }
@@ -254,7 +393,7 @@ export function newCollection(
   end: number = key.length,
 ): Collection {
   const collection = new Collection(collections, tag, key, start, end)
-  collection.generation = collections.newGeneration()
+  collection.startGeneration()
   collections.lastGeneration = collection.generation
   return collection
 }

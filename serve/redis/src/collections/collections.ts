@@ -13,9 +13,9 @@ import { decodeText, encodeText } from '@orbitkv/bytes'
 import { copyValue, putChange, type RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import type { CompactLimits } from './compact-limits.ts'
-import { ElementKey } from './element-keys.ts'
+import { ElementKey, generationStart } from './element-keys.ts'
 import { type Grave, graveKey, groupAt, remainsAt } from './graves.ts'
-import { type Header, readHeader } from './header.ts'
+import { type Header, type HeaderBytes, readHeader } from './header.ts'
 import { elementKeyspace, generationKeyspace, graveKeyspace, redisKeyspace, stringTag } from './keyspaces.ts'
 import { PendingChanges } from './pending.ts'
 
@@ -65,12 +65,30 @@ export class Collections {
   /** What the record of a key at `key[start, end)` leaves behind when it goes, or is put anew: nothing if it is a string. */
   bury(record: RecordView, key: Uint8Array, start: number, end: number): void {
     if (record.tag === stringTag) return
-    const { expiresAt } = record
-    const { generation } = headerOf(record)
-    if (expiresAt !== 0) this.#removeGrave({ at: expiresAt, generation })
-    this.#addGrave({ at: 0, generation }, key, start, end)
+    this.discard(headerOf(record).generation, record.expiresAt, key, start, end)
     // Who waits for entries of a group is told that it is gone.
     this.onReady(key, start, end)
+  }
+
+  /** Hands the elements of a generation to the reaper. */
+  discard(generation: number, expiresAt: number, key: Uint8Array, start: number, end: number): void {
+    this.forgetExpiry(generation, expiresAt)
+    this.#addGrave({ at: 0, generation }, key, start, end)
+  }
+
+  /**
+   * Writes the pending elements of a new generation ahead of the command's batch, so that a result can be larger than
+   * a batch. They are unreachable until that batch writes the header and removes their GC marker; if it never does, the
+   * reaper deletes them. Returns false if the running transaction has flushed the database, which would delete them.
+   */
+  stage(generation: number): boolean {
+    const marker = graveKey({ at: 0, generation })
+    this.#owner.write([putChange(graveKeyspace, marker, markKey)])
+    this.onGrave(0)
+    if (this.pending.base.get(graveKeyspace, marker, 0, marker.length) === undefined) return false
+    this.#owner.write(this.pending.extract(elementKeyspace, generationStart(generation)))
+    this.#removeGrave({ at: 0, generation })
+    return true
   }
 
   /** As `bury` for whatever stands under a key. */
@@ -103,6 +121,8 @@ export class Collections {
   /** A collection is under another key now: what its graves say follows it. */
   noteMove(generation: number, expiresAt: number, key: Uint8Array, start: number, end: number): void {
     this.changeExpiry(generation, expiresAt, expiresAt, key, start, end)
+    // The old key may be evicted before a transaction commits; its GC marker must not outlive the move.
+    this.#removeGrave({ at: 0, generation })
     const remains = graveKey({ at: remainsAt, generation })
     const hasRemains = this.pending.get(graveKeyspace, remains, 0, remains.length) !== undefined
     if (hasRemains) this.noteRemains(generation, key, start, end)
@@ -125,10 +145,10 @@ function readMark(owner: Owner): number {
   return record === undefined ? 0 : Number(decodeText(copyValue(record)))
 }
 
-const scratch: Header = { flags: 0, generation: 0, length: 0, head: 0, tail: 0, state: new Uint8Array(0) }
+const scratch: Header = { flags: 0, sizeBytes: 0, generation: 0, length: 0, head: 0, tail: 0, state: new Uint8Array(0) }
 
 /** The header in a record, valid until the next call. */
-export function headerOf(record: RecordView): Readonly<Header> {
+export function headerOf(record: HeaderBytes): Readonly<Header> {
   readHeader(record, scratch)
   return scratch
 }

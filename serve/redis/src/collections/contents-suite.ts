@@ -12,7 +12,7 @@ import type { Owner } from '@orbitkv/store'
 import * as text from '../protocol/text.ts'
 import { sortedSetTag, streamTag } from './collection.ts'
 import { headerOf } from './collections.ts'
-import { elementOrder, generationBytes, groupOrder, readScore, scoreOrder } from './element-keys.ts'
+import { elementOrder, generationBytes, groupOrder, memberBytesMax, readScore, scoreOrder } from './element-keys.ts'
 import { databaseCount, databasesKeyspace, elementKeyspace, keyspaceAt, redisKeyspace, stringTag } from './keyspaces.ts'
 import { readState } from './stream.ts'
 import { groupHead, headBytesAt, splitName } from './stream-group-names.ts'
@@ -108,7 +108,9 @@ function headsOf(elements: readonly Element[]): Set<unknown> {
 /** Each member of a sorted set is there by its name and by its score. */
 function assertScores(byName: readonly Element[], byScore: readonly Element[], name: string): void {
   const scores = byScore.map(({ member }) => `${member.slice(8)} ${readScore(Buffer.from(member, 'latin1'), 0)}`)
-  const named = byName.map(({ member, value }) => `${member} ${Buffer.from(value, 'latin1').readDoubleLE(0)}`)
+  const named = byName.map(
+    ({ member, value }) => `${member.slice(0, memberBytesMax)} ${Buffer.from(value, 'latin1').readDoubleLE(0)}`,
+  )
   assert.deepEqual(scores.sort(), named.sort(), `${name}: members by their score`)
 }
 

@@ -4,9 +4,11 @@
  *   0 u64 generation | 8 u8 order | 9.. what tells elements apart      (big-endian, so that bytes sort as numbers)
  *
  * `order` is 0 for the elements themselves: a field, a member, the position of an item, the id of an entry; 1 for the
- * members of a sorted set by their score, which is 8 bytes ahead of the member; 2 to 5 for the groups of a stream.
+ * members of a sorted set by their score, which is 8 bytes ahead of the member; 2 to 5 for the groups of a stream;
+ * 6 for the tails of long members. Spec: docs/formats/redis-collections-v2.md
  */
 
+import { createHash } from 'node:crypto'
 import { copyBytes } from '@orbitkv/bytes'
 import { userKeyBytesMax } from '@orbitkv/engine'
 import { CommandError } from '../protocol/command-error.ts'
@@ -15,15 +17,19 @@ export const elementOrder = 0
 export const scoreOrder = 1
 /** Of a stream: the first of those of its groups. */
 export const groupOrder = 2
-/** None is higher. */
+/** The highest order of a stream. */
 export const orderMax = 5
+export const tailOrder = 6
+export const digestBytes = 32
 export const generationBytes = 8
 /** What comes ahead of a field, a member or a position. */
 export const elementHeadBytes = generationBytes + 1
 /** What comes ahead of the member where it is kept by its score. */
 export const scoreHeadBytes = elementHeadBytes + 8
-/** The longest field or member. */
+/** The longest member that a key holds whole. */
 export const memberBytesMax = userKeyBytesMax - scoreHeadBytes
+/** Of a longer member a key holds this many bytes and a digest. */
+export const prefixBytes = memberBytesMax - digestBytes
 
 /** Keys of elements, the last not included; undefined: to the end of all. */
 export interface Span {
@@ -39,25 +45,38 @@ export class ElementKey {
 
   /** The key of a field or member. */
   element(generation: number, member: Uint8Array, start: number, end: number, order: number = elementOrder): this {
-    assertMemberFits(end - start)
+    if (order !== elementOrder) assertFitsKey(end - start, 'stream group or consumer name')
     this.#head(generation, order)
-    copyBytes(this.bytes, elementHeadBytes, member, start, end)
-    this.end = elementHeadBytes + end - start
+    this.#member(elementHeadBytes, member, start, end)
+    // One more byte makes the key longer than that of any short member.
+    if (end - start > memberBytesMax) this.bytes[this.end++] = 0
     return this
   }
 
   /** The key of a member by its score. */
   scored(generation: number, score: number, member: Uint8Array, start: number, end: number): this {
-    assertMemberFits(end - start)
     this.#head(generation, scoreOrder)
     writeScore(this.#view, elementHeadBytes, score)
-    copyBytes(this.bytes, scoreHeadBytes, member, start, end)
-    this.end = scoreHeadBytes + end - start
+    this.#member(scoreHeadBytes, member, start, end)
     return this
   }
 
   copy(): Uint8Array {
     return this.bytes.slice(0, this.end)
+  }
+
+  /** The digest in the element key of a long member. */
+  digest(): Uint8Array {
+    return this.bytes.slice(elementHeadBytes + prefixBytes, elementHeadBytes + memberBytesMax)
+  }
+
+  #member(offset: number, member: Uint8Array, start: number, end: number): void {
+    const inlineEnd = end - start > memberBytesMax ? start + prefixBytes : end
+    copyBytes(this.bytes, offset, member, start, inlineEnd)
+    this.end = offset + inlineEnd - start
+    if (inlineEnd === end) return
+    this.bytes.set(createHash('sha256').update(member.subarray(start, end)).digest(), this.end)
+    this.end += digestBytes
   }
 
   #head(generation: number, order: number): void {
@@ -67,9 +86,9 @@ export class ElementKey {
   }
 }
 
-function assertMemberFits(memberBytes: number): void {
+export function assertFitsKey(memberBytes: number, what: string): void {
   if (memberBytes <= memberBytesMax) return
-  throw new CommandError(`ERR a field or member of ${memberBytes} bytes is too long: at most ${memberBytesMax}`)
+  throw new CommandError(`ERR a ${what} of ${memberBytes} bytes is too long: at most ${memberBytesMax}`)
 }
 
 const firstKey = new ElementKey()

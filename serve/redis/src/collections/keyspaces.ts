@@ -1,6 +1,6 @@
 /**
  * Keyspaces of the Redis front beside the one of its keys: what users see as one key with a collection under it is a
- * header there, and its elements here. Layouts: docs/decisions/redis-types.md
+ * header there, and its elements here. Layouts: docs/formats/redis-collections-v2.md
  *
  * Database 0 has the numbers below. Every other has four of its own, so that to empty one is a record for each of them.
  */

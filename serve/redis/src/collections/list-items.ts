@@ -3,14 +3,15 @@
  * those of the first and the last item, so that a push takes the next number and an item is found by its place in the
  * list without a search. An item that is put between two others gets the number of the one before it and one or more
  * digits of 6 bytes more, as in a fraction; from then on, and once an item in the middle is gone, the header's flag
- * for gaps says that places have to be counted.
+ * for gaps says that places have to be counted, and `head` and `tail` are only bounds.
  */
 
 import { assert } from '@orbitkv/base'
-import { copyValue, type Range, type RecordView } from '@orbitkv/engine'
+import { copyValue, type RecordView } from '@orbitkv/engine'
 import { type Collection, flagGaps, memberOf } from './collection.ts'
 import type { Context } from './context.ts'
-import { elementHeadBytes, elementOrder } from './element-keys.ts'
+import { assertFitsKey, elementOrder } from './element-keys.ts'
+import { absent } from './sizes.ts'
 
 /** Where a list begins, so that it can grow to both sides. */
 const firstPosition = 2 ** 52
@@ -31,13 +32,6 @@ function wholePosition(position: number): Uint8Array {
   return wholeKey
 }
 
-/** The whole number of the position in a record's key. */
-function wholeOf({ bytes, keyStart }: RecordView): number {
-  let whole = 0
-  for (let i = 0; i < wholeBytes; i++) whole = whole * 256 + (bytes[keyStart + elementHeadBytes + i] as number)
-  return whole
-}
-
 /** Adds `bytes[start, end)` at an end; the header is to be saved. */
 export function pushItem(list: Collection, atHead: boolean, bytes: Uint8Array, start: number, end: number): void {
   if (list.length === 0) {
@@ -45,70 +39,55 @@ export function pushItem(list: Collection, atHead: boolean, bytes: Uint8Array, s
     list.tail = firstPosition
   } else if (atHead) list.head--
   else list.tail++
-  list.put(wholePosition(atHead ? list.head : list.tail), 0, wholeBytes, bytes, start, end)
+  list.put(wholePosition(atHead ? list.head : list.tail), 0, wholeBytes, bytes, start, end, absent)
   list.length++
 }
 
 /** Takes the item at an end; the header is to be saved. */
 export function popItem(list: Collection, atHead: boolean): Uint8Array {
   assert(list.length > 0, 'an item is popped from a list that has one')
-  if ((list.flags & flagGaps) !== 0) return popCounted(list, atHead)
+  if ((list.flags & flagGaps) !== 0) return popMany(list, atHead, 1)[0] as Uint8Array
   const position = wholePosition(atHead ? list.head : list.tail)
   const record = list.get(position, 0, wholeBytes)
   assert(record !== undefined, 'an item is where the header says')
   const value = copyValue(record)
-  list.delete(position, 0, wholeBytes)
+  list.delete(position, 0, wholeBytes, value.length)
   if (atHead) list.head++
   else list.tail--
   list.length--
   return value
 }
 
-function popCounted(list: Collection, atHead: boolean): Uint8Array {
-  for (const record of list.records(elementOrder, { ...itemBounds(list), reverse: !atHead, limit: 1 })) {
-    const value = copyValue(record)
-    removeItem(list, memberOf(record))
-    settleEnds(list)
-    return value
+/** Takes `count` items from one end; the header is to be saved. */
+export function popMany(list: Collection, atHead: boolean, count: number): Uint8Array[] {
+  if (count === 0) return []
+  if ((list.flags & flagGaps) === 0) return Array.from({ length: count }, () => popItem(list, atHead))
+  const items: Uint8Array[] = []
+  const positions: Uint8Array[] = []
+  for (const record of list.records(elementOrder, { reverse: !atHead, limit: count })) {
+    items.push(copyValue(record))
+    positions.push(memberOf(record))
   }
-  throw new Error('a list has an item at its end')
+  for (const position of positions) removeItem(list, position)
+  return items
 }
 
-/** Deletes an item anywhere; `settleEnds` is to be called after the last. */
+/** Deletes an item anywhere. */
 export function removeItem(list: Collection, position: Uint8Array): void {
   list.delete(position, 0, position.length)
   list.length--
   list.flags |= flagGaps
 }
 
-/** Finds the ends again after items were removed. */
-export function settleEnds(list: Collection): void {
-  if (list.length === 0) return
-  const bounds = itemBounds(list)
-  for (const record of list.records(elementOrder, { ...bounds, limit: 1 })) list.head = wholeOf(record)
-  for (const record of list.records(elementOrder, { ...bounds, reverse: true, limit: 1 })) list.tail = wholeOf(record)
+/** At most `limit` items from an index on. Each is valid until the next step. */
+export function itemsFrom(list: Collection, index: number, limit: number): Iterable<RecordView> {
+  if ((list.flags & flagGaps) !== 0) return list.records(elementOrder, { offset: index, limit })
+  return list.records(elementOrder, { gte: list.elementKey(wholePosition(list.head + index)), limit })
 }
 
-/** Begins at the first item, so that no step is wasted on what was popped before it. */
-function itemBounds(list: Collection): Range {
-  return { gte: list.elementKey(wholePosition(list.head)) }
-}
-
-/** Items from a place on, in a direction. Valid until the next step. */
-export function itemsFrom(list: Collection, place: number, isReverse: boolean, limit: number): Iterable<RecordView> {
-  const key = itemKey(list, place)
-  return list.records(elementOrder, { ...(isReverse ? { lte: key } : { gte: key }), reverse: isReverse, limit })
-}
-
-/** The key of the item at a place from 0 on. */
-function itemKey(list: Collection, place: number): Uint8Array {
-  if ((list.flags & flagGaps) !== 0) return list.nthKey(elementOrder, place)
-  return list.elementKey(wholePosition(list.head + place))
-}
-
-/** The position of the item at a place; of the caller's own. */
-export function positionAt(list: Collection, place: number): Uint8Array {
-  return itemKey(list, place).slice(elementHeadBytes)
+/** A copy of the position of the item at an index. */
+export function positionAt(list: Collection, index: number): Uint8Array {
+  return (list.flags & flagGaps) !== 0 ? memberOf(list.at(index)) : wholePosition(list.head + index).slice()
 }
 
 /**
@@ -126,6 +105,7 @@ export function positionBetween(lower: Uint8Array, upper: Uint8Array, nearLower:
     if (high - low > 1) {
       const step = Math.min(digitStep, Math.floor((high - low) / 2))
       addDigit(position, nearLower ? low + step : high - step)
+      assertFitsKey(position.length, 'list position')
       return Uint8Array.from(position)
     }
     addDigit(position, low)

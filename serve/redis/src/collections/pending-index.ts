@@ -1,117 +1,208 @@
 /**
- * Pending changes in the order of their keys, for ranges that go over them and over what is stored (pending.ts).
+ * The pending changes of one keyspace in key order, merged with the stored records beneath them.
  *
- * Changes are sorted only when a range asks, and then merged into those sorted before, so that a command that makes
- * many changes and reads no range pays nothing.
+ * A treap in which each subtree knows by how much it changes the number of keys. Count, select and stepping over a run
+ * of deletes are therefore logarithmic, so a script does not slow down as its own writes pile up. Those sums need
+ * look-ups in the store and are computed on first use.
  */
 
-import { compareBytes } from '@orbitkv/bytes'
-import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
+import { Random } from '@orbitkv/base'
+import { compareBytes, compareKeys, keyAfter } from '@orbitkv/bytes'
+import type { Change, Range, RecordView } from '@orbitkv/engine'
+
+/** The records beneath the changes. */
+export interface Stored {
+  has(key: Uint8Array): boolean
+  count(range: Range): number
+  range(range: Range): Iterable<RecordView>
+}
+
+interface Node {
+  readonly key: Uint8Array
+  readonly change: Change
+  readonly priority: number
+  left: Node | undefined
+  right: Node | undefined
+  isStored: boolean | undefined
+  /** Keys added minus keys deleted in this subtree. */
+  growth: number | undefined
+}
+
+/** A half-open interval of keys and a direction. */
+interface Bounds {
+  readonly gte: Uint8Array
+  readonly lt?: Uint8Array
+  readonly reverse: boolean
+}
+
+/** A scan that has met this many deletes in a row seeks past the rest of the run. */
+const deletesWalkedMax = 16
+const firstKey = new Uint8Array(0)
+const priorities = new Random(1)
 
 export class PendingIndex {
-  /** Changes in the order of their making, which their owner adds to. */
-  readonly #changes: readonly Change[]
-  /** How many of them are in `#added` or `#sorted`. */
-  #taken = 0
-  readonly #added = new Map<Keyspace, Change[]>()
-  readonly #sorted = new Map<Keyspace, readonly Change[]>()
+  readonly #stored: Stored
+  #root: Node | undefined
+  /** Noted but not yet in the tree. */
+  readonly #queue: Change[] = []
 
-  constructor(changes: readonly Change[]) {
-    this.#changes = changes
+  constructor(stored: Stored) {
+    this.#stored = stored
   }
 
-  /** The changes are made anew. */
-  clear(): void {
-    if (this.#taken === 0) return
-    this.#taken = 0
-    this.#added.clear()
-    this.#sorted.clear()
+  /** Notes a new change, or that a known one has changed its kind. */
+  note(change: Change): void {
+    this.#queue.push(change)
   }
 
-  /** Changes whose keys are in the range, in its order; deletes included. */
-  within(keyspace: Keyspace, { gt, gte, lt, lte, reverse }: Range): readonly Change[] {
-    const sorted = this.#sort(keyspace)
-    if (sorted.length === 0) return sorted
-    const low = gt ?? gte
-    const high = lt ?? lte
-    const first = low === undefined ? 0 : placeOf(sorted, low, gt !== undefined)
-    const end = high === undefined ? sorted.length : placeOf(sorted, high, lt === undefined)
-    const found = first === 0 && end === sorted.length ? sorted : sorted.slice(first, Math.max(first, end))
-    return reverse === true ? found.toReversed() : found
+  count(range: Range): number {
+    this.#update()
+    const bounds = boundsOf(range)
+    return this.#first(bounds) === undefined ? this.#stored.count(range) : this.#count(bounds)
   }
 
-  #take(): void {
-    for (; this.#taken < this.#changes.length; this.#taken++) {
-      const change = this.#changes[this.#taken] as Change
-      const added = this.#added.get(change.keyspace)
-      if (added === undefined) this.#added.set(change.keyspace, [change])
-      else added.push(change)
+  /** Stored records and pending puts in the order of the range. The caller applies `limit`. */
+  *range(range: Range): Iterable<RecordView | Change> {
+    this.#update()
+    let bounds: Bounds | undefined = boundsOf(range)
+    let offset = range.offset ?? 0
+    if (offset > 0) [bounds, offset] = this.#seek(bounds, offset)
+    while (bounds !== undefined) {
+      const rest: Bounds | undefined = yield* this.#merge(bounds, offset)
+      bounds = rest && this.#seek(rest, 0)[0]
+      offset = 0
     }
   }
 
-  #sort(keyspace: Keyspace): readonly Change[] {
-    this.#take()
-    const before = this.#sorted.get(keyspace) ?? []
-    const added = this.#added.get(keyspace)
-    if (added === undefined || added.length === 0) return before
-    this.#added.delete(keyspace)
-    const sorted = merge(before, added.sort(compareChanges))
-    this.#sorted.set(keyspace, sorted)
-    return sorted
-  }
-}
-
-/** What is stored and what is pending, one sequence in order; of the same key only the change. */
-export function* mergeRanges(
-  records: Iterable<RecordView>,
-  changes: readonly Change[],
-  isReverse: boolean,
-): Iterable<RecordView | Change> {
-  let place = 0
-  for (const record of records) {
-    let isReplaced = false
-    for (; place < changes.length; place++) {
-      const change = changes[place] as Change
-      const order = compareToRecord(change, record)
-      if (isReverse ? order < 0 : order > 0) break
-      isReplaced ||= order === 0
-      yield change
+  /** Merges until the end, or until a long run of deletes; then it returns the bounds that are left. */
+  *#merge(bounds: Bounds, offset: number): Generator<RecordView | Change, Bounds | undefined> {
+    const records = this.#stored.range({ ...bounds, offset })[Symbol.iterator]()
+    const direction = bounds.reverse ? -1 : 1
+    let node = this.#first(bounds)
+    let deletes = 0
+    try {
+      for (let step = records.next(); node !== undefined || !step.done; ) {
+        const order = node === undefined ? 1 : step.done ? -1 : direction * compareToRecord(node.key, step.value)
+        if (node === undefined || order > 0) {
+          deletes = 0
+          yield step.value
+        } else {
+          const rest = after(bounds, node.key)
+          if (node.change.kind === 'put') {
+            deletes = 0
+            yield node.change
+          } else if (++deletes > deletesWalkedMax) return rest
+          node = this.#first(rest)
+        }
+        if (order >= 0) step = records.next()
+      }
+      return undefined
+    } finally {
+      records.return?.()
     }
-    if (!isReplaced) yield record
   }
-  for (; place < changes.length; place++) yield changes[place] as Change
-}
 
-function compareToRecord(change: Change, { bytes, keyStart, keyBytes }: RecordView): number {
-  return compareBytes(change.key, change.keyStart, change.keyEnd, bytes, keyStart, keyStart + keyBytes)
-}
-
-function compareChanges(a: Change, b: Change): number {
-  return compareBytes(a.key, a.keyStart, a.keyEnd, b.key, b.keyStart, b.keyEnd)
-}
-
-/** How many of the sorted changes lie before a key, itself included where asked. */
-function placeOf(sorted: readonly Change[], key: Uint8Array, isIncluded: boolean): number {
-  let low = 0
-  let high = sorted.length
-  while (low < high) {
-    const middle = (low + high) >> 1
-    const change = sorted[middle] as Change
-    const order = compareBytes(change.key, change.keyStart, change.keyEnd, key, 0, key.length)
-    if (order < 0 || (isIncluded && order === 0)) low = middle + 1
-    else high = middle
+  /** Moves past every change ahead of the live key at `offset`. The offset that is left skips stored records only. */
+  #seek(bounds: Bounds, offset: number): [Bounds, number] {
+    let found: [Bounds, number] = [bounds, offset]
+    for (let node = this.#root; node !== undefined; ) {
+      let side = sideOf(node.key, bounds)
+      if (side === 0) {
+        const passed = this.#count(through(bounds, node.key))
+        if (passed <= offset) found = [after(bounds, node.key), offset - passed]
+        side = passed <= offset === bounds.reverse ? 1 : -1
+      }
+      node = side > 0 ? node.left : node.right
+    }
+    return found
   }
-  return low
+
+  #first(bounds: Bounds): Node | undefined {
+    let found: Node | undefined
+    for (let node = this.#root; node !== undefined; ) {
+      const side = sideOf(node.key, bounds)
+      if (side === 0) found = node
+      node = side > 0 || (side === 0 && !bounds.reverse) ? node.left : node.right
+    }
+    return found
+  }
+
+  #count(bounds: Bounds): number {
+    const upToEnd = bounds.lt === undefined ? this.#growth(this.#root) : this.#growthBefore(bounds.lt)
+    return this.#stored.count(bounds) + upToEnd - this.#growthBefore(bounds.gte)
+  }
+
+  #growthBefore(key: Uint8Array): number {
+    let growth = 0
+    for (let node = this.#root; node !== undefined; ) {
+      const isBefore = compareKeys(node.key, key) < 0
+      if (isBefore) growth += this.#growth(node) - this.#growth(node.right)
+      node = isBefore ? node.right : node.left
+    }
+    return growth
+  }
+
+  #growth(node: Node | undefined): number {
+    if (node === undefined) return 0
+    if (node.growth === undefined) {
+      node.isStored ??= this.#stored.has(node.key)
+      const own = Number(node.change.kind === 'put') - Number(node.isStored)
+      node.growth = own + this.#growth(node.left) + this.#growth(node.right)
+    }
+    return node.growth
+  }
+
+  #update(): void {
+    for (const change of this.#queue) {
+      this.#root = insert(this.#root, change.key.subarray(change.keyStart, change.keyEnd), change)
+    }
+    this.#queue.length = 0
+  }
 }
 
-function merge(a: readonly Change[], b: readonly Change[]): readonly Change[] {
-  if (a.length === 0) return b
-  const merged: Change[] = []
-  let placeB = 0
-  for (const change of a) {
-    while (placeB < b.length && compareChanges(b[placeB] as Change, change) < 0) merged.push(b[placeB++] as Change)
-    merged.push(change)
+/** Returns the new root of the subtree. The sums along the path are invalidated. */
+function insert(node: Node | undefined, key: Uint8Array, change: Change): Node {
+  if (node === undefined) {
+    const priority = priorities.below(2 ** 30)
+    return { key, change, priority, left: undefined, right: undefined, isStored: undefined, growth: undefined }
   }
-  while (placeB < b.length) merged.push(b[placeB++] as Change)
-  return merged
+  node.growth = undefined
+  const order = compareKeys(key, node.key)
+  if (order === 0) return node
+  const child = insert(order < 0 ? node.left : node.right, key, change)
+  const rotates = child.priority > node.priority
+  if (order < 0) {
+    node.left = rotates ? child.right : child
+    if (rotates) child.right = node
+  } else {
+    node.right = rotates ? child.left : child
+    if (rotates) child.left = node
+  }
+  return rotates ? child : node
+}
+
+function boundsOf({ gt, gte = firstKey, lt, lte, reverse = false }: Range): Bounds {
+  const first = gt === undefined ? gte : keyAfter(gt)
+  const end = lt ?? (lte && keyAfter(lte))
+  return end === undefined ? { gte: first, reverse } : { gte: first, lt: end, reverse }
+}
+
+/** The part of the bounds that a scan reaches after a key. */
+function after(bounds: Bounds, key: Uint8Array): Bounds {
+  return bounds.reverse ? { ...bounds, lt: key } : { ...bounds, gte: keyAfter(key) }
+}
+
+/** The part of the bounds that a scan covers up to and including a key. */
+function through(bounds: Bounds, key: Uint8Array): Bounds {
+  return bounds.reverse ? { ...bounds, gte: key } : { ...bounds, lt: keyAfter(key) }
+}
+
+/** -1 for a key below the bounds, 1 above, 0 within. */
+function sideOf(key: Uint8Array, { gte, lt }: Bounds): number {
+  if (compareKeys(key, gte) < 0) return -1
+  return lt !== undefined && compareKeys(key, lt) >= 0 ? 1 : 0
+}
+
+function compareToRecord(key: Uint8Array, { bytes, keyStart, keyBytes }: RecordView): number {
+  return compareBytes(key, 0, key.length, bytes, keyStart, keyStart + keyBytes)
 }

@@ -1,5 +1,5 @@
 /**
- * Changes that are not written yet, seen as if they were: an owner's door over another one.
+ * Changes that are not written yet, seen as if they were: an Owner layered over another.
  *
  * A command on a collection makes its changes here, element by element, reads what it has made, and then writes all as
  * one batch, so that a crash leaves all of it or nothing. A transaction does the same over the store, with its commands'
@@ -14,7 +14,7 @@ import { compareBytes, copyBytes } from '@orbitkv/bytes'
 import { Change, deleteRangeChange, type Keyspace, type Range, type RecordView } from '@orbitkv/engine'
 import type { Durability, Owner } from '@orbitkv/store'
 import { latin1 } from '../protocol/text.ts'
-import { mergeRanges, PendingIndex } from './pending-index.ts'
+import { PendingIndex, type Stored } from './pending-index.ts'
 import { PendingRecord } from './pending-record.ts'
 
 /** Up to so many are searched one after the other; more by their text. */
@@ -25,6 +25,9 @@ const nothing = new Uint8Array(0)
 /** What one command leaves for the next: memory for keys and values, and so many changes. */
 const sharedBytes = 16 * 1024
 const sparesMax = 64
+/** An upper bound for a record's header and padding in the log. */
+const recordOverheadBytes = 64
+const nothingStored: Stored = { has: () => false, count: () => 0, range: () => [] }
 
 export class PendingChanges implements Owner {
   /** The owner that all is read from and written to. */
@@ -32,11 +35,12 @@ export class PendingChanges implements Owner {
   readonly #changes: Change[] = []
   readonly #byText = new Map<string, Change>()
   readonly #emptied = new Set<Keyspace>()
-  readonly #index = new PendingIndex(this.#changes)
+  readonly #indexes = new Map<Keyspace, PendingIndex>()
   readonly #record: PendingRecord
   readonly #spares: Change[] = []
   #bytes = new Uint8Array(sharedBytes)
   #bytesUsed = 0
+  #copiedBytes = 0
 
   constructor(base: Owner) {
     this.base = base
@@ -47,7 +51,12 @@ export class PendingChanges implements Owner {
     return this.#changes.length + this.#emptied.size
   }
 
-  // ---- the owner's door
+  /** An upper bound for the size of the batch that `commit` would write. */
+  get batchBytes(): number {
+    return this.#copiedBytes + this.#changes.length * recordOverheadBytes
+  }
+
+  // ---- Owner
 
   beginTurn(): void {
     this.base.beginTurn()
@@ -90,27 +99,33 @@ export class PendingChanges implements Owner {
   }
 
   *#merged(keyspace: Keyspace, range: Range): Iterable<RecordView> {
-    const { limit = Number.POSITIVE_INFINITY, ...bounds } = range
-    const below = this.#emptied.has(keyspace) ? [] : this.base.range(keyspace, bounds)
-    let left = limit
-    for (const entry of mergeRanges(below, this.#index.within(keyspace, bounds), bounds.reverse === true)) {
-      if (left <= 0) return
+    let left = range.limit ?? Number.POSITIVE_INFINITY
+    if (left <= 0) return
+    for (const entry of this.#indexOf(keyspace).range(range)) {
       const record = entry instanceof Change ? this.#seen(entry) : entry
       if (record === undefined) continue
       yield record
-      left--
+      if (--left <= 0) return
     }
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {
-    const isEmptied = this.#emptied.has(keyspace)
-    let count = isEmptied ? 0 : this.base.count(keyspace, range)
-    for (const { kind, key, keyStart, keyEnd } of this.#index.within(keyspace, range)) {
-      const isBelow = !isEmptied && this.base.get(keyspace, key, keyStart, keyEnd) !== undefined
-      if (kind === 'put' && !isBelow) count++
-      else if (kind === 'delete' && isBelow) count--
+    return this.size === 0 ? this.base.count(keyspace, range) : this.#indexOf(keyspace).count(range)
+  }
+
+  /** Built on first use, so that a command that reads no range pays nothing for it. */
+  #indexOf(keyspace: Keyspace): PendingIndex {
+    const known = this.#indexes.get(keyspace)
+    if (known !== undefined) return known
+    const stored: Stored = {
+      has: (key) => this.base.get(keyspace, key, 0, key.length) !== undefined,
+      count: (range) => this.base.count(keyspace, range),
+      range: (range) => this.base.range(keyspace, range),
     }
-    return count
+    const index = new PendingIndex(this.#emptied.has(keyspace) ? nothingStored : stored)
+    for (const change of this.#changes) if (change.keyspace === keyspace) index.note(change)
+    this.#indexes.set(keyspace, index)
+    return index
   }
 
   random(keyspace: Keyspace): RecordView | undefined {
@@ -172,9 +187,25 @@ export class PendingChanges implements Owner {
   /** Deletes every key of a keyspace. */
   empty(keyspace: Keyspace): void {
     this.#emptied.add(keyspace)
-    const kept = this.#changes.filter((change) => change.keyspace !== keyspace)
+    this.extract(keyspace, nothing)
+  }
+
+  /** Removes and returns the changes whose keys start with a prefix. They are valid until `commit` or `drop`. */
+  extract(keyspace: Keyspace, prefix: Uint8Array): Change[] {
+    const all = this.#changes.slice()
+    const extracted: Change[] = []
     this.#forget()
-    for (const change of kept) this.#add(change)
+    for (const change of all) {
+      const { key, keyStart, keyEnd, valueStart, valueEnd } = change
+      const prefixEnd = Math.min(keyEnd, keyStart + prefix.length)
+      if (change.keyspace === keyspace && compareBytes(key, keyStart, prefixEnd, prefix, 0, prefix.length) === 0) {
+        extracted.push(change)
+      } else {
+        this.#add(change)
+        this.#copiedBytes += keyEnd - keyStart + valueEnd - valueStart
+      }
+    }
+    return extracted
   }
 
   /** Writes everything as one batch, or as part of one (`mayJoin`, see `Owner.write`). Throws with nothing changed, and nothing left here. */
@@ -209,7 +240,8 @@ export class PendingChanges implements Owner {
   #forget(): void {
     this.#changes.length = 0
     if (this.#byText.size > 0) this.#byText.clear()
-    this.#index.clear()
+    if (this.#indexes.size > 0) this.#indexes.clear()
+    this.#copiedBytes = 0
   }
 
   #take(change: Change): void {
@@ -220,8 +252,12 @@ export class PendingChanges implements Owner {
 
   /** The change of a key, made where there is none. */
   #changeOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Change {
-    const known = this.#find(keyspace, key, start, end)
-    if (known !== undefined) return known
+    const change = this.#find(keyspace, key, start, end) ?? this.#newChange(keyspace, key, start, end)
+    if (this.#indexes.size > 0) this.#indexes.get(keyspace)?.note(change)
+    return change
+  }
+
+  #newChange(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Change {
     const change = this.#spares.pop() ?? new Change()
     change.keyspace = keyspace
     change.keyStart = this.#copy(key, start, end)
@@ -241,6 +277,7 @@ export class PendingChanges implements Owner {
     const at = this.#bytesUsed
     copyBytes(this.#bytes, at, source, start, end)
     this.#bytesUsed = at + bytes
+    this.#copiedBytes += bytes
     return at
   }
 

@@ -3,16 +3,13 @@
  * repeats, no count for one.
  */
 
-import { copyKey, type RecordView } from '@orbitkv/engine'
+import type { RecordView } from '@orbitkv/engine'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Collection } from './collection.ts'
 import type { Context } from './context.ts'
-import { elementOrder } from './element-keys.ts'
 
 /** Repeats that one command may ask for: each is found by itself. */
 const repeatsMax = 10_000_000
-/** From this part of a collection on it is walked through once, instead of one search for each place. */
-const walkFromPart = 1 / 64
 
 /** Places, from 0 on, in ascending order where they are different. */
 export function randomPlaces({ random }: Context, length: number, count: number | undefined): readonly number[] {
@@ -31,36 +28,6 @@ export function randomPlaces({ random }: Context, length: number, count: number 
   return [...chosen].sort((a, b) => a - b)
 }
 
-/** The elements at places; `use` may make changes, its record is valid until it does. */
-export function forEachPlace(
-  collection: Collection,
-  places: readonly number[],
-  use: (record: RecordView) => void,
-): void {
-  if (places.length <= 1 || places.length < collection.length * walkFromPart) {
-    for (const place of places) use(recordAt(collection, place))
-    return
-  }
-  // Once through, then in the order asked for.
-  const wanted = new Set(places)
-  const keys = new Map<number, Uint8Array>()
-  let place = 0
-  for (const record of collection.records()) {
-    if (wanted.has(place)) keys.set(place, copyKey(record))
-    place++
-  }
-  for (const each of places) use(recordWith(collection, keys.get(each) as Uint8Array))
-}
-
-function recordAt(collection: Collection, place: number): RecordView {
-  return recordWith(collection, collection.nthKey(elementOrder, place))
-}
-
-function recordWith(collection: Collection, key: Uint8Array): RecordView {
-  for (const record of collection.records(elementOrder, { gte: key, limit: 1 })) return record
-  throw new Error('an element that was found is there')
-}
-
 interface RandomReply {
   /** No count was given: one element, or null. */
   readonly isSingle: boolean
@@ -77,5 +44,5 @@ export function replyRandom(
 ): void {
   if (!isSingle) reply.array(isPaired && !reply.isVersion3 ? places.length * 2 : places.length)
   else if (collection === undefined) reply.null()
-  if (collection !== undefined) forEachPlace(collection, places, encode)
+  if (collection !== undefined) for (const place of places) encode(collection.at(place))
 }

@@ -9,6 +9,7 @@ import { assert } from '@orbitkv/base'
 import type { RecordView } from '@orbitkv/engine'
 import { type Collection, flagLarge, memberOf } from './collection.ts'
 import { readScore, scoreHeadBytes } from './element-keys.ts'
+import { absent } from './sizes.ts'
 
 const scoreBytes = new Uint8Array(8)
 const scoreView = new DataView(scoreBytes.buffer)
@@ -51,14 +52,14 @@ export function putScore(
   else set.length++
   // There is one zero, as by score (`writeScore`): which sign a member would show must not depend on who asks.
   scoreView.setFloat64(0, score === 0 ? 0 : score, true)
-  set.put(member, start, end, scoreBytes, 0, scoreBytes.length)
+  set.put(member, start, end, scoreBytes, 0, scoreBytes.length, old === undefined ? absent : scoreBytes.length)
   set.putScored(score, member, start, end)
   const { sortedSetBytes, sortedSetMembers } = set.compactLimits
   if (end - start > sortedSetBytes || set.length > sortedSetMembers) set.flags |= flagLarge
 }
 
 export function removeScored(set: Collection, { member, score }: Scored): void {
-  set.delete(member, 0, member.length)
+  set.delete(member, 0, member.length, scoreBytes.length)
   set.deleteScored(score, member, 0, member.length)
   set.length--
 }

@@ -21,7 +21,7 @@ import { type Collection, findCollection, newCollection, readCollection, streamT
 import type { Context } from './context.ts'
 import { elementHeadBytes, elementOrder, groupOrder, orderStart } from './element-keys.ts'
 import { streamStateBytes } from './header.ts'
-import { type Counted, nth } from './nth.ts'
+import { absent } from './sizes.ts'
 import { formatId, idBytes, idMax, idToBytes, readId, type StreamId, writeId } from './stream-ids.ts'
 
 /** Entries from one id to another, both included. */
@@ -62,7 +62,7 @@ export class Stream implements StreamState {
 
   /** Adds an entry behind all others, whose value is `value[0, end)`. */
   add(id: StreamId, value: Uint8Array, end: number): void {
-    this.collection.put(idToBytes(id), 0, idBytes, value, 0, end)
+    this.collection.put(idToBytes(id), 0, idBytes, value, 0, end, absent)
     if (this.collection.length === 0) this.firstId = id
     this.collection.length++
     this.entriesAdded++
@@ -82,21 +82,13 @@ export class Stream implements StreamState {
   /** Leaves the first `count` entries behind, however many they are. */
   cutOff(count: number): void {
     this.firstId = count === this.length ? 0n : this.#idAt(count)
-    this.collection.length -= count
+    this.collection.forget(count)
     this.collection.leaveRemains()
   }
 
-  /** The id of the entry at a place, from 0 on, found by counting. */
+  /** The id of the entry at a place, from 0 on. */
   #idAt(place: number): StreamId {
-    const { collection } = this
-    const remains = collection.count(elementOrder, { lt: firstKeyOf(collection, this.firstId) })
-    const counted: Counted = {
-      generation: collection.generation,
-      length: remains + this.length,
-      records: (order, within) => collection.records(order, within),
-      count: (order, within) => collection.count(order, within),
-    }
-    return readId(nth(counted, elementOrder, remains + place), elementHeadBytes)
+    return entryId(this.collection.at(place, { gte: firstKeyOf(this.collection, this.firstId) }))
   }
 
   /** Entries that were cut off and are still there. */

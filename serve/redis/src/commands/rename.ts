@@ -3,8 +3,7 @@
 import { copyValue, type RecordView } from '@orbitkv/engine'
 import { collectionIn, newCollection, streamTag } from '../collections/collection.ts'
 import { type Collections, headerOf } from '../collections/collections.ts'
-import { generationBytes } from '../collections/element-keys.ts'
-import { elementKeyspace, redisKeyspace, stringTag } from '../collections/keyspaces.ts'
+import { redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { streamRecords } from '../collections/stream-groups.ts'
 import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
 import { databaseAt } from '../core/read-arguments.ts'
@@ -60,7 +59,6 @@ export const renameCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for a string of N bytes, or N elements',
     summary: 'Copies a value to another key, with the time until when it lives.',
     syntax: 'source destination [DB destination-db] [REPLACE]',
-    difference: 'A collection of more than half a million elements is refused.',
     run: writing(copy),
   },
 ]
@@ -123,15 +121,9 @@ function copyCollection(call: Call, record: RecordView, key: Uint8Array, collect
   const target = newCollection({ collections }, key, source.tag)
   collections.buryKey(key, 0, key.length)
   const { generation } = target
-  const { flags, length, head, tail, state, expiresAt } = source
-  Object.assign(target, { flags, length, head, tail, state, expiresAt })
-  const prefix = target.elementKey(new Uint8Array(0)).subarray(0, generationBytes)
-  for (const element of source.tag === streamTag ? streamRecords(source) : source.everything()) {
-    const { bytes, keyStart, keyBytes, valueStart, valueBytes } = element
-    const elementKey = bytes.slice(keyStart, keyStart + keyBytes)
-    elementKey.set(prefix)
-    collections.pending.put(elementKeyspace, elementKey, 0, keyBytes, bytes, valueStart, valueStart + valueBytes)
-  }
+  const { flags, sizeBytes, length, head, tail, state, expiresAt } = source
+  Object.assign(target, { flags, sizeBytes, length, head, tail, state, expiresAt })
+  target.copyRecords(source.tag === streamTag ? streamRecords(source) : source.everything())
   if (expiresAt !== 0) collections.changeExpiry(generation, 0, expiresAt, key, 0, key.length)
   target.save()
 }

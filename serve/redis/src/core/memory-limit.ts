@@ -1,16 +1,17 @@
 /**
  * `maxmemory` and `maxmemory-policy`: the store's cache mode, by the names of Redis.
  *
- * What counts is what the store counts (docs/cache.md): keys and values of all databases and what is kept of each, and of a collection its key.
+ * What counts is what the store counts (docs/cache.md): the keys, values and collection elements of all databases.
  * While nothing more fits, since the policy is `noeviction` or nothing may go, commands that need room are refused.
  * With several shards each has its part of the bytes.
  */
 
 import type { Keyspace } from '@orbitkv/engine'
 import type { CacheSettings, Store } from '@orbitkv/store'
+import { collectionEviction } from '../collections/eviction.ts'
 import { databaseCount, keyspaceAt } from '../collections/keyspaces.ts'
 
-export type CachedStore = Pick<Store, 'changeCache' | 'isCacheFull'>
+export type CachedStore = Pick<Store, 'changeCache' | 'isCacheFull'> & Partial<Pick<Store, 'owner'>>
 
 const noEviction = 'noeviction'
 
@@ -18,6 +19,9 @@ const noEviction = 'noeviction'
 const keyspaces: readonly Keyspace[] = Array.from({ length: databaseCount }, (_, place) => keyspaceAt(place, 0))
 
 export class MemoryLimit {
+  /** Called with the place of a database from which a collection is being evicted. */
+  onGarbage: (place: number) => void = () => {}
+  readonly #composites: NonNullable<CacheSettings['composites']>
   readonly #store: CachedStore | undefined
   readonly #shardCount: number
   /** Of all shards; 0: no limit. */
@@ -27,6 +31,7 @@ export class MemoryLimit {
   /** `settings` are those that the store was opened with. */
   constructor(store: CachedStore | undefined, settings: CacheSettings | undefined, shardCount: number) {
     this.#store = store
+    this.#composites = collectionEviction(store?.owner, (place) => this.onGarbage(place))
     this.#shardCount = shardCount
     this.#bytesMax = (settings?.bytesMax ?? 0) * shardCount
     this.#policy = settings === undefined || settings.policy === 'none' ? noEviction : nameOf(settings)
@@ -81,7 +86,7 @@ export class MemoryLimit {
     const settings = policies.get(this.#policy) ?? { policy: 'none', keys: 'all' }
     // A part of no bytes would be no limit.
     const bytesMax = this.#bytesMax === 0 ? 0 : Math.max(1, Math.floor(this.#bytesMax / this.#shardCount))
-    return { ...settings, bytesMax, keyspaces }
+    return { ...settings, bytesMax, keyspaces, composites: this.#composites }
   }
 }
 

@@ -7,7 +7,7 @@
  *
  * What must hold: every key of its keyspaces whose newest record is a put has an entry, once all is counted; `bytes` is what
  * they take; its policy holds those that may go. Keys with a lease never go, since somebody keeps them alive, nor do those with a
- * tag, under which a server has more than their value.
+ * tag, unless `composites` describes them.
  */
 
 import { assert } from '@orbitkv/base'
@@ -29,6 +29,7 @@ import {
   type CacheSettings,
   type CacheStats,
   type CacheTotals,
+  type Composites,
   cachedBytes,
   evictedTag,
 } from './types.ts'
@@ -38,12 +39,16 @@ export interface CacheOptions {
   readonly policy: CachePolicy
   readonly keys: CacheKeys
   readonly keyspaces: readonly Keyspace[]
+  readonly composites?: Composites | undefined
   readonly randomUint32: RandomUint32
   /** Milliseconds since 1970. */
   readonly now: number
   /** Goes on with these, and keeps them up. */
   readonly totals: CacheTotals
 }
+
+/** The size of an entry has 32 bits. */
+const extraBytesMax = 4_000_000_000
 
 /** Reads that the policy hears of together. */
 const usedMax = 64
@@ -67,12 +72,13 @@ export function newCache(
   { clock, config, randomUint32 = realRandomUint32 }: CachedStore,
   totals: CacheTotals = { hits: 0, misses: 0, evictions: 0, refusals: 0 },
   keyspaces: readonly Keyspace[] = [defaultKeyspace],
+  composites?: Composites,
 ): Cache | undefined {
   const { cacheBytesMax: bytesMax, cachePolicy, cacheKeys } = config
   if (bytesMax === 0) return undefined
   const policy = cachePolicy as CachePolicy
   const keys = cacheKeys as CacheKeys
-  return new Cache({ bytesMax, policy, keys, keyspaces, randomUint32, now: clock.now(), totals })
+  return new Cache({ bytesMax, policy, keys, keyspaces, composites, randomUint32, now: clock.now(), totals })
 }
 
 export class Cache {
@@ -124,6 +130,10 @@ export class Cache {
     return this.#options.keyspaces
   }
 
+  get composites(): Composites | undefined {
+    return this.#options.composites
+  }
+
   /** Whether the keys of a keyspace count. */
   counts(keyspace: Keyspace): boolean {
     return this.#counted[keyspace] === 1
@@ -139,9 +149,9 @@ export class Cache {
   }
 
   /** Takes another cap; false where the rest of the settings asks for another cache. */
-  resize({ bytesMax, policy, keys, keyspaces = [defaultKeyspace] }: CacheSettings): boolean {
+  resize({ bytesMax, policy, keys, keyspaces = [defaultKeyspace], composites }: CacheSettings): boolean {
     if (bytesMax === 0 || policy !== this.#options.policy || keys !== this.#options.keys) return false
-    if (keyspaces.join() !== this.keyspaces.join()) return false
+    if (keyspaces.join() !== this.keyspaces.join() || composites !== this.composites) return false
     this.#bytesMax = bytesMax
     return true
   }
@@ -229,14 +239,14 @@ export class Cache {
     for (let i = 0; i < changes.length; i++) {
       const change = changes[i] as Change
       if (!this.counts(change.keyspace)) continue
-      const { kind, keyspace, key, keyStart, keyEnd, valueStart, valueEnd } = change
+      const { kind, keyspace, key, keyStart, keyEnd } = change
       if (kind === 'delete-range') {
         assert(isWhole(change), 'of a part of the keyspace its keys are told one by one')
         this.#clear(keyspace)
       } else if (kind === 'put') {
         const hash = hashOf(keyspace, key, keyStart, keyEnd)
         const entry = this.#entries.find(hash, key, keyStart, keyEnd, this.#numberOf(keyspace))
-        const bytes = cachedBytes(keyEnd - keyStart, valueEnd - valueStart)
+        const bytes = this.#sizeOfPut(change)
         if (entry === none) {
           this.#counts[keyspace] = (this.#counts[keyspace] as number) + 1
           this.#add(this.#entries.add(hash, key, keyStart, keyEnd, bytes, this.#numberOf(keyspace)), change)
@@ -251,13 +261,14 @@ export class Cache {
   /** A key was there when the store was opened, and still is. */
   noteStored(keyspace: Keyspace, record: RecordView): void {
     this.#takeUsed()
-    const { bytes, keyStart, keyBytes, valueBytes } = record
+    const { bytes, keyStart, keyBytes, valueStart, valueBytes, tag, lease, expiresAt } = record
     const keyEnd = keyStart + keyBytes
     const hash = hashOf(keyspace, bytes, keyStart, keyEnd)
     const number = this.#numberOf(keyspace)
     if (this.#entries.find(hash, bytes, keyStart, keyEnd, number) !== none) return
     this.#counts[keyspace] = (this.#counts[keyspace] as number) + 1
-    this.#add(this.#entries.add(hash, bytes, keyStart, keyEnd, cachedBytes(keyBytes, valueBytes), number), record)
+    const size = cachedBytes(keyBytes, valueBytes) + this.#extraBytes(keyspace, tag, bytes, valueStart, valueBytes)
+    this.#add(this.#entries.add(hash, bytes, keyStart, keyEnd, size, number), { tag, lease, expiresAt })
   }
 
   /**
@@ -317,7 +328,12 @@ export class Cache {
 
   #mayGo({ expiresAt, lease, tag }: Ends): boolean {
     const { policy, keys } = this.#options
-    return policy !== 'none' && lease === 0 && tag === 0 && (keys === 'all' || expiresAt > 0)
+    return (
+      policy !== 'none' &&
+      lease === 0 &&
+      (tag === 0 || this.composites !== undefined) &&
+      (keys === 'all' || expiresAt > 0)
+    )
   }
 
   #add(entry: EntryNumber, ends: Ends): void {
@@ -371,11 +387,21 @@ export class Cache {
     this.#goneCount--
   }
 
+  #sizeOfPut({ keyspace, keyStart, keyEnd, value, valueStart, valueEnd, tag }: Change): number {
+    const valueBytes = valueEnd - valueStart
+    return cachedBytes(keyEnd - keyStart, valueBytes) + this.#extraBytes(keyspace, tag, value, valueStart, valueBytes)
+  }
+
+  #extraBytes(keyspace: Keyspace, tag: number, bytes: Uint8Array, valueStart: number, valueBytes: number): number {
+    if (tag === 0 || this.composites === undefined) return 0
+    return Math.min(extraBytesMax, this.composites.extraBytes(keyspace, bytes, valueStart, valueBytes))
+  }
+
   #putBytesOf(changes: readonly Change[]): number {
     let bytes = 0
     for (let i = 0; i < changes.length; i++) {
-      const { kind, keyspace, keyStart, keyEnd, valueStart, valueEnd } = changes[i] as Change
-      if (kind === 'put' && this.counts(keyspace)) bytes += cachedBytes(keyEnd - keyStart, valueEnd - valueStart)
+      const change = changes[i] as Change
+      if (change.kind === 'put' && this.counts(change.keyspace)) bytes += this.#sizeOfPut(change)
     }
     return bytes
   }

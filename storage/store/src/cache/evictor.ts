@@ -183,9 +183,24 @@ export class Evictor {
     for (let evicted = 0; this.#cache.isOver && evicted < evictionsAtOnce; evicted++) {
       const change = this.#cache.nextEviction()
       if (change === undefined) return
-      this.#append(this.#options.complete([change], now), now)
+      const { engine, complete, appended } = this.#options
+      const companions = this.#companionsOf(change)
+      const changes = complete([change, ...companions], now)
+      if (companions.length === 0) this.#append(changes, now)
+      else {
+        // A batch of its own, so that a crash cannot separate the delete from its companions.
+        engine.append({ changes, revision: engine.appendedRevision + 1, time: now })
+        appended(changes)
+      }
       this.#cache.noteEviction()
     }
+  }
+
+  #companionsOf({ keyspace, key }: Change): readonly Change[] {
+    const { composites } = this.#cache
+    if (composites === undefined) return []
+    const record = this.#options.engine.get(keyspace, key, 0, key.length, latest)
+    return record === undefined || record.tag === 0 ? [] : composites.evictWith(record)
   }
 
   #runAlone(): void {

@@ -1,6 +1,6 @@
 /** The cache mode as its users see it: what goes when the store is full, and how well that does. cache.ts does it. */
 
-import type { Keyspace } from '@orbitkv/engine'
+import type { Change, Keyspace, RecordView } from '@orbitkv/engine'
 
 /**
  * Which key goes first: `lru` the one used least lately, `lfu` the one used least often (what was long ago counts less), `ttl` the
@@ -22,6 +22,16 @@ export interface CacheSettings {
   readonly keys: CacheKeys
   /** Whose keys count and may go, by numbers below 256; the default keyspace alone where it is left out. */
   readonly keyspaces?: readonly Keyspace[]
+  /** Without it, records with a tag count as their own bytes and are never evicted. */
+  readonly composites?: Composites
+}
+
+/** Describes tagged records that stand for more data elsewhere in the store, such as the headers of Redis collections. */
+export interface Composites {
+  /** The size of the data that a record with this value stands for. */
+  extraBytes(keyspace: Keyspace, bytes: Uint8Array, valueStart: number, valueBytes: number): number
+  /** The changes to write in the batch that evicts this record. */
+  evictWith(record: RecordView): readonly Change[]
 }
 
 /** Counted since the store was opened. */

@@ -1,8 +1,8 @@
 /** What commands on collections share: writing all their changes as one batch, and reading of arguments. */
 
 import { compileGlob, equalBytes, type Glob } from '@orbitkv/bytes'
-import { copyKey, type RecordView } from '@orbitkv/engine'
-import { type Collection, readCollection } from '../../collections/collection.ts'
+import type { RecordView } from '@orbitkv/engine'
+import { type Collection, memberOf, readCollection } from '../../collections/collection.ts'
 import { elementHeadBytes, generationBytes } from '../../collections/element-keys.ts'
 import type { Call } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
@@ -88,7 +88,7 @@ export function scanCollection(
     hasMore = looked === count
     if (hasMore) break
     looked++
-    if (looked === count) last = copyKey(record)
+    if (looked === count) last = collection.elementKey(memberOf(record))
     const { bytes, keyStart, keyBytes } = record
     if (glob?.matches(bytes, keyStart + elementHeadBytes, keyStart + keyBytes) ?? true) seen.push(scannedOf(record))
   }

@@ -12,6 +12,7 @@ import {
 } from '../../collections/collection.ts'
 import { elementHeadBytes } from '../../collections/element-keys.ts'
 import { randomPlaces, replyRandom } from '../../collections/random-places.ts'
+import { absent } from '../../collections/sizes.ts'
 import type { Call } from '../../core/command.ts'
 import { integerAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
@@ -30,8 +31,9 @@ export function putField(
   valueStart: number,
   valueEnd: number,
 ): boolean {
-  const isNew = hash.get(field, fieldStart, fieldEnd) === undefined
-  hash.put(field, fieldStart, fieldEnd, value, valueStart, valueEnd)
+  const oldValueBytes = hash.valueBytes(field, fieldStart, fieldEnd)
+  const isNew = oldValueBytes === absent
+  hash.put(field, fieldStart, fieldEnd, value, valueStart, valueEnd, oldValueBytes)
   if (isNew) hash.length++
   const { hashBytes, hashFields } = hash.compactLimits
   const isLong = fieldEnd - fieldStart > hashBytes || valueEnd - valueStart > hashBytes

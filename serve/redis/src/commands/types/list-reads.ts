@@ -19,7 +19,7 @@ export function lindex(call: Call): void {
   // Redis looks at the number only where there is a list.
   const place = list === undefined ? -1 : fromEnd(numberAt(call, 2), list.length)
   if (list === undefined || place < 0 || place >= list.length) reply.null()
-  else for (const record of itemsFrom(list, place, false, 1)) replyItem(call, record)
+  else for (const record of itemsFrom(list, place, 1)) replyItem(call, record)
 }
 
 function replyItem({ reply }: Call, { bytes, valueStart, valueBytes }: RecordView): void {
@@ -34,7 +34,7 @@ export function lrange(call: Call): void {
   const count = Math.max(0, last - first + 1)
   call.reply.array(count)
   if (list === undefined || count === 0) return
-  for (const record of itemsFrom(list, first, false, count)) replyItem(call, record)
+  for (const record of itemsFrom(list, first, count)) replyItem(call, record)
 }
 
 interface PositionOptions {

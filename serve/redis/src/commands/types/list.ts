@@ -1,5 +1,6 @@
 /** What the commands on lists do; their rows are in lists.ts. */
 
+import { copyValue } from '@orbitkv/engine'
 import {
   type Collection,
   findCollection,
@@ -14,12 +15,13 @@ import { elementOrder } from '../../collections/element-keys.ts'
 import {
   bufferAt,
   isItem,
+  itemsFrom,
   popItem,
+  popMany,
   positionAt,
   positionBetween,
   pushItem,
   removeItem,
-  settleEnds,
 } from '../../collections/list-items.ts'
 import type { Call } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
@@ -59,8 +61,7 @@ export function pop(call: Call, atHead: boolean): void {
 }
 
 export function popItems(list: Collection, atHead: boolean, most: number): Uint8Array[] {
-  const items: Uint8Array[] = []
-  for (let left = Math.min(most, list.length); left > 0; left--) items.push(popItem(list, atHead))
+  const items = popMany(list, atHead, Math.min(most, list.length))
   if (items.length > 0) list.save()
   return items
 }
@@ -143,8 +144,14 @@ export function ltrim(call: Call): void {
   const kept = Math.max(0, last - first + 1)
   const fromHead = kept === 0 ? list.length : first
   const fromTail = list.length - fromHead - kept
-  for (let left = fromTail; left > 0; left--) popItem(list, false)
-  for (let left = fromHead; left > 0; left--) popItem(list, true)
+  if (list.prefersRebuild(list.length - kept)) {
+    const items = kept === 0 ? [] : Array.from(itemsFrom(list, first, kept), (record) => copyValue(record))
+    list.clear()
+    for (const item of items) pushItem(list, false, item, 0, item.length)
+  } else {
+    popMany(list, false, fromTail)
+    popMany(list, true, fromHead)
+  }
   // Also where nothing went: to Redis the key has changed, and who watches it is to know.
   list.save()
 }
@@ -161,7 +168,6 @@ export function lrem(call: Call): void {
   call.reply.integer(positions.length)
   if (list === undefined || positions.length === 0) return
   for (const position of positions) removeItem(list, position)
-  settleEnds(list)
   list.save()
 }
 

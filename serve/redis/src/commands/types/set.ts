@@ -14,7 +14,8 @@ import {
   setTag,
 } from '../../collections/collection.ts'
 import { elementHeadBytes } from '../../collections/element-keys.ts'
-import { forEachPlace, randomPlaces, replyRandom } from '../../collections/random-places.ts'
+import { randomPlaces, replyRandom } from '../../collections/random-places.ts'
+import { absent } from '../../collections/sizes.ts'
 import type { Call } from '../../core/command.ts'
 import { numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
@@ -27,7 +28,7 @@ const noValue = new Uint8Array(0)
 /** Adds a member; returns whether it is new. */
 export function addMember(set: Collection, bytes: Uint8Array, start: number, end: number): boolean {
   if (set.get(bytes, start, end) !== undefined) return false
-  set.put(bytes, start, end, noValue, 0, 0)
+  set.put(bytes, start, end, noValue, 0, 0, absent)
   set.length++
   if (set.length > set.compactLimits.setMembers) set.flags |= flagLarge
   if (parseInteger(bytes, start, end) === undefined) set.flags |= flagNotIntegers
@@ -37,7 +38,7 @@ export function addMember(set: Collection, bytes: Uint8Array, start: number, end
 /** Takes a member away; returns whether it was there. */
 export function removeMember(set: Collection, bytes: Uint8Array, start: number, end: number): boolean {
   if (set.get(bytes, start, end) === undefined) return false
-  set.delete(bytes, start, end)
+  set.delete(bytes, start, end, 0)
   set.length--
   return true
 }
@@ -125,7 +126,7 @@ export function spop(call: Call): void {
   const set = findCollection(call, 1, setTag)
   const members: Uint8Array[] = []
   if (set !== undefined) {
-    forEachPlace(set, randomPlaces(call, set.length, count), (record) => void members.push(memberOf(record)))
+    for (const index of randomPlaces(call, set.length, count)) members.push(memberOf(set.at(index)))
     for (const member of members) removeMember(set, member, 0, member.length)
     if (members.length > 0) set.save()
   }
@@ -195,15 +196,26 @@ function membersOf(
   sets: readonly (Collection | undefined)[],
   limit: number = Number.POSITIVE_INFINITY,
 ): Uint8Array[] {
-  if (operation === 'union') return unionOf(sets)
+  if (operation === 'union') return [...unionOf(sets).values()]
   if (operation === 'difference') {
     const [first, ...others] = sets
-    return first === undefined ? [] : select(first, (member) => !others.some((set) => set?.has(member)), limit)
+    return first === undefined ? [] : select(first, absentFromAll(others, first.length), limit)
   }
   const present = sets.filter((set) => set !== undefined)
   if (present.length < sets.length) return []
   const [smallest, ...others] = present.sort((a, b) => a.length - b.length)
   return smallest === undefined ? [] : select(smallest, (member) => others.every((set) => set.has(member)), limit)
+}
+
+/** A test for the difference of sets. Those smaller than `testCount` are read once, which keeps the total linear. */
+export function absentFromAll(
+  sets: readonly (Collection | undefined)[],
+  testCount: number,
+): (member: Uint8Array) => boolean {
+  const present = sets.filter((set) => set !== undefined)
+  const large = present.filter((set) => set.length >= testCount)
+  const small = unionOf(present.filter((set) => set.length < testCount))
+  return (member) => !small.has(latin1(member, 0, member.length)) && !large.some((set) => set.has(member))
 }
 
 function select(set: Collection, isWanted: (member: Uint8Array) => boolean, limit: number): Uint8Array[] {
@@ -216,7 +228,7 @@ function select(set: Collection, isWanted: (member: Uint8Array) => boolean, limi
   return members
 }
 
-function unionOf(sets: readonly (Collection | undefined)[]): Uint8Array[] {
+function unionOf(sets: readonly (Collection | undefined)[]): Map<string, Uint8Array> {
   const members = new Map<string, Uint8Array>()
   for (const set of sets) {
     for (const record of set?.records() ?? []) {
@@ -224,7 +236,7 @@ function unionOf(sets: readonly (Collection | undefined)[]): Uint8Array[] {
       members.set(latin1(member, 0, member.length), member)
     }
   }
-  return [...members.values()]
+  return members
 }
 
 export function sscan(call: Call): void {

@@ -9,7 +9,7 @@ import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError, wrongType } from '../../protocol/command-error.ts'
 import { latin1 } from '../../protocol/text.ts'
 import { keysEndAt } from './collections.ts'
-import type { SetOperation } from './set.ts'
+import { absentFromAll, type SetOperation } from './set.ts'
 import { replyScored, storeScored } from './sorted-set-reads.ts'
 
 type Aggregate = 'sum' | 'min' | 'max'
@@ -48,8 +48,8 @@ export function zintercard(call: Call): void {
     limit = numberAt(call, place + 1, "ERR LIMIT can't be negative")
     if (limit < 0) throw new CommandError("ERR LIMIT can't be negative")
   }
-  const { length } = resultOf({ operation: 'intersection', sources, aggregate: 'sum', withScores: false })
-  reply.integer(limit === 0 ? length : Math.min(limit, length))
+  const plan: Plan = { operation: 'intersection', sources, aggregate: 'sum', withScores: false }
+  reply.integer(resultOf(plan, limit === 0 ? undefined : limit).length)
 }
 
 function planAt(call: Call, operation: SetOperation, countPlace: number, stores: boolean): Plan {
@@ -92,13 +92,18 @@ function sourcesAt(call: Call, first: number, end: number): Source[] {
   return sources
 }
 
-function resultOf(plan: Plan): Scored[] {
+/** An intersection stops at `limit` members. */
+function resultOf(plan: Plan, limit?: number): Scored[] {
   const { operation, sources } = plan
   const [first, ...others] = sources
   if (first === undefined) return []
   if (operation === 'union') return unionOf(plan)
   if (operation === 'difference') {
-    return membersOf(first).filter(({ member }) => !others.some(({ set }) => set?.has(member)))
+    const isAbsent = absentFromAll(
+      others.map(({ set }) => set),
+      first.set?.length ?? 0,
+    )
+    return [...membersOf(first)].filter(({ member }) => isAbsent(member))
   }
   if (sources.some(({ set }) => set === undefined)) return []
   // The smallest first: what is not in it need not be looked for elsewhere.
@@ -111,6 +116,7 @@ function resultOf(plan: Plan): Scored[] {
       sum = other === undefined || sum === undefined ? undefined : aggregated(plan.aggregate, sum, other)
     }
     if (sum !== undefined) members.push({ member, score: sum })
+    if (members.length === limit) break
   }
   return members
 }
@@ -127,13 +133,11 @@ function unionOf({ sources, aggregate }: Plan): Scored[] {
   return [...members.values()]
 }
 
-function membersOf({ set, weight }: Source): Scored[] {
-  const members: Scored[] = []
+function* membersOf({ set, weight }: Source): Iterable<Scored> {
   for (const record of set?.records() ?? []) {
     const score = set?.tag === setTag ? 1 : scoreIn(record)
-    members.push({ member: memberOf(record), score: weighted(score, weight) })
+    yield { member: memberOf(record), score: weighted(score, weight) }
   }
-  return members
 }
 
 function weightedScore({ set, weight }: Source, member: Uint8Array): number | undefined {

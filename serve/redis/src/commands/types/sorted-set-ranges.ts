@@ -132,32 +132,38 @@ export function countIn(set: Collection, range: MemberRange): number {
   return set.count(order, keys)
 }
 
-/** Members in a range, in its direction. */
-export function membersIn(set: Collection, range: MemberRange, { isReverse, offset, count }: Window): Scored[] {
-  const members: Scored[] = []
-  if (isEmptyRange(range) || isBeyond(range) || offset < 0 || count === 0) return members
+/** Consecutive members in one of the two orders. */
+export interface Run {
+  readonly order: number
+  readonly offset: number
+  readonly count: number
+}
+
+export function runOf(set: Collection, range: MemberRange): Run {
   const { order, keys } = keysOf(set, range)
-  let left = count < 0 ? Number.POSITIVE_INFINITY : count
-  let skipped = 0
-  for (const record of set.records(order, { ...keys, reverse: isReverse })) {
-    if (skipped++ < offset) continue
-    const isByScore = range.by === 'score'
-    members.push(isByScore ? scoredIn(record) : { member: memberOf(record), score: scoreIn(record) })
-    if (--left <= 0) break
+  const count = countIn(set, range)
+  const { lt: _lt, lte: _lte, ...fromStart } = keys
+  return { order, count, offset: count === 0 ? 0 : set.length - set.count(order, fromStart) }
+}
+
+export function* membersOfOrder(set: Collection, order: number, within: Range): Iterable<Scored> {
+  for (const record of set.records(order, within)) {
+    yield order === scoreOrder ? scoredIn(record) : { member: memberOf(record), score: scoreIn(record) }
   }
-  return members
+}
+
+/** Members in a range, in its direction. */
+export function membersIn(set: Collection, range: MemberRange, { isReverse, offset, count }: Window): Iterable<Scored> {
+  if (isEmptyRange(range) || isBeyond(range) || offset < 0 || offset >= set.length || count === 0) return []
+  const { order, keys } = keysOf(set, range)
+  const limit = count < 0 ? set.length : Math.min(count, set.length)
+  return membersOfOrder(set, order, { ...keys, reverse: isReverse, offset, limit })
 }
 
 /** Members from one rank to another, both included; ranks count from the end that the direction begins at. */
 export function membersByRank(set: Collection, first: number, last: number, isReverse: boolean): Scored[] {
-  const members: Scored[] = []
-  if (first > last) return members
-  const place = isReverse ? set.length - 1 - first : first
-  const from: Range = first === 0 ? {} : { [isReverse ? 'lte' : 'gte']: set.nthKey(scoreOrder, place) }
-  for (const record of set.records(scoreOrder, { ...from, reverse: isReverse, limit: last - first + 1 })) {
-    members.push(scoredIn(record))
-  }
-  return members
+  if (first > last) return []
+  return [...membersOfOrder(set, scoreOrder, { reverse: isReverse, offset: first, limit: last - first + 1 })]
 }
 
 /** How many members lie before one, in a direction. */

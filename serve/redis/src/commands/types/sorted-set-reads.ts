@@ -146,7 +146,7 @@ function rangeAt(call: Call, keyPlace: number, options: RangeOptions): Scored[] 
   const range = by === 'score' ? scoreRangeAt(call, low, high) : lexRangeAt(call, low, high)
   const set = readCollection(call, keyPlace, sortedSetTag)
   const window: Window = { isReverse, offset: options.offset, count: options.count }
-  return set === undefined ? [] : membersIn(set, range, window)
+  return set === undefined ? [] : [...membersIn(set, range, window)]
 }
 
 export function replyScored({ reply }: Call, members: readonly Scored[], withScores: boolean): void {

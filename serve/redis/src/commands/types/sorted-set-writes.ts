@@ -7,14 +7,7 @@ import type { Call } from '../../core/command.ts'
 import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import { keysEndAt, spanOf } from './collections.ts'
-import {
-  lexRangeAt,
-  type MemberRange,
-  membersByRank,
-  membersIn,
-  scoreRangeAt,
-  wholeWindow,
-} from './sorted-set-ranges.ts'
+import { lexRangeAt, type MemberRange, membersOfOrder, type Run, runOf, scoreRangeAt } from './sorted-set-ranges.ts'
 
 interface AddOptions {
   onlyNew: boolean
@@ -128,7 +121,7 @@ export function zremrangebylex(call: Call): void {
 
 function removeRange(call: Call, range: MemberRange): void {
   const set = findCollection(call, 1, sortedSetTag)
-  removeAll(call, set, set === undefined ? [] : membersIn(set, range, wholeWindow))
+  call.reply.integer(set === undefined ? 0 : removeRun(set, runOf(set, range)))
 }
 
 export function zremrangebyrank(call: Call): void {
@@ -140,13 +133,24 @@ export function zremrangebyrank(call: Call): void {
     return
   }
   const { first, last } = spanOf(start, stop, set.length)
-  removeAll(call, set, membersByRank(set, first, last, false))
+  call.reply.integer(removeRun(set, { order: scoreOrder, offset: first, count: last - first + 1 }))
 }
 
-function removeAll({ reply }: Call, set: Collection | undefined, members: readonly Scored[]): void {
-  for (const member of members) removeScored(set as Collection, member)
-  if (members.length > 0) set?.save()
-  reply.integer(members.length)
+/** Returns the number of members removed. */
+function removeRun(set: Collection, { order, offset, count }: Run): number {
+  if (count <= 0) return 0
+  if (set.prefersRebuild(count)) {
+    const kept = [
+      ...membersOfOrder(set, order, { limit: offset }),
+      ...membersOfOrder(set, order, { offset: offset + count }),
+    ]
+    set.clear()
+    for (const { member, score } of kept) putScore(set, member, 0, member.length, score, undefined)
+  } else {
+    for (const member of [...membersOfOrder(set, order, { offset, limit: count })]) removeScored(set, member)
+  }
+  set.save()
+  return count
 }
 
 /** Takes at most so many members from an end. */

@@ -1,0 +1,33 @@
+/** Tells the store's cache what a collection weighs and how to evict one. */
+
+import { copyKey, deleteChange, type Keyspace, putChange } from '@orbitkv/engine'
+import type { CacheSettings, Owner } from '@orbitkv/store'
+import { headerOf } from './collections.ts'
+import { graveKey } from './graves.ts'
+import { unknownSize } from './header.ts'
+import { elementKeyspace, graveKeyspace, keyspaceAt, placeOfKeys } from './keyspaces.ts'
+import { estimateSize } from './sizes.ts'
+
+/** `onGarbage` is told the place of the database whose reaper has work. Version 1 headers need `owner` to be weighed. */
+export function collectionEviction(
+  owner: Owner | undefined,
+  onGarbage: (place: number) => void,
+): NonNullable<CacheSettings['composites']> {
+  const placeOf = (keyspace: Keyspace): number => placeOfKeys(keyspace) as number
+  return {
+    extraBytes(keyspace, bytes, valueStart, valueBytes) {
+      const header = headerOf({ bytes, valueStart, valueBytes })
+      if (header.sizeBytes !== unknownSize) return header.sizeBytes
+      return owner === undefined ? 0 : estimateSize(owner, keyspaceAt(placeOf(keyspace), elementKeyspace), header)
+    },
+    evictWith(record) {
+      const place = placeOf(record.keyspace)
+      const markers = keyspaceAt(place, graveKeyspace)
+      const { generation } = headerOf(record)
+      const changes = [putChange(markers, graveKey({ at: 0, generation }), copyKey(record))]
+      if (record.expiresAt !== 0) changes.push(deleteChange(markers, graveKey({ at: record.expiresAt, generation })))
+      onGarbage(place)
+      return changes
+    },
+  }
+}

@@ -1,0 +1,29 @@
+/** What the elements of a collection count towards `maxmemory`. The header keeps the total. */
+
+import type { Keyspace } from '@orbitkv/engine'
+import type { Owner } from '@orbitkv/store'
+import { elementHeadBytes, elementOrder, orderStart } from './element-keys.ts'
+import type { Header } from './header.ts'
+
+/** In place of the size of a value: there is no such element. */
+export const absent = -1
+
+/** Roughly the index entry of an element and the prefix of its key. */
+const overheadBytes = 64
+const samplesMax = 64
+
+export function elementSize(memberBytes: number, valueBytes: number): number {
+  return valueBytes === absent ? 0 : memberBytes + valueBytes + overheadBytes
+}
+
+/** For a version 1 header, which has no total. Extrapolates, so that upgrading a large collection does not stall. */
+export function estimateSize(owner: Pick<Owner, 'range'>, keyspace: Keyspace, { generation, length }: Header): number {
+  const bounds = { gte: orderStart(generation, elementOrder), lt: orderStart(generation, elementOrder + 1) }
+  let bytes = 0
+  let samples = 0
+  for (const { keyBytes, valueBytes } of owner.range(keyspace, { ...bounds, limit: samplesMax })) {
+    bytes += elementSize(keyBytes - elementHeadBytes, valueBytes)
+    samples++
+  }
+  return samples === 0 ? 0 : Math.round((bytes * length) / samples)
+}
