@@ -71,6 +71,7 @@ export class HostedShard implements Shard {
 
   async drain(): Promise<void> {
     this.isDraining = true
+    await Promise.all([...this.services.values()].map((service) => service.drain?.()))
     if (this.#callsInFlight === 0) return
     await new Promise<void>((resolve) => {
       this.#onIdle = resolve

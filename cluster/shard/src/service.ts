@@ -32,6 +32,8 @@ export interface Service<Request = unknown> {
   call?(request: Request, call: Call<Request>): unknown
   /** Called about every 100 ms. The host commits what it writes. */
   tick?(): void
+  /** Before a planned role change: ends long polls, and resolves when replies that bypass `call` have been sent. */
+  drain?(): void | Promise<void>
   /** Cancels timers and ends pending calls. Must not write: the store may already be a follower. */
   stop?(): void
 }
