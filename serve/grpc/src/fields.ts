@@ -1,0 +1,138 @@
+/** Protobuf field types. Each maps one TypeScript type to the wire format and to proto3 JSON. */
+
+import type { Long, Reader, Writer } from 'protobufjs/minimal.js'
+
+export const varint = 0
+export const lengthDelimited = 2
+
+export interface Field<Value> {
+  readonly number: number
+  readonly wireType: number
+  /** The value of an absent field. */
+  initial(): Value
+  /** A default value is omitted from both encodings. */
+  isDefault(value: Value): boolean
+  read(reader: Reader, depth: number): Value
+  write(writer: Writer, value: Value): void
+  toJson(value: Value): unknown
+  fromJson(json: unknown, depth: number): Value
+}
+
+export interface Repeated<Value> {
+  readonly element: Field<Value>
+}
+
+type Conversions<Value> = Pick<Field<Value>, 'read' | 'write' | 'toJson' | 'fromJson'>
+
+function scalar<Value>(wireType: number, zero: Value, conversions: Conversions<Value>) {
+  return (number: number): Field<Value> => ({
+    number,
+    wireType,
+    initial: () => zero,
+    isDefault: zero instanceof Uint8Array ? (value) => (value as Uint8Array).length === 0 : (value) => value === zero,
+    ...conversions,
+  })
+}
+
+export function expected(what: string): never {
+  throw new TypeError(`expected ${what}`)
+}
+
+function parseInteger(json: unknown, wrap: (value: bigint) => bigint): bigint {
+  const isInteger = typeof json === 'string' ? /^-?\d{1,20}$/.test(json) : Number.isSafeInteger(json)
+  const value = isInteger ? BigInt(json as string | number) : expected('an integer')
+  return wrap(value) === value ? value : expected('an integer within the range of the field')
+}
+
+const signed = (value: bigint): bigint => BigInt.asIntN(64, value)
+const unsigned = (value: bigint): bigint => BigInt.asUintN(64, value)
+const scratch = new DataView(new ArrayBuffer(8))
+
+function bigInteger(wrap: (value: bigint) => bigint): Conversions<bigint> {
+  return {
+    read(reader) {
+      const { low, high } = reader.int64()
+      return wrap((BigInt(high) << 32n) | BigInt(low >>> 0))
+    },
+    write(writer, value) {
+      scratch.setBigInt64(0, value)
+      writer.uint64({ high: scratch.getInt32(0), low: scratch.getInt32(4), unsigned: true } as Long)
+    },
+    toJson: String,
+    fromJson: (json) => parseInteger(json, wrap),
+  }
+}
+
+export const int64 = scalar(varint, 0n, bigInteger(signed))
+export const uint64 = scalar(varint, 0n, bigInteger(unsigned))
+
+/** An int64 held as a number, for counts and revisions. Values beyond 2^53 are rounded. */
+export const int53 = scalar<number>(varint, 0, {
+  read(reader) {
+    const { low, high } = reader.int64()
+    return high * 2 ** 32 + (low >>> 0)
+  },
+  write: (writer, value) => (value >>> 0 === value ? writer.uint32(value) : writer.int64(value)),
+  toJson: String,
+  fromJson: (json) => Number(parseInteger(json, signed)),
+})
+
+export const uint32 = scalar<number>(varint, 0, {
+  read: (reader) => reader.uint32(),
+  write: (writer, value) => writer.uint32(value),
+  toJson: (value) => value,
+  fromJson: (json) => Number(parseInteger(json, (value) => BigInt.asUintN(32, value))),
+})
+
+export const bool = scalar<boolean>(varint, false, {
+  read: (reader) => reader.bool(),
+  write: (writer, value) => writer.bool(value),
+  toJson: (value) => value,
+  fromJson: (json) => (typeof json === 'boolean' ? json : expected('true or false')),
+})
+
+const asBuffer = (value: Uint8Array): Buffer => Buffer.from(value.buffer, value.byteOffset, value.length)
+
+export const string = scalar<string>(lengthDelimited, '', {
+  read: (reader) => asBuffer(reader.bytes()).toString(),
+  write: (writer, value) => writer.string(value),
+  toJson: (value) => value,
+  fromJson: (json) => (typeof json === 'string' ? json : expected('a string')),
+})
+
+/** Decoded bytes are a view of the input, not a copy. */
+export const bytes = scalar<Uint8Array>(lengthDelimited, Buffer.alloc(0), {
+  read: (reader) => reader.bytes(),
+  write: (writer, value) => writer.bytes(value),
+  toJson: (value) => asBuffer(value).toString('base64'),
+  fromJson(json) {
+    // Buffer.from skips what it cannot decode, which would turn a mistake into different bytes.
+    const isValid = typeof json === 'string' && json.length % 4 === 0 && /^[\w+/-]*={0,2}$/.test(json)
+    return isValid ? Buffer.from(json, 'base64') : expected('padded base64')
+  },
+})
+
+/** `names` are numbered from 0. An unknown value stays a number. */
+export function enumeration<const Name extends string>(number: number, names: readonly Name[]): Field<Name | number> {
+  return scalar<Name | number>(varint, names[0] as Name, {
+    read(reader) {
+      const value = reader.int32()
+      return names[value] ?? value
+    },
+    write: (writer, value) => writer.int32(typeof value === 'number' ? value : names.indexOf(value)),
+    toJson: (value) => value,
+    fromJson(json) {
+      if (Number.isInteger(json)) return names[json as number] ?? (json as number)
+      return names.includes(json as Name) ? (json as Name) : expected(`one of ${names.join(', ')}`)
+    },
+  })(number)
+}
+
+/** Explicit presence, as for the members of a oneof: absent is undefined, and a zero value is sent. */
+export function optional<Value>(field: Field<Value>): Field<Value | undefined> {
+  return { ...field, initial: () => undefined, isDefault: () => false }
+}
+
+export function repeated<Value>(element: Field<Value>): Repeated<NonNullable<Value>> {
+  return { element: element as Field<NonNullable<Value>> }
+}

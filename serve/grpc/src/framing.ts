@@ -1,0 +1,68 @@
+/** gRPC message framing: 0 u8 compressed | 1 u32 length, big-endian | 5.. message. */
+
+import { gunzipSync } from 'node:zlib'
+import protobuf from 'protobufjs/minimal.js'
+import type { Init, Message } from './message.ts'
+import { GrpcError, status } from './status.ts'
+
+const prefixBytes = 5
+
+export function frame<Value>(type: Message<Value>, value: Init<Value>): Buffer {
+  const framed = type.write(protobuf.Writer.create().bool(false).fixed32(0), value).finish() as Buffer
+  framed.writeUInt32BE(framed.length - prefixBytes, 1)
+  return framed
+}
+
+/** Splits a byte stream into messages. An oversized one is refused from its prefix, before it is buffered. */
+export class FrameReader<Value> {
+  readonly #type: Message<Value>
+  readonly #messageBytesMax: number
+  #chunks: Buffer[] = []
+  #bufferedBytes = 0
+  #neededBytes = prefixBytes
+
+  constructor(type: Message<Value>, messageBytesMax: number) {
+    this.#type = type
+    this.#messageBytesMax = messageBytesMax
+  }
+
+  /** Returns the messages that this chunk completes. Throws a GrpcError. */
+  push(chunk: Buffer): Value[] {
+    const messages: Value[] = []
+    this.#chunks.push(chunk)
+    this.#bufferedBytes += chunk.length
+    if (this.#bufferedBytes < this.#neededBytes) return messages
+    const bytes = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks)
+    let offset = 0
+    for (;;) {
+      this.#neededBytes = prefixBytes + (bytes.length - offset < prefixBytes ? 0 : this.#lengthAt(bytes, offset))
+      const end = offset + this.#neededBytes
+      if (end > bytes.length) break
+      messages.push(this.#decode(bytes.subarray(offset + prefixBytes, end), bytes[offset] !== 0))
+      offset = end
+    }
+    this.#bufferedBytes = bytes.length - offset
+    this.#chunks = this.#bufferedBytes === 0 ? [] : [bytes.subarray(offset)]
+    return messages
+  }
+
+  async *read(chunks: AsyncIterable<Buffer>): AsyncGenerator<Value> {
+    for await (const chunk of chunks) yield* this.push(chunk)
+    if (this.#bufferedBytes > 0) throw new GrpcError(status.internal, 'unexpected EOF')
+  }
+
+  #lengthAt(bytes: Buffer, offset: number): number {
+    const length = bytes.readUInt32BE(offset + 1)
+    if (length <= this.#messageBytesMax) return length
+    const text = `grpc: received message larger than max (${length} vs. ${this.#messageBytesMax})`
+    throw new GrpcError(status.resourceExhausted, text)
+  }
+
+  #decode(bytes: Buffer, isCompressed: boolean): Value {
+    try {
+      return this.#type.decode(isCompressed ? gunzipSync(bytes, { maxOutputLength: this.#messageBytesMax }) : bytes)
+    } catch (error) {
+      throw new GrpcError(status.internal, `grpc: error unmarshalling message: ${(error as Error).message}`)
+    }
+  }
+}

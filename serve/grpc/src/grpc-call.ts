@@ -1,0 +1,91 @@
+/** One gRPC call on an HTTP/2 stream. */
+
+import type { IncomingHttpHeaders, OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2'
+import { FrameReader, frame } from './framing.ts'
+import type { Message } from './message.ts'
+import type { Peer, Route } from './route.ts'
+import { ServerCall } from './server-call.ts'
+import { GrpcError, status, toGrpcError } from './status.ts'
+
+const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
+const withTrailers = { waitForTrailers: true, sendDate: false }
+const success = { 'grpc-status': '0' }
+const errorTextLengthMax = 1024
+
+export class GrpcCall extends ServerCall {
+  readonly #stream: ServerHttp2Stream
+  #responseType: Message<unknown> | undefined
+
+  constructor(peer: Peer, headers: IncomingHttpHeaders, stream: ServerHttp2Stream) {
+    super(peer, headers, stream)
+    this.#stream = stream
+  }
+
+  run(route: Route, messageBytesMax: number): void {
+    const reader = new FrameReader(route.method.request, messageBytesMax)
+    this.#responseType = route.method.response
+    if (route.kind === 'stream') {
+      void this.#runStream(route, reader)
+      return
+    }
+    this.#stream.on('data', (chunk: Buffer) => {
+      if (this.phase === 'receiving') void this.#receiveUnary(route, reader, chunk)
+    })
+    this.#stream.on('end', () => {
+      if (this.phase === 'receiving') this.fail(new GrpcError(status.internal, 'unexpected EOF'))
+    })
+  }
+
+  async #receiveUnary(route: Route & { kind: 'unary' }, reader: FrameReader<unknown>, chunk: Buffer): Promise<void> {
+    try {
+      const request = reader.push(chunk)[0]
+      if (request === undefined) return
+      this.phase = 'running'
+      this.#end(success, frame(route.method.response, await route.handle(request, this)))
+    } catch (error) {
+      this.fail(error)
+    }
+  }
+
+  async #runStream(route: Route & { kind: 'stream' }, reader: FrameReader<unknown>): Promise<void> {
+    this.phase = 'running'
+    // A reset stream closes only once its input is consumed, and the handler may have stopped reading.
+    this.#stream.on('aborted', () => this.#stream.destroy())
+    try {
+      await route.handle(reader.read(this.#stream.iterator({ destroyOnReturn: false })), this)
+      this.#end(success)
+    } catch (error) {
+      this.fail(error)
+    }
+    this.#stream.resume()
+  }
+
+  get #isOpen(): boolean {
+    return this.phase !== 'ended' && !this.#stream.destroyed && !this.#stream.closed
+  }
+
+  send(response: unknown): void {
+    if (!this.#isOpen) return
+    if (!this.#stream.headersSent) this.#stream.respond(responseHeaders, withTrailers)
+    this.#stream.write(frame(this.#responseType as Message<unknown>, response))
+  }
+
+  fail(error: unknown): void {
+    const { status: code, message } = toGrpcError(error)
+    const text = Buffer.from(message.slice(0, errorTextLengthMax)).toString()
+    this.#end({ 'grpc-status': String(code), 'grpc-message': text.replace(/[^ -$&-~]+/g, encodeURIComponent) })
+  }
+
+  #end(trailers: OutgoingHttpHeaders, last?: Buffer): void {
+    if (!this.#isOpen) return
+    this.markEnded()
+    const stream = this.#stream
+    if (!stream.headersSent && last === undefined) {
+      stream.respond({ ...responseHeaders, ...trailers }, { endStream: true })
+      return
+    }
+    if (!stream.headersSent) stream.respond(responseHeaders, withTrailers)
+    stream.on('wantTrailers', () => stream.sendTrailers(trailers))
+    stream.end(last)
+  }
+}

@@ -1,0 +1,69 @@
+/** Methods and their handlers. A handler does not know whether its call arrived as gRPC or as JSON. */
+
+import type { Init, Message } from './message.ts'
+import { GrpcError, status } from './status.ts'
+
+export interface Method<Request, Response> {
+  /** `/package.Service/Method` */
+  readonly path: string
+  readonly request: Message<Request>
+  readonly response: Message<Response>
+  /** Paths that accept the request as JSON in a POST. */
+  readonly jsonPaths?: readonly string[]
+}
+
+export interface Peer {
+  readonly address: string
+  /** The common name of a verified client certificate. */
+  readonly certificateName: string | undefined
+}
+
+export interface Call {
+  readonly peer: Peer
+  /** Aborted when the call ends, for whatever reason. */
+  readonly signal: AbortSignal
+  /** Request metadata, by lower-case name. */
+  header(name: string): string | undefined
+}
+
+export interface StreamCall<Response> extends Call {
+  /** Queues a message. Does nothing once the call has ended. */
+  send(response: Init<Response>): void
+  /** The client is behind: await `drained` before sending more. */
+  readonly isFull: boolean
+  /** Resolves once the call is not full. Rejects if it has ended. */
+  drained(): Promise<void>
+}
+
+type UnaryHandler<Request, Response> = (request: Request, call: Call) => Promise<Init<Response>>
+type StreamHandler<Input, Response> = (input: Input, call: StreamCall<Response>) => Promise<void>
+
+export type Route = { readonly method: Method<unknown, unknown> } & (
+  | { readonly kind: 'unary'; readonly handle: UnaryHandler<unknown, unknown> }
+  | { readonly kind: 'stream'; readonly handle: StreamHandler<AsyncIterable<unknown>, unknown> }
+)
+
+export function unary<Request, Response>(
+  method: Method<Request, Response>,
+  handle: NoInfer<UnaryHandler<Request, Response>>,
+): Route {
+  return { kind: 'unary', method, handle } as Route
+}
+
+/** The call ends when the handler's promise settles. */
+export function bidiStream<Request, Response>(
+  method: Method<Request, Response>,
+  handle: NoInfer<StreamHandler<AsyncIterable<Request>, Response>>,
+): Route {
+  return { kind: 'stream', method, handle } as Route
+}
+
+export function serverStream<Request, Response>(
+  method: Method<Request, Response>,
+  handle: NoInfer<StreamHandler<Request, Response>>,
+): Route {
+  return bidiStream(method, async (requests, call) => {
+    for await (const request of requests) return handle(request, call)
+    throw new GrpcError(status.internal, 'unexpected EOF')
+  })
+}

@@ -1,0 +1,67 @@
+/** What gRPC and JSON calls share on the server: cancellation, backpressure and stall detection. */
+
+import { once } from 'node:events'
+import type { IncomingHttpHeaders } from 'node:http'
+import type { Writable } from 'node:stream'
+import type { Peer, StreamCall } from './route.ts'
+import { GrpcError, status } from './status.ts'
+
+/** Unsent bytes at which a stream reports that it is full. */
+const queuedBytesMax = 4 * 1024 * 1024
+
+export abstract class ServerCall implements StreamCall<unknown> {
+  readonly peer: Peer
+  protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
+  readonly #headers: IncomingHttpHeaders
+  readonly #output: Writable
+  /** Created on demand: most calls never need it. */
+  #controller: AbortController | undefined
+  #draining: Promise<void> | undefined
+  #wasWaiting = false
+
+  constructor(peer: Peer, headers: IncomingHttpHeaders, output: Writable) {
+    this.peer = peer
+    this.#headers = headers
+    this.#output = output
+  }
+
+  abstract send(response: unknown): void
+  abstract fail(error: unknown): void
+
+  header(name: string): string | undefined {
+    const value = this.#headers[name]
+    return Array.isArray(value) ? value[0] : value
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController()
+    if (this.phase === 'ended') this.markEnded()
+    return this.#controller.signal
+  }
+
+  get isFull(): boolean {
+    return this.#output.writableLength >= queuedBytesMax
+  }
+
+  async drained(): Promise<void> {
+    this.signal.throwIfAborted()
+    if (!this.isFull) return
+    this.#draining ??= once(this.#output, 'drain', { signal: this.signal }).then(() => {
+      this.#draining = undefined
+      this.#wasWaiting = false
+    })
+    await this.#draining
+  }
+
+  markEnded(): void {
+    this.phase = 'ended'
+    this.#controller?.abort(new GrpcError(status.cancelled, 'context canceled'))
+  }
+
+  /** Resets a call that is waiting for its client now, and was at the previous check. */
+  checkStall(): void {
+    const isWaiting = this.phase !== 'running' || this.isFull
+    if (isWaiting && this.#wasWaiting) this.#output.destroy(new Error('the client has stalled'))
+    this.#wasWaiting = isWaiting
+  }
+}

@@ -1,0 +1,188 @@
+/** The listener: gRPC over HTTP/2 and JSON over either HTTP version, on one port, with or without TLS. */
+
+import { once } from 'node:events'
+import http, { type IncomingMessage, type ServerResponse } from 'node:http'
+import http2, { type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
+import net, { type AddressInfo, type Socket } from 'node:net'
+import tls from 'node:tls'
+import type { Clock, Timer, TlsOptions } from '@orbitkv/runtime'
+import { GrpcCall } from './grpc-call.ts'
+import { JsonCall } from './json-call.ts'
+import type { Peer, Route } from './route.ts'
+import type { ServerCall } from './server-call.ts'
+import { GrpcError, status } from './status.ts'
+
+export interface GrpcServerOptions {
+  readonly host: string
+  readonly port: number
+  readonly clock: Clock
+  readonly routes: readonly Route[]
+  /** JSON documents served to GET without authentication, by path. */
+  readonly probes?: ReadonlyMap<string, () => Promise<{ status: number; body: unknown }>>
+  readonly tls?: TlsOptions | undefined
+  /** The largest request message. A JSON body may be twice as large. Default: 4 MiB. */
+  readonly messageBytesMax?: number
+  /** A call that waits for its client is reset after one to two such periods. Default: a minute. */
+  readonly stallMs?: number
+}
+
+const MiB = 1024 * 1024
+const connectionsMax = 20_000
+const handshakeMs = 10_000
+const closeGraceMs = 1000
+const http2Options = {
+  settings: { maxConcurrentStreams: 20_000, initialWindowSize: MiB },
+  /** Megabytes queued on a connection before new streams are refused. */
+  maxSessionMemory: 512,
+  // Clients cancel calls by resetting them, thousands at once when they drop their watches.
+  streamResetBurst: 20_000,
+  streamResetRate: 2000,
+}
+
+/** A broken connection or stream also closes, and that ends its calls. */
+const ignore = (): void => {}
+
+export class GrpcServer {
+  readonly #options: GrpcServerOptions
+  readonly #messageBytesMax: number
+  readonly #routes = new Map<string, Route>()
+  readonly #jsonRoutes = new Map<string, Route>()
+  readonly #listener: net.Server
+  readonly #http1 = http.createServer((request, response) => this.#serveJson(peerOf(request.socket), request, response))
+  readonly #sockets = new Set<Socket>()
+  readonly #sessions = new Set<ServerHttp2Session>()
+  readonly #calls = new Set<ServerCall>()
+  #stallTimer: Timer | undefined
+
+  /** Rejects with Node's error if the address or the certificates cannot be used. */
+  static async listen(options: GrpcServerOptions): Promise<GrpcServer> {
+    const server = new GrpcServer(options)
+    await once(server.#listener.listen(options.port, options.host), 'listening')
+    server.#listener.on('error', ignore)
+    // Starts Node's header and request timeouts, which a server that is handed its connections would not have.
+    server.#http1.emit('listening')
+    server.#checkStalls()
+    return server
+  }
+
+  private constructor(options: GrpcServerOptions) {
+    this.#options = options
+    this.#messageBytesMax = options.messageBytesMax ?? 4 * MiB
+    for (const route of options.routes) {
+      this.#routes.set(route.method.path, route)
+      for (const path of route.method.jsonPaths ?? []) this.#jsonRoutes.set(path, route)
+    }
+    const accept = (socket: Socket): void => this.#detectProtocol(socket)
+    this.#listener = options.tls ? tls.createServer(tlsServerOptions(options.tls), accept) : net.createServer(accept)
+    this.#listener.maxConnections = connectionsMax
+    this.#listener.on('tlsClientError', (_, socket: Socket) => socket.destroy())
+    this.#listener.on('connection', (socket: Socket) => {
+      this.#sockets.add(socket.setNoDelay(true).setKeepAlive(true, 30_000))
+      socket.on('close', () => this.#sockets.delete(socket))
+    })
+  }
+
+  get port(): number {
+    return (this.#listener.address() as AddressInfo).port
+  }
+
+  get openCalls(): number {
+    return this.#calls.size
+  }
+
+  /** Stops accepting calls. Those still running after a second lose their connection, which clients retry. */
+  async close(): Promise<void> {
+    this.#stallTimer?.cancel()
+    const closed = new Promise((resolve) => this.#listener.close(resolve))
+    this.#http1.close()
+    for (const session of this.#sessions) session.close()
+    const timer = this.#options.clock.after(this.#calls.size === 0 ? 10 : closeGraceMs, () => {
+      for (const socket of this.#sockets) socket.destroy()
+    })
+    await closed
+    timer.cancel()
+    for (const call of this.#calls) call.markEnded()
+  }
+
+  /** The HTTP/2 preface starts with PRI, which is not an HTTP/1 method. */
+  #detectProtocol(socket: Socket): void {
+    const timer = this.#options.clock.after(handshakeMs, () => socket.destroy())
+    const peek = (): void => {
+      const start: Buffer | null = socket.read(3)
+      if (start === null) return
+      timer.cancel()
+      socket.off('readable', peek).unshift(start)
+      if (start.toString('latin1') === 'PRI') this.#serveHttp2(socket)
+      else this.#http1.emit('connection', socket)
+    }
+    socket.on('error', ignore).on('readable', peek)
+  }
+
+  #serveHttp2(socket: Socket): void {
+    const peer = peerOf(socket)
+    const session = http2.performServerHandshake(socket, http2Options)
+    this.#sessions.add(session)
+    session.on('error', ignore).on('close', () => this.#sessions.delete(session))
+    session.on('stream', (stream, headers) => this.#serveStream(peer, stream, headers))
+    session.setLocalWindowSize(16 * MiB)
+  }
+
+  #serveStream(peer: Peer, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+    stream.on('error', ignore)
+    if (!headers['content-type']?.startsWith('application/grpc')) {
+      const request: unknown = new http2.Http2ServerRequest(stream, headers, {}, [])
+      const response: unknown = new http2.Http2ServerResponse(stream)
+      this.#serveJson(peer, request as IncomingMessage, response as ServerResponse)
+      return
+    }
+    const call = new GrpcCall(peer, headers, stream)
+    this.#track(call, stream)
+    const route = this.#routes.get(headers[':path'] ?? '')
+    if (route === undefined) call.fail(new GrpcError(status.unimplemented, `unknown method ${headers[':path']}`))
+    else call.run(route, this.#messageBytesMax)
+  }
+
+  #serveJson(peer: Peer, request: IncomingMessage, response: ServerResponse): void {
+    const call = new JsonCall(peer, request, response)
+    this.#track(call, response)
+    const path = request.url?.split('?', 1)[0] ?? ''
+    const probe = this.#options.probes?.get(path)
+    const route = this.#jsonRoutes.get(path)
+    const fail = (error: unknown): void => call.fail(error)
+    if (probe && request.method === 'GET') probe().then((answer) => call.end(answer.status, answer.body), fail)
+    else if (route && request.method === 'POST') call.run(route, 2 * this.#messageBytesMax).catch(fail)
+    else if (probe || route) call.end(405, { error: `use ${probe ? 'GET' : 'POST'}` })
+    else fail(new GrpcError(status.notFound, 'Not Found'))
+  }
+
+  #track(call: ServerCall, output: NodeJS.EventEmitter): void {
+    this.#calls.add(call)
+    output.on('close', () => {
+      this.#calls.delete(call)
+      call.markEnded()
+    })
+  }
+
+  #checkStalls(): void {
+    for (const call of this.#calls) call.checkStall()
+    this.#stallTimer = this.#options.clock.after(this.#options.stallMs ?? 60_000, () => this.#checkStalls())
+  }
+}
+
+function tlsServerOptions({ certificate, key, authorities, clients = 'none' }: TlsOptions): tls.TlsOptions {
+  return {
+    cert: certificate,
+    key,
+    // An empty list, not the system's: a certificate from a public authority must not identify a client.
+    ca: authorities ?? [],
+    requestCert: clients !== 'none',
+    rejectUnauthorized: clients === 'required',
+    ALPNProtocols: ['h2', 'http/1.1'],
+    handshakeTimeout: handshakeMs,
+  }
+}
+
+function peerOf(socket: Socket): Peer {
+  const name = socket instanceof tls.TLSSocket && socket.authorized && socket.getPeerCertificate().subject?.CN
+  return { address: socket.remoteAddress ?? '', certificateName: typeof name === 'string' ? name : undefined }
+}
