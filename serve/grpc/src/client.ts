@@ -73,7 +73,8 @@ async function* readResponses<Response>(
   try {
     yield* new FrameReader(type, responseBytesMax).read(stream)
   } catch (error) {
-    if (Number(headers['grpc-status'] ?? 0) === 0) throw toGrpcError((error as Error).cause ?? error, status.unavailable)
+    if (Number(headers['grpc-status'] ?? 0) === 0)
+      throw toGrpcError((error as Error).cause ?? error, status.unavailable)
   }
   const code = Number(headers['grpc-status'] ?? status.unavailable)
   const text = String(headers['grpc-message'] ?? 'the call ended without a gRPC status')

@@ -1,10 +1,31 @@
 /** gRPC on node:http2: typed messages, a server with a JSON gateway, and a small client. */
 
 export { type ClientStream, GrpcClient } from './client.ts'
-export { bool, bytes, enumeration, type Field, int53, int64, optional, repeated, string, uint32, uint64 } from './fields.ts'
+export {
+  bool,
+  bytes,
+  enumeration,
+  type Field,
+  int53,
+  int64,
+  optional,
+  repeated,
+  string,
+  uint32,
+  uint64,
+} from './fields.ts'
 export { FrameReader, frame } from './framing.ts'
 export { healthCheck, healthRoutes } from './health.ts'
 export { type Infer, type Init, type Message, message, nested } from './message.ts'
-export { bidiStream, type Call, type Method, type Peer, type Route, type StreamCall, serverStream, unary } from './route.ts'
+export {
+  bidiStream,
+  type Call,
+  type Method,
+  type Peer,
+  type Route,
+  type StreamCall,
+  serverStream,
+  unary,
+} from './route.ts'
 export { GrpcServer, type GrpcServerOptions } from './server.ts'
 export { GrpcError, status, toGrpcError } from './status.ts'

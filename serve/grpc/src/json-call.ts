@@ -58,7 +58,9 @@ export class JsonCall extends ServerCall {
 
   fail(error: unknown): void {
     const { status: code, message } = toGrpcError(error)
-    const body = this.#response.headersSent ? { error: { grpc_code: code, message } } : { error: message, code, message }
+    const body = this.#response.headersSent
+      ? { error: { grpc_code: code, message } }
+      : { error: message, code, message }
     this.end(httpStatuses[code] ?? 500, body)
   }
 

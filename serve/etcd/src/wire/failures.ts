@@ -19,7 +19,6 @@ export const failures = {
   noSpace: failure(status.resourceExhausted, 'mvcc: database space exceeded'),
   corrupt: failure(status.dataLoss, 'corrupt cluster'),
   noLeader: failure(status.unavailable, 'no leader'),
-  leaderChanged: failure(status.unavailable, 'leader changed'),
   timeout: failure(status.unavailable, 'request timed out'),
 
   leaseNotFound: failure(status.notFound, 'requested lease not found'),

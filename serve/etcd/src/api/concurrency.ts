@@ -1,0 +1,172 @@
+/**
+ * The Lock and Election services. Each contender holds the key `name/lease-in-hex`, and the oldest key wins. etcd's
+ * client libraries use the same layout, so their locks and these exclude each other.
+ */
+
+import {
+  type Call,
+  GrpcError,
+  type Init,
+  type Route,
+  type StreamCall,
+  serverStream,
+  status,
+  unary,
+} from '@orbitkv/grpc'
+import type { Caller } from '../auth/authenticator.ts'
+import { type KeyRange, noBytes, prefixRange, singleKey } from '../key-range.ts'
+import { type WatchContext, WatchStream } from '../watch/watch-stream.ts'
+import { failures } from '../wire/failures.ts'
+import {
+  type KeyValue,
+  RangeRequest,
+  type RequestOp,
+  type ResponseHeader,
+  TxnRequest,
+  WatchRequest,
+  type WatchResponse,
+} from '../wire/kv.ts'
+import { type RequestOf, rpc } from '../wire/methods.ts'
+import type { Output } from './backend.ts'
+import { checkKeyRange, checkTxn } from './validate.ts'
+
+type LeaderKey = NonNullable<RequestOf<'resign'>['leader']>
+
+const implicitLeaseSeconds = 60
+
+export function concurrencyRoutes(context: WatchContext): Route[] {
+  const session = (call: Call): Session => new Session(context, call)
+  return [
+    unary(rpc.lock, async ({ name, lease }, call) => {
+      const { header, leader } = await session(call).acquire({ name, lease, value: noBytes })
+      return { header, key: leader.key }
+    }),
+    unary(rpc.unlock, ({ key }, call) => {
+      checkKeyRange(singleKey(key))
+      return context.backend.call('deleteRange', { ...singleKey(key), prev_kv: false }, context.backend.callerOf(call))
+    }),
+    unary(rpc.campaign, (request, call) => session(call).acquire(request)),
+    unary(rpc.proclaim, async ({ leader, value }, call) => {
+      const response = await session(call).ifHeld(leader, { request_put: { ...leader, value } })
+      if (!response.succeeded) throw new GrpcError(status.unknown, 'election: not leader')
+      return response
+    }),
+    unary(rpc.resign, ({ leader }, call) => session(call).release(leader)),
+    unary(rpc.leader, async ({ name }, call) => {
+      const { header, kvs } = await session(call).leader(name)
+      if (kvs.length === 0) throw new GrpcError(status.unknown, 'election: no leader')
+      return { header, kv: kvs[0] }
+    }),
+    serverStream(rpc.observe, ({ name }, call) => session(call).observe(name, call)),
+  ]
+}
+
+function contenders(name: Uint8Array): KeyRange {
+  return prefixRange(Buffer.concat([name, Buffer.from('/')]))
+}
+
+/** The steps of one call, all with its caller's rights. */
+class Session {
+  readonly #context: WatchContext
+  readonly #caller: Caller
+  readonly #signal: AbortSignal
+
+  constructor(context: WatchContext, call: Call) {
+    this.#context = context
+    this.#caller = context.backend.callerOf(call)
+    this.#signal = call.signal
+  }
+
+  async acquire(request: RequestOf<'campaign'>): Promise<{ header: ResponseHeader; leader: LeaderKey }> {
+    const leader = await this.#enter(request)
+    const predecessor = {
+      ...contenders(request.name),
+      sort_target: 'CREATE',
+      sort_order: 'DESCEND',
+      max_create_revision: leader.rev - 1,
+      limit: 1,
+    } as const
+    try {
+      for (;;) {
+        const { header, succeeded, responses } = await this.ifHeld(leader, { request_range: predecessor })
+        this.#signal.throwIfAborted()
+        if (!succeeded) throw new GrpcError(status.unknown, 'mutex: session is expired')
+        const ahead = responses[0]?.response_range?.kvs[0]
+        if (ahead === undefined) return { header, leader }
+        await this.#nextChange(singleKey(ahead.key), header.revision)
+      }
+    } catch (error) {
+      // A contender that gave up must not block those behind it. If this fails too, its lease removes the key.
+      await this.release(leader).catch(() => {})
+      throw error
+    }
+  }
+
+  release(leader: LeaderKey | undefined): Promise<Output<'txn'>> {
+    return this.ifHeld(leader, { request_delete_range: { key: leader?.key } })
+  }
+
+  ifHeld(leader: LeaderKey | undefined, operation: Init<RequestOp>): Promise<Output<'txn'>> {
+    if (leader === undefined) throw new GrpcError(status.unknown, '"leader" field must be provided')
+    return this.#txn({
+      compare: [{ key: leader.key, target: 'CREATE', create_revision: leader.rev }],
+      success: [operation],
+    })
+  }
+
+  leader(name: Uint8Array, revision = 0): Promise<Output<'range'>> {
+    const oldest = { ...contenders(name), sort_target: 'CREATE', sort_order: 'ASCEND', limit: 1, revision } as const
+    return this.#context.backend.call('range', RangeRequest.create(oldest), this.#caller)
+  }
+
+  /** Steps through the revisions that change the election, so that no proclamation is skipped. */
+  async observe(
+    name: Uint8Array,
+    call: StreamCall<{ header?: ResponseHeader | undefined; kv: KeyValue | undefined }>,
+  ): Promise<void> {
+    let sent: KeyValue | undefined
+    for (let revision = 0; ; await call.drained()) {
+      const {
+        header,
+        kvs: [kv],
+      } = await this.leader(name, revision)
+      revision ||= header.revision
+      const isSame = kv && kv.mod_revision === sent?.mod_revision && Buffer.compare(kv.key, sent.key) === 0
+      if (kv && !isSame) call.send({ header: { ...header, revision }, kv })
+      sent = kv
+      revision = await this.#nextChange(contenders(name), revision)
+    }
+  }
+
+  async #enter({ name, lease, value }: RequestOf<'campaign'>): Promise<LeaderKey> {
+    lease ||= (await this.#context.backend.call('leaseGrant', { ID: 0n, TTL: implicitLeaseSeconds }, this.#caller)).ID
+    const key = Buffer.concat([name, Buffer.from(`/${lease.toString(16)}`)])
+    const { header, responses } = await this.#txn({
+      compare: [{ key, target: 'VALUE', value }],
+      success: [{ request_range: { key } }],
+      failure: [{ request_range: { key } }, { request_put: { key, value, lease } }],
+    })
+    return { name, key, lease, rev: responses[0]?.response_range?.kvs[0]?.create_revision ?? header.revision }
+  }
+
+  #txn(init: Init<TxnRequest>): Promise<Output<'txn'>> {
+    const { backend, limits } = this.#context
+    const request = TxnRequest.create(init)
+    if (checkTxn(request, limits) > limits.requestBytesMax) throw failures.requestTooLarge()
+    return backend.call('txn', request, this.#caller)
+  }
+
+  /** The first revision after `after` that changes the range, or 0 if the watch was cancelled and cannot tell. */
+  async #nextChange(range: KeyRange, after: number): Promise<number> {
+    const changed = new AbortController()
+    const signal = AbortSignal.any([changed.signal, this.#signal])
+    const send = ({ events, canceled }: Init<WatchResponse>): void => {
+      if (canceled || events?.length) changed.abort(events?.[0]?.kv?.mod_revision ?? 0)
+    }
+    const output = { send, signal, isFull: false, drained: async () => this.#signal.throwIfAborted() }
+    const request = WatchRequest.create({ create_request: { ...range, start_revision: after + 1 } })
+    await new WatchStream(this.#context, output, this.#caller).run([request])
+    this.#signal.throwIfAborted()
+    return changed.signal.reason
+  }
+}

@@ -1,0 +1,102 @@
+/** Connects each RPC to its validation and to the shard. */
+
+import { Readable } from 'node:stream'
+import { bidiStream, GrpcError, type Method, type Route, serverStream, status, unary } from '@orbitkv/grpc'
+import type { EtcdLimits } from '../limits.ts'
+import { readContents } from '../transfer/contents.ts'
+import { encodeSnapshot } from '../transfer/snapshot.ts'
+import { type WatchContext, WatchStream } from '../watch/watch-stream.ts'
+import { failures } from '../wire/failures.ts'
+import { rpc, unsupportedRpcs } from '../wire/methods.ts'
+import type { Input, Operation } from './backend.ts'
+import { concurrencyRoutes } from './concurrency.ts'
+import { checkKeyRange, checkPut, checkRange, checkTxn } from './validate.ts'
+
+/** These go to the shard as they arrive. */
+const forwarded = [
+  'compact',
+  'leaseGrant',
+  'leaseRevoke',
+  'leaseTimeToLive',
+  'leaseLeases',
+  'alarm',
+  'status',
+  'defragment',
+  'hash',
+  'hashKv',
+  'authEnable',
+  'authDisable',
+  'authStatus',
+  'userAdd',
+  'userGet',
+  'userList',
+  'userDelete',
+  'userChangePassword',
+  'userGrantRole',
+  'userRevokeRole',
+  'roleAdd',
+  'roleGet',
+  'roleList',
+  'roleDelete',
+  'roleGrantPermission',
+  'roleRevokePermission',
+] as const
+
+const keepAlivesInFlightMax = 1024
+
+export function etcdRoutes(context: WatchContext, clientUrls: () => string[]): Route[] {
+  const { backend, limits } = context
+
+  function forward<Name extends Operation & keyof typeof rpc>(
+    name: Name,
+    check?: (request: Input<Name>, limits: EtcdLimits) => number,
+  ): Route {
+    return unary(rpc[name] as Method<unknown, unknown>, (request, call) => {
+      if (check && check(request as Input<Name>, limits) > limits.requestBytesMax) throw failures.requestTooLarge()
+      return backend.call(name, request as Input<Name>, backend.callerOf(call))
+    })
+  }
+
+  return [
+    forward('range', checkRange),
+    forward('put', checkPut),
+    forward('deleteRange', checkKeyRange),
+    forward('txn', checkTxn),
+    ...forwarded.map((name) => forward(name)),
+    ...concurrencyRoutes(context),
+    ...unsupportedRpcs.map((method) => unary(method, refuseRaftCall)),
+
+    bidiStream(rpc.watch, (requests, call) => new WatchStream(context, call, backend.callerOf(call)).run(requests)),
+
+    bidiStream(rpc.leaseKeepAlive, async (requests, call) => {
+      const caller = backend.callerOf(call)
+      // A client renews all its leases on one stream; in series, each would wait for a commit of its own.
+      const renew = (request: Input<'leaseKeepAlive'>): unknown => backend.call('leaseKeepAlive', request, caller)
+      for await (const response of Readable.from(requests).map(renew, { concurrency: keepAlivesInFlightMax })) {
+        call.send(response)
+        await call.drained()
+      }
+    }),
+
+    unary(rpc.authenticate, (request, { peer }) => backend.call('authenticate', { ...request, peer }, 'server')),
+
+    unary(rpc.memberList, async (_, call) => {
+      const { header } = await backend.call('header', {}, backend.callerOf(call))
+      return { header, members: [{ ID: header.member_id, name: 'orbitkv', clientURLs: clientUrls() }] }
+    }),
+
+    serverStream(rpc.snapshot, async (_, call) => {
+      const caller = backend.callerOf(call)
+      const contents = readContents((name, request) => backend.call(name, request as never, caller) as never)
+      for await (const blob of encodeSnapshot(contents)) {
+        call.send({ blob })
+        await backend.clock.turn()
+        await call.drained()
+      }
+    }),
+  ]
+}
+
+function refuseRaftCall(): never {
+  throw new GrpcError(status.unimplemented, 'OrbitKV has no Raft members; manage nodes with `orbit cluster`')
+}

@@ -1,0 +1,188 @@
+/** What the Auth service manages: roles, who holds them, and the passwords of users created through it. */
+
+import { textOf, type User, type Users } from '@orbitkv/access'
+import { GrpcError, status } from '@orbitkv/grpc'
+import type { Owner } from '@orbitkv/store'
+import { keyBytes, keyText } from '../key-range.ts'
+import { documentChange, readDocument } from '../shard/records.ts'
+import { failures } from '../wire/failures.ts'
+import type { RequestOf } from '../wire/methods.ts'
+import type { Grant } from './rights.ts'
+
+export const root = 'root'
+
+interface Account {
+  /** `salt:hash`. Absent for a server user, whose password is in the shared registry. */
+  password?: string
+  roles: string[]
+}
+
+/** Keys are latin1 text. */
+interface Permission {
+  readonly type: Grant['type']
+  readonly key: string
+  readonly rangeEnd: string
+}
+
+interface Document {
+  isEnabled: boolean
+  revision: number
+  readonly users: Map<string, Account>
+  readonly roles: Map<string, Permission[]>
+}
+
+export class Accounts {
+  readonly #owner: Owner
+  readonly #serverUsers: Users
+  #document: Document
+
+  constructor(owner: Owner, serverUsers: Users) {
+    this.#owner = owner
+    this.#serverUsers = serverUsers
+    const stored = readDocument<Document>(owner, 'auth')
+    this.#document = {
+      isEnabled: false,
+      revision: 1,
+      ...stored,
+      users: new Map(stored?.users),
+      roles: new Map(stored?.roles),
+    }
+  }
+
+  get isEnabled(): boolean {
+    return this.#document.isEnabled
+  }
+
+  get revision(): number {
+    return this.#document.revision
+  }
+
+  get userNames(): string[] {
+    const shared = this.#serverUsers.names.map((name) => Buffer.from(name, 'latin1').toString())
+    return [...new Set([...this.#document.users.keys(), ...shared])].filter((name) => this.hasUser(name)).sort()
+  }
+
+  get roleNames(): string[] {
+    return [...this.#document.roles.keys()].sort()
+  }
+
+  passwordOf(name: string): string | undefined {
+    return this.#document.users.get(name)?.password
+  }
+
+  /** A `nopass` user is left out: it would let anyone past AuthEnable. */
+  serverUser(name: string): User | undefined {
+    const user = this.passwordOf(name) === undefined ? this.#serverUsers.get(textOf(Buffer.from(name))) : undefined
+    return user?.isEnabled && !user.isOpen ? user : undefined
+  }
+
+  hasUser(name: string): boolean {
+    return this.passwordOf(name) !== undefined || this.serverUser(name) !== undefined
+  }
+
+  rolesOf(name: string): string[] {
+    if (!this.hasUser(name)) throw failures.userNotFound()
+    return this.#document.users.get(name)?.roles ?? []
+  }
+
+  permissionsOf(role: string): { permType: Grant['type']; key: Uint8Array; range_end: Uint8Array }[] {
+    return this.#role(role).map(({ type, key, rangeEnd }) => ({
+      permType: type,
+      key: keyBytes(key),
+      range_end: keyBytes(rangeEnd),
+    }))
+  }
+
+  setEnabled(isEnabled: boolean): void {
+    if (isEnabled && !this.hasUser(root)) throw failures.rootUserMissing()
+    if (isEnabled && !this.rolesOf(root).includes(root)) throw failures.rootRoleMissing()
+    this.#update((draft) => Object.assign(draft, { isEnabled }))
+  }
+
+  addUser(name: string, password: string): void {
+    if (name === '') throw failures.userEmpty()
+    if (this.hasUser(name)) throw failures.userExists()
+    this.#update(({ users }) => users.set(name, { password, roles: [] }))
+  }
+
+  deleteUser(name: string): void {
+    if (this.isEnabled && name === root) throw failures.invalidAuthManagement()
+    this.#assertOwnUser(name)
+    this.#update(({ users }) => users.delete(name))
+  }
+
+  changePassword(name: string, password: string): void {
+    this.#assertOwnUser(name)
+    this.#update(({ users }) => users.set(name, { password, roles: this.rolesOf(name) }))
+  }
+
+  grantRole(name: string, role: string): void {
+    const roles = [...new Set([...this.rolesOf(name), role])].sort()
+    if (role !== root) this.#role(role)
+    this.#update(({ users }) => users.set(name, { ...users.get(name), roles }))
+  }
+
+  revokeRole(name: string, role: string): void {
+    if (this.isEnabled && name === root && role === root) throw failures.invalidAuthManagement()
+    if (!this.rolesOf(name).includes(role)) throw failures.roleNotGranted()
+    const roles = this.rolesOf(name).filter((held) => held !== role)
+    this.#update(({ users }) => users.set(name, { ...users.get(name), roles }))
+  }
+
+  addRole(role: string): void {
+    if (role === '') throw failures.roleEmpty()
+    if (this.#document.roles.has(role)) throw failures.roleExists()
+    this.#update(({ roles }) => roles.set(role, []))
+  }
+
+  deleteRole(role: string): void {
+    if (this.isEnabled && role === root) throw failures.invalidAuthManagement()
+    this.#role(role)
+    this.#update(({ roles, users }) => {
+      roles.delete(role)
+      for (const account of users.values()) account.roles = account.roles.filter((held) => held !== role)
+    })
+  }
+
+  grantPermission({ name, perm }: RequestOf<'roleGrantPermission'>): void {
+    if (perm === undefined || typeof perm.permType === 'number') throw failures.permissionNotGiven()
+    const added = { type: perm.permType, key: keyText(perm.key), rangeEnd: keyText(perm.range_end) }
+    const permissions = [...this.#permissionsExcept(name, added), added]
+    permissions.sort((a, b) => (a.key < b.key ? -1 : 1))
+    this.#update(({ roles }) => roles.set(name, permissions))
+  }
+
+  revokePermission({ role, key, range_end }: RequestOf<'roleRevokePermission'>): void {
+    const permissions = this.#permissionsExcept(role, { key: keyText(key), rangeEnd: keyText(range_end) })
+    if (permissions.length === this.#role(role).length) throw failures.permissionNotGranted()
+    this.#update(({ roles }) => roles.set(role, permissions))
+  }
+
+  #permissionsExcept(role: string, range: Omit<Permission, 'type'>): Permission[] {
+    return this.#role(role).filter(({ key, rangeEnd }) => key !== range.key || rangeEnd !== range.rangeEnd)
+  }
+
+  #role(role: string): Permission[] {
+    const permissions = this.#document.roles.get(role)
+    if (permissions === undefined) throw failures.roleNotFound()
+    return permissions
+  }
+
+  /** An etcd administrator must not be able to take over a user of the other protocols. */
+  #assertOwnUser(name: string): void {
+    if (!this.hasUser(name)) throw failures.userNotFound()
+    if (this.passwordOf(name) !== undefined) return
+    throw new GrpcError(status.failedPrecondition, 'this is a server user; change it with ACL SETUSER or ACL DELUSER')
+  }
+
+  /** Memory changes only after the store has accepted the write. */
+  #update(change: (draft: Document) => unknown): void {
+    const draft = structuredClone(this.#document)
+    change(draft)
+    draft.revision++
+    this.#owner.writeHousekeeping([
+      documentChange('auth', { ...draft, users: [...draft.users], roles: [...draft.roles] }),
+    ])
+    this.#document = draft
+  }
+}

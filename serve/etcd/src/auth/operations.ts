@@ -1,0 +1,64 @@
+/** The RPCs of the Auth service, with the rights that each needs. */
+
+import type { Peer } from '@orbitkv/grpc'
+import type { RandomUint32 } from '@orbitkv/runtime'
+import { randomHex } from '../shard/state.ts'
+import type { RequestOf } from '../wire/methods.ts'
+import type { Accounts } from './accounts.ts'
+import { type Authenticator, hashPassword } from './authenticator.ts'
+import type { Rights } from './rights.ts'
+
+export function adminOnly<Request, Result>(run: (request: Request) => Result) {
+  return (request: Request, rights: Rights): Result => {
+    rights.assertAdmin()
+    return run(request)
+  }
+}
+
+export function authOperations(
+  accounts: Accounts,
+  authenticator: Authenticator,
+  random: RandomUint32,
+  signal: AbortSignal,
+) {
+  async function hashed(password: string): Promise<string> {
+    const hash = await hashPassword(password, randomHex(random))
+    signal.throwIfAborted()
+    return hash
+  }
+
+  return {
+    async authenticate(request: RequestOf<'authenticate'> & { peer: Peer }) {
+      return { token: await authenticator.login(request, request.peer) }
+    },
+    authEnable: adminOnly(() => accounts.setEnabled(true)),
+    authDisable: adminOnly(() => accounts.setEnabled(false)),
+    authStatus: () => ({ enabled: authenticator.isRequired, authRevision: accounts.revision }),
+
+    userAdd: adminOnly(async ({ name, password, options }: RequestOf<'userAdd'>) => {
+      // A user without a password gets one that nobody knows, and logs in by certificate.
+      accounts.addUser(name, await hashed(options?.no_password ? randomHex(random) : password))
+    }),
+    userChangePassword: adminOnly(async ({ name, password }: RequestOf<'userChangePassword'>) => {
+      accounts.changePassword(name, await hashed(password))
+    }),
+    userGet({ name }: RequestOf<'userGet'>, rights: Rights) {
+      if (name !== rights.name) rights.assertAdmin()
+      return { roles: accounts.rolesOf(name) }
+    },
+    userList: adminOnly(() => ({ users: accounts.userNames })),
+    userDelete: adminOnly(({ name }: RequestOf<'userDelete'>) => accounts.deleteUser(name)),
+    userGrantRole: adminOnly(({ user, role }: RequestOf<'userGrantRole'>) => accounts.grantRole(user, role)),
+    userRevokeRole: adminOnly(({ name, role }: RequestOf<'userRevokeRole'>) => accounts.revokeRole(name, role)),
+
+    roleAdd: adminOnly(({ name }: RequestOf<'roleAdd'>) => accounts.addRole(name)),
+    roleGet({ role }: RequestOf<'roleGet'>, rights: Rights) {
+      if (!rights.isAdmin && !accounts.rolesOf(rights.name).includes(role)) rights.assertAdmin()
+      return { perm: accounts.permissionsOf(role) }
+    },
+    roleList: adminOnly(() => ({ roles: accounts.roleNames })),
+    roleDelete: adminOnly(({ role }: RequestOf<'roleDelete'>) => accounts.deleteRole(role)),
+    roleGrantPermission: adminOnly((request: RequestOf<'roleGrantPermission'>) => accounts.grantPermission(request)),
+    roleRevokePermission: adminOnly((request: RequestOf<'roleRevokePermission'>) => accounts.revokePermission(request)),
+  }
+}

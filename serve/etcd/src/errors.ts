@@ -1,0 +1,17 @@
+/** Errors for operators; documented in docs/errors.md. Clients of the API get etcd's own (wire/failures.ts). */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const etcdErrors = defineErrors('etcd', {
+  newer_format: {
+    retry: 'no',
+    text: '{what} has etcd format {found}, this version reads {known}; use a newer OrbitKV',
+  },
+  bad_snapshot: { retry: 'no', text: 'invalid etcd API snapshot: {problem}' },
+  source_failed: { retry: 'later', text: 'cannot read from {source}: {reason}' },
+  target_exists: { retry: 'no', text: '{path} already exists; import into a directory that has no etcd data' },
+  entry_too_large: {
+    retry: 'no',
+    text: 'the {part} of {key} has {bytes} bytes, the limit is {max}; nothing was imported',
+  },
+})

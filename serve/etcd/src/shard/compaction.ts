@@ -1,0 +1,76 @@
+/**
+ * Compact, automatic compaction and Defragment.
+ *
+ * A compaction takes effect for new requests at once. The store drops the history some seconds later, because running
+ * watches read the log a moment behind its end and must not be cancelled for that.
+ */
+
+import type { Shard } from '@orbitkv/shard'
+import { failures } from '../wire/failures.ts'
+import type { State } from './state.ts'
+
+const graceMs = 5000
+const samplesPerRetention = 10
+
+interface Sample {
+  readonly atMs: number
+  readonly revision: number
+}
+
+export class Compaction {
+  readonly #shard: Shard
+  readonly #state: State
+  readonly #retentionMs: number
+  readonly #samples: Sample[] = []
+  /** The compaction whose history is dropped next. */
+  #pending: Sample | undefined
+  #dropped = -1
+
+  constructor(shard: Shard, state: State, retentionMs: number) {
+    this.#shard = shard
+    this.#state = state
+    this.#retentionMs = retentionMs
+  }
+
+  compact(revision: number): void {
+    if (revision <= this.#state.metadata.compactRevision) throw failures.compacted()
+    this.#state.assertReadable(revision)
+    this.#state.updateMetadata({ compactRevision: revision })
+  }
+
+  async defragment(): Promise<void> {
+    await this.#dropHistory(this.#state.metadata.compactRevision)
+    this.#shard.signal.throwIfAborted()
+    await this.#shard.store.compact({ keepHistory: true })
+  }
+
+  tick(): void {
+    const nowMs = this.#shard.clock.monotonic()
+    if (this.#retentionMs > 0) this.#compactByAge(nowMs)
+    const { compactRevision } = this.#state.metadata
+    if (compactRevision <= this.#dropped) return
+    this.#pending ??= { atMs: nowMs, revision: compactRevision }
+    if (nowMs - this.#pending.atMs < graceMs) return
+    this.#dropHistory(this.#pending.revision).catch((error: unknown) => this.#shard.reportError(error))
+    this.#pending = undefined
+  }
+
+  #compactByAge(nowMs: number): void {
+    const samples = this.#samples
+    const newest = samples.at(-1)
+    if (newest === undefined || nowMs - newest.atMs >= this.#retentionMs / samplesPerRetention) {
+      samples.push({ atMs: nowMs, revision: this.#state.revision })
+    }
+    if (nowMs - samples[0]!.atMs < this.#retentionMs) return
+    const { revision } = samples.shift()!
+    if (revision > this.#state.metadata.compactRevision) this.compact(revision)
+  }
+
+  async #dropHistory(revision: number): Promise<void> {
+    await this.#shard.commit()
+    this.#shard.signal.throwIfAborted()
+    // A watch may start at the compaction revision, and its events need the state before it.
+    await this.#shard.store.compactTo(this.#state.toStore(revision - 1))
+    this.#dropped = Math.max(this.#dropped, revision)
+  }
+}

@@ -1,0 +1,101 @@
+/** Watch events, read from the store's committed log in pages. The caller holds the cursor, so any leader can continue. */
+
+import { hasCode, MiB } from '@orbitkv/base'
+import type { Shard } from '@orbitkv/shard'
+import { contains, type Interval, keyText } from '../key-range.ts'
+import type { Event } from '../wire/kv.ts'
+import { absentKeyValue, kvKeyspace, readKey, readKeyValue } from './records.ts'
+import type { State } from './state.ts'
+
+export interface EventQuery {
+  readonly from: number
+  /** Absent: all keys. */
+  readonly interval?: Interval
+  readonly withPrevious: boolean
+}
+
+export interface EventPage {
+  /** Whole revisions, in order. */
+  readonly events: readonly Event[]
+  /** The first revision that the page does not cover. */
+  readonly next: number
+  /** The newest committed revision when the page was read. */
+  readonly committed: number
+  /** Set if the revision asked for is gone. */
+  readonly compactRevision?: number
+}
+
+const pollMs = 1000
+/** A page ends with the revision that exceeds one of these. */
+const pageBytesMax = MiB
+const pageRecordsMax = 5000
+
+export class EventLog {
+  readonly #shard: Shard
+  readonly #state: State
+  readonly #waiting = new Set<() => void>()
+
+  constructor(shard: Shard, state: State) {
+    this.#shard = shard
+    this.#state = state
+    state.onWrite = () => this.wake()
+  }
+
+  /** Waits up to a second for the revision to exist. */
+  async poll(query: EventQuery): Promise<EventPage> {
+    if (this.#state.revision < query.from) await this.#nextWrite()
+    if (this.#committed < query.from) await this.#shard.commit()
+    this.#shard.signal.throwIfAborted()
+    const committed = this.#committed
+    if (committed < query.from) return { events: [], next: query.from, committed }
+    try {
+      return { ...this.#read(query), committed }
+    } catch (error) {
+      if (!hasCode(error, 'engine.compacted')) throw error
+      const compactRevision = Math.max(this.#state.metadata.compactRevision, query.from + 1)
+      return { events: [], next: query.from, committed, compactRevision }
+    }
+  }
+
+  wake(): void {
+    for (const resume of this.#waiting) resume()
+  }
+
+  get #committed(): number {
+    return this.#state.fromStore(this.#shard.store.publishedRevision)
+  }
+
+  #nextWrite(): Promise<void> {
+    return new Promise((resolve) => {
+      const resume = (): void => {
+        timer.cancel()
+        this.#waiting.delete(resume)
+        resolve()
+      }
+      const timer = this.#shard.clock.after(pollMs, resume)
+      this.#waiting.add(resume)
+    })
+  }
+
+  #read({ from, interval, withPrevious }: EventQuery): Pick<EventPage, 'events' | 'next'> {
+    const state = this.#state
+    const events: Event[] = []
+    let bytes = 0
+    let records = 0
+    for (const batch of state.owner.changes(state.toStore(from - 1))) {
+      const revision = state.fromStore(batch.revision)
+      for (const record of batch.records) {
+        records++
+        if (record.keyspace !== kvKeyspace) continue
+        if (interval !== undefined && !contains(interval, keyText(readKey(record)))) continue
+        const type = record.kind === 'put' ? 'PUT' : 'DELETE'
+        const kv = type === 'PUT' ? readKeyValue(record, true) : absentKeyValue(readKey(record), revision)
+        const prev_kv = withPrevious ? state.get(kv.key, true, revision - 1) : undefined
+        events.push({ type, kv, prev_kv })
+        bytes += kv.key.length + kv.value.length + (prev_kv?.value.length ?? 0)
+      }
+      if (bytes >= pageBytesMax || records >= pageRecordsMax) return { events, next: revision + 1 }
+    }
+    return { events, next: this.#committed + 1 }
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Leases. Their ids, TTLs and keys are stored; deadlines live in the leader's memory. As in etcd, a restart or a new
+ * leader gives every lease its full TTL again, so a lease may end late but never early.
+ */
+
+import { MiB } from '@orbitkv/base'
+import { type Change, deleteChange } from '@orbitkv/engine'
+import type { Clock, RandomUint32 } from '@orbitkv/runtime'
+import { failures } from '../wire/failures.ts'
+import type { BodyOf, RequestOf } from '../wire/methods.ts'
+import { detachChange, grantChange, kvKeyspace, readAttachedKeys, readLeases, revokeChange } from './records.ts'
+import { randomId, type State } from './state.ts'
+
+const ttlSecondsMin = 2
+const ttlSecondsMax = 9e9
+const expiriesPerTickMax = 1000
+/** Keeps a revoke within the engine's batch limits; a larger one takes several revisions. */
+const revokeBytesMax = 48 * MiB
+const recordOverheadBytes = 64
+
+interface Lease {
+  readonly ttlSeconds: number
+  readonly deadlineMs: number
+}
+
+export class Leases {
+  readonly #state: State
+  readonly #clock: Clock
+  readonly #random: RandomUint32
+  readonly #byId = new Map<bigint, Lease>()
+  /** No lease expires before this. */
+  #earliestMs = Number.POSITIVE_INFINITY
+
+  constructor(state: State, clock: Clock, random: RandomUint32) {
+    this.#state = state
+    this.#clock = clock
+    this.#random = random
+    for (const { id, ttlSeconds } of readLeases(state.owner)) this.#renew(id, ttlSeconds)
+  }
+
+  assertAttachable(id: bigint): void {
+    if (id !== 0n && !this.#byId.has(id)) throw failures.leaseNotFound()
+  }
+
+  grant({ ID, TTL }: RequestOf<'leaseGrant'>): BodyOf<'leaseGrant'> {
+    if (TTL > ttlSecondsMax) throw failures.leaseTtlTooLarge()
+    const id = ID === 0n ? randomId(this.#random) : ID
+    if (this.#byId.has(id)) throw failures.leaseExists()
+    const ttlSeconds = Math.max(TTL, ttlSecondsMin)
+    this.#state.owner.writeHousekeeping([grantChange(id, ttlSeconds)])
+    this.#renew(id, ttlSeconds)
+    return { ID: id, TTL: ttlSeconds }
+  }
+
+  revoke(id: bigint): void {
+    if (!this.#byId.has(id)) throw failures.leaseNotFound()
+    let changes: Change[] = []
+    let bytes = 0
+    for (const key of this.keys(id)) {
+      if (bytes > revokeBytesMax) {
+        this.#state.write(changes)
+        changes = []
+        bytes = 0
+      }
+      changes.push(deleteChange(kvKeyspace, key), detachChange(id, key))
+      bytes += 2 * (key.length + recordOverheadBytes)
+    }
+    if (changes.length === 0) this.#state.owner.writeHousekeeping([revokeChange(id)])
+    else this.#state.write([...changes, revokeChange(id)])
+    this.#byId.delete(id)
+  }
+
+  /** A TTL of 0 tells the client that the lease is gone. */
+  keepAlive(ID: bigint): BodyOf<'leaseKeepAlive'> {
+    const lease = this.#byId.get(ID)
+    if (lease === undefined) return { ID, TTL: 0 }
+    if (lease.deadlineMs <= this.#clock.monotonic()) {
+      this.revoke(ID)
+      return { ID, TTL: 0 }
+    }
+    this.#renew(ID, lease.ttlSeconds)
+    return { ID, TTL: lease.ttlSeconds }
+  }
+
+  timeToLive({ ID, keys }: RequestOf<'leaseTimeToLive'>): BodyOf<'leaseTimeToLive'> {
+    const lease = this.#byId.get(ID)
+    if (lease === undefined) return { ID, TTL: -1, grantedTTL: 0, keys: [] }
+    const TTL = Math.max(0, Math.floor((lease.deadlineMs - this.#clock.monotonic()) / 1000))
+    return { ID, TTL, grantedTTL: lease.ttlSeconds, keys: keys ? this.keys(ID) : [] }
+  }
+
+  keys(id: bigint): Uint8Array[] {
+    return readAttachedKeys(this.#state.owner, id)
+  }
+
+  /** In order of expiry. */
+  list(): BodyOf<'leaseLeases'> {
+    return { leases: [...this.#byId].sort(([, a], [, b]) => a.deadlineMs - b.deadlineMs).map(([ID]) => ({ ID })) }
+  }
+
+  expire(): void {
+    const nowMs = this.#clock.monotonic()
+    if (nowMs < this.#earliestMs) return
+    let earliestMs = Number.POSITIVE_INFINITY
+    let expired = 0
+    for (const [id, { deadlineMs }] of this.#byId) {
+      if (deadlineMs > nowMs) earliestMs = Math.min(earliestMs, deadlineMs)
+      else if (expired++ < expiriesPerTickMax) this.revoke(id)
+      else return
+    }
+    this.#earliestMs = earliestMs
+  }
+
+  #renew(id: bigint, ttlSeconds: number): void {
+    const deadlineMs = this.#clock.monotonic() + 1000 * ttlSeconds
+    this.#byId.set(id, { ttlSeconds, deadlineMs })
+    this.#earliestMs = Math.min(this.#earliestMs, deadlineMs)
+  }
+}

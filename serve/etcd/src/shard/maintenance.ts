@@ -1,0 +1,105 @@
+/** Status, alarms and HashKV. */
+
+import { crc32 } from 'node:zlib'
+import { hasCode, MiB } from '@orbitkv/base'
+import type { Shard } from '@orbitkv/shard'
+import { allKeys } from '../key-range.ts'
+import { failures } from '../wire/failures.ts'
+import { KeyValue } from '../wire/kv.ts'
+import type { BodyOf, RequestOf } from '../wire/methods.ts'
+import type { Alarm, State } from './state.ts'
+
+/** Kubernetes enables watch progress requests from this version on. */
+export const apiVersion = '3.5.13'
+const hashSliceBytes = MiB / 4
+
+export function isOutOfSpace(error: unknown): boolean {
+  return hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full') || hasCode(error, 'engine.index_full')
+}
+
+export class Maintenance {
+  readonly #shard: Shard
+  readonly #state: State
+  /** The last write that needed space was refused. Unlike an alarm raised by hand, this clears itself. */
+  #isFull = false
+
+  constructor(shard: Shard, state: State) {
+    this.#shard = shard
+    this.#state = state
+  }
+
+  assertNotCorrupt(): void {
+    if (this.#state.metadata.alarms.includes('CORRUPT')) throw failures.corrupt()
+  }
+
+  /** Runs a write that needs space. */
+  grow<Result>(write: () => Result): Result {
+    if (this.#state.metadata.alarms.includes('NOSPACE')) throw failures.noSpace()
+    try {
+      const result = write()
+      this.#isFull = false
+      return result
+    } catch (error) {
+      if (isOutOfSpace(error)) this.#isFull = true
+      throw error
+    }
+  }
+
+  alarm({ action, alarm }: RequestOf<'alarm'>): BodyOf<'alarm'> {
+    const stored = this.#state.metadata.alarms
+    const others = stored.filter((name) => name !== alarm)
+    let affected = this.#activeAlarms().filter((name) => name === alarm || (alarm === 'NONE' && action === 'GET'))
+    if (action === 'ACTIVATE' && (alarm === 'NOSPACE' || alarm === 'CORRUPT')) {
+      this.#state.updateMetadata({ alarms: [...others, alarm] })
+      affected = [alarm]
+    } else if (action === 'DEACTIVATE') {
+      if (others.length < stored.length) this.#state.updateMetadata({ alarms: others })
+      if (alarm === 'NOSPACE') this.#isFull = false
+    }
+    return { alarms: affected.map((name) => ({ memberID: this.#state.clusterId, alarm: name })) }
+  }
+
+  status(): BodyOf<'status'> {
+    const { diskBytes, logBytes, publishedPosition } = this.#shard.store.stats()
+    const { clusterId } = this.#state
+    return {
+      version: apiVersion,
+      dbSize: diskBytes,
+      dbSizeInUse: Math.min(logBytes, diskBytes),
+      leader: clusterId,
+      raftIndex: publishedPosition,
+      raftAppliedIndex: publishedPosition,
+      raftTerm: this.#shard.epoch + 1,
+      errors: this.#activeAlarms().map((name) => `memberID:${clusterId} alarm:${name} `),
+    }
+  }
+
+  /** The CRC-32 of the keys that are live at a revision. Other requests run between its slices. */
+  async hash(requested: number): Promise<BodyOf<'hashKv'>> {
+    const state = this.#state
+    const revision = requested > 0 ? requested : state.revision
+    let hash = 0
+    for (let key = allKeys.key; ; await this.#shard.clock.turn()) {
+      this.#shard.signal.throwIfAborted()
+      state.assertReadable(revision)
+      let bytes = 0
+      for (const kv of state.scan({ ...allKeys, key }, { revision, withValues: true })) {
+        const encoded = KeyValue.encode(kv)
+        hash = crc32(encoded, hash)
+        bytes += encoded.length
+        key = kv.key
+        if (bytes >= hashSliceBytes) break
+      }
+      if (bytes < hashSliceBytes)
+        return { hash, hash_revision: revision, compact_revision: state.metadata.compactRevision }
+      key = Buffer.concat([key, Buffer.of(0)])
+    }
+  }
+
+  #activeAlarms(): Alarm[] {
+    const alarms = new Set(this.#state.metadata.alarms)
+    if (this.#isFull) alarms.add('NOSPACE')
+    if (this.#shard.store.health.status !== 'ok') alarms.add('CORRUPT')
+    return [...alarms]
+  }
+}

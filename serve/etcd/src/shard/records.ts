@@ -1,0 +1,102 @@
+/** The records of the etcd shard. Spec: docs/formats/etcd-v1.md. Only this file knows their bytes. */
+
+import { type Change, deleteChange, putChange, type Range, type RecordView } from '@orbitkv/engine'
+import type { Owner } from '@orbitkv/store'
+import { isUnbounded, type KeyRange, noBytes, prefixRange } from '../key-range.ts'
+import type { KeyValue } from '../wire/kv.ts'
+
+export const formatVersion = 1
+export const kvKeyspace = 160
+const leaseKeyspace = 161
+const leaseIndexKeyspace = 162
+const documentKeyspace = 163
+
+/** 0 f64 create revision | 8 f64 mod revision | 16 f64 version | 24 i64 lease | 32.. value */
+const headerBytes = 32
+
+export function keyValueChange(kv: KeyValue): Change {
+  const stored = Buffer.allocUnsafe(headerBytes + kv.value.length)
+  stored.writeDoubleBE(kv.create_revision, 0)
+  stored.writeDoubleBE(kv.mod_revision, 8)
+  stored.writeDoubleBE(kv.version, 16)
+  stored.writeBigInt64BE(kv.lease, 24)
+  stored.set(kv.value, headerBytes)
+  return putChange(kvKeyspace, kv.key, stored)
+}
+
+export function readKeyValue(record: RecordView, withValue: boolean): KeyValue {
+  const stored = copy(record, record.valueStart, withValue ? record.valueBytes : headerBytes)
+  return {
+    key: readKey(record),
+    create_revision: stored.readDoubleBE(0),
+    mod_revision: stored.readDoubleBE(8),
+    version: stored.readDoubleBE(16),
+    value: withValue ? stored.subarray(headerBytes) : noBytes,
+    lease: stored.readBigInt64BE(24),
+  }
+}
+
+/** How etcd shows a key that does not exist, or was deleted at a revision. */
+export function absentKeyValue(key: Uint8Array, revision = 0): KeyValue {
+  return { key, create_revision: 0, mod_revision: revision, version: 0, value: noBytes, lease: 0n }
+}
+
+export function readKey(record: RecordView): Buffer {
+  return copy(record, record.keyStart, record.keyBytes)
+}
+
+export function boundsOf(range: KeyRange): Range {
+  return isUnbounded(range) ? { gte: range.key } : { gte: range.key, lt: range.range_end }
+}
+
+export function grantChange(id: bigint, ttlSeconds: number): Change {
+  return putChange(leaseKeyspace, int64Bytes(id), int64Bytes(BigInt(ttlSeconds)))
+}
+
+export function revokeChange(id: bigint): Change {
+  return deleteChange(leaseKeyspace, int64Bytes(id))
+}
+
+export function* readLeases(owner: Owner): Generator<{ id: bigint; ttlSeconds: number }> {
+  for (const record of owner.range(leaseKeyspace, {})) {
+    const ttlSeconds = Number(copy(record, record.valueStart, 8).readBigInt64BE())
+    yield { id: readKey(record).readBigInt64BE(), ttlSeconds }
+  }
+}
+
+export function attachChange(lease: bigint, key: Uint8Array): Change {
+  return putChange(leaseIndexKeyspace, Buffer.concat([int64Bytes(lease), key]), noBytes)
+}
+
+export function detachChange(lease: bigint, key: Uint8Array): Change {
+  return deleteChange(leaseIndexKeyspace, Buffer.concat([int64Bytes(lease), key]))
+}
+
+/** In key order. */
+export function readAttachedKeys(owner: Owner, lease: bigint): Uint8Array[] {
+  const records = owner.range(leaseIndexKeyspace, boundsOf(prefixRange(int64Bytes(lease))))
+  return Array.from(records, (record) => readKey(record).subarray(8))
+}
+
+type DocumentName = 'meta' | 'auth'
+
+export function documentChange(name: DocumentName, document: unknown): Change {
+  return putChange(documentKeyspace, Buffer.from(name), Buffer.from(JSON.stringify(document)))
+}
+
+export function readDocument<Document>(owner: Owner, name: DocumentName): Document | undefined {
+  const record = owner.get(documentKeyspace, Buffer.from(name), 0, name.length)
+  return record && JSON.parse(copy(record, record.valueStart, record.valueBytes).toString())
+}
+
+function int64Bytes(value: bigint): Buffer {
+  const bytes = Buffer.allocUnsafe(8)
+  bytes.writeBigInt64BE(value)
+  return bytes
+}
+
+function copy({ bytes }: RecordView, start: number, length: number): Buffer {
+  const copied = Buffer.allocUnsafe(length)
+  copied.set(bytes.subarray(start, start + length))
+  return copied
+}

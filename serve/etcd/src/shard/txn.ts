@@ -1,0 +1,90 @@
+/** Txn. As in etcd, every comparison, nested ones included, sees the state before the transaction. */
+
+import { noBytes } from '../key-range.ts'
+import { failures } from '../wire/failures.ts'
+import type { Compare, KeyValue, RequestOp, ResponseHeader, ResponseOp, TxnRequest } from '../wire/kv.ts'
+import type { BodyOf } from '../wire/methods.ts'
+import type { Leases } from './leases.ts'
+import { readRange } from './range.ts'
+import { absentKeyValue } from './records.ts'
+import type { State } from './state.ts'
+import { WriteSet } from './write-set.ts'
+
+export function runTxn(state: State, leases: Leases, request: TxnRequest): BodyOf<'txn'> {
+  const succeeded = new Set<TxnRequest>()
+  const writes = new WriteSet(state)
+  const branchOf = (txn: TxnRequest): RequestOp[] => (succeeded.has(txn) ? txn.success : txn.failure)
+
+  function choose(txn: TxnRequest): RequestOp[] {
+    if (txn.compare.every((compare) => holds(state, compare))) succeeded.add(txn)
+    return branchOf(txn).flatMap((operation) => (operation.request_txn ? choose(operation.request_txn) : operation))
+  }
+
+  function run(txn: TxnRequest): BodyOf<'txn'> {
+    return { succeeded: succeeded.has(txn), responses: branchOf(txn).map(apply) }
+  }
+
+  function apply({ request_range, request_put, request_delete_range, request_txn }: RequestOp): ResponseOp {
+    if (request_txn) return { response_txn: withHeader(run(request_txn), 0) }
+    if (request_put) return { response_put: withHeader(writes.put(request_put), writes.revision) }
+    if (request_range) {
+      const reader = request_range.revision > 0 ? state : writes
+      return { response_range: withHeader(readRange(reader, request_range, writes.budget), writes.revision) }
+    }
+    return { response_delete_range: withHeader(writes.deleteRange(request_delete_range!), writes.revision) }
+  }
+
+  assertApplicable(state, leases, choose(request))
+  const response = run(request)
+  writes.commit()
+  return response
+}
+
+/** The order of these checks decides which error a client sees, and is etcd's. */
+function assertApplicable(state: State, leases: Leases, operations: readonly RequestOp[]): void {
+  for (const { request_put: put } of operations) {
+    if (put === undefined) continue
+    if ((put.ignore_value || put.ignore_lease) && state.get(put.key, false) === undefined) throw failures.keyNotFound()
+    leases.assertAttachable(put.lease)
+  }
+  for (const { request_range: range } of operations) if (range?.revision) state.assertReadable(range.revision)
+}
+
+/** Inner responses carry only a revision. */
+function withHeader<Body>(body: Body, revision: number): Body & { header: ResponseHeader } {
+  return { ...body, header: { cluster_id: 0n, member_id: 0n, revision, raft_term: 0 } }
+}
+
+function holds(state: State, compare: Compare): boolean {
+  let isEmpty = true
+  for (const kv of state.scan(compare, { withValues: compare.target === 'VALUE' })) {
+    if (!holdsFor(kv, compare)) return false
+    isEmpty = false
+  }
+  return !isEmpty || (compare.target !== 'VALUE' && holdsFor(absentKeyValue(compare.key), compare))
+}
+
+function holdsFor(kv: KeyValue, compare: Compare): boolean {
+  const difference = differenceOf(kv, compare)
+  if (compare.result === 'EQUAL') return difference === 0
+  if (compare.result === 'NOT_EQUAL') return difference !== 0
+  if (compare.result === 'GREATER') return difference > 0
+  if (compare.result === 'LESS') return difference < 0
+  return true
+}
+
+function differenceOf(kv: KeyValue, compare: Compare): number {
+  if (compare.target === 'VERSION') return kv.version - (compare.version ?? 0)
+  if (compare.target === 'CREATE') return kv.create_revision - (compare.create_revision ?? 0)
+  if (compare.target === 'MOD') return kv.mod_revision - (compare.mod_revision ?? 0)
+  if (compare.target === 'VALUE') return Buffer.compare(kv.value, compare.value ?? noBytes)
+  if (compare.target === 'LEASE') return Number(kv.lease - (compare.lease ?? 0n))
+  return 0
+}
+
+/** A transaction and all those nested in either of its branches. */
+export function flattenTxn(txn: TxnRequest, into: TxnRequest[] = []): TxnRequest[] {
+  into.push(txn)
+  for (const { request_txn } of [...txn.success, ...txn.failure]) if (request_txn) flattenTxn(request_txn, into)
+  return into
+}

@@ -1,0 +1,75 @@
+/**
+ * The file that the Snapshot RPC streams. Spec: docs/formats/etcd-v1.md
+ *   0 magic "ORBETCD" | 7 u8 version | 8.. pages in gRPC framing | empty pages to a multiple of 512 | SHA-256 of the rest
+ * etcdctl accepts a download only if its length is 32 more than a multiple of 512.
+ */
+
+import { createHash } from 'node:crypto'
+import { MiB } from '@orbitkv/base'
+import { FrameReader, frame } from '@orbitkv/grpc'
+import { etcdErrors } from '../errors.ts'
+import { responseBytesMax } from '../limits.ts'
+import { Page } from './contents.ts'
+
+export const snapshotMagic = 'ORBETCD'
+const version = 1
+const headerBytes = 8
+const hashBytes = 32
+const blockBytes = 512
+
+export async function* encodeSnapshot(pages: AsyncIterable<Page>): AsyncGenerator<Uint8Array> {
+  const hash = createHash('sha256')
+  let length = 0
+  function* emit(bytes: Buffer): Generator<Uint8Array> {
+    hash.update(bytes)
+    length += bytes.length
+    for (let offset = 0; offset < bytes.length; offset += MiB) yield bytes.subarray(offset, offset + MiB)
+  }
+
+  yield* emit(Buffer.concat([Buffer.from(snapshotMagic), Buffer.of(version)]))
+  for await (const page of pages) yield* emit(frame(Page, page))
+  const emptyPageBytes = frame(Page, {}).length
+  let paddingBytes = 0
+  while ((length + paddingBytes) % blockBytes !== 0) paddingBytes += emptyPageBytes
+  yield* emit(Buffer.alloc(paddingBytes))
+  yield hash.digest()
+}
+
+/** Reads the file twice: no page is returned before the checksum has been verified. */
+export async function* decodeSnapshot(open: () => AsyncIterable<Buffer>): AsyncGenerator<Page> {
+  const end = await verify(open())
+  const reader = new FrameReader(Page, responseBytesMax)
+  let offset = 0
+  for await (const chunk of open()) {
+    const body = chunk.subarray(Math.max(0, headerBytes - offset), Math.max(0, end - offset))
+    yield* reader.push(body).filter(({ revision }) => revision > 0)
+    offset += chunk.length
+  }
+}
+
+/** Returns the offset of the checksum. */
+async function verify(chunks: AsyncIterable<Buffer>): Promise<number> {
+  const hash = createHash('sha256')
+  let tail = Buffer.alloc(0)
+  let hashed = 0
+  for await (const chunk of chunks) {
+    tail = Buffer.concat([tail, chunk])
+    if (tail.length <= hashBytes) continue
+    if (hashed === 0) checkHeader(tail)
+    hash.update(tail.subarray(0, -hashBytes))
+    hashed += tail.length - hashBytes
+    tail = tail.subarray(-hashBytes)
+  }
+  if (hashed > 0 && hash.digest().equals(tail)) return hashed
+  throw etcdErrors.bad_snapshot({ problem: 'the checksum does not match; the file is truncated or corrupt' })
+}
+
+function checkHeader(bytes: Buffer): void {
+  if (bytes.toString('latin1', 0, snapshotMagic.length) !== snapshotMagic) {
+    throw etcdErrors.bad_snapshot({
+      problem: 'it was not saved from OrbitKV; import a running etcd as etcd://HOST:PORT',
+    })
+  }
+  const found = bytes[snapshotMagic.length]
+  if (found !== version) throw etcdErrors.newer_format({ what: 'the snapshot', found, known: version })
+}

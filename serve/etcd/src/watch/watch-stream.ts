@@ -1,0 +1,238 @@
+/**
+ * One Watch stream and its watchers. A watcher is either subscribed to the feed or in the catch-up queue.
+ *
+ * Invariants: each watcher gets its events once, in order, in whole revisions. A progress notification for a revision
+ * follows every event up to it and precedes every later one.
+ */
+
+import { GrpcError, type Init, type StreamCall, status } from '@orbitkv/grpc'
+import type { Timer } from '@orbitkv/runtime'
+import type { Backend } from '../api/backend.ts'
+import type { Caller } from '../auth/authenticator.ts'
+import { allKeys, intervalOf } from '../key-range.ts'
+import { type EtcdLimits, watchersPerStreamMax } from '../limits.ts'
+import type { Event, ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from '../wire/kv.ts'
+import { type Feed, headerOf, type Subscriber } from './feed.ts'
+
+export interface WatchContext {
+  readonly backend: Backend
+  readonly feed: Feed
+  readonly limits: EtcdLimits
+}
+
+export type WatchOutput = Pick<StreamCall<WatchResponse>, 'send' | 'isFull' | 'drained' | 'signal'>
+
+interface Watcher extends Subscriber {
+  readonly id: bigint
+  readonly options: Pick<WatchCreateRequest, 'filters' | 'fragment' | 'progress_notify'>
+  /** No event since the last periodic progress check. */
+  isQuiet: boolean
+}
+
+const noWatchId = -1n
+const eventOverheadBytes = 64
+const refusalNames: Readonly<Record<number, string>> = {
+  [status.invalidArgument]: 'InvalidArgument',
+  [status.permissionDenied]: 'PermissionDenied',
+  [status.unauthenticated]: 'Unauthenticated',
+}
+
+export class WatchStream {
+  readonly #context: WatchContext
+  readonly #output: WatchOutput
+  readonly #caller: Caller
+  readonly #watchers = new Map<bigint, Watcher>()
+  readonly #catchUpQueue = new Set<Watcher>()
+  #isCatchingUp = false
+  #nextId = 0n
+  /** The newest header seen; set before the first watcher exists. */
+  #header!: ResponseHeader
+  /** The revision that an unanswered progress request must reach. */
+  #progressWanted: number | undefined
+  #timer: Timer | undefined
+  #isClosed = false
+  #fail: (error: unknown) => void = () => {}
+
+  constructor(context: WatchContext, output: WatchOutput, caller: Caller) {
+    this.#context = context
+    this.#output = output
+    this.#caller = caller
+  }
+
+  /** Runs until the call ends: watchers outlive the last request. */
+  async run(requests: AsyncIterable<WatchRequest> | Iterable<WatchRequest>): Promise<void> {
+    const { feed } = this.#context
+    try {
+      await new Promise((resolve, reject) => {
+        this.#fail = reject
+        this.#output.signal.addEventListener('abort', resolve)
+        this.#notifyQuietWatchers()
+        this.#receive(requests).catch(reject)
+      })
+    } finally {
+      this.#isClosed = true
+      this.#timer?.cancel()
+      feed.onAdvance.delete(this.#answerProgress)
+      for (const watcher of this.#watchers.values()) this.#remove(watcher)
+    }
+  }
+
+  async #receive(requests: AsyncIterable<WatchRequest> | Iterable<WatchRequest>): Promise<void> {
+    for await (const { create_request, cancel_request, progress_request } of requests) {
+      await this.#output.drained()
+      if (create_request) await this.#create(create_request).catch((error: unknown) => this.#refuseAccess(error))
+      else if (cancel_request) this.#cancel(cancel_request.watch_id)
+      else if (progress_request) await this.#requestProgress()
+    }
+  }
+
+  async #create(request: WatchCreateRequest): Promise<void> {
+    const { backend, feed } = this.#context
+    const range = { key: request.key.length === 0 ? allKeys.key : request.key, range_end: request.range_end }
+    const { header, compactRevision } = await backend.call('openWatch', range, this.#caller)
+    if (this.#isClosed) return
+    this.#header = header
+    const interval = intervalOf(range)
+    const { watch_id, start_revision, filters, fragment, progress_notify } = request
+    if (interval.start >= interval.end) return this.#refuse('mvcc: watcher range is empty')
+    if (watch_id !== 0n && this.#watchers.has(watch_id))
+      return this.#refuse('mvcc: duplicate watch ID provided on the WatchStream')
+    if (this.#watchers.size >= watchersPerStreamMax) return this.#refuse('too many watchers on this stream')
+    const watcher: Watcher = {
+      id: watch_id === 0n ? this.#unusedId() : watch_id,
+      options: { filters: [...new Set(filters)], fragment, progress_notify },
+      interval,
+      withPrevious: request.prev_kv,
+      next: start_revision === 0 ? header.revision + 1 : start_revision,
+      isQuiet: true,
+      offer: (events, at) => {
+        if (this.#output.isFull) return false
+        this.#sendEvents(watcher, events, at)
+        return true
+      },
+      dropped: (error) => (error === undefined ? this.#enqueue(watcher) : this.#fail(error)),
+    }
+    this.#watchers.set(watcher.id, watcher)
+    this.#output.send({ header, watch_id: watcher.id, created: true })
+    if (watcher.next < compactRevision) this.#cancel(watcher.id, compactRevision)
+    else if (!feed.subscribe(watcher, header.revision)) this.#enqueue(watcher)
+  }
+
+  #unusedId(): bigint {
+    while (this.#watchers.has(this.#nextId)) this.#nextId++
+    return this.#nextId++
+  }
+
+  #refuse(cancel_reason: string): void {
+    this.#output.send({ header: this.#header ?? {}, watch_id: noWatchId, created: true, canceled: true, cancel_reason })
+  }
+
+  /** The Go client compares this text to decide whether to fetch a new token. */
+  #refuseAccess(error: unknown): void {
+    if (!(error instanceof GrpcError && error.status in refusalNames)) throw error
+    this.#refuse(`rpc error: code = ${refusalNames[error.status]} desc = ${error.message}`)
+  }
+
+  #cancel(watch_id: bigint, compact_revision = 0): void {
+    const watcher = this.#watchers.get(watch_id)
+    if (watcher === undefined) return
+    this.#remove(watcher)
+    this.#output.send({ header: this.#header, watch_id, canceled: true, compact_revision })
+    this.#answerProgress()
+  }
+
+  #remove(watcher: Watcher): void {
+    this.#watchers.delete(watcher.id)
+    this.#catchUpQueue.delete(watcher)
+    this.#context.feed.unsubscribe(watcher)
+  }
+
+  #enqueue(watcher: Watcher): void {
+    this.#catchUpQueue.add(watcher)
+    if (!this.#isCatchingUp) this.#catchUp().catch(this.#fail)
+  }
+
+  /** Reads one page for each queued watcher in turn, only as fast as the client receives them. */
+  async #catchUp(): Promise<void> {
+    const { backend, feed } = this.#context
+    this.#isCatchingUp = true
+    for (const watcher of this.#catchUpQueue) {
+      await backend.clock.turn()
+      await this.#output.drained()
+      const { next: from, interval, withPrevious } = watcher
+      const page = await backend.call('events', { from, interval, withPrevious }, 'server')
+      if (!this.#catchUpQueue.delete(watcher)) continue
+      if (page.compactRevision !== undefined) {
+        this.#cancel(watcher.id, page.compactRevision)
+        continue
+      }
+      this.#sendEvents(watcher, page.events, headerOf(page))
+      watcher.next = page.next
+      if (!feed.subscribe(watcher, page.committed)) this.#catchUpQueue.add(watcher)
+    }
+    this.#isCatchingUp = false
+    this.#answerProgress()
+  }
+
+  #sendEvents(watcher: Watcher, candidates: readonly Event[], header: ResponseHeader): void {
+    const { id: watch_id, options, withPrevious } = watcher
+    let events: Init<Event>[] = []
+    let bytes = 0
+    for (const { type, kv, prev_kv: previous } of candidates) {
+      if (options.filters.includes(type === 'PUT' ? 'NOPUT' : 'NODELETE')) continue
+      const prev_kv = withPrevious ? previous : undefined
+      const eventBytes = eventOverheadBytes + 2 * kv.key.length + kv.value.length + (prev_kv?.value.length ?? 0)
+      if (options.fragment && events.length > 0 && bytes + eventBytes > this.#context.limits.requestBytesMax) {
+        this.#output.send({ header, watch_id, events, fragment: true })
+        events = []
+        bytes = 0
+      }
+      events.push({ type, kv, prev_kv })
+      bytes += eventBytes
+    }
+    if (header.revision > this.#header.revision) this.#header = header
+    if (events.length === 0) return
+    watcher.isQuiet = false
+    this.#output.send({ header, watch_id, events })
+  }
+
+  async #requestProgress(): Promise<void> {
+    const { header } = await this.#context.backend.call('header', {}, this.#caller)
+    if (this.#isClosed) return
+    this.#header = header
+    this.#progressWanted = header.revision
+    this.#context.feed.onAdvance.add(this.#answerProgress)
+    this.#answerProgress()
+  }
+
+  readonly #answerProgress = (): void => {
+    if (this.#progressWanted === undefined) return
+    const { feed } = this.#context
+    const revision = this.#watchers.size === 0 ? this.#header.revision : feed.next - 1
+    if (revision < this.#progressWanted) return
+    for (const watcher of this.#watchers.values()) if (!this.#isLevelWithFeed(watcher)) return
+    this.#progressWanted = undefined
+    feed.onAdvance.delete(this.#answerProgress)
+    this.#output.send({ header: { ...this.#header, revision }, watch_id: noWatchId })
+  }
+
+  #notifyQuietWatchers(): void {
+    const { backend, feed, limits } = this.#context
+    for (const watcher of this.#watchers.values()) {
+      if (
+        watcher.options.progress_notify &&
+        watcher.isQuiet &&
+        this.#isLevelWithFeed(watcher) &&
+        !this.#output.isFull
+      ) {
+        this.#output.send({ header: { ...this.#header, revision: feed.next - 1 }, watch_id: watcher.id })
+      }
+      watcher.isQuiet = true
+    }
+    this.#timer = backend.clock.after(limits.progressIntervalMs, () => this.#notifyQuietWatchers())
+  }
+
+  #isLevelWithFeed(watcher: Watcher): boolean {
+    return !this.#catchUpQueue.has(watcher) && watcher.next <= this.#context.feed.next
+  }
+}
