@@ -8,6 +8,7 @@ export const etcdErrors = defineErrors('etcd', {
     text: '{what} has etcd format {found}, this version reads {known}; use a newer OrbitKV',
   },
   bad_snapshot: { retry: 'no', text: 'invalid etcd API snapshot: {problem}' },
+  bad_source: { retry: 'no', text: 'expected the source as etcd://[USER@]HOST[:PORT], or etcds:// for TLS' },
   source_failed: { retry: 'later', text: 'cannot read from {source}: {reason}' },
   target_exists: { retry: 'no', text: '{path} already exists; import into a directory that has no etcd data' },
   entry_too_large: {

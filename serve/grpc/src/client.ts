@@ -2,7 +2,7 @@
 
 import http2, { type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from 'node:http2'
 import querystring from 'node:querystring'
-import type { SecureContextOptions } from 'node:tls'
+import type { ConnectionOptions } from 'node:tls'
 import { FrameReader, frame } from './framing.ts'
 import type { Init, Message } from './message.ts'
 import type { Method } from './route.ts'
@@ -24,7 +24,7 @@ export class GrpcClient {
   readonly metadata: Record<string, string> = {}
   readonly #session: ClientHttp2Session
 
-  constructor(url: string, tls: SecureContextOptions = {}) {
+  constructor(url: string, tls: ConnectionOptions = {}) {
     // Each call reports the failure of the connection.
     this.#session = http2.connect(url, { ...tls, maxSessionMemory: 512 }).on('error', () => {})
   }

@@ -5,7 +5,7 @@ import http, { type IncomingMessage, type ServerResponse } from 'node:http'
 import http2, { type IncomingHttpHeaders, type ServerHttp2Session, type ServerHttp2Stream } from 'node:http2'
 import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
-import type { Clock, Timer, TlsOptions } from '@orbitkv/runtime'
+import { type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { GrpcCall } from './grpc-call.ts'
 import { JsonCall } from './json-call.ts'
 import type { Peer, Route } from './route.ts'
@@ -54,10 +54,15 @@ export class GrpcServer {
   readonly #calls = new Set<ServerCall>()
   #stallTimer: Timer | undefined
 
-  /** Rejects with Node's error if the address or the certificates cannot be used. */
+  /** Errors: `network.address_in_use`, `network.address_refused`, `network.tls_unusable`. */
   static async listen(options: GrpcServerOptions): Promise<GrpcServer> {
     const server = new GrpcServer(options)
-    await once(server.#listener.listen(options.port, options.host), 'listening')
+    const { host, port } = options
+    if (options.tls) server.useCertificates(options.tls)
+    await once(server.#listener.listen(port, host), 'listening').catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'EADDRINUSE') throw networkErrors.address_in_use({ host, port }, error)
+      throw networkErrors.address_refused({ host, port, reason: error.code }, error)
+    })
     server.#listener.on('error', ignore)
     // Starts Node's header and request timeouts, which a server that is handed its connections would not have.
     server.#http1.emit('listening')
@@ -88,6 +93,17 @@ export class GrpcServer {
 
   get openCalls(): number {
     return this.#calls.size
+  }
+
+  /** For new connections to a TLS listener. After `network.tls_unusable` the previous certificates stay in use. */
+  useCertificates({ certificate, key, authorities }: TlsOptions): void {
+    const listener = this.#listener as tls.Server
+    try {
+      // An empty list, not the system's: a certificate from a public authority must not identify a client.
+      listener.setSecureContext({ cert: certificate, key, ca: authorities || [] })
+    } catch (error) {
+      throw networkErrors.tls_unusable({ reason: (error as Error).message }, error)
+    }
   }
 
   /** Stops accepting calls. Those still running after a second lose their connection, which clients retry. */
@@ -169,12 +185,8 @@ export class GrpcServer {
   }
 }
 
-function tlsServerOptions({ certificate, key, authorities, clients = 'none' }: TlsOptions): tls.TlsOptions {
+function tlsServerOptions({ clients }: TlsOptions): tls.TlsOptions {
   return {
-    cert: certificate,
-    key,
-    // An empty list, not the system's: a certificate from a public authority must not identify a client.
-    ca: authorities ?? [],
     requestCert: clients !== 'none',
     rejectUnauthorized: clients === 'required',
     ALPNProtocols: ['h2', 'http/1.1'],

@@ -69,6 +69,8 @@ function unwrap({ value }: { value: ShardReply }): unknown {
 function translate(error: unknown): never {
   if (isOutOfSpace(error)) throw failures.noSpace()
   if (hasCode(error, 'engine.compacted')) throw failures.compacted()
+  // Appended but not committed, so no client has been told of it.
+  if (hasCode(error, 'engine.not_yet')) throw failures.futureRevision()
   if (hasCode(error, 'engine.batch_too_large')) throw toGrpcError(error, status.resourceExhausted)
   if (hasCode(error, 'engine.corrupt')) throw toGrpcError(error, status.dataLoss)
   if (hasCode(error, 'routing.overloaded')) throw failures.tooManyRequests()

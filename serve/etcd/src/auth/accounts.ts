@@ -2,7 +2,7 @@
 
 import { textOf, type User, type Users } from '@orbitkv/access'
 import { GrpcError, status } from '@orbitkv/grpc'
-import type { Owner } from '@orbitkv/store'
+import type { ShardOwner } from '@orbitkv/store'
 import { keyBytes, keyText } from '../key-range.ts'
 import { documentChange, readDocument } from '../shard/records.ts'
 import { failures } from '../wire/failures.ts'
@@ -32,11 +32,11 @@ interface Document {
 }
 
 export class Accounts {
-  readonly #owner: Owner
+  readonly #owner: ShardOwner
   readonly #serverUsers: Users
   #document: Document
 
-  constructor(owner: Owner, serverUsers: Users) {
+  constructor(owner: ShardOwner, serverUsers: Users) {
     this.#owner = owner
     this.#serverUsers = serverUsers
     const stored = readDocument<Document>(owner, 'auth')

@@ -85,7 +85,7 @@ export class Authenticator {
 
   async #checkPassword({ name, password }: RequestOf<'authenticate'>, address: string): Promise<string> {
     const { guard } = this.#registry
-    if (guard.waitMs(address, name, this.#clock.monotonic()) > 0) throw failures.tooManyRequests()
+    if (guard.waitMs(address, name, this.#clock.now()) > 0) throw failures.tooManyRequests()
     // Hashed for unknown names too, so that timing does not reveal which exist.
     const hash = await hashPassword(password, this.#accounts.passwordOf(name)?.split(':')[0] ?? '')
     const user = this.#accounts.serverUser(name)
@@ -93,7 +93,7 @@ export class Authenticator {
       ? user.hasPassword(Buffer.from(password))
       : isEqual(hash, this.#accounts.passwordOf(name) ?? '')
     if (!isValid) {
-      guard.failed(address, name, this.#clock.monotonic())
+      guard.failed(address, name, this.#clock.now())
       throw failures.authFailed()
     }
     guard.succeeded(address, name)

@@ -78,6 +78,7 @@ export class Maintenance {
   async hash(requested: number): Promise<BodyOf<'hashKv'>> {
     const state = this.#state
     const revision = requested > 0 ? requested : state.revision
+    await this.#shard.commit()
     let hash = 0
     for (let key = allKeys.key; ; await this.#shard.clock.turn()) {
       this.#shard.signal.throwIfAborted()

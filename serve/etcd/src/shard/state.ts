@@ -7,7 +7,7 @@
 
 import { type Change, latest } from '@orbitkv/engine'
 import type { RandomUint32 } from '@orbitkv/runtime'
-import type { Owner, Store } from '@orbitkv/store'
+import type { ShardOwner, Store } from '@orbitkv/store'
 import { etcdErrors } from '../errors.ts'
 import type { KeyRange } from '../key-range.ts'
 import { failures } from '../wire/failures.ts'
@@ -55,7 +55,7 @@ export function newMetadata(random: RandomUint32): Metadata {
 }
 
 export class State implements KeyReader {
-  readonly owner: Owner
+  readonly owner: ShardOwner
   readonly clusterId: bigint
   /** Called after each new revision. */
   onWrite: () => void = () => {}

@@ -11,7 +11,7 @@ import { etcdErrors } from '../errors.ts'
 import { responseBytesMax } from '../limits.ts'
 import { Page } from './contents.ts'
 
-export const snapshotMagic = 'ORBETCD'
+const snapshotMagic = 'ORBETCD'
 const version = 1
 const headerBytes = 8
 const hashBytes = 32

@@ -1,0 +1,81 @@
+/** Our etcd API in the test's own process, on a real store and a real port. */
+
+import type { TestContext } from 'node:test'
+import type { AccessRegistry } from '@orbitkv/access'
+import { type EtcdServerOptions, etcdService, etcdStoreOptions, listenEtcd, rpc, type WatchCreateRequest, type WatchResponse } from '@orbitkv/etcd'
+import { GrpcClient, type GrpcServer, type Init } from '@orbitkv/grpc'
+import { createAccessRegistry } from '@orbitkv/redis'
+import { type Endpoint, etcdShard, Router, SlotMap } from '@orbitkv/routing'
+import { type Clock, realClock } from '@orbitkv/runtime'
+import { ShardHost } from '@orbitkv/shard'
+import { type OpenOptions, open, type Store } from 'orbitkv'
+
+export const bytes = (text: string): Buffer => Buffer.from(text, 'latin1')
+export const text = (value: Uint8Array = Buffer.alloc(0)): string => Buffer.from(value).toString('latin1')
+
+export interface Harness {
+  readonly url: string
+  readonly client: GrpcClient
+  readonly server: GrpcServer
+  readonly store: Store
+  readonly host: ShardHost
+  readonly registry: AccessRegistry
+  /** Resolves to the revision. */
+  put(key: string, value: string, lease?: bigint): Promise<number>
+  /** Moves the service's clock forward, and resolves after its next tick. */
+  skip(ms: number): Promise<void>
+}
+
+interface HarnessOptions extends Pick<EtcdServerOptions, 'tls' | 'limits'> {
+  /** Default: a store in memory. */
+  readonly path?: string
+  readonly store?: OpenOptions
+}
+
+export async function startHarness(t: TestContext, options: HarnessOptions = {}): Promise<Harness> {
+  const backend = options.path === undefined ? 'memory' : 'mmap'
+  const store = await open(options.path ?? 'etcd', { ...etcdStoreOptions, backend, ...options.store })
+  let skippedMs = 0
+  const clock: Clock = { ...realClock, now: () => Date.now() + skippedMs, monotonic: () => performance.now() + skippedMs }
+  // Copies calls and replies, as the way to a leader in another thread does.
+  const remote: Endpoint = { call: async (call) => structuredClone(await host.call(structuredClone(call))) }
+  const router = new Router({ slots: SlotMap.even(1), locate: () => remote }, clock)
+  const host: ShardHost = new ShardHost({ clock, router, onError: (error) => t.assert.ifError(error) })
+  const registry = createAccessRegistry({})
+  let onTick = (): void => {}
+  host.register(etcdService({ registry, retentionMs: options.limits?.retentionMs ?? 0 }))
+  host.register({ name: 'ticks', shard: etcdShard, start: () => ({ tick: () => onTick() }) })
+  host.attach(etcdShard, store)
+  const server = await listenEtcd({ ...options, host: '127.0.0.1', port: 0, clock, router, clientUrls: () => [url] })
+  const url: string = `${options.tls ? 'https' : 'http'}://127.0.0.1:${server.port}`
+  const client = new GrpcClient(url)
+  t.after(async () => {
+    client.close()
+    await server.close()
+    host.stop()
+    await store.close()
+  })
+  return {
+    url, client, server, store, host, registry,
+    put: async (key, value, lease) => (await client.call(rpc.put, { key: bytes(key), value: bytes(value), lease })).header!.revision,
+    skip(ms) {
+      skippedMs += ms
+      return new Promise((resolve) => {
+        onTick = resolve
+      })
+    },
+  }
+}
+
+/** A stream with one watcher, after its creation has been answered. */
+export async function watch(client: GrpcClient, create_request: Init<WatchCreateRequest>) {
+  const stream = client.stream(rpc.watch)
+  const next = async (): Promise<WatchResponse> => (await stream.responses.next()).value
+  async function eventsThrough(revision: number): Promise<WatchResponse['events']> {
+    const events: WatchResponse['events'] = []
+    while ((events.at(-1)?.kv?.mod_revision ?? 0) < revision) events.push(...(await next()).events)
+    return events
+  }
+  stream.send({ create_request })
+  return { ...stream, next, eventsThrough, created: await next() }
+}
