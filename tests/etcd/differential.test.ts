@@ -29,7 +29,8 @@ function randomCall(pair: Pair, random: Random, generate: Generator) {
 async function runProgram(pair: Pair, seed: number, history: { compacted: number }): Promise<void> {
   const random = new Random(seed)
   const generate = new Generator(random)
-  const putAll = (some: readonly Buffer[]) => pair.call(rpc.txn, { success: some.map((key) => ({ request_put: { key } })) })
+  const putAll = (some: readonly Buffer[]) =>
+    pair.call(rpc.txn, { success: some.map((key) => ({ request_put: { key } })) })
   generate.revision = (await putAll(keys.filter(() => random.chance(2))))!.header!.revision
   // Before any watcher exists: in etcd, compaction races with delivery.
   const revision = generate.nearRevision()
@@ -95,7 +96,8 @@ test('users, roles and permissions get the same answers', { skip: noEtcd }, asyn
   const pair = await Pair.start(t)
   const password = 'secret'
   const logIn = async (name: string): Promise<void> => {
-    for (const client of pair.clients) client.metadata.token = (await client.call(rpc.authenticate, { name, password })).token
+    for (const client of pair.clients)
+      client.metadata.token = (await client.call(rpc.authenticate, { name, password })).token
   }
   await pair.call(rpc.authenticate, { name: 'root', password })
   for (const name of ['', 'app', 'app', '__proto__', 'root']) {
@@ -105,7 +107,11 @@ test('users, roles and permissions get the same answers', { skip: noEtcd }, asyn
     await pair.call(rpc.roleAdd, { name })
     await pair.call(rpc.userGrantRole, { user: name, role: name })
   }
-  for (const [permType, prefix] of [['READ', 'a'], ['READWRITE', 'b'], ['WRITE', 'c']] as const) {
+  for (const [permType, prefix] of [
+    ['READ', 'a'],
+    ['READWRITE', 'b'],
+    ['WRITE', 'c'],
+  ] as const) {
     await pair.call(rpc.roleGrantPermission, { name: 'app', perm: { permType, ...prefixRange(bytes(prefix)) } })
   }
   assert.ok(await pair.call(rpc.authEnable, {}))

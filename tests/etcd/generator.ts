@@ -1,7 +1,15 @@
 /** Random requests, valid and invalid, over few enough keys and leases that they collide. */
 
 import type { Random } from '@orbitkv/base'
-import type { Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest } from '@orbitkv/etcd'
+import type {
+  Compare,
+  DeleteRangeRequest,
+  PutRequest,
+  RangeRequest,
+  RequestOp,
+  TxnRequest,
+  WatchCreateRequest,
+} from '@orbitkv/etcd'
 import type { Init } from '@orbitkv/grpc'
 import { bytes } from './harness.ts'
 

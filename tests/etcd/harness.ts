@@ -2,7 +2,15 @@
 
 import type { TestContext } from 'node:test'
 import type { AccessRegistry } from '@orbitkv/access'
-import { type EtcdServerOptions, etcdService, etcdStoreOptions, listenEtcd, rpc, type WatchCreateRequest, type WatchResponse } from '@orbitkv/etcd'
+import {
+  type EtcdServerOptions,
+  etcdService,
+  etcdStoreOptions,
+  listenEtcd,
+  rpc,
+  type WatchCreateRequest,
+  type WatchResponse,
+} from '@orbitkv/etcd'
 import { GrpcClient, type GrpcServer, type Init } from '@orbitkv/grpc'
 import { createAccessRegistry } from '@orbitkv/redis'
 import { type Endpoint, etcdShard, Router, SlotMap } from '@orbitkv/routing'
@@ -36,7 +44,11 @@ export async function startHarness(t: TestContext, options: HarnessOptions = {})
   const backend = options.path === undefined ? 'memory' : 'mmap'
   const store = await open(options.path ?? 'etcd', { ...etcdStoreOptions, backend, ...options.store })
   let skippedMs = 0
-  const clock: Clock = { ...realClock, now: () => Date.now() + skippedMs, monotonic: () => performance.now() + skippedMs }
+  const clock: Clock = {
+    ...realClock,
+    now: () => Date.now() + skippedMs,
+    monotonic: () => performance.now() + skippedMs,
+  }
   // Copies calls and replies, as the way to a leader in another thread does.
   const remote: Endpoint = { call: async (call) => structuredClone(await host.call(structuredClone(call))) }
   const router = new Router({ slots: SlotMap.even(1), locate: () => remote }, clock)
@@ -56,8 +68,14 @@ export async function startHarness(t: TestContext, options: HarnessOptions = {})
     await store.close()
   })
   return {
-    url, client, server, store, host, registry,
-    put: async (key, value, lease) => (await client.call(rpc.put, { key: bytes(key), value: bytes(value), lease })).header!.revision,
+    url,
+    client,
+    server,
+    store,
+    host,
+    registry,
+    put: async (key, value, lease) =>
+      (await client.call(rpc.put, { key: bytes(key), value: bytes(value), lease })).header!.revision,
     skip(ms) {
       skippedMs += ms
       return new Promise((resolve) => {

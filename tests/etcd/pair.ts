@@ -32,11 +32,17 @@ export class Pair {
   }
 
   /** Resolves to the response, or to undefined if both refuse alike. */
-  async call<Request, Response>(method: Method<Request, Response>, request: NoInfer<Init<Request>>): Promise<Response | undefined> {
+  async call<Request, Response>(
+    method: Method<Request, Response>,
+    request: NoInfer<Init<Request>>,
+  ): Promise<Response | undefined> {
     const results = await Promise.allSettled(this.clients.map((client) => client.call(method, request)))
     const [ours, theirs] = results.map((result) => ({
       request: `${method.path} ${JSON.stringify(method.request.toJson(request)).slice(0, 2000)}`,
-      answer: result.status === 'fulfilled' ? comparable(method.response.toJson(result.value as Init<Response>)) : [(result.reason as GrpcError).status, result.reason.message],
+      answer:
+        result.status === 'fulfilled'
+          ? comparable(method.response.toJson(result.value as Init<Response>))
+          : [(result.reason as GrpcError).status, result.reason.message],
     }))
     assert.deepEqual(ours, theirs)
     return results[0]?.status === 'fulfilled' ? results[0].value : undefined

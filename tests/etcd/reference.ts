@@ -8,7 +8,8 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { onPath } from '../../tools/debian.mjs'
 
-export const noEtcd: string | false = onPath('etcd') && onPath('etcdctl') ? false : 'etcd is not installed (Debian: etcd-server, etcd-client)'
+export const noEtcd: string | false =
+  onPath('etcd') && onPath('etcdctl') ? false : 'etcd is not installed (Debian: etcd-server, etcd-client)'
 
 export interface EtcdProcess {
   readonly url: string
@@ -19,7 +20,9 @@ export interface EtcdProcess {
 export async function startReference(flags: readonly string[] = []): Promise<EtcdProcess> {
   const directory = mkdtempSync(join(tmpdir(), 'orbit-etcd-'))
   const anyPort = 'http://127.0.0.1:0'
-  const urls = ['listen-client', 'advertise-client', 'listen-peer', 'initial-advertise-peer'].map((name) => `--${name}-urls=${anyPort}`)
+  const urls = ['listen-client', 'advertise-client', 'listen-peer', 'initial-advertise-peer'].map(
+    (name) => `--${name}-urls=${anyPort}`,
+  )
   const args = [`--data-dir=${directory}`, ...urls, `--initial-cluster=default=${anyPort}`, ...flags]
   const child = spawn('etcd', args, { stdio: ['ignore', 'ignore', 'pipe'] })
   const kill = (): unknown => child.kill('SIGKILL')

@@ -7,7 +7,15 @@ import { createReadStream, existsSync, readdirSync } from 'node:fs'
 import { rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import querystring from 'node:querystring'
-import { decodeSnapshot, etcdErrors, etcdStoreOptions, type Loaded, loadContents, type Page, readRemote } from '@orbitkv/etcd'
+import {
+  decodeSnapshot,
+  etcdErrors,
+  etcdStoreOptions,
+  type Loaded,
+  loadContents,
+  type Page,
+  readRemote,
+} from '@orbitkv/etcd'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { etcdDirectory } from '../config/etcd-keys.ts'
@@ -56,7 +64,11 @@ export async function importEtcd(context: Context): Promise<number> {
   return exitCodes.ok.code
 }
 
-async function buildShard({ config, interrupts }: Context, pages: AsyncIterable<Page>, target: string): Promise<Loaded> {
+async function buildShard(
+  { config, interrupts }: Context,
+  pages: AsyncIterable<Page>,
+  target: string,
+): Promise<Loaded> {
   const staging = `${target}.import-${process.pid}`
   await rm(staging, { recursive: true, force: true })
   try {
@@ -73,7 +85,8 @@ async function buildShard({ config, interrupts }: Context, pages: AsyncIterable<
 
 function remoteSource({ args, env, interrupts }: Context, operand: string): Source {
   const url = URL.parse(operand)
-  if (!url?.hostname || !/^etcds?:$/.test(url.protocol) || url.pathname.length > 1 || url.search) throw etcdErrors.bad_source()
+  if (!url?.hostname || !/^etcds?:$/.test(url.protocol) || url.pathname.length > 1 || url.search)
+    throw etcdErrors.bad_source()
   const address = `${url.hostname}:${url.port || 2379}`
   const password = args.text('source-password') ?? querystring.unescape(url.password)
   const remote = {

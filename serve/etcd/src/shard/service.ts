@@ -81,6 +81,7 @@ function start(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest>
       leases.expire()
       compaction.tick()
     },
+    drain: () => events.wake(),
     stop: () => events.wake(),
   }
 }

@@ -21,7 +21,9 @@ export function serviceShards(): ServiceShard[] {
 
 export function start(worker: WorkerContext): Component {
   const { config, router, clock } = worker
-  worker.host.register(etcdService({ registry: worker.shared(accessRegistry), retentionMs: config.number('etcd.retention_ms') }))
+  worker.host.register(
+    etcdService({ registry: worker.shared(accessRegistry), retentionMs: config.number('etcd.retention_ms') }),
+  )
   if (worker.index > 0) return {}
   let server: Server | undefined
   worker.onStop(() => server?.close())
@@ -45,7 +47,9 @@ export function start(worker: WorkerContext): Component {
 }
 
 function readTls(config: Configuration): TlsOptions {
-  const [certificate = '', key = '', authorities = ''] = tlsKeys.map((name) => config.text(name) && readPem(config.text(name)))
+  const [certificate = '', key = '', authorities = ''] = tlsKeys.map(
+    (name) => config.text(name) && readPem(config.text(name)),
+  )
   return { certificate, key, authorities, clients: config.text('etcd.tls_ca_cert_file') === '' ? 'none' : 'required' }
 }
 
