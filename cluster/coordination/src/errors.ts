@@ -1,0 +1,18 @@
+/** Errors of the coordinator and its records. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const coordinatorErrors = defineErrors('coordinator', {
+  unavailable: { retry: 'later', text: 'cannot reach the coordinator at {endpoints}: {reason}' },
+  denied: { retry: 'no', text: 'the coordinator refused access: {reason}; check cluster.coordinator_user and its password' },
+  bad_record: { retry: 'no', text: 'invalid coordinator record {key}: {problem}' },
+  contended: { retry: 'later', text: 'coordinator record {key} kept changing during {attempts} attempts to update it' },
+  state_lost: {
+    retry: 'later',
+    text: 'the coordinator has no record of cluster {cluster}; check its address and cluster.name, or run orbit cluster recover',
+  },
+  wrong_cluster: {
+    retry: 'no',
+    text: 'this data directory belongs to cluster {cluster}, but the coordinator holds cluster {found}',
+  },
+})

@@ -1,0 +1,7 @@
+/** Cluster metadata in etcd. */
+
+export type * from './coordinator.ts'
+export { coordinatorErrors } from './errors.ts'
+export { connectEtcd, type EtcdOptions } from './etcd.ts'
+export { Metadata } from './metadata.ts'
+export type { ClusterRecord, LiveRecord, NodeRecord, ShardRecord } from './records.ts'

@@ -1,0 +1,161 @@
+/**
+ * A cached copy of the cluster's records, and compare-and-swap on them.
+ *
+ * The copy may be stale at any time: safety comes from `swap`. While the coordinator is down, empty or holds another
+ * cluster, the last good copy stays in use.
+ */
+
+import type { Coordinator, Entry } from './coordinator.ts'
+import { coordinatorErrors } from './errors.ts'
+import { type ClusterRecord, decodeRecord, encodeRecord, type Kind, type Records } from './records.ts'
+
+interface Cached {
+  readonly record: Records[Kind] | undefined
+  readonly revision: number
+}
+
+const updateAttemptsMax = 20
+const clusterKey = 'cluster/config'
+
+export class Metadata {
+  /** Once set, `refresh` refuses the records of any other cluster. */
+  clusterId: string | undefined
+  readonly #coordinator: Coordinator
+  readonly #listeners = new Set<() => void>()
+  /** The exact text that each record was read from. */
+  readonly #texts = new WeakMap<object, string>()
+  #cache = new Map<string, Cached>()
+  /** The highest revision seen, and that of the last full read. */
+  #revision = 0
+  #listedRevision = 0
+  #lastRefresh: Promise<unknown> = Promise.resolve()
+  #nextRefresh: Promise<void> | undefined
+  #cancelWatch: (() => void) | undefined
+
+  constructor(coordinator: Coordinator) {
+    this.#coordinator = coordinator
+  }
+
+  get cluster(): ClusterRecord | undefined {
+    return this.get('cluster', 'config')
+  }
+
+  get isWatching(): boolean {
+    return this.#cancelWatch !== undefined
+  }
+
+  get<K extends Kind>(kind: K, name: string | number): Records[K] | undefined {
+    return this.#cache.get(`${kind}/${name}`)?.record as Records[K] | undefined
+  }
+
+  /** The records of one kind by name, in name order. */
+  all<K extends Kind>(kind: K): Map<string, Records[K]> {
+    const found: [string, Records[K]][] = []
+    for (const [key, { record }] of this.#cache) {
+      if (record !== undefined && key.startsWith(`${kind}/`)) found.push([key.slice(kind.length + 1), record as Records[K]])
+    }
+    return new Map(found.sort(([a], [b]) => (a < b ? -1 : 1)))
+  }
+
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener)
+    return () => void this.#listeners.delete(listener)
+  }
+
+  /** Resolves once the copy includes every change made before this call. */
+  refresh(): Promise<void> {
+    if (this.#nextRefresh === undefined) {
+      this.#nextRefresh = this.#lastRefresh.then(() => {
+        this.#nextRefresh = undefined
+        return this.#load()
+      })
+      this.#lastRefresh = this.#nextRefresh.catch(() => {})
+    }
+    return this.#nextRefresh
+  }
+
+  /** Refreshes, then follows changes until the watch breaks. */
+  async watch(): Promise<void> {
+    this.unwatch()
+    await this.refresh()
+    this.unwatch()
+    const onEntries = (entries: readonly Entry[]): void => {
+      try {
+        // Only leased keys are ever deleted. Anything else means that the coordinator is being wiped.
+        if (entries.some(({ key, value }) => value === undefined && !key.startsWith('live/'))) this.unwatch()
+        else this.#apply(entries)
+      } catch {
+        // The next refresh reports the invalid record.
+        this.unwatch()
+      }
+    }
+    this.#cancelWatch = this.#coordinator.watch(this.#listedRevision, onEntries, () => this.unwatch())
+  }
+
+  unwatch(): void {
+    this.#cancelWatch?.()
+    this.#cancelWatch = undefined
+  }
+
+  /** Replaces `expected`, which came from `get` or `swap`. On a mismatch it refreshes and returns undefined. */
+  async swap<K extends Kind>(kind: K, name: string | number, expected: Records[K] | undefined, record: Records[K], lease?: string): Promise<Records[K] | undefined> {
+    const key = `${kind}/${name}`
+    const value = encodeRecord(record)
+    const revision = await this.#coordinator.swap({ key, expected: expected && this.#texts.get(expected), value, lease })
+    if (revision === undefined) {
+      await this.refresh()
+      return undefined
+    }
+    this.#apply([{ key, value, revision }])
+    this.#texts.set(record, value)
+    return record
+  }
+
+  /** Retries `swap` until it succeeds. `change` may run several times, and may see its own earlier result. */
+  async update<K extends Kind>(kind: K, name: string | number, change: (record: Records[K] | undefined) => Records[K]): Promise<Records[K]> {
+    for (let attempt = 0; attempt < updateAttemptsMax; attempt++) {
+      const current = this.get(kind, name)
+      const written = await this.swap(kind, name, current, change(current))
+      if (written !== undefined) return written
+    }
+    throw coordinatorErrors.contended({ key: `${kind}/${name}`, attempts: updateAttemptsMax })
+  }
+
+  async #load(): Promise<void> {
+    const revisionBefore = this.#revision
+    const { entries, revision } = await this.#coordinator.list()
+    const cache = new Map(entries.map((entry) => [entry.key, this.#decode(entry)]))
+    const found = (cache.get(clusterKey)?.record as ClusterRecord | undefined)?.id
+    if (this.clusterId !== undefined && found !== this.clusterId) {
+      this.unwatch()
+      throw coordinatorErrors[found === undefined ? 'state_lost' : 'wrong_cluster']({ cluster: this.clusterId, found })
+    }
+    if (revision < revisionBefore) {
+      // The coordinator was restored or replaced, so earlier revisions mean nothing.
+      this.unwatch()
+      this.#revision = revision
+    } else {
+      for (const [key, cached] of this.#cache) if (cached.revision > revision) cache.set(key, cached)
+      this.#revision = Math.max(this.#revision, revision)
+    }
+    this.#cache = cache
+    this.#listedRevision = revision
+    for (const listener of this.#listeners) listener()
+  }
+
+  #apply(entries: readonly Entry[]): void {
+    const fresh = entries.filter(({ key, revision }) => revision > Math.max(this.#listedRevision, this.#cache.get(key)?.revision ?? 0))
+    for (const entry of fresh) {
+      this.#cache.set(entry.key, this.#decode(entry))
+      this.#revision = Math.max(this.#revision, entry.revision)
+    }
+    if (fresh.length > 0) for (const listener of this.#listeners) listener()
+  }
+
+  #decode({ key, value, revision }: Entry): Cached {
+    if (value === undefined) return { record: undefined, revision }
+    const record = decodeRecord(key, value)
+    if (record !== undefined) this.#texts.set(record, value)
+    return { record, revision }
+  }
+}

@@ -1,0 +1,98 @@
+/**
+ * The cluster's records in etcd. Spec: docs/formats/cluster-v1.md
+ *
+ * Writers copy the record they read, so fields that a newer release added survive an update by an older one.
+ */
+
+import type { SlotMapData } from '@orbitkv/routing'
+import type { Address } from '@orbitkv/runtime'
+import { coordinatorErrors } from './errors.ts'
+
+const version = 1
+
+export interface ClusterRecord {
+  readonly id: string
+  /** Nodes that must have joined before the shards are created. */
+  readonly size: number
+  readonly replicas: number
+  readonly slots: SlotMapData
+  /** The data directory whose standalone store these shards start from. */
+  readonly seed?: { readonly directory: string; readonly shards: readonly number[] } | undefined
+}
+
+export interface NodeRecord {
+  readonly id: string
+  /** The identity of its data directory. */
+  readonly directory: string
+  readonly zone: string
+  readonly state: 'active' | 'draining' | 'removed'
+  /** It has been down long enough for its replicas to be replaced. */
+  readonly lost: boolean
+  readonly endpoints: { readonly peer: Address; readonly [name: string]: Address }
+  /** Shards without slots that its services need. */
+  readonly serviceShards: readonly number[]
+}
+
+/** Exists under a lease while a node runs. */
+export interface LiveRecord {
+  readonly directory: string
+  readonly address: string
+}
+
+export interface ShardRecord {
+  readonly epoch: number
+  /** Unique to the compare-and-swap that issued this epoch. */
+  readonly election: string
+  /** Replica ids. */
+  readonly members: readonly string[]
+  /** During a replica change, the set that will replace `members`. */
+  readonly next?: readonly string[] | undefined
+  readonly leader?: string | undefined
+  /** Nodes that receive the log without counting toward a quorum. */
+  readonly learners: readonly string[]
+  /** The shard has never had all its replicas, and does not serve yet. */
+  readonly forming: boolean
+}
+
+/** The record under each key `KIND/NAME`. */
+export interface Records {
+  readonly cluster: ClusterRecord
+  readonly nodes: NodeRecord
+  readonly live: LiveRecord
+  readonly shards: ShardRecord
+  readonly shared: { readonly value: string }
+}
+
+export type Kind = keyof Records
+
+const requiredFields: Readonly<Record<Kind, Readonly<Record<string, string>>>> = {
+  cluster: { id: 'string', size: 'number', replicas: 'number', slots: 'object' },
+  nodes: { id: 'string', directory: 'string', zone: 'string', state: 'string', endpoints: 'object', serviceShards: 'array' },
+  live: { directory: 'string', address: 'string' },
+  shards: { epoch: 'number', election: 'string', members: 'array', learners: 'array' },
+  shared: { value: 'string' },
+}
+
+export function encodeRecord(record: Records[Kind]): string {
+  return JSON.stringify({ version, ...record })
+}
+
+/** Undefined for a kind that this release does not know. Throws `coordinator.bad_record`. */
+export function decodeRecord(key: string, text: string): Records[Kind] | undefined {
+  const [kind] = key.split('/', 1)
+  if (!Object.hasOwn(requiredFields, kind)) return undefined
+  let record: Record<string, unknown>
+  try {
+    record = Object(JSON.parse(text))
+  } catch (error) {
+    throw coordinatorErrors.bad_record({ key, problem: 'it is not JSON' }, error)
+  }
+  if (record.version !== version) {
+    throw coordinatorErrors.bad_record({ key, problem: `it has version ${record.version}; this release reads ${version}` })
+  }
+  for (const [field, type] of Object.entries(requiredFields[kind as Kind])) {
+    const found = Array.isArray(record[field]) ? 'array' : typeof (record[field] ?? undefined)
+    if (found !== type) throw coordinatorErrors.bad_record({ key, problem: `${field} must be of type ${type}` })
+  }
+  return record as unknown as Records[Kind]
+}

@@ -1,0 +1,5 @@
+/** Authenticated calls between the nodes of a cluster. */
+
+export { peerErrors } from './errors.ts'
+export { randomId } from './handshake.ts'
+export { type Peer, Peers, type PeersOptions } from './peers.ts'

@@ -1,0 +1,115 @@
+/**
+ * Checksummed frames over one connection, with keep-alives. Spec: docs/formats/peer-v1.md
+ *
+ *   0 u32 payload bytes | 4 u32 CRC-32 of the payload | 8.. payload (empty in a keep-alive)
+ *
+ * A link that hears nothing for its timeout closes, so a dead or partitioned peer never holds a call for long.
+ */
+
+import { crc32 } from 'node:zlib'
+import { KiB, MiB } from '@orbitkv/base'
+import type { Clock, Connection, Timer } from '@orbitkv/runtime'
+import { decode, encode } from './codec.ts'
+import { peerErrors } from './errors.ts'
+
+const headerBytes = 8
+const handshakeBytesMax = 4 * KiB
+/** Twice the largest batch of a store. */
+const frameBytesMax = 128 * MiB
+const backlogBytesMax = 2 * frameBytesMax
+const ticksPerTimeout = 4
+const keepAlive = new Uint8Array(headerBytes)
+
+export class Link {
+  onMessage: (message: unknown) => void = () => {}
+  onClose: (error: Error) => void = () => {}
+  /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
+  isAuthenticated = false
+  readonly #connection: Connection
+  readonly #clock: Clock
+  readonly #tickMs: number
+  readonly #header = Buffer.alloc(headerBytes)
+  /** The header or the payload, whichever is being received. */
+  #target: Buffer = this.#header
+  #filledBytes = 0
+  /** Silence is counted in ticks, so that a pause of this process is not blamed on the peer. */
+  #silentTicks = 0
+  #timer: Timer
+  #isClosed = false
+
+  constructor(connection: Connection, clock: Clock, timeoutMs: number) {
+    this.#connection = connection
+    this.#clock = clock
+    this.#tickMs = timeoutMs / ticksPerTimeout
+    this.#timer = clock.after(this.#tickMs, () => this.#tick())
+    connection.onClose = (error) => this.close(error ?? new Error('closed by the peer'))
+    connection.onData = (bytes, start, end) => {
+      try {
+        this.#receive(bytes, start, end)
+      } catch (error) {
+        this.close(error as Error)
+      }
+    }
+  }
+
+  get backlogBytes(): number {
+    return this.#connection.pendingBytes
+  }
+
+  /** Throws `peer.bad_message` and sends nothing if the message cannot be encoded. */
+  send(message: unknown): void {
+    if (this.#isClosed) return
+    const frame = encode(message, headerBytes)
+    const payload = frame.subarray(headerBytes)
+    checkSize(payload.length, frameBytesMax)
+    frame.writeUInt32LE(payload.length, 0)
+    frame.writeUInt32LE(crc32(payload), 4)
+    this.#connection.send(frame, 0, frame.length)
+    if (this.backlogBytes > backlogBytesMax) this.close(new Error('the peer is not reading'))
+  }
+
+  close(error: Error): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    this.#timer.cancel()
+    this.#connection.destroy()
+    this.onClose(error)
+  }
+
+  #receive(bytes: Uint8Array, start: number, end: number): void {
+    if (this.isAuthenticated) this.#silentTicks = 0
+    while (start < end && !this.#isClosed) {
+      const length = Math.min(end - start, this.#target.length - this.#filledBytes)
+      this.#target.set(bytes.subarray(start, start + length), this.#filledBytes)
+      start += length
+      this.#filledBytes += length
+      if (this.#filledBytes < this.#target.length) return
+      this.#filledBytes = 0
+      if (this.#target === this.#header) this.#beginPayload()
+      else this.#endPayload()
+    }
+  }
+
+  #beginPayload(): void {
+    const length = this.#header.readUInt32LE(0)
+    checkSize(length, this.isAuthenticated ? frameBytesMax : handshakeBytesMax)
+    if (length > 0) this.#target = Buffer.allocUnsafe(length)
+  }
+
+  #endPayload(): void {
+    const payload = this.#target
+    this.#target = this.#header
+    if (crc32(payload) !== this.#header.readUInt32LE(4)) throw peerErrors.bad_message({ problem: 'checksum mismatch' })
+    this.onMessage(decode(payload))
+  }
+
+  #tick(): void {
+    this.#timer = this.#clock.after(this.#tickMs, () => this.#tick())
+    if (++this.#silentTicks > ticksPerTimeout) this.close(new Error('the peer is not responding'))
+    else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
+  }
+}
+
+function checkSize(bytes: number, max: number): void {
+  if (bytes > max) throw peerErrors.bad_message({ problem: `a frame of ${bytes} bytes exceeds the limit of ${max}` })
+}
