@@ -54,13 +54,20 @@ export interface ShardRecord {
   readonly forming: boolean
 }
 
+/** A small document that all nodes share, such as the users. */
+export interface SharedRecord {
+  readonly text: string
+  /** Counts its updates. */
+  readonly sequence: number
+}
+
 /** The record under each key `KIND/NAME`. */
 export interface Records {
   readonly cluster: ClusterRecord
   readonly nodes: NodeRecord
   readonly live: LiveRecord
   readonly shards: ShardRecord
-  readonly shared: { readonly value: string }
+  readonly shared: SharedRecord
 }
 
 export type Kind = keyof Records
@@ -70,7 +77,7 @@ const requiredFields: Readonly<Record<Kind, Readonly<Record<string, string>>>> =
   nodes: { id: 'string', directory: 'string', zone: 'string', state: 'string', endpoints: 'object', serviceShards: 'array' },
   live: { directory: 'string', address: 'string' },
   shards: { epoch: 'number', election: 'string', members: 'array', learners: 'array' },
-  shared: { value: 'string' },
+  shared: { text: 'string', sequence: 'number' },
 }
 
 export function encodeRecord(record: Records[Kind]): string {

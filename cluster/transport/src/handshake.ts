@@ -24,7 +24,12 @@ export interface PeerName {
   readonly node?: string | undefined
 }
 
-interface Hello extends PeerName {
+export interface Target extends PeerName {
+  /** Asks for a raw byte stream to this handler instead of calls. */
+  readonly stream?: string | undefined
+}
+
+interface Hello extends Target {
   readonly version: number
   readonly nonce: string
 }
@@ -37,7 +42,7 @@ export function randomId(randomUint32: RandomUint32): string {
 }
 
 /** Calls `done` once authenticated. Otherwise the link closes with the reason. */
-export function dial(link: Link, target: PeerName, { secret, randomUint32 }: Credentials, done: () => void): void {
+export function dial(link: Link, target: Target, { secret, randomUint32 }: Credentials, done: () => void): void {
   expect(link, ({ versions: offered, nonce: challenge }) => {
     const version = versions.find((known) => Array.isArray(offered) && offered.includes(known))
     if (version === undefined) refuse(link, `no common protocol version between [${versions}] and [${offered}]`)
@@ -52,7 +57,7 @@ export function dial(link: Link, target: PeerName, { secret, randomUint32 }: Cre
 }
 
 /** The listener's half of `dial`. */
-export function accept(link: Link, self: PeerName, { secret, randomUint32 }: Credentials, done: () => void): void {
+export function accept(link: Link, self: PeerName, { secret, randomUint32 }: Credentials, done: (target: Target) => void): void {
   const challenge = randomId(randomUint32)
   link.send({ versions, nonce: challenge })
   expect(link, (fields) => {
@@ -64,7 +69,7 @@ export function accept(link: Link, self: PeerName, { secret, randomUint32 }: Cre
     }
     link.send({ proof: sign(secret, 'listener', challenge, hello) })
     link.isAuthenticated = true
-    done()
+    done(hello)
   })
 }
 
@@ -76,8 +81,8 @@ function expect(link: Link, handle: (fields: Fields) => void): void {
   }
 }
 
-function sign(secret: string, role: string, challenge: unknown, { version, nonce, cluster, node }: Hello): Buffer {
-  return createHmac('sha256', secret).update(JSON.stringify([role, challenge, nonce, version, cluster, node])).digest()
+function sign(secret: string, role: string, challenge: unknown, { version, nonce, cluster, node, stream }: Hello): Buffer {
+  return createHmac('sha256', secret).update(JSON.stringify([role, challenge, nonce, version, cluster, node, stream])).digest()
 }
 
 function checkProof(link: Link, proof: unknown, expected: Buffer): void {

@@ -22,7 +22,8 @@ const keepAlive = new Uint8Array(headerBytes)
 
 export class Link {
   onMessage: (message: unknown) => void = () => {}
-  onClose: (error: Error) => void = () => {}
+  /** Resolves to the reason. */
+  readonly closed: Promise<Error>
   /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
   isAuthenticated = false
   readonly #connection: Connection
@@ -36,10 +37,14 @@ export class Link {
   #silentTicks = 0
   #timer: Timer
   #isClosed = false
+  #onClose: (error: Error) => void = () => {}
 
   constructor(connection: Connection, clock: Clock, timeoutMs: number) {
     this.#connection = connection
     this.#clock = clock
+    this.closed = new Promise((resolve) => {
+ this.#onClose = resolve
+})
     this.#tickMs = timeoutMs / ticksPerTimeout
     this.#timer = clock.after(this.#tickMs, () => this.#tick())
     connection.onClose = (error) => this.close(error ?? new Error('closed by the peer'))
@@ -68,12 +73,19 @@ export class Link {
     if (this.backlogBytes > backlogBytesMax) this.close(new Error('the peer is not reading'))
   }
 
+  /** Stops framing and hands the connection over. */
+  release(): Connection {
+    this.#isClosed = true
+    this.#timer.cancel()
+    return this.#connection
+  }
+
   close(error: Error): void {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#timer.cancel()
     this.#connection.destroy()
-    this.onClose(error)
+    this.#onClose(error)
   }
 
   #receive(bytes: Uint8Array, start: number, end: number): void {

@@ -37,6 +37,7 @@ export class Peers {
   name: PeerName = {}
   readonly #options: PeersOptions
   readonly #handlers = new Map<string, (body: never) => unknown>()
+  readonly #streamHandlers = new Map<string, (connection: Connection) => void>()
   readonly #sessions = new Map<string, Promise<Session>>()
   readonly #links = new Set<Link>()
   #listener: Listener | undefined
@@ -47,10 +48,7 @@ export class Peers {
   }
 
   async listen(address: Address): Promise<Address> {
-    this.#listener = await this.#options.network.listen(address, (connection) => {
-      // The dialer is told why a handshake failed, and reports it.
-      this.#open(connection, (link, done) => accept(link, this.name, this.#options, done)).catch(() => {})
-    })
+    this.#listener = await this.#options.network.listen(address, (connection) => this.#accept(connection))
     return this.#listener.address
   }
 
@@ -69,6 +67,15 @@ export class Peers {
     return (await this.#serve([method, body])) as Result
   }
 
+  onStream(name: string, handler: (connection: Connection) => void): void {
+    this.#streamHandlers.set(name, handler)
+  }
+
+  /** An authenticated connection without framing or keep-alives. The opener speaks first, and each side closes its own. */
+  async openStream(peer: Peer, name: string): Promise<Connection> {
+    return this.#release(await this.#dial(peer, name))
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true
     for (const link of this.#links) link.close(new Error('the node is stopping'))
@@ -81,21 +88,41 @@ export class Peers {
     return handler(body as never)
   }
 
-  #session({ cluster, node, host, port }: Peer): Promise<Session> {
-    const key = `${node}@${host}:${port}`
-    const existing = this.#sessions.get(key)
-    if (existing !== undefined) return existing
-    const forget = (): void => {
-      if (this.#sessions.get(key) === session) this.#sessions.delete(key)
-    }
-    const session: Promise<Session> = this.#connect({ host, port })
-      .then((connection) => this.#open(connection, (link, done) => dial(link, { cluster, node }, this.#options, done), forget))
-      .catch((error: Error) => {
-        forget()
-        throw routingErrors.disconnected({ reason: `${host}:${port}: ${error.message}` }, error)
+  #accept(connection: Connection): void {
+    const link = this.#link(connection)
+    accept(link, this.name, this.#options, ({ stream }) => {
+      if (stream === undefined) return void this.#openChannel(link)
+      const handler = this.#streamHandlers.get(stream)
+      if (handler === undefined) throw peerErrors.no_such_method({ node: this.name.node, method: stream })
+      handler(this.#release(link))
+    })
+  }
+
+  #session(peer: Peer): Promise<Session> {
+    const key = `${peer.node}@${peer.host}:${peer.port}`
+    let session = this.#sessions.get(key)
+    if (session === undefined) {
+      const forget = (): void => void this.#sessions.delete(key)
+      session = this.#dial(peer).then((link) => {
+        void link.closed.then(forget)
+        return { link, channel: this.#openChannel(link) }
       })
-    this.#sessions.set(key, session)
+      session.catch(forget)
+      this.#sessions.set(key, session)
+    }
     return session
+  }
+
+  async #dial({ cluster, node, host, port }: Peer, stream?: string): Promise<Link> {
+    try {
+      const link = this.#link(await this.#connect({ host, port }))
+      return await new Promise((resolve, reject) => {
+        void link.closed.then(reject)
+        dial(link, { cluster, node, stream }, this.#options, () => resolve(link))
+      })
+    } catch (error) {
+      throw routingErrors.disconnected({ reason: `${host}:${port}: ${(error as Error).message}` }, error)
+    }
   }
 
   #connect(address: Address): Promise<Connection> {
@@ -113,29 +140,29 @@ export class Peers {
     })
   }
 
-  #open(connection: Connection, handshake: (link: Link, done: () => void) => void, onClose?: () => void): Promise<Session> {
-    const { clock, timeoutMs } = this.#options
-    const link = new Link(connection, clock, timeoutMs)
+  #link(connection: Connection): Link {
+    const link = new Link(connection, this.#options.clock, this.#options.timeoutMs)
+    this.#links.add(link)
+    void link.closed.then(() => this.#links.delete(link))
+    if (this.#isClosed) link.close(new Error('the node is stopping'))
+    if (this.#links.size > linksMax) link.close(new Error(`more than ${linksMax} peer connections`))
+    return link
+  }
+
+  #release(link: Link): Connection {
+    this.#links.delete(link)
+    return link.release()
+  }
+
+  #openChannel(link: Link): Session['channel'] {
     const channel = new Channel<Request, unknown>({
       // Callers batch by turn already; waiting for another one would add it to every commit.
-      clock: { ...clock, turn: () => Promise.resolve() },
+      clock: { ...this.#options.clock, turn: () => Promise.resolve() },
       send: (batch) => link.send(batch),
       serve: (request) => this.#serve(request),
     })
-    this.#links.add(link)
-    return new Promise((resolve, reject) => {
-      link.onClose = (error) => {
-        this.#links.delete(link)
-        onClose?.()
-        channel.close(error.message)
-        reject(error)
-      }
-      if (this.#isClosed) link.close(new Error('the node is stopping'))
-      if (this.#links.size > linksMax) link.close(new Error(`more than ${linksMax} peer connections`))
-      handshake(link, () => {
-        link.onMessage = (batch) => channel.receive(batch as ChannelMessage[])
-        resolve({ link, channel })
-      })
-    })
+    link.onMessage = (batch) => channel.receive(batch as ChannelMessage[])
+    void link.closed.then(({ message }) => channel.close(message))
+    return channel
   }
 }

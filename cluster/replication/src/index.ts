@@ -1,0 +1,11 @@
+/** Log shipping with quorum commits for one shard. */
+
+export { chooseLeader, type Fence, type LogHead } from './core/epochs.ts'
+export { electionTicks } from './core/progress.ts'
+export { isQuorum, nodeOf, type ReplicaId, type ReplicaSet, votersOf } from './core/quorum.ts'
+export { replicationErrors } from './errors.ts'
+export type { Leader } from './leader.ts'
+export * from './protocol.ts'
+export { Replica } from './replica.ts'
+export { readStateFile, writeStateFile } from './state-file.ts'
+export { Throttle } from './throttle.ts'

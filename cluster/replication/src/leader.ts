@@ -1,0 +1,113 @@
+/** The quorum commit policy for one epoch: drives core/progress.ts with the local log and one sender for each other node. */
+
+import type { AckLevel, CommitPolicy, ReplicaLog } from '@orbitkv/store'
+import type { Fence } from './core/epochs.ts'
+import { Progress, replyTicksMax } from './core/progress.ts'
+import { nodeOf, type ReplicaId, votersOf } from './core/quorum.ts'
+import { replicationErrors } from './errors.ts'
+import { groupSync } from './group-sync.ts'
+import type { FollowerStatus, ReplicaContext } from './protocol.ts'
+import { Sender, type Source } from './sender.ts'
+
+type Done = (error?: Error) => void
+
+export class Leader implements CommitPolicy, Source {
+  readonly id: ReplicaId
+  readonly fence: Fence
+  readonly log: ReplicaLog
+  readonly progress: Progress<Done>
+  readonly senders = new Map<string, Sender>()
+  readonly #context: ReplicaContext
+  readonly #sync: () => Promise<number>
+  readonly #onEstablished: () => void
+  #syncRequested = 0
+  #isRoundScheduled = false
+  #isStopped = false
+
+  /** The store must append the epoch's first entry next. `onEstablished` runs when that has committed. */
+  constructor(context: ReplicaContext, { id, fence, log }: Pick<Source, 'id' | 'fence' | 'log'>, onEstablished: () => void) {
+    this.id = id
+    this.fence = fence
+    this.log = log
+    this.progress = new Progress(fence, id, log.head + 1)
+    this.#context = context
+    this.#sync = groupSync(log, context.clock)
+    this.#onEstablished = onEstablished
+  }
+
+  get isEstablished(): boolean {
+    return this.progress.committed > 0
+  }
+
+  get followers(): FollowerStatus[] {
+    return Array.from(this.senders.values(), (sender) => sender.status)
+  }
+
+  settle(position: number, level: AckLevel, done: Done): void {
+    this.progress.wait(position, level, done)
+    if (this.#isRoundScheduled) return
+    this.#isRoundScheduled = true
+    // Everything that the running task settles shares one round.
+    queueMicrotask(() => {
+      this.#isRoundScheduled = false
+      this.#startRound()
+    })
+  }
+
+  /** Ships the log to the voters and to these nodes. */
+  setLearners(learners: readonly string[]): void {
+    const nodes = new Set([...votersOf(this.fence).map(nodeOf), ...learners])
+    nodes.delete(this.#context.node)
+    for (const [node, sender] of this.senders) {
+      if (nodes.delete(node)) continue
+      sender.stop()
+      this.senders.delete(node)
+    }
+    for (const node of nodes) {
+      const sender = new Sender(this.#context, this, node)
+      this.senders.set(node, sender)
+      sender.tick()
+    }
+  }
+
+  acknowledge(replica: ReplicaId, durable: number, round: number): void {
+    if (this.#isStopped) return
+    const { progress, log, isEstablished: wasEstablished } = this
+    progress.acknowledge(replica, durable, round)
+    if (progress.committed > log.committed) log.commit(progress.committed)
+    if (this.isEstablished && !wasEstablished) this.#onEstablished()
+    this.#reply()
+  }
+
+  tick(): void {
+    const { shard, tickMs } = this.#context
+    for (const { reply, level } of this.progress.tick()) {
+      reply(replicationErrors.not_acknowledged({ shard, level, timeoutMs: replyTicksMax * tickMs }))
+    }
+    this.#startRound()
+    for (const sender of this.senders.values()) sender.tick()
+  }
+
+  /** The store fails the pending replies when it becomes a follower. */
+  stop(): void {
+    this.#isStopped = true
+    for (const sender of this.senders.values()) sender.stop()
+  }
+
+  #startRound(): void {
+    if (this.#isStopped) return
+    this.progress.startRound()
+    for (const sender of this.senders.values()) sender.send()
+    if (this.log.head > this.#syncRequested) {
+      this.#syncRequested = this.log.head
+      this.#sync()
+        .then((durable) => this.acknowledge(this.id, durable, 0))
+        .catch(this.#context.onError)
+    }
+    this.#reply()
+  }
+
+  #reply(): void {
+    for (const { reply } of this.progress.takeReady()) reply()
+  }
+}

@@ -1,0 +1,94 @@
+/** The calls between the replicas of a shard, and what a replica needs from its node. Spec: docs/formats/peer-v1.md */
+
+import type { EpochStart } from '@orbitkv/engine'
+import type { Clock, Disk } from '@orbitkv/runtime'
+import type { ShardHost } from '@orbitkv/shard'
+import type { Store } from '@orbitkv/store'
+import type { Fence, LogHead } from './core/epochs.ts'
+import type { ReplicaId } from './core/quorum.ts'
+import type { Throttle } from './throttle.ts'
+
+export interface ReplicaStatus {
+  readonly fence: Fence
+  readonly head: LogHead
+  readonly revision: number
+  /** Whether it leads, or has just heard from a leader, in the epoch of its fence. */
+  readonly hasLeader: boolean
+  /** Present on the leader. */
+  readonly followers: readonly FollowerStatus[] | undefined
+}
+
+export interface FollowerStatus {
+  readonly node: string
+  readonly replica: ReplicaId | undefined
+  readonly state: 'unreachable' | 'snapshot' | 'catching-up' | 'in-sync'
+  readonly lagBatches: number
+  readonly lagMs: number
+  /** The fraction of a running snapshot transfer that has been sent. */
+  readonly snapshotProgress: number | undefined
+}
+
+export interface Acknowledged {
+  readonly replica: ReplicaId
+  readonly position: number
+}
+
+export interface AttachRequest {
+  readonly fence: Fence
+  readonly leader: ReplicaId
+  readonly epochs: readonly EpochStart[]
+  /** What this node's replica last acknowledged to this leader. */
+  readonly acknowledged: Acknowledged | undefined
+}
+
+export interface ReplicaProtocol {
+  status(): ReplicaStatus
+  fence(fence: Fence): Promise<LogHead>
+  /** Tells the winner of an election. */
+  lead(election: string): Promise<void>
+  /** Makes the replica's log a durable prefix of the leader's. */
+  attach(request: AttachRequest): Promise<Acknowledged>
+  /** Returns the durable position. Without batches it is a heartbeat. */
+  append(election: string, committed: number, batches?: Uint8Array): Promise<number>
+  /** Has a follower fetch a snapshot through `chunk` and replace its store. Returns its new head. */
+  install(election: string, transfer: string): Promise<number>
+  /** The next chunk of a snapshot, or undefined at its end. */
+  chunk(node: string, transfer: string): Promise<Uint8Array | undefined>
+}
+
+export const replicaMethods: readonly (keyof ReplicaProtocol)[] = ['status', 'fence', 'lead', 'attach', 'append', 'install', 'chunk']
+
+/** Calls the same shard's replica on a node. Calls to one node arrive in order. */
+export type CallReplica = <Method extends keyof ReplicaProtocol>(
+  node: string,
+  method: Method,
+  ...parameters: Parameters<ReplicaProtocol[Method]>
+) => Promise<Awaited<ReturnType<ReplicaProtocol[Method]>>>
+
+/** The storage backend. */
+export interface ReplicaStorage {
+  readonly disk: Disk
+  /** Opens a store as a follower. */
+  open(shard: number, path: string, createIfMissing: boolean): Promise<Store>
+  install(path: string, chunks: AsyncIterable<Uint8Array>): Promise<unknown>
+  /** Removes a directory with its contents. */
+  remove(path: string): Promise<void>
+}
+
+export type Report = (level: 'info' | 'warn', event: string, fields: Readonly<Record<string, string | number>>) => void
+
+export interface ReplicaContext {
+  readonly shard: number
+  readonly node: string
+  readonly path: string
+  readonly storage: ReplicaStorage
+  readonly host: Pick<ShardHost, 'attach' | 'detach' | 'drain'>
+  readonly clock: Clock
+  readonly tickMs: number
+  readonly throttle: Throttle
+  readonly call: CallReplica
+  readonly newId: () => string
+  readonly report: Report
+  /** Receives failures of background work, which is retried. */
+  readonly onError: (error: unknown) => void
+}

@@ -1,0 +1,227 @@
+/**
+ * Ships a leader's log to one node: attach, then pipelined appends, with a snapshot if the log no longer reaches back.
+ *
+ * Nothing is queued for a slow follower: beyond the window, batches are read from the log when it has room again.
+ * Any failure ends the session, and the next tick starts another.
+ */
+
+import { hasCode, MiB } from '@orbitkv/base'
+import type { LogSnapshot } from '@orbitkv/engine'
+import type { ReplicaLog } from '@orbitkv/store'
+import type { Fence } from './core/epochs.ts'
+import { electionTicks } from './core/progress.ts'
+import { type ReplicaId, votersOf } from './core/quorum.ts'
+import { replicationErrors } from './errors.ts'
+import type { Acknowledged, FollowerStatus, ReplicaContext } from './protocol.ts'
+
+const messageBytesMax = 1 * MiB
+const windowBytes = 4 * MiB
+const windowMessages = 16
+
+/** What a sender needs from its leader. */
+export interface Source {
+  readonly id: ReplicaId
+  readonly fence: Fence
+  readonly log: ReplicaLog
+  readonly progress: { readonly round: number; readonly committed: number }
+  acknowledge(replica: ReplicaId, durable: number, round: number): void
+}
+
+interface Session {
+  readonly replica: ReplicaId
+  /** A learner's backlog is throttled; later writes are not, or it might never catch up. */
+  readonly throttledUntil: number
+  sent: number
+  round: number
+  bytesInFlight: number
+  messagesInFlight: number
+  isInstalling: boolean
+  transfer?: Transfer | undefined
+}
+
+interface Transfer {
+  readonly id: string
+  readonly snapshot: LogSnapshot
+  readonly chunks: AsyncIterator<Uint8Array>
+  sentBytes: number
+}
+
+export class Sender {
+  readonly #context: ReplicaContext
+  readonly #source: Source
+  readonly #node: string
+  #session: Session | undefined
+  #acknowledged: Acknowledged | undefined
+  #isAttaching = false
+  #isStopped = false
+  /** Lag is sampled: the time that the follower takes to reach what was the head at some moment. */
+  #sample: { readonly position: number; readonly atMs: number } | undefined
+  #sampledLagMs: number | undefined
+
+  constructor(context: ReplicaContext, source: Source, node: string) {
+    this.#context = context
+    this.#source = source
+    this.#node = node
+  }
+
+  get status(): FollowerStatus {
+    const { clock, tickMs } = this.#context
+    const session = this.#session
+    const lagMs = Math.max(this.#sampledLagMs ?? 0, this.#sample ? clock.monotonic() - this.#sample.atMs : 0)
+    let state: FollowerStatus['state'] = 'catching-up'
+    if (session === undefined) state = 'unreachable'
+    else if (session.isInstalling) state = 'snapshot'
+    else if (this.#sampledLagMs !== undefined && lagMs < (tickMs * electionTicks) / 2) state = 'in-sync'
+    const transfer = state === 'snapshot' ? session?.transfer : undefined
+    return {
+      node: this.#node,
+      replica: this.#acknowledged?.replica,
+      state,
+      lagBatches: this.#source.log.head - (this.#acknowledged?.position ?? 0),
+      lagMs,
+      snapshotProgress: transfer && transfer.sentBytes / transfer.snapshot.bytes,
+    }
+  }
+
+  tick(): void {
+    if (this.#session === undefined) void this.#attach()
+    // A follower whose disk holds up the window must still hear from its leader.
+    else if (this.#session.round < this.#source.progress.round) this.#append(this.#session)
+  }
+
+  /** Sends new batches and the current round, as far as the window allows. */
+  send(): void {
+    const { log, progress } = this.#source
+    const session = this.#session
+    this.#sample ??= { position: log.head, atMs: this.#context.clock.monotonic() }
+    if (session === undefined || session.isInstalling) return
+    try {
+      this.#sendBatches(session)
+      if (session.round < progress.round && session.messagesInFlight < windowMessages) this.#append(session)
+    } catch (error) {
+      if (!hasCode(error, 'engine.compacted')) this.#fail(session, error)
+      else this.#sendSnapshot(session).catch((failure: unknown) => this.#fail(session, failure))
+    }
+  }
+
+  async chunk(id: string): Promise<Uint8Array | undefined> {
+    const { clock, throttle, shard } = this.#context
+    if (throttle.delayMs > 0) await clock.sleep(throttle.delayMs)
+    const transfer = this.#session?.transfer
+    if (transfer?.id !== id) throw replicationErrors.not_ready({ shard })
+    const { done, value } = await transfer.chunks.next()
+    if (done) return undefined
+    transfer.sentBytes += value.length
+    throttle.charge(value.length)
+    return value
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#endSession()
+  }
+
+  async #attach(): Promise<void> {
+    if (this.#isAttaching) return
+    this.#isAttaching = true
+    const { id, fence, log } = this.#source
+    try {
+      const request = { fence, leader: id, epochs: log.epochs(), acknowledged: this.#acknowledged }
+      const { replica, position } = await this.#context.call(this.#node, 'attach', request)
+      if (this.#isStopped) return
+      this.#acknowledged = { replica, position }
+      this.#session = {
+        replica,
+        throttledUntil: votersOf(fence).includes(replica) ? 0 : log.head,
+        sent: position,
+        round: 0,
+        bytesInFlight: 0,
+        messagesInFlight: 0,
+        isInstalling: false,
+      }
+      this.#onReply(this.#session, position, 0)
+    } catch (error) {
+      this.#context.onError(error)
+    } finally {
+      this.#isAttaching = false
+    }
+  }
+
+  #sendBatches(session: Session): void {
+    const { throttle } = this.#context
+    while (session.bytesInFlight < windowBytes && session.messagesInFlight < windowMessages) {
+      const isThrottled = session.sent < session.throttledUntil
+      if (isThrottled && throttle.delayMs > 0) return
+      const batches = this.#source.log.read(session.sent, messageBytesMax)
+      if (batches === undefined) return
+      if (isThrottled) throttle.charge(batches.bytes.length)
+      session.sent = batches.last
+      this.#append(session, batches.bytes)
+    }
+  }
+
+  #append(session: Session, batches?: Uint8Array): void {
+    const { round, committed } = this.#source.progress
+    const bytes = batches?.length ?? 0
+    session.round = round
+    session.bytesInFlight += bytes
+    session.messagesInFlight++
+    this.#context
+      .call(this.#node, 'append', this.#source.fence.election, committed, batches)
+      .then((durable) => {
+        session.bytesInFlight -= bytes
+        session.messagesInFlight--
+        this.#onReply(session, durable, round)
+      })
+      .catch((error: unknown) => this.#fail(session, error))
+  }
+
+  async #sendSnapshot(session: Session): Promise<void> {
+    const { call, newId, report } = this.#context
+    session.isInstalling = true
+    this.#releaseSnapshot(session)
+    const snapshot = await this.#source.log.exportSnapshot()
+    if (session !== this.#session) return snapshot.release()
+    session.transfer = { id: newId(), snapshot, chunks: snapshot.chunks[Symbol.asyncIterator](), sentBytes: 0 }
+    report('info', 'sending a snapshot', { to: this.#node, bytes: snapshot.bytes })
+    session.sent = await call(this.#node, 'install', this.#source.fence.election, session.transfer.id)
+    session.isInstalling = false
+    this.#onReply(session, session.sent, 0)
+  }
+
+  #onReply(session: Session, durable: number, round: number): void {
+    if (session !== this.#session) return
+    const { replica } = session
+    const { log, progress } = this.#source
+    this.#acknowledged = { replica, position: Math.max(durable, this.#acknowledged?.position ?? 0) }
+    if (this.#sample !== undefined && durable >= this.#sample.position) {
+      this.#sampledLagMs = this.#context.clock.monotonic() - this.#sample.atMs
+      this.#sample = undefined
+    }
+    if (session.sent < log.head || session.round < progress.round) this.send()
+    // Until now the snapshot has kept the log after it from being compacted.
+    if (!session.isInstalling && session.sent === log.head) this.#releaseSnapshot(session)
+    this.#source.acknowledge(replica, durable, round)
+  }
+
+  #fail(session: Session, error: unknown): void {
+    if (session !== this.#session) return
+    this.#endSession()
+    this.#context.onError(error)
+  }
+
+  #endSession(): void {
+    if (this.#session !== undefined) this.#releaseSnapshot(this.#session)
+    this.#session = undefined
+    this.#sampledLagMs = undefined
+  }
+
+  #releaseSnapshot(session: Session): void {
+    const { transfer } = session
+    if (transfer === undefined) return
+    session.transfer = undefined
+    Promise.resolve(transfer.chunks.return?.())
+      .finally(() => transfer.snapshot.release())
+      .catch(this.#context.onError)
+  }
+}

@@ -1,0 +1,55 @@
+/** Small JSON files with a version and a checksum, replaced atomically. Spec: docs/formats/cluster-v1.md */
+
+import { dirname } from 'node:path'
+import { crc32 } from 'node:zlib'
+import { MiB } from '@orbitkv/base'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { replicationErrors } from './errors.ts'
+
+const version = 1
+const fileBytesMax = 16 * MiB
+
+/** Undefined if there is no such file. Throws `replication.bad_state_file` or `replication.newer_format`. */
+export function readStateFile<State>(disk: Disk, path: string): State | undefined {
+  if (!disk.exists(path)) return undefined
+  const text = readText(disk, path)
+  let parsed: { version: number; checksum: number; state: State }
+  try {
+    parsed = Object(JSON.parse(text))
+  } catch (error) {
+    throw replicationErrors.bad_state_file({ path, problem: 'it is not JSON' }, error)
+  }
+  if (parsed.version > version) throw replicationErrors.newer_format({ path, version: parsed.version })
+  if (parsed.state === undefined || parsed.checksum !== crc32(JSON.stringify(parsed.state))) {
+    throw replicationErrors.bad_state_file({ path, problem: 'checksum mismatch' })
+  }
+  return parsed.state
+}
+
+/** Durable when it resolves. Writes to one path must not overlap. */
+export async function writeStateFile(disk: Disk, path: string, state: object): Promise<void> {
+  const bytes = Buffer.from(`${JSON.stringify({ version, checksum: crc32(JSON.stringify(state)), state })}\n`)
+  const temporary = `${path}.new`
+  await makeDurableDirectory(disk, dirname(path))
+  if (disk.exists(temporary)) disk.remove(temporary)
+  const file = disk.open(temporary, 'create')
+  try {
+    file.write(bytes, 0, bytes.length, 0)
+    await file.sync()
+  } finally {
+    file.close()
+  }
+  disk.rename(temporary, path)
+  await disk.syncDirectory(dirname(path))
+}
+
+function readText(disk: Disk, path: string): string {
+  const file = disk.open(path, 'read')
+  try {
+    if (file.size() > fileBytesMax) throw replicationErrors.bad_state_file({ path, problem: 'it is too large' })
+    const bytes = Buffer.alloc(file.size())
+    return new TextDecoder().decode(bytes.subarray(0, file.read(bytes, 0, bytes.length, 0)))
+  } finally {
+    file.close()
+  }
+}
