@@ -23,7 +23,7 @@ interface State {
 }
 
 const unfenced: Fence = { epoch: 0, election: '', members: [], forming: true }
-const damageCodes = ['replication.bad_state_file', 'engine.not_a_store', 'engine.no_store', 'engine.corrupt', 'disk.not_found']
+const damageCodes = ['replication.bad_state_file', 'engine.not_a_store', 'engine.corrupt', 'disk.not_found']
 
 export class ReplicaDirectory {
   readonly #context: ReplicaContext

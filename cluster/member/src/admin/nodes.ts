@@ -1,0 +1,51 @@
+/** Draining and removing nodes. These only change a node's record; the shards' leaders then move the replicas. */
+
+import type { NodeRecord } from '@orbitkv/coordination'
+import { isQuorum, nodeOf, votersOf } from '@orbitkv/replication'
+import { type ClusterClient, voterNodes } from '../client.ts'
+import { clusterErrors } from '../errors.ts'
+
+/** Throws `cluster.too_few_nodes` if its replicas would have nowhere to go. */
+export async function drainNode(client: ClusterClient, node: string): Promise<void> {
+  await checkNode(client, node)
+  const { replicas } = client.config
+  const nodes = [...client.metadata.all('nodes').values()]
+  const remaining = nodes.filter(({ id, state, lost }) => id !== node && state === 'active' && !lost).length
+  if (remaining < replicas) throw clusterErrors.too_few_nodes({ node, remaining, replicas })
+  await setState(client, node, 'draining')
+}
+
+export async function undrainNode(client: ClusterClient, node: string): Promise<void> {
+  await checkNode(client, node)
+  await setState(client, node, 'active')
+}
+
+/** Bars the node's data directory for good. Throws `cluster.majority_lost` if a shard still needs it for a quorum. */
+export async function removeNode(client: ClusterClient, node: string): Promise<void> {
+  await checkNode(client, node)
+  for (const shard of shardsOn(client, node)) {
+    const record = client.metadata.get('shards', shard)!
+    const others = votersOf(record).filter((id) => nodeOf(id) !== node && client.isLive(nodeOf(id)))
+    if (!isQuorum(record, others)) throw clusterErrors.majority_lost({ shard, nodes: voterNodes(record).join(', ') })
+  }
+  await setState(client, node, 'removed')
+}
+
+/** The shards that have a voting replica on a node. */
+export function shardsOn(client: ClusterClient, node: string): number[] {
+  return [...client.metadata.all('shards')].flatMap(([id, record]) => (voterNodes(record).includes(node) ? Number(id) : []))
+}
+
+async function checkNode({ metadata }: ClusterClient, node: string): Promise<void> {
+  await metadata.refresh()
+  if (metadata.cluster === undefined) throw clusterErrors.not_found()
+  if (metadata.get('nodes', node) === undefined) throw clusterErrors.no_such_node({ node })
+}
+
+async function setState(client: ClusterClient, node: string, state: NodeRecord['state']): Promise<void> {
+  await client.metadata.update('nodes', node, (record) => {
+    if (record === undefined) throw clusterErrors.no_such_node({ node })
+    if (record.state === 'removed' && state !== 'removed') throw clusterErrors.node_removed({ node })
+    return { ...record, state }
+  })
+}

@@ -1,0 +1,89 @@
+/** A cluster as seen by a node or by an administrator: its records, the planned placement, and calls to its nodes. */
+
+import { type ClusterRecord, Metadata, type ShardRecord } from '@orbitkv/coordination'
+import { place } from '@orbitkv/placement'
+import { type CallReplica, nodeOf, votersOf } from '@orbitkv/replication'
+import { routingErrors } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+import { type Peer, Peers, randomId } from '@orbitkv/transport'
+import { clusterErrors } from './errors.ts'
+import type { ClientOptions } from './options.ts'
+
+export class ClusterClient {
+  readonly metadata: Metadata
+  readonly peers: Peers
+  readonly clock: Clock
+  readonly #options: ClientOptions
+  #plan = new Map<number, string[]>()
+  #planInputs = ''
+  #isPlanChecked = false
+
+  constructor(options: ClientOptions) {
+    this.#options = options
+    this.clock = options.clock
+    this.metadata = new Metadata(options.coordinator)
+    this.peers = new Peers({ ...options, timeoutMs: options.electionTimeoutMs })
+    this.metadata.onChange(() => {
+      this.#isPlanChecked = false
+    })
+  }
+
+  /** Throws `cluster.not_found`. */
+  get config(): ClusterRecord {
+    const { cluster } = this.metadata
+    if (cluster === undefined) throw clusterErrors.not_found()
+    return cluster
+  }
+
+  /** Every shard, ascending, with the nodes that should hold it. The first should lead. */
+  get plan(): ReadonlyMap<number, readonly string[]> {
+    if (this.#isPlanChecked) return this.#plan
+    const { slots, replicas, seed } = this.config
+    const all = [...this.metadata.all('nodes').values()]
+    const nodes = all.filter(({ state, lost }) => state === 'active' && !lost).map(({ id, zone }) => ({ id, zone }))
+    const shards = new Set([
+      ...slots.ranges.map(({ shard }) => shard),
+      ...(seed?.shards ?? []),
+      ...all.flatMap(({ serviceShards }) => serviceShards),
+      ...Array.from(this.metadata.all('shards').keys(), Number),
+    ])
+    const inputs = JSON.stringify([[...shards], nodes, replicas])
+    if (inputs !== this.#planInputs) this.#plan = place([...shards], nodes, replicas)
+    this.#planInputs = inputs
+    this.#isPlanChecked = true
+    return this.#plan
+  }
+
+  newId(): string {
+    return randomId(this.#options.randomUint32)
+  }
+
+  isLive(node: string): boolean {
+    return this.metadata.get('live', node) !== undefined
+  }
+
+  peer(node: string): Peer {
+    const address = this.metadata.get('nodes', node)?.endpoints.peer
+    if (address === undefined) throw routingErrors.disconnected({ reason: `node ${node} is unknown` })
+    return { cluster: this.config.id, node, host: address.host, port: address.port }
+  }
+
+  async call<Result>(node: string, method: string, body?: unknown): Promise<Result> {
+    if (node === this.peers.name.node) return this.peers.callLocal(method, body)
+    return this.peers.call(this.peer(node), method, body)
+  }
+
+  replicasOf(shard: number): CallReplica {
+    return (node, method, ...parameters) => this.call(node, method, [shard, ...parameters])
+  }
+
+  close(): Promise<void> {
+    this.metadata.unwatch()
+    this.#options.coordinator.close()
+    return this.peers.close()
+  }
+}
+
+export function voterNodes(record: Pick<ShardRecord, 'members' | 'next'>): string[] {
+  return [...new Set(votersOf(record).map(nodeOf))]
+}

@@ -1,0 +1,10 @@
+/** A cluster node, and the administration of a cluster. */
+
+export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
+export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
+export { type ClusterStatus, clusterStatus, healthLevels, type ReplicaSummary, type ShardStatus, shardStatus } from './admin/status.ts'
+export { ClusterClient } from './client.ts'
+export { clusterErrors } from './errors.ts'
+export { nodeFileName } from './membership.ts'
+export { ClusterNode, type Topology } from './node.ts'
+export type * from './options.ts'

@@ -1,0 +1,216 @@
+/**
+ * A node's identity and its registration with the coordinator. Spec: docs/formats/cluster-v1.md
+ *
+ * The lease keeps node ids unique and tells placement who is up. It carries no safety: a node whose lease has expired
+ * goes on serving. node.json keeps a copy of the records that `orbit cluster recover` cannot derive from replicas.
+ */
+
+import { hasCode, OrbitError } from '@orbitkv/base'
+import { type ClusterRecord, coordinatorErrors, type NodeRecord, type SharedRecord } from '@orbitkv/coordination'
+import { readStateFile, writeStateFile } from '@orbitkv/replication'
+import { SlotMap } from '@orbitkv/routing'
+import type { Address } from '@orbitkv/runtime'
+import type { ClusterClient } from './client.ts'
+import { clusterErrors } from './errors.ts'
+import type { NodeOptions } from './options.ts'
+
+export const nodeFileName = 'node.json'
+
+export interface NodeState {
+  readonly node: string
+  readonly directory: string
+  readonly cluster?: ClusterRecord | undefined
+  readonly nodes: readonly NodeRecord[]
+  readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
+}
+
+const renewalsPerLease = 5
+/** A watch can stall without breaking, so it is restarted now and then. */
+const renewalsPerWatch = 10
+
+export class Membership {
+  state: NodeState
+  /** Whether the last renewal succeeded. */
+  isConnected = false
+  readonly renewalMs: number
+  readonly #options: NodeOptions
+  readonly #client: ClusterClient
+  readonly #path: string
+  readonly #downSinceMs = new Map<string, number>()
+  #endpoints: NodeRecord['endpoints']
+  #lease: string | undefined
+  #renewals = 0
+  #isLeaving = false
+  #saving: Promise<void> = Promise.resolve()
+
+  constructor(options: NodeOptions, client: ClusterClient) {
+    const { nodeId: node, path, storage } = options
+    this.#options = options
+    this.#client = client
+    this.#path = `${path}/${nodeFileName}`
+    this.#endpoints = { peer: options.listen }
+    this.renewalMs = options.electionTimeoutMs / 2
+    this.state = readStateFile(storage.disk, this.#path) ?? { node, directory: client.newId(), nodes: [], shared: [] }
+    if (this.state.node !== node) throw clusterErrors.wrong_node({ path, node, found: this.state.node })
+    this.#bindTo(this.state.cluster?.id)
+  }
+
+  /** This node's record as it should be, given the stored one. */
+  record(stored: NodeRecord | undefined): NodeRecord {
+    const { nodeId: id, zone, serviceShards } = this.#options
+    const { directory } = this.state
+    const state = stored?.directory === directory ? stored.state : 'active'
+    return { ...stored, id, directory, zone, state, lost: false, endpoints: this.#endpoints, serviceShards }
+  }
+
+  /** Creates or joins the cluster. Retries while the coordinator is down or the id's last lease has yet to expire. */
+  async join(peer: Address, onRetry: (error: unknown) => void): Promise<void> {
+    const { clock, joinTimeoutMs } = this.#options
+    const startedMs = clock.monotonic()
+    let duplicates = 0
+    this.#endpoints = { peer }
+    for (;;) {
+      try {
+        return await this.#tryJoin()
+      } catch (error) {
+        if (hasCode(error, 'cluster.duplicate_node') && ++duplicates > renewalsPerLease + 3) throw error
+        const isTransient = error instanceof OrbitError && error.retry === 'later'
+        if (!isTransient || clock.monotonic() - startedMs > joinTimeoutMs) throw error
+        onRetry(error)
+        await clock.sleep(this.renewalMs)
+      }
+    }
+  }
+
+  /** The next renewal publishes the endpoints if this attempt fails. */
+  advertise(endpoints: Readonly<Record<string, Address>>): Promise<void> {
+    this.#endpoints = { ...endpoints, peer: this.#endpoints.peer }
+    return this.#register()
+  }
+
+  /** Call every `renewalMs`, one at a time. */
+  async renew(): Promise<void> {
+    const { metadata } = this.#client
+    try {
+      if (this.#lease !== undefined && !(await this.#options.coordinator.renew(this.#lease))) this.#lease = undefined
+      const isWatchDue = ++this.#renewals % renewalsPerWatch === 0
+      if (!metadata.isWatching || isWatchDue || this.#lease === undefined) await metadata.watch()
+      if (this.#isLeaving) return
+      if (this.#lease === undefined || !this.#client.isLive(this.state.node)) await this.#claimId()
+      await this.#register()
+      await this.#markLostNodes()
+      this.isConnected = true
+    } catch (error) {
+      this.isConnected = false
+      this.#downSinceMs.clear()
+      throw error
+    }
+  }
+
+  /** Brings node.json up to date with the coordinator's records. */
+  save(): Promise<void> {
+    const { metadata } = this.#client
+    const write = async (): Promise<void> => {
+      // A restored coordinator must not roll back the copies that recovery relies on.
+      const shared = newestShared([...this.state.shared, ...metadata.all('shared')])
+      const state = { ...this.state, cluster: metadata.cluster, nodes: [...metadata.all('nodes').values()], shared }
+      if (this.#isLeaving || JSON.stringify(state) === JSON.stringify(this.state)) return
+      await writeStateFile(this.#options.storage.disk, this.#path, state)
+      this.state = state
+    }
+    this.#saving = this.#saving.then(write, write)
+    return this.#saving
+  }
+
+  async leave(): Promise<void> {
+    const lease = this.#lease
+    this.#isLeaving = true
+    this.#lease = undefined
+    await this.#saving
+    if (lease !== undefined) await this.#options.coordinator.revoke(lease)
+  }
+
+  async #tryJoin(): Promise<void> {
+    const { seed, path } = this.#options
+    const { metadata } = this.#client
+    await metadata.watch()
+    if (metadata.cluster === undefined) await this.#createCluster()
+    const { config } = this.#client
+    if (seed !== undefined && config.seed?.directory !== this.state.directory) throw clusterErrors.cannot_seed({ path })
+    this.#bindTo(config.id)
+    await this.#claimId()
+    await this.save()
+    await this.#register()
+    await this.save()
+    this.isConnected = true
+  }
+
+  async #createCluster(): Promise<void> {
+    const { peers, initial, seed, storage } = this.#options
+    const asked = peers.map((peer) => this.#client.peers.call<NodeState>(peer, 'describe').catch(() => undefined))
+    const existing = (await Promise.all(asked)).find((state) => state?.cluster !== undefined)?.cluster
+    if (existing !== undefined) throw coordinatorErrors.state_lost({ cluster: existing.id })
+    // The cluster record may name this directory as its seed, so its identity must be durable first.
+    await writeStateFile(storage.disk, this.#path, this.state)
+    await this.#client.metadata.swap('cluster', 'config', undefined, {
+      id: this.#client.newId(),
+      size: initial.size,
+      replicas: Math.min(initial.replicas, initial.size),
+      slots: SlotMap.even(initial.shards).toJSON(),
+      seed: seed && { directory: this.state.directory, shards: seed.shards },
+    })
+  }
+
+  #bindTo(cluster: string | undefined): void {
+    this.#client.metadata.clusterId = cluster
+    this.#client.peers.name = { cluster, node: this.state.node }
+  }
+
+  async #claimId(): Promise<void> {
+    const { node, directory } = this.state
+    const { metadata } = this.#client
+    const address = `${this.#endpoints.peer.host}:${this.#endpoints.peer.port}`
+    const holder = metadata.get('live', node)
+    // A holder with the address on which this process listens can only be its predecessor.
+    if (holder !== undefined && holder.address !== address) {
+      throw clusterErrors.duplicate_node({ node, address: holder.address })
+    }
+    const lease = await this.#options.coordinator.grant(renewalsPerLease * this.renewalMs)
+    if ((await metadata.swap('live', node, holder, { directory, address }, lease)) === undefined) {
+      throw coordinatorErrors.contended({ key: `live/${node}`, attempts: 1 })
+    }
+    this.#lease = lease
+  }
+
+  async #register(): Promise<void> {
+    const { metadata } = this.#client
+    const { node, directory } = this.state
+    const holder = metadata.get('live', node)
+    if (holder !== undefined && holder.directory !== directory) {
+      throw clusterErrors.duplicate_node({ node, address: holder.address })
+    }
+    const stored = metadata.get('nodes', node)
+    const record = this.record(stored)
+    if (record.state === 'removed') throw clusterErrors.node_removed({ node })
+    if (JSON.stringify(record) !== JSON.stringify(stored)) await metadata.update('nodes', node, (now) => this.record(now))
+  }
+
+  async #markLostNodes(): Promise<void> {
+    const { clock, replaceAfterMs, report } = this.#options
+    for (const [id, node] of this.#client.metadata.all('nodes')) {
+      const sinceMs = this.#downSinceMs.get(id) ?? clock.monotonic()
+      if (node.lost || node.state === 'removed' || this.#client.isLive(id)) this.#downSinceMs.delete(id)
+      else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#downSinceMs.set(id, sinceMs)
+      else if (await this.#client.metadata.swap('nodes', id, node, { ...node, lost: true })) {
+        report('warn', 'node is lost; its replicas will be replaced', { node: id })
+      }
+    }
+  }
+}
+
+/** The copy of each document with the highest sequence number. */
+export function newestShared(copies: NodeState['shared']): NodeState['shared'] {
+  const newest = new Map<string, SharedRecord>()
+  for (const [name, record] of copies) if (record.sequence >= (newest.get(name)?.sequence ?? 0)) newest.set(name, record)
+  return [...newest]
+}

@@ -1,0 +1,250 @@
+/** A cluster node: wires membership and one supervisor per shard to the peer transport, and locates shards for the router. */
+
+import { AssertionError, hasCode } from '@orbitkv/base'
+import type { NodeRecord } from '@orbitkv/coordination'
+import { electionTicks, nodeOf, type Replica, type ReplicaContext, type ReplicaStatus, replicaMethods, replicationErrors, Throttle } from '@orbitkv/replication'
+import { type Call, type Endpoint, type Locator, SlotMap, type SlotMapData } from '@orbitkv/routing'
+import type { Address, Connection, Timer } from '@orbitkv/runtime'
+import { ClusterClient, voterNodes } from './client.ts'
+import { waitFor } from './election.ts'
+import { Membership, type NodeState } from './membership.ts'
+import type { NodeOptions } from './options.ts'
+import { SharedDocuments } from './shared.ts'
+import { Supervisor } from './supervisor.ts'
+
+export interface Topology {
+  readonly id: string
+  readonly self: string
+  readonly slots: SlotMapData
+  readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'endpoints'> & { readonly live: boolean })[]
+  readonly shards: readonly {
+    readonly id: number
+    readonly epoch: number
+    readonly leader: string | undefined
+    readonly replicas: readonly string[]
+  }[]
+}
+
+/** All that a node knows without the coordinator. */
+export interface NodeDescription extends NodeState {
+  readonly record: NodeRecord
+  readonly replicas: ReadonlyMap<number, ReplicaStatus>
+  readonly elections: number
+  readonly hasCoordinator: boolean
+}
+
+/** Every leader change causes these. */
+const routineCodes = ['replication.not_ready', 'replication.fenced']
+const fatalCodes = ['cluster.node_removed', 'cluster.duplicate_node']
+/** A repeated warning is logged once in this many ticks. */
+const warningTicks = 15 * electionTicks
+
+export class ClusterNode implements Locator {
+  readonly nodeId: string
+  readonly client: ClusterClient
+  readonly shared: SharedDocuments
+  readonly #options: NodeOptions
+  readonly #membership: Membership
+  readonly #throttle: Throttle
+  readonly #tickMs: number
+  readonly #supervisors = new Map<number, Supervisor>()
+  readonly #warnings = new Set<string>()
+  #slots: SlotMap | undefined
+  #ticks = 0
+  #rotation = 0
+  #timer: Timer | undefined
+  #isRenewing = false
+  #isStopped = false
+
+  constructor(options: NodeOptions) {
+    this.nodeId = options.nodeId
+    this.client = new ClusterClient(options)
+    this.shared = new SharedDocuments(this.client.metadata)
+    this.#options = options
+    this.#membership = new Membership(options, this.client)
+    this.#throttle = new Throttle(options.clock, options.moveBytesPerSecond)
+    this.#tickMs = options.electionTimeoutMs / electionTicks
+    this.handle('describe', () => this.describe())
+    for (const method of replicaMethods) {
+      this.handle(method, ([shard, ...parameters]: [number, ...unknown[]]) => {
+        const replica = this.replica(shard)
+        return Reflect.apply(replica[method], replica, parameters)
+      })
+    }
+    this.handle('call', (call: Call) => options.host.call(call))
+  }
+
+  get id(): string {
+    return this.client.config.id
+  }
+
+  get slots(): SlotMap {
+    const { slots } = this.client.config
+    if (this.#slots?.version !== slots.version) this.#slots = new SlotMap(slots)
+    return this.#slots
+  }
+
+  /** Opens the local replicas and joins. Shards may still lack leaders when it resolves. Call `stop` even if it fails. */
+  async start(): Promise<void> {
+    const { storage, path, listen, advertisedHost, host } = this.#options
+    const names = storage.disk.exists(`${path}/replicas`) ? storage.disk.list(`${path}/replicas`) : []
+    for (const name of names) if (/^\d+$/.test(name)) await this.#supervisor(Number(name)).open()
+    const { port } = await this.client.peers.listen(listen)
+    await this.#membership.join({ host: advertisedHost, port }, (error) => this.#warn(error))
+    this.onChange(() => void this.#membership.save().catch((error: unknown) => this.#warn(error)))
+    host.router.locator = this
+    this.#tick()
+  }
+
+  /** Hands leadership to other nodes. The node goes on following and forwarding until `stop`. */
+  async leave(deadlineMs: number): Promise<void> {
+    const { clock } = this.#options
+    const steps = [this.#membership.leave(), ...Array.from(this.#supervisors.values(), (one) => one.handOver())]
+    await waitFor(clock, steps, deadlineMs)
+    // Lets the other nodes learn of the new leaders, so that no call is on its way here when connections close.
+    await clock.sleep(2 * this.#tickMs)
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.#timer?.cancel()
+    // The lease expires by itself otherwise.
+    await this.#membership.leave().catch(() => {})
+    await this.client.close()
+    await Promise.all(Array.from(this.#supervisors.values(), (supervisor) => supervisor.close()))
+  }
+
+  locate(shard: number, replica: 'leader' | 'any'): Endpoint | undefined {
+    const { host } = this.#options
+    const local = host.shard(shard)
+    if (local !== undefined && (local.role === 'leader' || replica === 'any')) return host
+    const node = replica === 'leader' ? this.#leaderOf(shard) : this.#anyReplicaOf(shard)
+    return node === undefined ? undefined : { call: (call) => this.client.call(node, 'call', call) }
+  }
+
+  topology(): Topology {
+    const { metadata, config, plan } = this.client
+    const nodes = [...metadata.all('nodes').values()]
+      .filter(({ state }) => state !== 'removed')
+      .map(({ id, zone, state, endpoints }) => ({ id, zone, state, endpoints, live: this.client.isLive(id) }))
+    const shards = Array.from(plan.keys(), (id) => {
+      const record = metadata.get('shards', id)
+      return { id, epoch: record?.epoch ?? 0, leader: this.#leaderOf(id), replicas: record ? voterNodes(record) : [] }
+    })
+    return { id: config.id, self: this.nodeId, slots: config.slots, nodes, shards }
+  }
+
+  describe(): NodeDescription {
+    const { state, isConnected } = this.#membership
+    const supervisors = [...this.#supervisors.values()]
+    const open = supervisors.filter(({ replica }) => replica.isHealthy)
+    return {
+      ...state,
+      record: this.#membership.record(state.nodes.find(({ id }) => id === this.nodeId)),
+      replicas: new Map(open.map(({ shard, replica }) => [shard, replica.status()])),
+      elections: supervisors.reduce((sum, { elections }) => sum + elections, 0),
+      hasCoordinator: isConnected,
+    }
+  }
+
+  /** Throws `replication.not_ready`. */
+  replica(shard: number): Replica {
+    const supervisor = this.#supervisors.get(shard)
+    if (supervisor === undefined) throw replicationErrors.not_ready({ shard })
+    return supervisor.replica
+  }
+
+  /** Publishes the ports of this node's listeners, by name, under its advertised host. */
+  async advertise(listeners: Readonly<Record<string, Address>>): Promise<void> {
+    const endpoints = Object.entries(listeners).map(([name, { port }]) => [name, { host: this.#options.advertisedHost, port }])
+    await this.#membership.advertise(Object.fromEntries(endpoints)).catch((error: unknown) => this.#warn(error))
+  }
+
+  /** Runs when the coordinator's records may have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void {
+    return this.client.metadata.onChange(listener)
+  }
+
+  handle<Body>(method: string, handler: (body: Body) => unknown): void {
+    this.client.peers.handle(method, handler)
+  }
+
+  callNode<Result>(node: string, method: string, body?: unknown): Promise<Result> {
+    return this.client.call(node, method, body)
+  }
+
+  onStream(name: string, handler: (connection: Connection) => void): void {
+    this.client.peers.onStream(name, handler)
+  }
+
+  async openStream(node: string, name: string): Promise<Connection> {
+    return this.client.peers.openStream(this.client.peer(node), name)
+  }
+
+  /** A local replica knows its leader even when the coordinator is out of reach. */
+  #leaderOf(shard: number): string | undefined {
+    const record = this.client.metadata.get('shards', shard)
+    const replica = this.#supervisors.get(shard)?.replica
+    if (record === undefined || record.forming) return undefined
+    const isRecordNewer = record.leader !== undefined && record.epoch > (replica?.epoch ?? 0)
+    const leader = isRecordNewer ? record.leader : (replica?.activeLeader ?? record.leader)
+    return leader && nodeOf(leader)
+  }
+
+  #anyReplicaOf(shard: number): string | undefined {
+    const nodes = this.client.metadata.get('shards', shard)?.members.map(nodeOf) ?? []
+    const live = nodes.filter((node) => this.client.isLive(node))
+    return live[this.#rotation++ % live.length]
+  }
+
+  #tick(): void {
+    this.#timer = this.#options.clock.after(this.#tickMs, () => this.#tick())
+    if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
+    if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
+    for (const shard of this.client.plan.keys()) this.#supervisor(shard).tick()
+  }
+
+  async #renew(): Promise<void> {
+    if (this.#isRenewing) return
+    this.#isRenewing = true
+    try {
+      await this.#membership.renew()
+    } catch (error) {
+      if (fatalCodes.some((code) => hasCode(error, code))) this.#options.onFatal(error as Error)
+      else this.#warn(error)
+    } finally {
+      this.#isRenewing = false
+    }
+  }
+
+  #supervisor(shard: number): Supervisor {
+    const existing = this.#supervisors.get(shard)
+    if (existing !== undefined) return existing
+    const { path, storage, host, clock, report, seed } = this.#options
+    const context: ReplicaContext = {
+      shard,
+      node: this.nodeId,
+      path: `${path}/replicas/${shard}`,
+      storage,
+      host,
+      clock,
+      tickMs: this.#tickMs,
+      throttle: this.#throttle,
+      call: this.client.replicasOf(shard),
+      newId: () => this.client.newId().slice(0, 16),
+      report: (level, event, fields) => report(level, event, { shard, ...fields }),
+      onError: (error) => this.#warn(error),
+    }
+    const supervisor = new Supervisor(this.client, context, seed)
+    this.#supervisors.set(shard, supervisor)
+    return supervisor
+  }
+
+  #warn(error: unknown): void {
+    if (error instanceof AssertionError) this.#options.onFatal(error)
+    const { message, code = 'internal', details } = error as Error & { code?: string; details?: { reason?: string } }
+    if (this.#isStopped || routineCodes.includes(code) || this.#warnings.has(message)) return
+    this.#warnings.add(message)
+    this.#options.report('warn', code.startsWith('routing.') ? `peer connection failed: ${details?.reason}` : message, { code })
+  }
+}

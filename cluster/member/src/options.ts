@@ -1,0 +1,46 @@
+/** What a cluster node is given. Everything that touches the outside world is here, so a simulation can replace it. */
+
+import type { Coordinator } from '@orbitkv/coordination'
+import type { ReplicaStorage, Report } from '@orbitkv/replication'
+import type { Address, Clock, Network, RandomUint32 } from '@orbitkv/runtime'
+import type { ShardHost } from '@orbitkv/shard'
+
+export interface ClientOptions {
+  readonly coordinator: Coordinator
+  readonly network: Network
+  readonly clock: Clock
+  readonly randomUint32: RandomUint32
+  readonly secret: string
+  /** How long a leader or a connection may be silent. The other intervals derive from it. */
+  readonly electionTimeoutMs: number
+}
+
+/** A standalone data directory that a new cluster starts from. */
+export interface Seed {
+  readonly shards: readonly number[]
+  /** The chunks of a snapshot. */
+  read(shard: number): AsyncIterable<Uint8Array>
+}
+
+export interface NodeOptions extends ClientOptions {
+  readonly nodeId: string
+  readonly zone: string
+  readonly listen: Address
+  readonly advertisedHost: string
+  /** Nodes to ask, before creating a cluster, whether they already have one. */
+  readonly peers: readonly Address[]
+  /** Used only by the node that creates the cluster. */
+  readonly initial: { readonly size: number; readonly shards: number; readonly replicas: number }
+  readonly serviceShards: readonly number[]
+  readonly seed?: Seed | undefined
+  readonly path: string
+  readonly storage: ReplicaStorage
+  readonly host: ShardHost
+  readonly joinTimeoutMs: number
+  /** How long a node may be down before its replicas are rebuilt elsewhere. */
+  readonly replaceAfterMs: number
+  readonly moveBytesPerSecond: number
+  readonly report: Report
+  /** The node was removed or its id was taken, and it must stop. */
+  readonly onFatal: (error: Error) => void
+}

@@ -1,0 +1,51 @@
+/**
+ * The next step that takes a shard's replica set toward its plan (rule 6). A pure function of the shard's record, so a
+ * new leader resumes where the last one stopped.
+ *
+ *   add learners -> they catch up -> joint set -> its first entry commits -> final set -> old copies are deleted
+ */
+
+import type { ShardRecord } from '@orbitkv/coordination'
+import { isQuorum, nodeOf, type ReplicaId } from '@orbitkv/replication'
+
+export interface Situation {
+  readonly record: ShardRecord
+  readonly planned: readonly string[]
+  readonly replicas: number
+  /** The leader, and the followers and learners that keep up with it. */
+  readonly inSync: readonly ReplicaId[]
+}
+
+export interface Step {
+  readonly change: Partial<ShardRecord>
+  /** Learners count for nothing, so they change within an epoch. */
+  readonly needsEpoch: boolean
+}
+
+/** Only for the leader of the record's epoch, once its first entry has committed. */
+export function nextStep(situation: Situation): Step | undefined {
+  const { record, planned, replicas, inSync } = situation
+  const outside = (set: readonly ReplicaId[]): string[] => planned.filter((node) => !set.map(nodeOf).includes(node))
+  if (record.next !== undefined) {
+    const change = { members: record.next, next: undefined, learners: outside(record.next), forming: false }
+    return { change, needsEpoch: true }
+  }
+  const learners = outside(record.members)
+  if (!isSameSet(learners, record.learners)) return { change: { learners }, needsEpoch: false }
+  const next = nextMembers(situation)
+  if (isSameSet(next, record.members) || (record.forming && next.length < replicas)) return undefined
+  return isQuorum({ members: record.members, next }, inSync) ? { change: { next }, needsEpoch: true } : undefined
+}
+
+/** Never fewer than now: a member stays until a replacement has caught up, and unreachable ones go first. */
+function nextMembers({ record: { members }, planned, inSync }: Situation): ReplicaId[] {
+  const bestOn = (node: string): ReplicaId[] => [...inSync, ...members].filter((id) => nodeOf(id) === node).slice(0, 1)
+  const wanted = planned.flatMap(bestOn)
+  const others = members.map(nodeOf).filter((node) => !planned.includes(node)).flatMap(bestOn)
+  others.sort((a, b) => Number(inSync.includes(b)) - Number(inSync.includes(a)))
+  return [...wanted, ...others].slice(0, Math.max(wanted.length, members.length))
+}
+
+function isSameSet(a: readonly string[], b: readonly string[]): boolean {
+  return a.length === b.length && a.every((item) => b.includes(item))
+}

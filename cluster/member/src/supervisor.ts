@@ -1,0 +1,193 @@
+/**
+ * Keeps one shard on this node in line with its record: creates and deletes the replica, starts an election when the
+ * leader is gone, and, as leader, moves replicas and leadership toward the plan.
+ *
+ * Each step starts from the current record and may fail anywhere; the next tick tries again. Steps never overlap.
+ */
+
+import type { ShardRecord } from '@orbitkv/coordination'
+import { electionTicks, type Leader, nodeOf, Replica, type ReplicaContext, votersOf } from '@orbitkv/replication'
+import { type ClusterClient, voterNodes } from './client.ts'
+import { elect, needsElection, raiseEpoch, type ShardScope } from './election.ts'
+import { clusterErrors } from './errors.ts'
+import type { Seed } from './options.ts'
+import { nextStep } from './replica-change.ts'
+
+/** Replicas start elections this far apart, so that they seldom collide. */
+const staggerTicks = 2
+const backoffFactorMax = 4
+/** The preferred leader must keep up for this long before it takes over. */
+const transferTicks = 2 * electionTicks
+
+export class Supervisor implements ShardScope {
+  readonly client: ClusterClient
+  readonly shard: number
+  readonly tickMs: number
+  readonly replica: Replica
+  /** Elections that this node has started. */
+  elections = 0
+  readonly #context: ReplicaContext
+  readonly #seed: Seed | undefined
+  #hasFiles = false
+  #step: Promise<void> | undefined
+  #isStopping = false
+  #election = ''
+  #leaderlessTicks = 0
+  #leaderlessEpochs = 0
+  #preferredReadyTicks = 0
+
+  constructor(client: ClusterClient, context: ReplicaContext, seed: Seed | undefined) {
+    this.client = client
+    this.shard = context.shard
+    this.tickMs = context.tickMs
+    this.replica = new Replica(context)
+    this.#context = context
+    this.#seed = seed
+  }
+
+  get #record(): ShardRecord | undefined {
+    return this.client.metadata.get('shards', this.shard)
+  }
+
+  get #planned(): readonly string[] {
+    return this.client.plan.get(this.shard) ?? []
+  }
+
+  open(): Promise<void> {
+    this.#hasFiles = true
+    return this.replica.open()
+  }
+
+  tick(): void {
+    this.replica.tick()
+    this.#watchLeader()
+    if (this.#isStopping) return
+    this.#step ??= this.#reconcile()
+      .catch(this.#context.onError)
+      .finally(() => {
+        this.#step = undefined
+      })
+  }
+
+  /** Takes no further steps, and passes leadership on if another replica can take it. */
+  async handOver(): Promise<void> {
+    this.#isStopping = true
+    await this.#step
+    const record = this.#record
+    const { leader } = this.replica
+    if (record === undefined || leader?.fence.election !== record.election) return
+    const successors = this.#successors(leader)
+    if (successors.length > 0) await this.#elect(record, {}, successors)
+  }
+
+  async close(): Promise<void> {
+    this.#isStopping = true
+    await this.#step
+    await this.replica.close()
+  }
+
+  #watchLeader(): void {
+    const record = this.#record
+    if (record === undefined) return
+    if (record.election !== this.#election) {
+      this.#election = record.election
+      this.#leaderlessTicks = 0
+      this.#leaderlessEpochs++
+    }
+    if (this.replica.activeLeader === undefined || this.replica.epoch !== record.epoch) this.#leaderlessTicks++
+    else this.#leaderlessTicks = this.#leaderlessEpochs = 0
+  }
+
+  async #reconcile(): Promise<void> {
+    const record = this.#record
+    const { replica } = this
+    if (record === undefined) return this.#create()
+    if (!this.#isNamedIn(record)) return this.#retire()
+    if (!replica.isHealthy) return this.open()
+    if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
+    const rank = votersOf(record).indexOf(replica.id)
+    const ticks = this.#leaderlessTicks - rank * staggerTicks
+    if (rank < 0 || ticks <= staggerTicks) return
+    // Slow disks must not make elections interrupt each other forever.
+    const timeoutTicks = electionTicks * Math.min(Math.max(1, this.#leaderlessEpochs), backoffFactorMax)
+    if (await needsElection(this, record, ticks >= timeoutTicks)) await this.#elect(record, {}, [this.#context.node])
+  }
+
+  /** A shard starts as one replica, since only one log can be its origin, and grows like any other. */
+  async #create(): Promise<void> {
+    const { client, shard, replica } = this
+    const { size, replicas, seed } = client.config
+    const isSeeded = seed?.shards.includes(shard) === true
+    const isCreator = isSeeded ? this.#seed !== undefined : this.#planned[0] === this.#context.node
+    if (!isCreator || client.metadata.all('nodes').size < size) return
+    await client.metadata.refresh()
+    if (this.#record !== undefined) return
+    await this.open()
+    if (replica.epoch > 0) throw clusterErrors.coordinator_stale({ shard, epoch: replica.epoch })
+    if (isSeeded) await replica.seed(this.#seed!.read(shard))
+    const record = await client.metadata.swap('shards', shard, undefined, {
+      epoch: replica.status().head.epoch + 1,
+      election: client.newId(),
+      members: [replica.id],
+      learners: this.#planned.filter((node) => node !== this.#context.node),
+      forming: replicas > 1,
+    })
+    if (record !== undefined) await elect(this, record, [])
+  }
+
+  async #retire(): Promise<void> {
+    const { replica, shard } = this
+    if (!this.#hasFiles || this.#record?.leader === undefined) return
+    // A replica that is ahead of its record stays open, for recovery.
+    if (replica.epoch <= this.#record.epoch) await replica.close()
+    // Once closed it cannot be promoted, so a fresh record without it is final.
+    await this.client.metadata.refresh()
+    const record = this.#record
+    if (record === undefined || this.#isNamedIn(record)) return
+    if (record.epoch < replica.epoch) throw clusterErrors.coordinator_stale({ shard, epoch: replica.epoch })
+    if (replica.isHealthy) return
+    await replica.destroy()
+    this.#hasFiles = false
+    this.#context.report('info', 'deleted a replica that has moved', {})
+  }
+
+  async #lead(record: ShardRecord, leader: Leader): Promise<void> {
+    leader.setLearners(record.learners)
+    if (!leader.isEstablished) return
+    const { client, shard } = this
+    const planned = this.#planned
+    const inSync = [leader.id, ...leader.followers.filter(({ state }) => state === 'in-sync').map(({ replica }) => replica!)]
+    const step = nextStep({ record, planned, replicas: client.config.replicas, inSync })
+    const isPreferredReady = planned.length > 0 && this.#successors(leader)[0] === planned[0]
+    this.#preferredReadyTicks = isPreferredReady ? this.#preferredReadyTicks + 1 : 0
+    const preferred = isPreferredReady ? planned : [this.#context.node]
+    if (step?.needsEpoch) await this.#elect(record, step.change, preferred)
+    else if (step !== undefined) await client.metadata.swap('shards', shard, record, { ...record, ...step.change })
+    // A new leader would have to start a learner's snapshot again.
+    else if (this.#preferredReadyTicks > transferTicks && record.learners.length === 0) await this.#elect(record, {}, preferred)
+  }
+
+  async #elect(record: ShardRecord, change: Partial<ShardRecord>, preferred: readonly string[]): Promise<void> {
+    this.#preferredReadyTicks = 0
+    // A leader serves until it has the next epoch, so that an unreachable coordinator costs it nothing.
+    const raised = await raiseEpoch(this, record, change)
+    if (raised === undefined) return
+    this.elections++
+    this.#context.report('info', 'electing a leader', { epoch: raised.epoch, nodes: voterNodes(raised).join(',') })
+    await this.replica.resign()
+    await elect(this, raised, preferred)
+  }
+
+  /** The nodes that could lead instead of this one, best first. */
+  #successors(leader: Leader): string[] {
+    const ready = votersOf(leader.fence)
+      .filter((id) => leader.followers.some(({ replica, state }) => replica === id && state === 'in-sync'))
+      .map(nodeOf)
+      .filter((node) => this.client.isLive(node))
+    return [...new Set([...this.#planned.filter((node) => ready.includes(node)), ...ready])]
+  }
+
+  #isNamedIn(record: ShardRecord): boolean {
+    return [...voterNodes(record), ...record.learners].includes(this.#context.node)
+  }
+}
