@@ -4,7 +4,10 @@ import { defineErrors } from '@orbitkv/base'
 
 export const coordinatorErrors = defineErrors('coordinator', {
   unavailable: { retry: 'later', text: 'cannot reach the coordinator at {endpoints}: {reason}' },
-  denied: { retry: 'no', text: 'the coordinator refused access: {reason}; check cluster.coordinator_user and its password' },
+  denied: {
+    retry: 'no',
+    text: 'the coordinator refused access: {reason}; check cluster.coordinator_user and its password',
+  },
   bad_record: { retry: 'no', text: 'invalid coordinator record {key}: {problem}' },
   contended: { retry: 'later', text: 'coordinator record {key} kept changing during {attempts} attempts to update it' },
   state_lost: {

@@ -136,7 +136,9 @@ class EtcdCoordinator implements Coordinator {
         return await new Promise<Result>((resolve, reject) => {
           // The library retries on its own, each time with a new deadline.
           const timer = clock.after(callTimeoutMs, () => reject(new Error(`no reply within ${callTimeoutMs} ms`)))
-          void run(client).then(resolve, reject).finally(() => timer.cancel())
+          void run(client)
+            .then(resolve, reject)
+            .finally(() => timer.cancel())
         })
       } catch (error) {
         if (client === this.#client) this.#disconnect()

@@ -52,7 +52,8 @@ export class Metadata {
   all<K extends Kind>(kind: K): Map<string, Records[K]> {
     const found: [string, Records[K]][] = []
     for (const [key, { record }] of this.#cache) {
-      if (record !== undefined && key.startsWith(`${kind}/`)) found.push([key.slice(kind.length + 1), record as Records[K]])
+      if (record !== undefined && key.startsWith(`${kind}/`))
+        found.push([key.slice(kind.length + 1), record as Records[K]])
     }
     return new Map(found.sort(([a], [b]) => (a < b ? -1 : 1)))
   }
@@ -98,10 +99,21 @@ export class Metadata {
   }
 
   /** Replaces `expected`, which came from `get` or `swap`. On a mismatch it refreshes and returns undefined. */
-  async swap<K extends Kind>(kind: K, name: string | number, expected: Records[K] | undefined, record: Records[K], lease?: string): Promise<Records[K] | undefined> {
+  async swap<K extends Kind>(
+    kind: K,
+    name: string | number,
+    expected: Records[K] | undefined,
+    record: Records[K],
+    lease?: string,
+  ): Promise<Records[K] | undefined> {
     const key = `${kind}/${name}`
     const value = encodeRecord(record)
-    const revision = await this.#coordinator.swap({ key, expected: expected && this.#texts.get(expected), value, lease })
+    const revision = await this.#coordinator.swap({
+      key,
+      expected: expected && this.#texts.get(expected),
+      value,
+      lease,
+    })
     if (revision === undefined) {
       await this.refresh()
       return undefined
@@ -112,7 +124,11 @@ export class Metadata {
   }
 
   /** Retries `swap` until it succeeds. `change` may run several times, and may see its own earlier result. */
-  async update<K extends Kind>(kind: K, name: string | number, change: (record: Records[K] | undefined) => Records[K]): Promise<Records[K]> {
+  async update<K extends Kind>(
+    kind: K,
+    name: string | number,
+    change: (record: Records[K] | undefined) => Records[K],
+  ): Promise<Records[K]> {
     for (let attempt = 0; attempt < updateAttemptsMax; attempt++) {
       const current = this.get(kind, name)
       const written = await this.swap(kind, name, current, change(current))
@@ -144,7 +160,9 @@ export class Metadata {
   }
 
   #apply(entries: readonly Entry[]): void {
-    const fresh = entries.filter(({ key, revision }) => revision > Math.max(this.#listedRevision, this.#cache.get(key)?.revision ?? 0))
+    const fresh = entries.filter(
+      ({ key, revision }) => revision > Math.max(this.#listedRevision, this.#cache.get(key)?.revision ?? 0),
+    )
     for (const entry of fresh) {
       this.#cache.set(entry.key, this.#decode(entry))
       this.#revision = Math.max(this.#revision, entry.revision)

@@ -74,7 +74,14 @@ export type Kind = keyof Records
 
 const requiredFields: Readonly<Record<Kind, Readonly<Record<string, string>>>> = {
   cluster: { id: 'string', size: 'number', replicas: 'number', slots: 'object' },
-  nodes: { id: 'string', directory: 'string', zone: 'string', state: 'string', endpoints: 'object', serviceShards: 'array' },
+  nodes: {
+    id: 'string',
+    directory: 'string',
+    zone: 'string',
+    state: 'string',
+    endpoints: 'object',
+    serviceShards: 'array',
+  },
   live: { directory: 'string', address: 'string' },
   shards: { epoch: 'number', election: 'string', members: 'array', learners: 'array' },
   shared: { text: 'string', sequence: 'number' },
@@ -95,7 +102,10 @@ export function decodeRecord(key: string, text: string): Records[Kind] | undefin
     throw coordinatorErrors.bad_record({ key, problem: 'it is not JSON' }, error)
   }
   if (record.version !== version) {
-    throw coordinatorErrors.bad_record({ key, problem: `it has version ${record.version}; this release reads ${version}` })
+    throw coordinatorErrors.bad_record({
+      key,
+      problem: `it has version ${record.version}; this release reads ${version}`,
+    })
   }
   for (const [field, type] of Object.entries(requiredFields[kind as Kind])) {
     const found = Array.isArray(record[field]) ? 'array' : typeof (record[field] ?? undefined)

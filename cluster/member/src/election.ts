@@ -7,7 +7,16 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { ShardRecord } from '@orbitkv/coordination'
-import { chooseLeader, electionTicks, isQuorum, type LogHead, nodeOf, type ReplicaId, type ReplicaStatus, votersOf } from '@orbitkv/replication'
+import {
+  chooseLeader,
+  electionTicks,
+  isQuorum,
+  type LogHead,
+  nodeOf,
+  type ReplicaId,
+  type ReplicaStatus,
+  votersOf,
+} from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import { type ClusterClient, voterNodes } from './client.ts'
 import { clusterErrors } from './errors.ts'
@@ -40,18 +49,29 @@ export async function needsElection(scope: ShardScope, record: ShardRecord, hasT
   })
   const isNeeded = (): boolean => {
     const leaderless = statuses.filter(({ hasLeader, fence }) => !hasLeader || fence.epoch < record.epoch)
-    return isLeaderGone && isQuorum(record, leaderless.map(({ head }) => head.replica))
+    return (
+      isLeaderGone &&
+      isQuorum(
+        record,
+        leaderless.map(({ head }) => head.replica),
+      )
+    )
   }
   await waitFor(client.clock, probes, probeTicks * tickMs, isNeeded)
   const epoch = Math.max(0, ...statuses.map(({ fence }) => fence.epoch))
   if (epoch <= record.epoch) return isNeeded()
   await client.metadata.refresh()
-  if ((client.metadata.get('shards', shard)?.epoch ?? 0) < epoch) throw clusterErrors.coordinator_stale({ shard, epoch })
+  if ((client.metadata.get('shards', shard)?.epoch ?? 0) < epoch)
+    throw clusterErrors.coordinator_stale({ shard, epoch })
   return false
 }
 
 /** Issues the next epoch, with any change to the replica set. Undefined if the record has changed since it was read. */
-export function raiseEpoch({ client, shard }: ShardScope, record: ShardRecord, change: Partial<ShardRecord>): Promise<ShardRecord | undefined> {
+export function raiseEpoch(
+  { client, shard }: ShardScope,
+  record: ShardRecord,
+  change: Partial<ShardRecord>,
+): Promise<ShardRecord | undefined> {
   const raised = { ...record, ...change, epoch: record.epoch + 1, election: client.newId(), leader: undefined }
   return client.metadata.swap('shards', shard, record, raised)
 }
@@ -65,7 +85,11 @@ export async function elect(scope: ShardScope, record: ShardRecord, preferred: r
     const head = await call(node, 'fence', record)
     if (votersOf(record).includes(head.replica)) heads.push(head)
   })
-  const isFenced = (): boolean => isQuorum(record, heads.map(({ replica }) => replica))
+  const isFenced = (): boolean =>
+    isQuorum(
+      record,
+      heads.map(({ replica }) => replica),
+    )
   await waitFor(client.clock, fences, fenceTicks * tickMs, isFenced)
   if (!isFenced()) return
   const rank = (replica: ReplicaId): number => [...preferred, nodeOf(replica)].indexOf(nodeOf(replica))
@@ -77,7 +101,12 @@ export async function elect(scope: ShardScope, record: ShardRecord, preferred: r
 }
 
 /** Resolves when `isEnough` holds, all tasks have ended or the time is up. */
-export function waitFor(clock: Clock, tasks: readonly Promise<unknown>[], timeoutMs: number, isEnough: () => boolean = () => false): Promise<void> {
+export function waitFor(
+  clock: Clock,
+  tasks: readonly Promise<unknown>[],
+  timeoutMs: number,
+  isEnough: () => boolean = () => false,
+): Promise<void> {
   return new Promise((resolve) => {
     const timer = clock.after(timeoutMs, resolve)
     let pending = tasks.length + 1

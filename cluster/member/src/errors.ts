@@ -5,7 +5,10 @@ import { defineErrors } from '@orbitkv/base'
 export const clusterErrors = defineErrors('cluster', {
   duplicate_node: { retry: 'later', text: 'node id {node} is in use by the running node at {address}' },
   wrong_node: { retry: 'no', text: '{path} belongs to node {found}, not {node}' },
-  node_removed: { retry: 'no', text: 'node {node} was removed from the cluster; it can rejoin with an empty data directory' },
+  node_removed: {
+    retry: 'no',
+    text: 'node {node} was removed from the cluster; it can rejoin with an empty data directory',
+  },
   cannot_seed: {
     retry: 'no',
     text: '{path} holds a standalone store, which only the first node of a new cluster may do; use an empty directory to join',
@@ -16,7 +19,10 @@ export const clusterErrors = defineErrors('cluster', {
   },
   not_found: { retry: 'no', text: 'the coordinator holds no cluster of this name; check its address and cluster.name' },
   no_such_node: { retry: 'no', text: 'the cluster has no node {node}' },
-  too_few_nodes: { retry: 'no', text: 'without {node}, {remaining} nodes would remain for {replicas} replicas; add a node first' },
+  too_few_nodes: {
+    retry: 'no',
+    text: 'without {node}, {remaining} nodes would remain for {replicas} replicas; add a node first',
+  },
   majority_lost: {
     retry: 'later',
     text: 'shard {shard} has no reachable majority among {nodes}; start the missing nodes, or run orbit cluster recover --accept-data-loss',

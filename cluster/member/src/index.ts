@@ -2,7 +2,14 @@
 
 export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
-export { type ClusterStatus, clusterStatus, healthLevels, type ReplicaSummary, type ShardStatus, shardStatus } from './admin/status.ts'
+export {
+  type ClusterStatus,
+  clusterStatus,
+  healthLevels,
+  type ReplicaSummary,
+  type ShardStatus,
+  shardStatus,
+} from './admin/status.ts'
 export { ClusterClient } from './client.ts'
 export { clusterErrors } from './errors.ts'
 export { nodeFileName } from './membership.ts'

@@ -192,7 +192,8 @@ export class Membership {
     const stored = metadata.get('nodes', node)
     const record = this.record(stored)
     if (record.state === 'removed') throw clusterErrors.node_removed({ node })
-    if (JSON.stringify(record) !== JSON.stringify(stored)) await metadata.update('nodes', node, (now) => this.record(now))
+    if (JSON.stringify(record) !== JSON.stringify(stored))
+      await metadata.update('nodes', node, (now) => this.record(now))
   }
 
   async #markLostNodes(): Promise<void> {
@@ -211,6 +212,7 @@ export class Membership {
 /** The copy of each document with the highest sequence number. */
 export function newestShared(copies: NodeState['shared']): NodeState['shared'] {
   const newest = new Map<string, SharedRecord>()
-  for (const [name, record] of copies) if (record.sequence >= (newest.get(name)?.sequence ?? 0)) newest.set(name, record)
+  for (const [name, record] of copies)
+    if (record.sequence >= (newest.get(name)?.sequence ?? 0)) newest.set(name, record)
   return [...newest]
 }

@@ -2,7 +2,16 @@
 
 import { AssertionError, hasCode } from '@orbitkv/base'
 import type { NodeRecord } from '@orbitkv/coordination'
-import { electionTicks, nodeOf, type Replica, type ReplicaContext, type ReplicaStatus, replicaMethods, replicationErrors, Throttle } from '@orbitkv/replication'
+import {
+  electionTicks,
+  nodeOf,
+  type Replica,
+  type ReplicaContext,
+  type ReplicaStatus,
+  replicaMethods,
+  replicationErrors,
+  Throttle,
+} from '@orbitkv/replication'
 import { type Call, type Endpoint, type Locator, SlotMap, type SlotMapData } from '@orbitkv/routing'
 import type { Address, Connection, Timer } from '@orbitkv/runtime'
 import { ClusterClient, voterNodes } from './client.ts'
@@ -156,7 +165,10 @@ export class ClusterNode implements Locator {
 
   /** Publishes the ports of this node's listeners, by name, under its advertised host. */
   async advertise(listeners: Readonly<Record<string, Address>>): Promise<void> {
-    const endpoints = Object.entries(listeners).map(([name, { port }]) => [name, { host: this.#options.advertisedHost, port }])
+    const endpoints = Object.entries(listeners).map(([name, { port }]) => [
+      name,
+      { host: this.#options.advertisedHost, port },
+    ])
     await this.#membership.advertise(Object.fromEntries(endpoints)).catch((error: unknown) => this.#warn(error))
   }
 
@@ -245,6 +257,8 @@ export class ClusterNode implements Locator {
     const { message, code = 'internal', details } = error as Error & { code?: string; details?: { reason?: string } }
     if (this.#isStopped || routineCodes.includes(code) || this.#warnings.has(message)) return
     this.#warnings.add(message)
-    this.#options.report('warn', code.startsWith('routing.') ? `peer connection failed: ${details?.reason}` : message, { code })
+    this.#options.report('warn', code.startsWith('routing.') ? `peer connection failed: ${details?.reason}` : message, {
+      code,
+    })
   }
 }

@@ -41,7 +41,10 @@ export function nextStep(situation: Situation): Step | undefined {
 function nextMembers({ record: { members }, planned, inSync }: Situation): ReplicaId[] {
   const bestOn = (node: string): ReplicaId[] => [...inSync, ...members].filter((id) => nodeOf(id) === node).slice(0, 1)
   const wanted = planned.flatMap(bestOn)
-  const others = members.map(nodeOf).filter((node) => !planned.includes(node)).flatMap(bestOn)
+  const others = members
+    .map(nodeOf)
+    .filter((node) => !planned.includes(node))
+    .flatMap(bestOn)
   others.sort((a, b) => Number(inSync.includes(b)) - Number(inSync.includes(a)))
   return [...wanted, ...others].slice(0, Math.max(wanted.length, members.length))
 }

@@ -20,7 +20,11 @@ export class SharedDocuments {
     await this.#metadata.refresh()
     const record = this.#metadata.get('shared', name)
     if ((record?.sequence ?? 0) !== expectedVersion) return false
-    const written = await this.#metadata.swap('shared', name, record, { ...record, text, sequence: expectedVersion + 1 })
+    const written = await this.#metadata.swap('shared', name, record, {
+      ...record,
+      text,
+      sequence: expectedVersion + 1,
+    })
     return written !== undefined
   }
 }

@@ -156,7 +156,10 @@ export class Supervisor implements ShardScope {
     if (!leader.isEstablished) return
     const { client, shard } = this
     const planned = this.#planned
-    const inSync = [leader.id, ...leader.followers.filter(({ state }) => state === 'in-sync').map(({ replica }) => replica!)]
+    const inSync = [
+      leader.id,
+      ...leader.followers.filter(({ state }) => state === 'in-sync').map(({ replica }) => replica!),
+    ]
     const step = nextStep({ record, planned, replicas: client.config.replicas, inSync })
     const isPreferredReady = planned.length > 0 && this.#successors(leader)[0] === planned[0]
     this.#preferredReadyTicks = isPreferredReady ? this.#preferredReadyTicks + 1 : 0
@@ -164,7 +167,8 @@ export class Supervisor implements ShardScope {
     if (step?.needsEpoch) await this.#elect(record, step.change, preferred)
     else if (step !== undefined) await client.metadata.swap('shards', shard, record, { ...record, ...step.change })
     // A new leader would have to start a learner's snapshot again.
-    else if (this.#preferredReadyTicks > transferTicks && record.learners.length === 0) await this.#elect(record, {}, preferred)
+    else if (this.#preferredReadyTicks > transferTicks && record.learners.length === 0)
+      await this.#elect(record, {}, preferred)
   }
 
   async #elect(record: ShardRecord, change: Partial<ShardRecord>, preferred: readonly string[]): Promise<void> {

@@ -14,7 +14,11 @@ export interface PlacementNode {
 }
 
 /** The node ids for each shard, its preferred leader first. Fewer than `replicas` if there are fewer nodes. */
-export function place(shards: readonly number[], nodes: readonly PlacementNode[], replicas: number): Map<number, string[]> {
+export function place(
+  shards: readonly number[],
+  nodes: readonly PlacementNode[],
+  replicas: number,
+): Map<number, string[]> {
   const loads: Load[] = nodes.map(({ id, zone }) => ({ id, zone, replicas: 0, leaders: 0 }))
   const ring = new Ring(loads)
   const count = Math.min(replicas, nodes.length)
@@ -26,7 +30,10 @@ export function place(shards: readonly number[], nodes: readonly PlacementNode[]
     chosen.sort((a, b) => a.leaders - b.leaders)
     for (const node of chosen) node.replicas++
     if (count > 0) chosen[0].leaders++
-    plan.set(shard, chosen.map(({ id }) => id))
+    plan.set(
+      shard,
+      chosen.map(({ id }) => id),
+    )
   }
   return plan
 }

@@ -38,6 +38,8 @@ export class Ring<Node extends { readonly id: string }> {
 }
 
 function hashes(name: string, count: number): number[] {
-  const digest = createHash('shake128', { outputLength: 4 * count }).update(name).digest()
+  const digest = createHash('shake128', { outputLength: 4 * count })
+    .update(name)
+    .digest()
   return Array.from({ length: count }, (_, index) => digest.readUInt32LE(4 * index))
 }

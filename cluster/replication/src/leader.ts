@@ -25,7 +25,11 @@ export class Leader implements CommitPolicy, Source {
   #isStopped = false
 
   /** The store must append the epoch's first entry next. `onEstablished` runs when that has committed. */
-  constructor(context: ReplicaContext, { id, fence, log }: Pick<Source, 'id' | 'fence' | 'log'>, onEstablished: () => void) {
+  constructor(
+    context: ReplicaContext,
+    { id, fence, log }: Pick<Source, 'id' | 'fence' | 'log'>,
+    onEstablished: () => void,
+  ) {
     this.id = id
     this.fence = fence
     this.log = log

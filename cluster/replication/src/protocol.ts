@@ -56,7 +56,15 @@ export interface ReplicaProtocol {
   chunk(node: string, transfer: string): Promise<Uint8Array | undefined>
 }
 
-export const replicaMethods: readonly (keyof ReplicaProtocol)[] = ['status', 'fence', 'lead', 'attach', 'append', 'install', 'chunk']
+export const replicaMethods: readonly (keyof ReplicaProtocol)[] = [
+  'status',
+  'fence',
+  'lead',
+  'attach',
+  'append',
+  'install',
+  'chunk',
+]
 
 /** Calls the same shard's replica on a node. Calls to one node arrive in order. */
 export type CallReplica = <Method extends keyof ReplicaProtocol>(

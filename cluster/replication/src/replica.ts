@@ -77,7 +77,8 @@ export class Replica implements ReplicaProtocol {
     return this.#exclusively(async () => {
       const health = this.#store?.health
       if (health?.status === 'ok') return
-      if (health?.status === 'failed') this.#context.report('warn', 'reopening a failed store', { reason: health.reason })
+      if (health?.status === 'failed')
+        this.#context.report('warn', 'reopening a failed store', { reason: health.reason })
       await this.#reopen(() => health?.status === 'damaged' && this.#directory.abandon(health.reason))
     })
   }
@@ -116,7 +117,8 @@ export class Replica implements ReplicaProtocol {
     void host.drain(shard).then(() => {
       isDrained = true
     })
-    const isLevel = (): boolean => leader.followers.every(({ state, lagBatches }) => state !== 'in-sync' || lagBatches === 0)
+    const isLevel = (): boolean =>
+      leader.followers.every(({ state, lagBatches }) => state !== 'in-sync' || lagBatches === 0)
     const startedMs = clock.monotonic()
     while (leader === this.#leader) {
       await clock.sleep(handoverPollMs)

@@ -57,7 +57,12 @@ export function dial(link: Link, target: Target, { secret, randomUint32 }: Crede
 }
 
 /** The listener's half of `dial`. */
-export function accept(link: Link, self: PeerName, { secret, randomUint32 }: Credentials, done: (target: Target) => void): void {
+export function accept(
+  link: Link,
+  self: PeerName,
+  { secret, randomUint32 }: Credentials,
+  done: (target: Target) => void,
+): void {
   const challenge = randomId(randomUint32)
   link.send({ versions, nonce: challenge })
   expect(link, (fields) => {
@@ -65,7 +70,8 @@ export function accept(link: Link, self: PeerName, { secret, randomUint32 }: Cre
     checkProof(link, hello.proof, sign(secret, 'dialer', challenge, hello))
     if (!versions.includes(hello.version)) refuse(link, `unsupported protocol version ${hello.version}`)
     for (const part of ['cluster', 'node'] as const) {
-      if ((hello[part] ?? self[part]) !== self[part]) refuse(link, `expected ${part} ${hello[part]}, found ${self[part]}`)
+      if ((hello[part] ?? self[part]) !== self[part])
+        refuse(link, `expected ${part} ${hello[part]}, found ${self[part]}`)
     }
     link.send({ proof: sign(secret, 'listener', challenge, hello) })
     link.isAuthenticated = true
@@ -81,8 +87,15 @@ function expect(link: Link, handle: (fields: Fields) => void): void {
   }
 }
 
-function sign(secret: string, role: string, challenge: unknown, { version, nonce, cluster, node, stream }: Hello): Buffer {
-  return createHmac('sha256', secret).update(JSON.stringify([role, challenge, nonce, version, cluster, node, stream])).digest()
+function sign(
+  secret: string,
+  role: string,
+  challenge: unknown,
+  { version, nonce, cluster, node, stream }: Hello,
+): Buffer {
+  return createHmac('sha256', secret)
+    .update(JSON.stringify([role, challenge, nonce, version, cluster, node, stream]))
+    .digest()
 }
 
 function checkProof(link: Link, proof: unknown, expected: Buffer): void {

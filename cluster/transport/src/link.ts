@@ -43,8 +43,8 @@ export class Link {
     this.#connection = connection
     this.#clock = clock
     this.closed = new Promise((resolve) => {
- this.#onClose = resolve
-})
+      this.#onClose = resolve
+    })
     this.#tickMs = timeoutMs / ticksPerTimeout
     this.#timer = clock.after(this.#tickMs, () => this.#tick())
     connection.onClose = (error) => this.close(error ?? new Error('closed by the peer'))

@@ -33,7 +33,9 @@ export async function removeNode(client: ClusterClient, node: string): Promise<v
 
 /** The shards that have a voting replica on a node. */
 export function shardsOn(client: ClusterClient, node: string): number[] {
-  return [...client.metadata.all('shards')].flatMap(([id, record]) => (voterNodes(record).includes(node) ? Number(id) : []))
+  return [...client.metadata.all('shards')].flatMap(([id, record]) =>
+    voterNodes(record).includes(node) ? Number(id) : [],
+  )
 }
 
 async function checkNode({ metadata }: ClusterClient, node: string): Promise<void> {

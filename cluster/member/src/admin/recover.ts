@@ -36,7 +36,9 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   const config = metadata.cluster ?? nodes[0].cluster!
   const stranger = nodes.find(({ cluster }) => cluster?.id !== config.id)
   if (stranger !== undefined) {
-    throw clusterErrors.cannot_recover({ reason: `node ${stranger.node} belongs to cluster ${stranger.cluster?.id}, not ${config.id}` })
+    throw clusterErrors.cannot_recover({
+      reason: `node ${stranger.node} belongs to cluster ${stranger.cluster?.id}, not ${config.id}`,
+    })
   }
   await metadata.refresh()
   const shards = new Set([
@@ -51,26 +53,45 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   await restoreNodeRecords(client, nodes)
   for (const { id, stored, replicas, action, fence } of decisions) {
     if (action === 'unchanged') continue
-    const learners = replicas.map(({ head }) => nodeOf(head.replica)).filter((node) => !voterNodes(fence).includes(node))
+    const learners = replicas
+      .map(({ head }) => nodeOf(head.replica))
+      .filter((node) => !voterNodes(fence).includes(node))
     const record = { ...fence, epoch: fence.epoch + epochGap, election: client.newId(), leader: undefined, learners }
-    if (!(await metadata.swap('shards', id, stored, record))) throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
+    if (!(await metadata.swap('shards', id, stored, record)))
+      throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
   }
   // Last, because nodes ignore the coordinator until it has this record.
   if (metadata.cluster === undefined) await metadata.swap('cluster', 'config', undefined, config)
   return decisions.map(({ id, action, fence }) => ({ id, action, nodes: voterNodes(fence) }))
 }
 
-function decide(shard: number, stored: ShardRecord | undefined, replicas: readonly ReplicaStatus[], acceptDataLoss: boolean): { action: ShardRecovery['action']; fence: Fence } {
+function decide(
+  shard: number,
+  stored: ShardRecord | undefined,
+  replicas: readonly ReplicaStatus[],
+  acceptDataLoss: boolean,
+): { action: ShardRecovery['action']; fence: Fence } {
   if (replicas.length === 0) {
-    throw clusterErrors.cannot_recover({ reason: `no replica of shard ${shard} is reachable; start one of its nodes, or restore a backup` })
+    throw clusterErrors.cannot_recover({
+      reason: `no replica of shard ${shard} is reachable; start one of its nodes, or restore a backup`,
+    })
   }
   const [highest] = replicas.map(({ fence }) => fence).sort((a, b) => b.epoch - a.epoch)
   const isStoredCurrent = stored !== undefined && (stored.epoch > highest.epoch || stored.election === highest.election)
   const fence = isStoredCurrent ? stored : highest
   const heads = replicas.map(({ head }) => head)
-  if (isQuorum(fence, heads.map(({ replica }) => replica))) return { action: isStoredCurrent ? 'unchanged' : 'rebuilt', fence }
+  if (
+    isQuorum(
+      fence,
+      heads.map(({ replica }) => replica),
+    )
+  )
+    return { action: isStoredCurrent ? 'unchanged' : 'rebuilt', fence }
   if (!acceptDataLoss) throw clusterErrors.majority_lost({ shard, nodes: voterNodes(fence).join(', ') })
-  return { action: 'forced', fence: { ...fence, members: [chooseLeader(heads, () => 0)], next: undefined, forming: false } }
+  return {
+    action: 'forced',
+    fence: { ...fence, members: [chooseLeader(heads, () => 0)], next: undefined, forming: false },
+  }
 }
 
 /** Asks the given nodes, those that the coordinator lists, and all that any of them know. */

@@ -30,7 +30,9 @@ export interface ClusterStatus {
   readonly health: Health
   readonly size: number
   readonly replicas: number
-  readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'lost' | 'endpoints'> & { readonly live: boolean })[]
+  readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'lost' | 'endpoints'> & {
+    readonly live: boolean
+  })[]
   readonly shards: readonly ShardStatus[]
 }
 
