@@ -12,6 +12,6 @@ export {
 } from './admin/status.ts'
 export { ClusterClient } from './client.ts'
 export { clusterErrors } from './errors.ts'
-export { nodeFileName } from './membership.ts'
 export { ClusterNode, type Topology } from './node.ts'
 export type * from './options.ts'
+export { type ShardCheck, verifyShard } from './admin/verify.ts'

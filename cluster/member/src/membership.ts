@@ -14,8 +14,6 @@ import type { ClusterClient } from './client.ts'
 import { clusterErrors } from './errors.ts'
 import type { NodeOptions } from './options.ts'
 
-export const nodeFileName = 'node.json'
-
 export interface NodeState {
   readonly node: string
   readonly directory: string
@@ -47,7 +45,7 @@ export class Membership {
     const { nodeId: node, path, storage } = options
     this.#options = options
     this.#client = client
-    this.#path = `${path}/${nodeFileName}`
+    this.#path = `${path}/node.json`
     this.#endpoints = { peer: options.listen }
     this.renewalMs = options.electionTimeoutMs / 2
     this.state = readStateFile(storage.disk, this.#path) ?? { node, directory: client.newId(), nodes: [], shared: [] }

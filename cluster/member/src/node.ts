@@ -12,8 +12,9 @@ import {
   replicationErrors,
   Throttle,
 } from '@orbitkv/replication'
-import { type Call, type Endpoint, type Locator, SlotMap, type SlotMapData } from '@orbitkv/routing'
+import { type Call, type Endpoint, type Locator, routingErrors, SlotMap, type SlotMapData } from '@orbitkv/routing'
 import type { Address, Connection, Timer } from '@orbitkv/runtime'
+import { serveVerification } from './admin/verify.ts'
 import { ClusterClient, voterNodes } from './client.ts'
 import { waitFor } from './election.ts'
 import { Membership, type NodeState } from './membership.ts'
@@ -80,7 +81,11 @@ export class ClusterNode implements Locator {
         return Reflect.apply(replica[method], replica, parameters)
       })
     }
-    this.handle('call', (call: Call) => options.host.call(call))
+    this.handle('call', (call: Call) => {
+      if (this.#ticks === 0) throw routingErrors.not_leader({ shard: call.shard })
+      return options.host.call(call)
+    })
+    serveVerification(this.client, (shard) => this.replica(shard))
   }
 
   get id(): string {
@@ -93,8 +98,8 @@ export class ClusterNode implements Locator {
     return this.#slots
   }
 
-  /** Opens the local replicas and joins. Shards may still lack leaders when it resolves. Call `stop` even if it fails. */
-  async start(): Promise<void> {
+  /** Opens the local replicas and registers with the coordinator. Call `stop` even if it fails. */
+  async join(): Promise<void> {
     const { storage, path, listen, advertisedHost, host } = this.#options
     const names = storage.disk.exists(`${path}/replicas`) ? storage.disk.list(`${path}/replicas`) : []
     for (const name of names) if (/^\d+$/.test(name)) await this.#supervisor(Number(name)).open()
@@ -102,6 +107,10 @@ export class ClusterNode implements Locator {
     await this.#membership.join({ host: advertisedHost, port }, (error) => this.#warn(error))
     this.onChange(() => void this.#membership.save().catch((error: unknown) => this.#warn(error)))
     host.router.locator = this
+  }
+
+  /** Starts to replicate and to answer calls. Every service must be registered with the host by now. */
+  serve(): void {
     this.#tick()
   }
 
@@ -159,7 +168,7 @@ export class ClusterNode implements Locator {
   /** Throws `replication.not_ready`. */
   replica(shard: number): Replica {
     const supervisor = this.#supervisors.get(shard)
-    if (supervisor === undefined) throw replicationErrors.not_ready({ shard })
+    if (supervisor === undefined || this.#ticks === 0) throw replicationErrors.not_ready({ shard })
     return supervisor.replica
   }
 

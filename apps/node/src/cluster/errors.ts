@@ -1,0 +1,14 @@
+/** Errors of a cluster node's setup and of the `orbit cluster` commands. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const nodeErrors = defineErrors('node', {
+  needs_coordinator: { retry: 'no', text: '{path} is the data directory of a cluster node; start it with --coordinator' },
+  unreadable_file: { retry: 'no', text: 'cannot read {path}, named by {key}: {reason}' },
+  missing_argument: { retry: 'no', text: 'orbit cluster {action} needs {argument}' },
+  still_moving: {
+    retry: 'later',
+    text: 'node {node} still holds replicas of shards {shards}; they go on moving, see orbit cluster status',
+  },
+  start_failed: { retry: 'no', text: '{name} did not start: {reason}' },
+})

@@ -1,0 +1,80 @@
+/** The shards of a cluster node: joins the cluster, which then attaches replicas to the host. Replaces shards.ts. */
+
+import { rm } from 'node:fs/promises'
+import { hostname } from 'node:os'
+import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
+import { installSnapshot } from '@orbitkv/engine-log'
+import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
+import { open } from 'orbitkv'
+import { clientOptions, configuredPeers } from '../../cluster/connect.ts'
+import { clusterPath } from '../../cluster/directory.ts'
+import { clusterHandle } from '../../cluster/handle.ts'
+import { clusterMetrics } from '../../cluster/metrics.ts'
+import { findSeed } from '../../cluster/seed.ts'
+import { storeOptions } from '../../targets/open-target.ts'
+import type { Component, WorkerContext } from '../component.ts'
+import { shareOfMachine } from './shards.ts'
+
+export async function start(worker: WorkerContext): Promise<Component> {
+  const options = await nodeOptions(worker)
+  const { disk } = options.storage
+  await makeDurableDirectory(disk, options.path)
+  const lock = disk.lock(`${options.path}/lock`)
+  worker.onStop(() => lock.release())
+  const node = new ClusterNode(options)
+  worker.onStop(() => node.stop())
+  worker.shared(clusterHandle).node = node
+  await node.join()
+  const { size, replicas } = node.client.config
+  worker.logger.tell('info', 'joined the cluster', { cluster: node.id, node: node.nodeId, nodes: node.topology().nodes.length, size, replicas })
+  return {
+    async joined([listeners]) {
+      await node.advertise(listeners)
+      node.serve()
+    },
+    leave: (deadlineMs) => node.leave(deadlineMs),
+    metrics: () => clusterMetrics(node),
+  }
+}
+
+async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
+  const { config, clock, host, logger } = worker
+  const root = config.text('persistence.mmap.data_dir')
+  const seed = await findSeed(worker, root)
+  const size = config.number('cluster.size')
+  const shards = seed?.slotShards ?? (config.number('cluster.shards') || size)
+  const replicas = Math.min(size, config.number('cluster.replicas'))
+  return {
+    ...(await clientOptions(config, clock, config.text('cluster.coordinator'))),
+    nodeId: config.text('node.id') || hostname(),
+    zone: config.text('node.zone'),
+    listen: { host: config.text('cluster.host'), port: config.number('cluster.port') },
+    advertisedHost: config.text('cluster.advertise') || config.text('cluster.host'),
+    peers: configuredPeers(config),
+    initial: { size, shards, replicas },
+    serviceShards: worker.serviceShards.map(({ id }) => id),
+    seed,
+    path: clusterPath(root),
+    storage: replicaStorage(worker, Math.ceil((shards * replicas) / size)),
+    host,
+    joinTimeoutMs: config.number('cluster.join_timeout'),
+    replaceAfterMs: config.number('cluster.replace_after'),
+    moveBytesPerSecond: config.number('cluster.move_bytes_per_second'),
+    report: logger.tell,
+    onFatal: worker.fail,
+  }
+}
+
+function replicaStorage({ config, clock, serviceShards }: WorkerContext, replicasPerNode: number): NodeOptions['storage'] {
+  const disk = realDisk()
+  const options = shareOfMachine(storeOptions(config), replicasPerNode)
+  return {
+    disk,
+    open(shard, path, createIfMissing) {
+      const own = serviceShards.find(({ id }) => id === shard)?.options
+      return open(path, { ...options, ...own, durability: 'always', replica: true, createIfMissing, clock })
+    },
+    install: (path, chunks) => installSnapshot(disk, path, chunks),
+    remove: (path) => rm(path, { recursive: true, force: true }),
+  }
+}

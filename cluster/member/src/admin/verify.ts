@@ -1,0 +1,78 @@
+/**
+ * Checks each replica's files, and compares the replicas of a shard by content hash at one revision, while they serve.
+ *
+ * Every replica first pins its current revision. The highest of those is then retained, or still to come, on all of them.
+ */
+
+import { type Replica, replicationErrors } from '@orbitkv/replication'
+import { type ClusterClient, voterNodes } from '../client.ts'
+
+const pinMs = 10_000
+const pollMs = 20
+/** Housekeeping that takes no revision can make the newest one differ for a moment. */
+const attemptsMax = 3
+
+export interface ReplicaCheck {
+  readonly node: string
+  readonly state: 'ok' | 'damaged' | 'unreachable'
+  readonly hash?: string
+  readonly problem?: string
+}
+
+export interface ShardCheck {
+  readonly id: number
+  readonly result: 'ok' | 'diverged' | 'damaged' | 'incomplete'
+  readonly revision: number
+  readonly replicas: readonly ReplicaCheck[]
+}
+
+export async function verifyShard(client: ClusterClient, id: number): Promise<ShardCheck> {
+  let check = await compare(client, id)
+  for (let attempt = 1; attempt < attemptsMax && check.result === 'diverged'; attempt++) check = await compare(client, id)
+  return check
+}
+
+async function compare(client: ClusterClient, id: number): Promise<ShardCheck> {
+  const record = client.metadata.get('shards', id)
+  const nodes = record === undefined ? [] : voterNodes(record)
+  const pinned = await Promise.all(nodes.map((node) => client.call<number>(node, 'pin', id).catch(() => 0)))
+  const revision = Math.max(0, ...pinned)
+  const replicas = await Promise.all(
+    nodes.map((node) =>
+      client.call<ReplicaCheck>(node, 'verify', [id, revision]).then(
+        (check): ReplicaCheck => ({ ...check, node }),
+        (error: Error): ReplicaCheck => ({ node, state: 'unreachable', problem: error.message }),
+      ),
+    ),
+  )
+  const hashes = replicas.flatMap(({ hash }) => hash ?? [])
+  let result: ShardCheck['result'] = 'ok'
+  if (replicas.some(({ state }) => state === 'damaged')) result = 'damaged'
+  else if (new Set(hashes).size > 1) result = 'diverged'
+  else if (hashes.length < Math.max(1, nodes.length)) result = 'incomplete'
+  return { id, result, revision, replicas }
+}
+
+/** A node's side. Damage that it finds marks the store, which is then rebuilt from its peers. */
+export function serveVerification({ peers, clock }: ClusterClient, replicaOf: (shard: number) => Replica): void {
+  peers.handle('pin', (shard: number) => {
+    const snapshot = replicaOf(shard).store.snapshot({ name: 'cluster verify' })
+    clock.after(pinMs, () => snapshot.close())
+    return snapshot.revision
+  })
+  peers.handle('verify', async ([shard, revision]: [number, number]): Promise<Omit<ReplicaCheck, 'node'>> => {
+    const { store } = replicaOf(shard)
+    for (let waitedMs = 0; store.publishedRevision < revision; waitedMs += pollMs) {
+      if (waitedMs > pinMs / 2) throw replicationErrors.not_ready({ shard })
+      await clock.sleep(pollMs)
+    }
+    const snapshot = store.snapshot({ revision, name: 'cluster verify' })
+    try {
+      const [fault] = (await store.verify()).faults
+      if (fault === undefined) return { state: 'ok', hash: await store.contentHash(revision) }
+      return { state: 'damaged', problem: `${fault.file} at byte ${fault.offset}: ${fault.problem}` }
+    } finally {
+      snapshot.close()
+    }
+  })
+}
