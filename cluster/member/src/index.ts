@@ -10,8 +10,8 @@ export {
   type ShardStatus,
   shardStatus,
 } from './admin/status.ts'
+export { type ShardCheck, verifyShard } from './admin/verify.ts'
 export { ClusterClient } from './client.ts'
 export { clusterErrors } from './errors.ts'
 export { ClusterNode, type Topology } from './node.ts'
 export type * from './options.ts'
-export { type ShardCheck, verifyShard } from './admin/verify.ts'

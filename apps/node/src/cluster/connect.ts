@@ -3,7 +3,14 @@
 import { readFileSync } from 'node:fs'
 import type { ClientOptions } from '@orbitkv/cluster'
 import { connectEtcd } from '@orbitkv/coordination'
-import { type Address, type Clock, createTlsNetwork, type Network, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
+import {
+  type Address,
+  type Clock,
+  createTlsNetwork,
+  type Network,
+  realNetwork,
+  realRandomUint32,
+} from '@orbitkv/runtime'
 import type { Configuration } from '../config/load.ts'
 import { nodeErrors } from './errors.ts'
 
@@ -34,8 +41,12 @@ export function configuredPeers(config: Configuration): Address[] {
 }
 
 function peerNetwork(config: Configuration): Network {
-  const [certificate, key = '', authorities = ''] = ['cert', 'key', 'ca_cert'].map((name) => readPem(config, `cluster.tls_${name}_file`)?.toString())
-  return certificate === undefined ? realNetwork : createTlsNetwork({ certificate, key, authorities, clients: 'required' })
+  const [certificate, key = '', authorities = ''] = ['cert', 'key', 'ca_cert'].map((name) =>
+    readPem(config, `cluster.tls_${name}_file`)?.toString(),
+  )
+  return certificate === undefined
+    ? realNetwork
+    : createTlsNetwork({ certificate, key, authorities, clients: 'required' })
 }
 
 function readPem(config: Configuration, key: string): Buffer | undefined {

@@ -27,7 +27,7 @@ const portOffsets = { http: 100, peer: 200, metrics: 300, etcd: 400 }
 type Started = { readonly pid: number } & Readonly<Record<'redis' | 'http' | 'etcd', { url: string; port: number }>>
 
 export async function dev(context: Context): Promise<number> {
-  const { args, interrupts } = context
+  const { args, config, interrupts } = context
   const size = args.number('nodes') ?? 3
   const firstPort = args.number('port') ?? devCoordinatorPort + 1
   const port = (offset: number): number => (firstPort === 0 ? 0 : firstPort + offset)
@@ -36,10 +36,9 @@ export async function dev(context: Context): Promise<number> {
   try {
     const { etcd } = await coordinator.start({
       CLUSTER_COORDINATOR: '',
-      ETCD_ENABLED: true,
       ETCD_PORT: port(-1),
       REDIS_PORT: 0,
-      HTTP_PORT: 0,
+      HTTP_PORT: -1,
       MONITORING_ENABLED: false,
       BACKUP_TARGET: '',
     })
@@ -52,7 +51,7 @@ export async function dev(context: Context): Promise<number> {
         HTTP_PORT: port(portOffsets.http + index),
         CLUSTER_PORT: port(portOffsets.peer + index),
         MONITORING_METRICS_ENDPOINT: `127.0.0.1:${port(portOffsets.metrics + index)}`,
-        ETCD_PORT: port(portOffsets.etcd + index),
+        ETCD_PORT: config.number('etcd.port') < 0 ? -1 : port(portOffsets.etcd + index),
       }),
     )
     const started = await Promise.all(starting)
@@ -73,7 +72,8 @@ async function untilServing({ config, clock, interrupts }: Context, endpoint: st
     while (!interrupts.signal.aborted) {
       const { health } = await clusterStatus(client)
       if (health !== 'forming' && health !== 'unavailable') return
-      if (clock.monotonic() > deadlineMs) throw nodeErrors.start_failed({ name: 'the cluster', reason: `it is still ${health}` })
+      if (clock.monotonic() > deadlineMs)
+        throw nodeErrors.start_failed({ name: 'the cluster', reason: `it is still ${health}` })
       await clock.sleep(100)
     }
   } finally {
@@ -82,12 +82,20 @@ async function untilServing({ config, clock, interrupts }: Context, endpoint: st
 }
 
 function announce({ output, json }: Context, etcd: Started['etcd'], started: readonly Started[]): Promise<void> {
-  const nodes = started.map(({ pid, redis, http }, index) => ({ id: `node-${index + 1}`, pid, redis: redis.url, http: http?.url }))
+  const nodes = started.map(({ pid, redis, http }, index) => ({
+    id: `node-${index + 1}`,
+    pid,
+    redis: redis.url,
+    http: http?.url,
+  }))
   if (json) return output.json({ coordinator: etcd.url, nodes })
   return output.lines([
     `${output.styles.bold('OrbitKV development cluster')}, coordinator at ${etcd.url}`,
     '',
-    ...table([['NODE', 'PID', 'REDIS', 'HTTP'], ...nodes.map(({ id, pid, redis, http = '-' }) => [id, String(pid), redis, http])]),
+    ...table([
+      ['NODE', 'PID', 'REDIS', 'HTTP'],
+      ...nodes.map(({ id, pid, redis, http = '-' }) => [id, String(pid), redis, http]),
+    ]),
     '',
     ...table([
       ['write', `redis-cli -c -p ${started[0].redis.port} set greeting hello`],
@@ -116,15 +124,28 @@ class Child {
     const { config, env, clock } = this.#context
     const { value, origin } = config.effective('persistence.mmap.data_dir')
     const data = join(origin.kind === 'default' ? 'data-cluster' : String(value), this.name)
-    const args = ['serve', '--json', '--log-format', 'json', '--data', data, ...(config.file ? ['--config', config.file] : [])]
+    const args = [
+      'serve',
+      '--json',
+      '--log-format',
+      'json',
+      '--data',
+      data,
+      ...(config.file ? ['--config', config.file] : []),
+    ]
     const variables = Object.entries(settings).map(([name, setting]) => [`ORBIT_${name}`, String(setting)])
     // Detached, so that Ctrl-C reaches only this process, which stops the coordinator last.
-    const child = fork(process.argv[1], args, { env: { ...env, ...Object.fromEntries(variables) }, silent: true, detached: true })
+    const child = fork(process.argv[1], args, {
+      env: { ...env, ...Object.fromEntries(variables) },
+      silent: true,
+      detached: true,
+    })
     this.#process = child
     this.#exited = once(child, 'close')
     createInterface(child.stderr!).on('line', (line) => this.#relay(line))
     const [line] = (await Promise.race([once(createInterface(child.stdout!), 'line'), this.#exited])) as unknown[]
-    if (typeof line !== 'string') throw nodeErrors.start_failed({ name: this.name, reason: `it ended with code ${line}` })
+    if (typeof line !== 'string')
+      throw nodeErrors.start_failed({ name: this.name, reason: `it ended with code ${line}` })
     this.#exited
       .then(async () => {
         this.#note(`ended; restarting in ${restartMs / second} s`)

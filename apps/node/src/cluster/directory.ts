@@ -9,5 +9,6 @@ export function clusterPath(dataDirectory: string): string {
 
 /** Without the cluster, such a directory would look empty, or show the data as it was before it seeded the cluster. */
 export function assertNotClusterNode(dataDirectory: string): void {
-  if (realDisk().exists(`${clusterPath(dataDirectory)}/node.json`)) throw nodeErrors.needs_coordinator({ path: dataDirectory })
+  if (realDisk().exists(`${clusterPath(dataDirectory)}/node.json`))
+    throw nodeErrors.needs_coordinator({ path: dataDirectory })
 }

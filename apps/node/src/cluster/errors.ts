@@ -3,7 +3,10 @@
 import { defineErrors } from '@orbitkv/base'
 
 export const nodeErrors = defineErrors('node', {
-  needs_coordinator: { retry: 'no', text: '{path} is the data directory of a cluster node; start it with --coordinator' },
+  needs_coordinator: {
+    retry: 'no',
+    text: '{path} is the data directory of a cluster node; start it with --coordinator',
+  },
   unreadable_file: { retry: 'no', text: 'cannot read {path}, named by {key}: {reason}' },
   missing_argument: { retry: 'no', text: 'orbit cluster {action} needs {argument}' },
   still_moving: {

@@ -11,15 +11,34 @@ const secretLengthMin = 16
 const settings: Readonly<Record<string, Setting<unknown>>> = {
   'node.id': text({ default: '', why: 'unique name of this node in its cluster; empty: the host name' }),
   'node.zone': text({ default: '', why: 'failure domain of this node; the replicas of a shard go to different zones' }),
-  'cluster.coordinator': list(/^https?:\/\/([\w.-]+|\[[\da-f:]+\]):\d{1,5}$/i, 'http://HOST:PORT or https://HOST:PORT', 'etcd endpoints; setting them makes the server a cluster node'),
+  'cluster.coordinator': list(
+    /^https?:\/\/([\w.-]+|\[[\da-f:]+\]):\d{1,5}$/i,
+    'http://HOST:PORT or https://HOST:PORT',
+    'etcd endpoints; setting them makes the server a cluster node',
+  ),
   'cluster.name': text({ default: 'default', why: 'separates clusters that share a coordinator' }),
   'cluster.size': count({ default: 3, min: 1, max: 10_000, why: 'nodes that must join before a new cluster serves' }),
-  'cluster.replicas': count({ default: 3, min: 1, max: 7, why: 'copies of each shard in a new cluster; at most cluster.size' }),
+  'cluster.replicas': count({
+    default: 3,
+    min: 1,
+    max: 7,
+    why: 'copies of each shard in a new cluster; at most cluster.size',
+  }),
   'cluster.shards': count({ default: 0, min: 0, max: 1024, why: 'shards of a new cluster; 0: cluster.size' }),
-  'cluster.host': text({ default: '127.0.0.1', why: 'address of the peer listener; beyond loopback it needs cluster.secret or TLS' }),
+  'cluster.host': text({
+    default: '127.0.0.1',
+    why: 'address of the peer listener; beyond loopback it needs cluster.secret or TLS',
+  }),
   'cluster.port': count({ default: 7390, min: 0, max: 65_535, why: 'port of the peer listener; 0: any free port' }),
-  'cluster.advertise': text({ default: '', why: 'host at which peers and clients reach this node; empty: cluster.host' }),
-  'cluster.peers': list(/^([^\s:]+|\[[\da-f:]+\]):\d{1,5}$/i, 'HOST:PORT', 'peer addresses of other nodes: asked before a new cluster is created, and by orbit cluster recover'),
+  'cluster.advertise': text({
+    default: '',
+    why: 'host at which peers and clients reach this node; empty: cluster.host',
+  }),
+  'cluster.peers': list(
+    /^([^\s:]+|\[[\da-f:]+\]):\d{1,5}$/i,
+    'HOST:PORT',
+    'peer addresses of other nodes: asked before a new cluster is created, and by orbit cluster recover',
+  ),
   'cluster.secret': text({ default: '', why: 'shared secret that nodes and administrators prove to each other' }),
   'cluster.tls_cert_file': text({ default: '', why: 'certificate for mutual TLS between peers (PEM)' }),
   'cluster.tls_key_file': text({ default: '', why: 'private key of the peer certificate (PEM)' }),
@@ -29,10 +48,30 @@ const settings: Readonly<Record<string, Setting<unknown>>> = {
   'cluster.coordinator_cert_file': text({ default: '', why: 'client certificate for etcd (PEM)' }),
   'cluster.coordinator_key_file': text({ default: '', why: 'private key of the etcd client certificate (PEM)' }),
   'cluster.coordinator_ca_cert_file': text({ default: '', why: "CA bundle that signs etcd's certificate (PEM)" }),
-  'cluster.election_timeout': duration({ default: 2 * second, min: 200, max: minute, why: 'how long a leader may be silent before it is replaced; the same on every node' }),
-  'cluster.join_timeout': duration({ default: 5 * minute, min: second, max: day, why: 'how long a starting node waits for the coordinator' }),
-  'cluster.replace_after': duration({ default: minute, min: second, max: 30 * day, why: 'how long a node may be down before its replicas are rebuilt elsewhere' }),
-  'cluster.move_bytes_per_second': bytes({ default: 64 * MiB, min: MiB, max: 100 * GiB, why: 'rate at which a node sends existing data to new replicas' }),
+  'cluster.election_timeout': duration({
+    default: 2 * second,
+    min: 200,
+    max: minute,
+    why: 'how long a leader may be silent before it is replaced; the same on every node',
+  }),
+  'cluster.join_timeout': duration({
+    default: 5 * minute,
+    min: second,
+    max: day,
+    why: 'how long a starting node waits for the coordinator',
+  }),
+  'cluster.replace_after': duration({
+    default: minute,
+    min: second,
+    max: 30 * day,
+    why: 'how long a node may be down before its replicas are rebuilt elsewhere',
+  }),
+  'cluster.move_bytes_per_second': bytes({
+    default: 64 * MiB,
+    min: MiB,
+    max: 100 * GiB,
+    why: 'rate at which a node sends existing data to new replicas',
+  }),
 }
 
 export const clusterKeys: readonly ConfigKey[] = Object.entries(settings).map(([path, setting]) =>
@@ -61,12 +100,27 @@ export function clusterFaults(valueOf: (path: string) => unknown): { path: strin
     [!/^[\w.-]{0,128}$/.test(valueOf('node.zone') as string), 'node.zone', nameRule],
     [!namePattern.test(value('name')), 'cluster.name', nameRule],
     [isOpen, 'cluster.host', 'is not a loopback address, so it needs cluster.secret or cluster.tls_cert_file'],
-    [value('secret') !== '' && value('secret').length < secretLengthMin, 'cluster.secret', `must have at least ${secretLengthMin} characters`],
-    [['0.0.0.0', '::'].includes(advertised) || !/^([\w.-]+|[\da-f]*(:[\da-f]*){2,})$/i.test(advertised), 'cluster.advertise', 'must be the host name or IP address, without a port, at which other nodes reach this one'],
+    [
+      value('secret') !== '' && value('secret').length < secretLengthMin,
+      'cluster.secret',
+      `must have at least ${secretLengthMin} characters`,
+    ],
+    [
+      ['0.0.0.0', '::'].includes(advertised) || !/^([\w.-]+|[\da-f]*(:[\da-f]*){2,})$/i.test(advertised),
+      'cluster.advertise',
+      'must be the host name or IP address, without a port, at which other nodes reach this one',
+    ],
     [valueOf('persistence.backend') === 'memory', 'persistence.backend', 'must be durable on a cluster node'],
-    [(valueOf('server.workers') as number) > 1, 'server.workers', 'must be 1 on a cluster node; run several nodes instead'],
+    [
+      (valueOf('server.workers') as number) > 1,
+      'server.workers',
+      'must be 1 on a cluster node; run several nodes instead',
+    ],
     [(valueOf('server.shards') as number) > 1, 'server.shards', 'does not apply to a cluster node; set cluster.shards'],
-    ...dependencies.map(([key, needed]) => [value(key) !== '' && value(needed) === '', `cluster.${key}`, `needs cluster.${needed}`] as const),
+    ...dependencies.map(
+      ([key, needed]) =>
+        [value(key) !== '' && value(needed) === '', `cluster.${key}`, `needs cluster.${needed}`] as const,
+    ),
   ]
   return rules.filter(([isBroken]) => isBroken).map(([, path, fault]) => ({ path, fault }))
 }

@@ -10,7 +10,9 @@ export function clusterMetrics(node: ClusterNode): Family[] {
   const followers = local.flatMap(({ status, labels }) =>
     (status.followers ?? []).map((follower) => ({ ...follower, labels: { ...labels, follower: follower.node } })),
   )
-  const underReplicated = local.filter(({ id, status }) => shardStatus(node.client, id, status).health === 'under-replicated')
+  const underReplicated = local.filter(
+    ({ id, status }) => shardStatus(node.client, id, status).health === 'under-replicated',
+  )
   const leaderless = shards.filter(({ id, leader }) => leader === undefined || replicas.get(id)?.hasLeader === false)
   const up = nodes.filter(({ live }) => live).length
   return [
@@ -19,13 +21,34 @@ export function clusterMetrics(node: ClusterNode): Family[] {
       { labels: { state: 'down' }, value: nodes.length - up },
     ]),
     gauge('cluster_coordinator_up', 'Whether this node reaches the coordinator.', [{ value: Number(hasCoordinator) }]),
-    { ...gauge('cluster_elections_total', 'Elections that this node started.', [{ value: elections }]), type: 'counter' },
-    gauge('cluster_under_replicated_shards', 'Shards led by this node with too few replicas in sync.', [{ value: underReplicated.length }]),
+    {
+      ...gauge('cluster_elections_total', 'Elections that this node started.', [{ value: elections }]),
+      type: 'counter',
+    },
+    gauge('cluster_under_replicated_shards', 'Shards led by this node with too few replicas in sync.', [
+      { value: underReplicated.length },
+    ]),
     gauge('cluster_leaderless_shards', 'Shards for which this node knows no leader.', [{ value: leaderless.length }]),
-    gauge('shard_leader', 'Whether the local replica leads.', local.map(({ labels, status }) => ({ labels, value: Number(status.followers !== undefined) }))),
-    gauge('shard_epoch', 'Epoch of the local replica.', local.map(({ labels, status }) => ({ labels, value: status.fence.epoch }))),
-    gauge('replication_lag_seconds', "Time that a follower takes to sync its leader's writes.", followers.map(({ labels, lagMs }) => ({ labels, value: lagMs / 1000 }))),
-    gauge('replication_lag_batches', 'Batches that a follower has not synced.', followers.map(({ labels, lagBatches }) => ({ labels, value: lagBatches }))),
+    gauge(
+      'shard_leader',
+      'Whether the local replica leads.',
+      local.map(({ labels, status }) => ({ labels, value: Number(status.followers !== undefined) })),
+    ),
+    gauge(
+      'shard_epoch',
+      'Epoch of the local replica.',
+      local.map(({ labels, status }) => ({ labels, value: status.fence.epoch })),
+    ),
+    gauge(
+      'replication_lag_seconds',
+      "Time that a follower takes to sync its leader's writes.",
+      followers.map(({ labels, lagMs }) => ({ labels, value: lagMs / 1000 })),
+    ),
+    gauge(
+      'replication_lag_batches',
+      'Batches that a follower has not synced.',
+      followers.map(({ labels, lagBatches }) => ({ labels, value: lagBatches })),
+    ),
   ]
 }
 

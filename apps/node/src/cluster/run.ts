@@ -1,7 +1,17 @@
 /** `orbit cluster`. The commands only request changes and watch them, so an interrupted one can be run again. */
 
 import { hour } from '@orbitkv/base'
-import { ClusterClient, clusterStatus, drainNode, recoverCluster, removeNode, type ShardCheck, shardsOn, undrainNode, verifyShard } from '@orbitkv/cluster'
+import {
+  ClusterClient,
+  clusterStatus,
+  drainNode,
+  recoverCluster,
+  removeNode,
+  type ShardCheck,
+  shardsOn,
+  undrainNode,
+  verifyShard,
+} from '@orbitkv/cluster'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { Progress } from '../terminal/progress.ts'
@@ -19,7 +29,13 @@ interface Outcome {
 }
 
 const pollMs = 250
-const actions: Readonly<Record<string, (context: Context, client: ClusterClient) => Promise<Outcome>>> = { status, verify, drain, remove, recover }
+const actions: Readonly<Record<string, (context: Context, client: ClusterClient) => Promise<Outcome>>> = {
+  status,
+  verify,
+  drain,
+  remove,
+  recover,
+}
 
 export async function cluster(context: Context): Promise<number> {
   const { args, config, clock, output, interrupts } = context
@@ -64,7 +80,13 @@ async function verify({ progress: surface, clock }: Context, client: ClusterClie
   }
   progress.finish()
   const rows = shards.flatMap(({ id, result, revision, replicas }) =>
-    replicas.map(({ node, hash, problem = '' }) => [shardName(id), result, String(revision), node, hash?.slice(0, 16) ?? problem]),
+    replicas.map(({ node, hash, problem = '' }) => [
+      shardName(id),
+      result,
+      String(revision),
+      node,
+      hash?.slice(0, 16) ?? problem,
+    ]),
   )
   const ok = shards.every(({ result }) => result === 'ok')
   const isDamaged = shards.some(({ result }) => result === 'damaged' || result === 'diverged')
@@ -82,7 +104,10 @@ async function drain(context: Context, client: ClusterClient): Promise<Outcome> 
     return { document: { node, state: 'active', moved: 0 }, lines: [`${node} can hold replicas again`] }
   }
   const moved = await moveReplicas(context, client, node)
-  return { document: { node, state: 'draining', moved }, lines: [`${node} is drained: moved ${counted(moved, 'replica')}`] }
+  return {
+    document: { node, state: 'draining', moved },
+    lines: [`${node} is drained: moved ${counted(moved, 'replica')}`],
+  }
 }
 
 async function remove(context: Context, client: ClusterClient): Promise<Outcome> {
@@ -91,19 +116,31 @@ async function remove(context: Context, client: ClusterClient): Promise<Outcome>
   const moved = client.isLive(node) ? await moveReplicas(context, client, node) : 0
   await removeNode(client, node)
   const pending = shardsOn(client, node).length
-  const rest = pending === 0 ? '' : `; ${counted(pending, 'replica')} will be rebuilt as soon as other nodes can take them`
+  const rest =
+    pending === 0 ? '' : `; ${counted(pending, 'replica')} will be rebuilt as soon as other nodes can take them`
   return { document: { node, state: 'removed', moved }, lines: [`${node} is removed${rest}`] }
 }
 
 async function recover({ args, config }: Context, client: ClusterClient): Promise<Outcome> {
-  const shards = await recoverCluster(client, { peers: configuredPeers(config), acceptDataLoss: args.on('accept-data-loss') })
-  const lines = table([['SHARD', 'ACTION', 'NODES'], ...shards.map(({ id, action, nodes }) => [shardName(id), action, nodes.join(', ')])])
-  if (shards.some(({ action }) => action === 'forced')) lines.push('', 'Forced shards may have lost acknowledged writes.')
+  const shards = await recoverCluster(client, {
+    peers: configuredPeers(config),
+    acceptDataLoss: args.on('accept-data-loss'),
+  })
+  const lines = table([
+    ['SHARD', 'ACTION', 'NODES'],
+    ...shards.map(({ id, action, nodes }) => [shardName(id), action, nodes.join(', ')]),
+  ])
+  if (shards.some(({ action }) => action === 'forced'))
+    lines.push('', 'Forced shards may have lost acknowledged writes.')
   return { document: { shards }, lines }
 }
 
 /** Drains a node and waits. Returns the number of replicas that moved. */
-async function moveReplicas({ args, progress: surface, clock }: Context, client: ClusterClient, node: string): Promise<number> {
+async function moveReplicas(
+  { args, progress: surface, clock }: Context,
+  client: ClusterClient,
+  node: string,
+): Promise<number> {
   await drainNode(client, node)
   const deadlineMs = clock.monotonic() + (args.number('wait') ?? hour)
   let left = shardsOn(client, node)
@@ -111,13 +148,17 @@ async function moveReplicas({ args, progress: surface, clock }: Context, client:
   const progress = new Progress({ surface, clock, label: `draining ${node}`, unit: 'replicas', total })
   try {
     while (left.length > 0) {
-      if (clock.monotonic() >= deadlineMs) throw nodeErrors.still_moving({ node, shards: left.map(shardName).join(', ') })
+      if (clock.monotonic() >= deadlineMs)
+        throw nodeErrors.still_moving({ node, shards: left.map(shardName).join(', ') })
       await clock.sleep(pollMs)
       const { shards } = await clusterStatus(client)
       left = shardsOn(client, node)
       const copying = shards.filter(({ id }) => left.includes(id)).flatMap(({ replicas }) => replicas)
       const moved = total - left.length
-      progress.update(moved, copying.reduce((sum, { snapshotProgress = 0 }) => sum + snapshotProgress, moved))
+      progress.update(
+        moved,
+        copying.reduce((sum, { snapshotProgress = 0 }) => sum + snapshotProgress, moved),
+      )
     }
   } finally {
     progress.finish()

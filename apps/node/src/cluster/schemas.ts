@@ -16,7 +16,12 @@ export const clusterSchemas = {
     where: `${where} once the cluster serves`,
     fields: {
       coordinator: field('text', 'URL for --coordinator.'),
-      nodes: list('The nodes.', { id: node, pid: field('number', 'Process id.'), redis: field('text', 'Redis URL.'), http: optional('text', 'HTTP URL.') }),
+      nodes: list('The nodes.', {
+        id: node,
+        pid: field('number', 'Process id.'),
+        redis: field('text', 'Redis URL.'),
+        http: optional('text', 'HTTP URL.'),
+      }),
     },
   },
   clusterStatus: {
@@ -62,7 +67,12 @@ export const clusterSchemas = {
         id: shard,
         result: field('text', 'ok, diverged, damaged or incomplete.'),
         revision: field('number', 'The revision that was compared.'),
-        replicas: list('Its replicas.', { node, state: field('text', 'ok, damaged or unreachable.'), hash: optional('text', 'SHA-256 of its contents.'), problem: optional('text', 'What is wrong.') }),
+        replicas: list('Its replicas.', {
+          node,
+          state: field('text', 'ok, damaged or unreachable.'),
+          hash: optional('text', 'SHA-256 of its contents.'),
+          problem: optional('text', 'What is wrong.'),
+        }),
       }),
     },
   },
@@ -75,7 +85,11 @@ export const clusterSchemas = {
     name: 'cluster recover',
     where,
     fields: {
-      shards: list('The shards.', { id: shard, action: field('text', 'unchanged, rebuilt, or forced (writes may be lost).'), nodes: field('any', 'Ids of the nodes in its replica set.') }),
+      shards: list('The shards.', {
+        id: shard,
+        action: field('text', 'unchanged, rebuilt, or forced (writes may be lost).'),
+        nodes: field('any', 'Ids of the nodes in its replica set.'),
+      }),
     },
   },
 } satisfies Record<string, Schema>

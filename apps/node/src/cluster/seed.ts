@@ -7,7 +7,10 @@ import type { WorkerContext } from '../serve/component.ts'
 import { hasShards, openShardFolder, shardPath } from '../serve/workers/shard-folder.ts'
 
 /** `slotShards` counts the shards that own slots. Throws `disk.locked` while a server has the stores open. */
-export async function findSeed(worker: WorkerContext, root: string): Promise<(Seed & { slotShards: number }) | undefined> {
+export async function findSeed(
+  worker: WorkerContext,
+  root: string,
+): Promise<(Seed & { slotShards: number }) | undefined> {
   const disk = realDisk()
   const paths = new Map<number, string>()
   if (hasShards(disk, root)) {

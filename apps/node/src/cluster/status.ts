@@ -18,16 +18,22 @@ export function statusLines({ id, health, size, replicas, nodes, shards }: Clust
     String(shard.epoch),
     String(shard.revision ?? '-'),
     shard.leader ?? '-',
-    shard.replicas.filter(({ role }) => role !== 'leader').map(replicaText).join(', '),
+    shard.replicas
+      .filter(({ role }) => role !== 'leader')
+      .map(replicaText)
+      .join(', '),
   ])
-  const waiting = health === 'forming' && nodes.length < size ? `; waiting for ${counted(size - nodes.length, 'more node')}` : ''
+  const waiting =
+    health === 'forming' && nodes.length < size ? `; waiting for ${counted(size - nodes.length, 'more node')}` : ''
   return [
     `cluster ${id} is ${health}: ${counted(nodes.length, 'node')}, ${counted(shards.length, 'shard')}, ${counted(replicas, 'replica')} each${waiting}`,
     '',
     ...table([['NODE', 'STATE', 'ZONE', 'REDIS', 'HTTP', 'PEER'], ...nodeRows]),
     '',
     ...table([['SHARD', 'HEALTH', 'EPOCH', 'REVISION', 'LEADER', 'FOLLOWERS'], ...shardRows], [2, 3]),
-    ...shards.flatMap(({ id, problem }) => (problem === undefined ? [] : `leader of shard ${shardName(id)}: ${problem}`)),
+    ...shards.flatMap(({ id, problem }) =>
+      problem === undefined ? [] : `leader of shard ${shardName(id)}: ${problem}`,
+    ),
   ]
 }
 

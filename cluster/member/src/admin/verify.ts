@@ -28,7 +28,8 @@ export interface ShardCheck {
 
 export async function verifyShard(client: ClusterClient, id: number): Promise<ShardCheck> {
   let check = await compare(client, id)
-  for (let attempt = 1; attempt < attemptsMax && check.result === 'diverged'; attempt++) check = await compare(client, id)
+  for (let attempt = 1; attempt < attemptsMax && check.result === 'diverged'; attempt++)
+    check = await compare(client, id)
   return check
 }
 

@@ -26,7 +26,13 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.shared(clusterHandle).node = node
   await node.join()
   const { size, replicas } = node.client.config
-  worker.logger.tell('info', 'joined the cluster', { cluster: node.id, node: node.nodeId, nodes: node.topology().nodes.length, size, replicas })
+  worker.logger.tell('info', 'joined the cluster', {
+    cluster: node.id,
+    node: node.nodeId,
+    nodes: node.topology().nodes.length,
+    size,
+    replicas,
+  })
   return {
     async joined([listeners]) {
       await node.advertise(listeners)
@@ -65,7 +71,10 @@ async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
   }
 }
 
-function replicaStorage({ config, clock, serviceShards }: WorkerContext, replicasPerNode: number): NodeOptions['storage'] {
+function replicaStorage(
+  { config, clock, serviceShards }: WorkerContext,
+  replicasPerNode: number,
+): NodeOptions['storage'] {
   const disk = realDisk()
   const options = shareOfMachine(storeOptions(config), replicasPerNode)
   return {
