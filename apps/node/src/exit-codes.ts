@@ -18,7 +18,7 @@ export const exitCodes = {
     code: 2,
     name: 'usage',
     means: 'The command line is wrong; nothing was done.',
-    errors: ['cli'],
+    errors: ['etcd.bad_source', 'cli'],
   },
   config: {
     code: 3,
@@ -43,6 +43,7 @@ export const exitCodes = {
     name: 'store',
     means: 'The store or the disk refused, or a server answered with an error.',
     errors: [
+      'etcd',
       'disk',
       'engine',
       'store',
@@ -81,6 +82,7 @@ export const exitCodes = {
     name: 'network',
     means: 'The server cannot be reached, or the port cannot be listened on.',
     errors: [
+      'etcd.source_failed',
       'network',
       'routing',
       'objects.unreachable',
@@ -102,6 +104,8 @@ export const exitCodes = {
     means:
       'A file or another source that was read or written is not as it must be (`import`, `export`, `plan`), or the inputs of a plan are not.',
     errors: [
+      'etcd.bad_snapshot',
+      'etcd.entry_too_large',
       'simulation',
       'cli.bad_record',
       'cli.bad_file',

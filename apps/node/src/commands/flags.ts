@@ -1,6 +1,7 @@
 /** Flags that several commands share. */
 
 import type { Flag } from '../args/command.ts'
+import { etcdFlags } from '../config/etcd-keys.ts'
 
 export const commonFlags: readonly Flag[] = [
   {
@@ -199,4 +200,5 @@ export const serveFlags: readonly Flag[] = [
     configKey: 'log.format',
     help: 'Log lines on standard error: for people, or one JSON document a line.',
   },
+  ...etcdFlags,
 ]

@@ -9,6 +9,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./store-warnings.ts'),
     config.text('backup.target') !== '' && import('./backup.ts'),
     import('./redis.ts'),
+    config.number('etcd.port') >= 0 && import('./etcd.ts'),
   ]
   return Promise.all(modules.filter((module) => module !== false))
 }
