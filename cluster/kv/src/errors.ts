@@ -1,0 +1,24 @@
+/** Errors of the key-value service; documented in docs/errors.md. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const kvErrors = defineErrors('kv', {
+  not_found: { retry: 'no', text: 'the key does not exist' },
+  wrong_type: {
+    retry: 'no',
+    text: 'the key holds a Redis {type}; use the Redis protocol to read, change or delete it',
+  },
+  condition_failed: { retry: 'no', text: 'condition {index} does not hold; nothing was written' },
+  cross_shard: {
+    retry: 'no',
+    text: 'an atomic call cannot span shards; give its keys the same hash tag, as in {user1}:name and {user1}:cart',
+  },
+  bad_token: { retry: 'no', text: 'invalid {name}: pass it exactly as the server returned it' },
+  idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different write' },
+  reply_too_large: {
+    retry: 'now',
+    text: 'the batch has read more than {max} bytes from one shard; send this read in another request',
+  },
+  watch_interrupted: { retry: 'now', text: 'the watch was interrupted ({reason}); resume it from its last cursor' },
+  too_many_watches: { retry: 'later', text: 'the shard has {max} watches open already' },
+})

@@ -1,0 +1,9 @@
+/** The key-value service of a shard, and the calls that reach it on all shards. */
+
+export { kvErrors } from './errors.ts'
+export type * from './messages.ts'
+export { formatPosition, type Position, parsePosition, revisionOfShard } from './position.ts'
+export { type Bounds, commonPrefix, isSingleKey, rangeAfter, toKeyRange } from './ranges.ts'
+export { type KeyEvent, type KvServiceOptions, kvService } from './service.ts'
+export { KvSession, type SessionOptions } from './session.ts'
+export { type WatchOptions, type WatchStep, watchRange } from './watch.ts'

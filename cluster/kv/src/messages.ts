@@ -1,0 +1,149 @@
+/** The requests and replies of the key-value service. All are plain data, since they cross threads and nodes. */
+
+import { MiB } from '@orbitkv/base'
+import type { PlainError } from '@orbitkv/routing'
+
+export const serviceName = 'kv'
+/** Shared with Redis database 0 and the embedded API. */
+export const dataKeyspace = 0
+/** A reply ends with the entry that takes it past this size. */
+export const replyBytesMax = 4 * MiB
+
+export interface Entry {
+  readonly key: Uint8Array
+  /** Empty for a Redis collection, and where only keys were requested. */
+  readonly value: Uint8Array
+  /** `string`, or the Redis type of a collection. */
+  readonly type: string
+  /** Bytes in the value. */
+  readonly size: number
+  readonly revision: number
+  /** Unix time in milliseconds; 0 for never. */
+  readonly expiresAt: number
+}
+
+export interface Version extends Entry {
+  /** Unix time of the write in milliseconds; absent if it precedes the retained history. */
+  readonly time?: number
+}
+
+/** A half-open interval of keys. */
+export interface KeyRange {
+  readonly gte: Uint8Array
+  readonly lt?: Uint8Array
+}
+
+export interface Put {
+  readonly op: 'put'
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  readonly ttl?: number | undefined
+  readonly lease?: number | undefined
+}
+
+export type Mutation = Put | { readonly op: 'delete'; readonly key: Uint8Array }
+
+/** Every field that is present must hold. A missing key has revision 0. */
+export interface KeyCondition {
+  readonly key: Uint8Array
+  readonly revisionIn?: readonly number[] | undefined
+  readonly revisionNotIn?: readonly number[] | undefined
+  readonly value?: Uint8Array | undefined
+}
+
+/** The range has `count` keys, none written after `revisionMax`: it is exactly as a reader saw it. */
+export interface RangeCondition {
+  readonly range: KeyRange
+  readonly count: number
+  readonly revisionMax: number
+}
+
+export type Condition = KeyCondition | RangeCondition
+
+export interface Idempotency {
+  /** Names the write. The caller includes the user, so that users cannot see each other's results. */
+  readonly key: string
+  readonly retainMs: number
+}
+
+export interface Get {
+  readonly kind: 'get'
+  readonly key: Uint8Array
+  readonly at?: number | undefined
+}
+
+/** Applies all mutations in one revision if all conditions hold. */
+export interface Write {
+  readonly kind: 'write'
+  readonly conditions: readonly Condition[]
+  readonly mutations: readonly Mutation[]
+  readonly idempotency?: Idempotency | undefined
+}
+
+export interface WriteResult {
+  /** Of the write; after a failed condition, of that condition's key. */
+  readonly revision: number
+  /** Keys that existed and were deleted. */
+  readonly deleted: number
+  /** The index of the first condition that failed, or -1. */
+  readonly failedCondition: number
+}
+
+export interface Scan {
+  readonly range: KeyRange
+  readonly reverse: boolean
+  readonly limit: number
+  readonly keysOnly: boolean
+}
+
+export interface Page<Item = Entry> {
+  readonly entries: readonly Item[]
+  readonly hasMore: boolean
+}
+
+export interface Change {
+  readonly kind: 'put' | 'delete' | 'expire' | 'evict'
+  readonly key: Uint8Array
+  readonly value?: Uint8Array
+  readonly type?: string
+  readonly revision: number
+  readonly time: number
+  /** No further change of this revision follows. */
+  readonly last: boolean
+}
+
+export interface ChangePage {
+  readonly changes: readonly Change[]
+  /** All changes up to this revision have been delivered. */
+  readonly revision: number
+}
+
+export interface ShardStats {
+  readonly shard: number
+  readonly keys: number
+  readonly revision: number
+  readonly oldestRevision: number
+  readonly backend: string
+  readonly diskBytes: number
+  readonly indexBytes: number
+  readonly watches: number
+  readonly leases: number
+}
+
+export type LeaseRequest =
+  | { readonly kind: 'lease'; readonly action: 'grant'; readonly id: number; readonly ttl: number }
+  | { readonly kind: 'lease'; readonly action: 'keepAlive' | 'revoke' | 'timeLeft' | 'keys'; readonly id: number }
+
+export type Outcome = { readonly value: Entry | WriteResult | undefined } | { readonly error: PlainError }
+
+export type KvRequest =
+  | Get
+  | Write
+  | LeaseRequest
+  | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
+  | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
+  | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
+  | { readonly kind: 'revision'; readonly time: number | undefined }
+  | { readonly kind: 'stats' }
+  | { readonly kind: 'watch'; readonly id: string; readonly range: KeyRange; readonly after: number | undefined }
+  | { readonly kind: 'poll' | 'unwatch'; readonly id: string }

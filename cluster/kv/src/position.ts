@@ -1,0 +1,41 @@
+/**
+ * A revision for each range of slots: the content of session tokens, snapshots and watch cursors.
+ *
+ *   FIRST-LAST.REVISION[,FIRST-LAST.REVISION...]
+ *
+ * It names slots rather than shards or nodes. It therefore survives a failover, and a split whose new shards continue the
+ * revisions of their parent.
+ */
+
+import type { SlotMap, SlotRange } from '@orbitkv/routing'
+import { kvErrors } from './errors.ts'
+
+export type Position = readonly (SlotRange & { readonly revision: number })[]
+
+/** `name` says in the error which kind of token was malformed. */
+export function parsePosition(token: string, name: string): Position {
+  return token.split(',').map((part) => {
+    const match = /^ ?(\d{1,5})-(\d{1,5})\.(\d{1,15})$/.exec(part)
+    if (match === null) throw kvErrors.bad_token({ name })
+    return { first: Number(match[1]), last: Number(match[2]), revision: Number(match[3]) }
+  })
+}
+
+export function formatPosition(slots: SlotMap, revisionByShard: ReadonlyMap<number, number>): string {
+  let token = ''
+  for (const { first, last, shard } of slots.ranges) {
+    const revision = revisionByShard.get(shard)
+    if (revision !== undefined) token += `${token === '' ? '' : ','}${first}-${last}.${revision}`
+  }
+  return token
+}
+
+/** The highest revision that the position has for any slot of the shard. */
+export function revisionOfShard(position: Position, slots: SlotMap, shard: number): number | undefined {
+  const owned = slots.rangesOf(shard)
+  let highest: number | undefined
+  for (const { first, last, revision } of position) {
+    if (owned.some((range) => range.first <= last && first <= range.last)) highest = Math.max(highest ?? 0, revision)
+  }
+  return highest
+}

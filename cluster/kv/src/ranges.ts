@@ -1,0 +1,66 @@
+/** Key ranges over shards: which shards a range touches, and how their pages merge into key order. */
+
+import { compareKeys, keyAfter, prefixEnd } from '@orbitkv/bytes'
+import type { SlotMap } from '@orbitkv/routing'
+import { storeErrors } from '@orbitkv/store'
+import { type Entry, type KeyRange, type Page, replyBytesMax, type Scan } from './messages.ts'
+
+export type Bounds = { readonly [Name in 'key' | 'prefix' | 'gt' | 'gte' | 'lt' | 'lte']?: Uint8Array | undefined }
+
+const openingBrace = 0x7b
+const closingBrace = 0x7d
+
+/** Throws `store.bad_range` if two bounds set the same end. */
+export function toKeyRange(bounds: Bounds): KeyRange {
+  for (const ends of [['gt', 'gte'] as const, ['lt', 'lte'] as const]) {
+    const [one, other] = (['key', 'prefix', ...ends] as const).filter((name) => bounds[name] !== undefined)
+    if (other !== undefined) throw storeErrors.bad_range({ problem: `${one} and ${other} cannot both be given` })
+  }
+  const { key, prefix, gt, lte = key } = bounds
+  const gte = key ?? prefix ?? bounds.gte ?? (gt === undefined ? new Uint8Array(0) : keyAfter(gt))
+  const lt = bounds.lt ?? (lte && keyAfter(lte)) ?? (prefix && prefixEnd(prefix))
+  return lt === undefined ? { gte } : { gte, lt }
+}
+
+/** What remains of a range after a page that ended with `key`. Never wider than the range, whatever the key. */
+export function rangeAfter(range: KeyRange, key: Uint8Array, reverse: boolean): KeyRange {
+  if (!reverse) return compareKeys(key, range.gte) < 0 ? range : { ...range, gte: keyAfter(key) }
+  return range.lt !== undefined && compareKeys(key, range.lt) >= 0 ? range : { ...range, lt: key }
+}
+
+/** A prefix that every key of the range has. */
+export function commonPrefix({ gte, lt }: KeyRange): Uint8Array {
+  if (lt === undefined) return gte.subarray(0, 0)
+  let length = 0
+  while (length < gte.length && gte[length] === lt[length]) length++
+  const longer = gte.subarray(0, length + 1)
+  const end = prefixEnd(longer)
+  return end !== undefined && compareKeys(lt, end) <= 0 ? longer : gte.subarray(0, length)
+}
+
+export function isSingleKey({ gte, lt }: KeyRange): boolean {
+  return lt !== undefined && compareKeys(keyAfter(gte), lt) === 0
+}
+
+/** One shard if all keys of the range have the same hash tag; otherwise all shards. */
+export function shardsOfRange(slots: SlotMap, range: KeyRange): readonly number[] {
+  const prefix = commonPrefix(range)
+  const tagStart = prefix.indexOf(openingBrace) + 1
+  const hasTag = tagStart > 0 && prefix.indexOf(closingBrace, tagStart) > tagStart
+  return hasTag || isSingleKey(range) ? [slots.shardOfKey(prefix)] : slots.shards
+}
+
+export function mergePages(pages: readonly Page[], { reverse, limit }: Scan): Page {
+  const direction = reverse ? -1 : 1
+  const sorted = pages.flatMap((page) => page.entries).sort((a, b) => direction * compareKeys(a.key, b.key))
+  // Past the last entry of a truncated page, keys of that shard could be missing.
+  const truncatedAt = new Set(pages.filter((page) => page.hasMore).map((page) => page.entries.at(-1)))
+  const entries: Entry[] = []
+  let bytes = 0
+  for (const entry of sorted) {
+    entries.push(entry)
+    bytes += entry.key.length + entry.value.length
+    if (entries.length === limit || bytes >= replyBytesMax || truncatedAt.has(entry)) break
+  }
+  return { entries, hasMore: truncatedAt.size > 0 || entries.length < sorted.length }
+}

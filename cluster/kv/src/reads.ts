@@ -1,0 +1,70 @@
+/** Reads of one shard at one state. Results are copies; the header of a Redis collection is never returned as a value. */
+
+import { type At, copyKey, copyValue, latest, type RecordView } from '@orbitkv/engine'
+import type { ShardOwner, Store } from '@orbitkv/store'
+import { kvErrors } from './errors.ts'
+import { dataKeyspace, type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
+
+/** By record tag; see docs/decisions/redis-types.md. */
+const typeNames = ['string', 'hash', 'list', 'set', 'zset', 'stream']
+export const noBytes: Uint8Array = new Uint8Array(0)
+
+export function typeOfTag(tag: number): string {
+  return typeNames[tag] ?? 'collection'
+}
+
+export function refuseCollection(record: RecordView | undefined): void {
+  if (record !== undefined && record.tag !== 0) throw kvErrors.wrong_type({ type: typeOfTag(record.tag) })
+}
+
+export function findRecord(owner: ShardOwner, key: Uint8Array, at: At = latest): RecordView | undefined {
+  return owner.get(dataKeyspace, key, 0, key.length, at)
+}
+
+export function getEntry(owner: ShardOwner, key: Uint8Array, at: At): Entry | undefined {
+  const record = findRecord(owner, key, at)
+  refuseCollection(record)
+  return record && toEntry(key, record)
+}
+
+export function scanPage(owner: ShardOwner, { range, reverse, limit, keysOnly }: Scan, at: At): Page {
+  const entries: Entry[] = []
+  let bytes = 0
+  for (const record of owner.range(dataKeyspace, { ...range, reverse, at, expected: limit + 1 })) {
+    if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
+    const entry = toEntry(copyKey(record), record, keysOnly)
+    bytes += entry.key.length + entry.value.length
+    entries.push(entry)
+  }
+  return { entries, hasMore: false }
+}
+
+/** The retained versions of a key since it was last created, newest first. */
+export function historyPage(store: Store, key: Uint8Array, limit: number, at: At): Page<Version> {
+  const { oldestRevision } = store.stats()
+  const entries: Version[] = []
+  let bytes = 0
+  for (let record = findRecord(store.owner, key, at); record !== undefined; ) {
+    if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
+    const entry = toEntry(key, record)
+    const { revision } = entry
+    bytes += entry.size
+    entries.push(revision > oldestRevision ? { ...entry, time: stateAt(store, revision).time } : entry)
+    record = revision > oldestRevision ? findRecord(store.owner, key, revision - 1) : undefined
+  }
+  return { entries, hasMore: false }
+}
+
+/** Throws `engine.compacted` or `engine.not_yet` if the state cannot be read. */
+export function stateAt(store: Store, at: number | Date): { readonly revision: number; readonly time: number } {
+  const snapshot = store.snapshot({ at })
+  snapshot.close()
+  return snapshot
+}
+
+function toEntry(key: Uint8Array, record: RecordView, keysOnly = false): Entry {
+  const { tag, revision, expiresAt } = record
+  const size = tag === 0 ? record.valueBytes : 0
+  const value = keysOnly || size === 0 ? noBytes : copyValue(record)
+  return { key, value, type: typeOfTag(tag), size, revision, expiresAt }
+}

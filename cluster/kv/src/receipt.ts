@@ -1,0 +1,70 @@
+/**
+ * The stored result of a write that has an idempotency key. Spec: docs/formats/kv-receipts-v1.md
+ *
+ * A receipt is appended in the batch of its write, so any replica that has the one has the other.
+ */
+
+import { createHash, hash } from 'node:crypto'
+import { type Change, copyValue, engineErrors, putChange } from '@orbitkv/engine'
+import { slotOf } from '@orbitkv/routing'
+import type { Owner } from '@orbitkv/store'
+import { kvErrors } from './errors.ts'
+import type { Idempotency, Mutation, Write, WriteResult } from './messages.ts'
+
+export const receiptKeyspace = 288
+const formatVersion = 1
+const keyBytes = 18
+const offsets = { fingerprint: 1, revision: 9, deleted: 17, failedCondition: 21, end: 25 } as const
+
+export class Receipt {
+  readonly #key = Buffer.alloc(keyBytes)
+  readonly #fingerprint: Buffer
+  readonly #retainMs: number
+
+  /** The write must have at least one mutation. */
+  constructor(write: Write, idempotency: Idempotency) {
+    const { key } = write.mutations[0] as Mutation
+    this.#key.writeUInt16BE(slotOf(key, 0, key.length))
+    hash('sha256', idempotency.key, 'buffer').copy(this.#key, 2)
+    this.#fingerprint = fingerprintOf(write)
+    this.#retainMs = idempotency.retainMs
+  }
+
+  /** The result of an earlier attempt, if there was one. */
+  find(owner: Owner): WriteResult | undefined {
+    const record = owner.get(receiptKeyspace, this.#key, 0, keyBytes)
+    if (record === undefined) return undefined
+    const value = Buffer.from(copyValue(record))
+    if (value[0] !== formatVersion) {
+      throw engineErrors.newer_format({ path: 'an idempotency receipt', found: value[0], known: formatVersion })
+    }
+    if (!this.#fingerprint.equals(value.subarray(offsets.fingerprint, offsets.revision))) {
+      throw kvErrors.idempotency_mismatch()
+    }
+    return {
+      revision: Number(value.readBigUInt64BE(offsets.revision)),
+      deleted: value.readUInt32BE(offsets.deleted),
+      failedCondition: value.readInt32BE(offsets.failedCondition),
+    }
+  }
+
+  toChange(result: WriteResult, nowMs: number): Change {
+    const value = Buffer.alloc(offsets.end)
+    value[0] = formatVersion
+    value.set(this.#fingerprint, offsets.fingerprint)
+    value.writeBigUInt64BE(BigInt(result.revision), offsets.revision)
+    value.writeUInt32BE(result.deleted, offsets.deleted)
+    value.writeInt32BE(result.failedCondition, offsets.failedCondition)
+    return putChange(receiptKeyspace, this.#key, value, { expiresAt: nowMs + this.#retainMs })
+  }
+}
+
+function fingerprintOf({ mutations }: Write): Buffer {
+  const digest = createHash('sha256')
+  for (const mutation of mutations) {
+    digest.update(`${mutation.op} ${mutation.key.length} `).update(mutation.key)
+    if (mutation.op === 'delete') continue
+    digest.update(`${mutation.ttl ?? 0} ${mutation.lease ?? 0} ${mutation.value.length} `).update(mutation.value)
+  }
+  return digest.digest().subarray(0, offsets.revision - offsets.fingerprint)
+}

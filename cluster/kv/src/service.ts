@@ -1,0 +1,182 @@
+/** The key-value service of one shard. The shard host holds each reply until what it saw has committed. */
+
+import { OrbitError } from '@orbitkv/base'
+import { type At, type Change, latest, published } from '@orbitkv/engine'
+import { type Call, toPlainError } from '@orbitkv/routing'
+import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { kvErrors } from './errors.ts'
+import {
+  dataKeyspace,
+  type Get,
+  type KvRequest,
+  type LeaseRequest,
+  type Outcome,
+  replyBytesMax,
+  type ShardStats,
+  serviceName,
+  type Write,
+  type WriteResult,
+} from './messages.ts'
+import { getEntry, historyPage, scanPage, stateAt } from './reads.ts'
+import { WatchTable } from './watch-table.ts'
+import { applyWrite } from './writes.ts'
+
+/** Named as in Redis keyspace notifications. */
+export interface KeyEvent {
+  readonly name: 'set' | 'del' | 'expire'
+  readonly key: Uint8Array
+}
+
+export interface KvServiceOptions {
+  /** Called on the shard's thread after a write has committed. */
+  readonly onCommit?: (shard: number, events: readonly KeyEvent[]) => void
+}
+
+export function kvService(options: KvServiceOptions = {}): ServiceDefinition {
+  return { name: serviceName, onFollowers: true, start: (shard) => new KvService(shard, options) }
+}
+
+class KvService implements Service<KvRequest> {
+  readonly #shard: Shard
+  readonly #options: KvServiceOptions
+  readonly #watches: WatchTable
+
+  constructor(shard: Shard, options: KvServiceOptions) {
+    this.#shard = shard
+    this.#options = options
+    this.#watches = new WatchTable(shard)
+  }
+
+  call(request: KvRequest, call: Call): unknown {
+    const { store, signal } = this.#shard
+    const diskReads: Promise<void>[] = []
+    for (const key of keysOf(request)) {
+      const read = store.owner.warm?.(dataKeyspace, key, 0, key.length)
+      if (read !== undefined) diskReads.push(read)
+    }
+    if (diskReads.length === 0) return this.#run(request, call)
+    // Cold keys are loaded off the event loop, so the worker's other clients do not wait for the disk.
+    return Promise.all(diskReads).then(() => {
+      signal.throwIfAborted()
+      store.owner.beginTurn()
+      return this.#run(request, call)
+    })
+  }
+
+  #run(request: KvRequest, call: Call): unknown {
+    const { store } = this.#shard
+    // The reply may name the newest revision, so later Redis writes must not join it.
+    store.owner.endBatch()
+    switch (request.kind) {
+      case 'get':
+        return getEntry(store.owner, request.key, this.#state(request.at, call))
+      case 'write':
+        return this.#write(request)
+      case 'batch':
+        return this.#batch(request.requests, call)
+      case 'scan':
+        return scanPage(store.owner, request.scan, this.#state(request.at, call))
+      case 'history':
+        return historyPage(store, request.key, request.limit, this.#state(request.at ?? store.publishedRevision, call))
+      case 'revision':
+        return request.time === undefined ? store.owner.revision : stateAt(store, new Date(request.time)).revision
+      case 'lease':
+        return this.#lease(request)
+      case 'stats':
+        return this.#stats()
+      case 'watch':
+        return this.#watches.open(request.id, request.range, request.after)
+      case 'poll':
+        return this.#watches.poll(request.id)
+      case 'unwatch':
+        return this.#watches.close(request.id)
+    }
+  }
+
+  tick(): void {
+    this.#watches.closeIdle()
+  }
+
+  stop(): void {
+    this.#watches.closeAll()
+  }
+
+  #state(revision: number | undefined, { consistency }: Call): At {
+    if (revision !== undefined) return stateAt(this.#shard.store, revision).revision
+    return consistency === 'strong' ? latest : published
+  }
+
+  #write(write: Write): WriteResult {
+    const shard = this.#shard
+    const { onCommit } = this.#options
+    const { result, changes } = applyWrite(shard.store.owner, write)
+    if (onCommit !== undefined && changes.length > 0) {
+      shard
+        .commit()
+        .then(() => onCommit(shard.id, changes.flatMap(eventsOf)))
+        .catch((error: unknown) => shard.reportError(error))
+    }
+    return result
+  }
+
+  #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] {
+    let bytes = 0
+    return requests.map((request) => {
+      try {
+        if (request.kind === 'write') return { value: this.#write(request) }
+        if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
+        const value = getEntry(this.#shard.store.owner, request.key, this.#state(request.at, call))
+        bytes += value?.size ?? 0
+        return { value }
+      } catch (error) {
+        if (!(error instanceof OrbitError)) throw error
+        return { error: toPlainError(error) }
+      }
+    })
+  }
+
+  /** Every action is idempotent, so a caller can repeat one that reached only some shards. */
+  #lease(request: LeaseRequest): unknown {
+    const { leases } = this.#shard.store
+    const { id } = request
+    switch (request.action) {
+      case 'grant':
+        return leases.ttl(id) === request.ttl ? id : leases.grant(request.ttl, { id })
+      case 'keepAlive':
+        return leases.keepAlive(id)
+      case 'revoke':
+        return leases.ttl(id) === undefined ? undefined : leases.revoke(id)
+      case 'timeLeft':
+        return leases.timeLeft(id)
+      case 'keys':
+        return leases.ttl(id) === undefined ? [] : leases.keys(id)
+    }
+  }
+
+  #stats(): ShardStats {
+    const { id, store } = this.#shard
+    const { oldestRevision, backend, diskBytes, indexBytes, watchesOpen, leasesHeld } = store.stats()
+    return {
+      shard: id,
+      keys: store.owner.count(dataKeyspace),
+      revision: store.publishedRevision,
+      oldestRevision,
+      backend,
+      diskBytes,
+      indexBytes,
+      watches: watchesOpen,
+      leases: leasesHeld,
+    }
+  }
+}
+
+function keysOf(request: KvRequest): Uint8Array[] {
+  if (request.kind === 'get') return [request.key]
+  if (request.kind === 'write') return request.mutations.map(({ key }) => key)
+  return request.kind === 'batch' ? request.requests.flatMap(keysOf) : []
+}
+
+function eventsOf({ kind, key, expiresAt }: Change): KeyEvent[] {
+  const event: KeyEvent = { name: kind === 'put' ? 'set' : 'del', key }
+  return expiresAt === 0 ? [event] : [event, { name: 'expire', key }]
+}

@@ -1,0 +1,92 @@
+/** The open watches of one shard, read by long polling. A watch that nobody polls is closed. */
+
+import { second } from '@orbitkv/base'
+import type { Shard } from '@orbitkv/shard'
+import type { WatchChange, Watcher } from '@orbitkv/store'
+import { kvErrors } from './errors.ts'
+import { type Change, type ChangePage, dataKeyspace, type KeyRange, replyBytesMax } from './messages.ts'
+import { noBytes, typeOfTag } from './reads.ts'
+
+const watchesMax = 10_000
+const pageChangesMax = 1000
+/** An idle poll returns after this long, which advances the cursor and shows that the leader is alive. */
+const progressMs = 3 * second
+const idleMsMax = 60 * second
+
+interface OpenWatch {
+  readonly watcher: Watcher
+  polledAtMs: number
+  wake?: () => void
+}
+
+export class WatchTable {
+  readonly #shard: Shard
+  readonly #watches = new Map<string, OpenWatch>()
+
+  constructor(shard: Shard) {
+    this.#shard = shard
+  }
+
+  /** Returns the revision after which changes are delivered. */
+  open(id: string, range: KeyRange, after: number = this.#shard.store.publishedRevision): number {
+    const { store, clock } = this.#shard
+    this.close(id)
+    if (this.#watches.size >= watchesMax) throw kvErrors.too_many_watches({ max: watchesMax })
+    // A cursor from another store would silently skip changes.
+    if (after > store.owner.revision) throw kvErrors.bad_token({ name: 'cursor' })
+    const wake = (): void => this.#watches.get(id)?.wake?.()
+    const watcher = store.watcher(dataKeyspace, { range, from: after + 1, progress: progressMs }, wake)
+    this.#watches.set(id, { watcher, polledAtMs: clock.monotonic() })
+    return after
+  }
+
+  async poll(id: string): Promise<ChangePage> {
+    for (;;) {
+      const watch = this.#watches.get(id)
+      if (watch === undefined || watch.watcher.isEnded) {
+        throw kvErrors.watch_interrupted({ reason: 'its shard closed it' })
+      }
+      watch.polledAtMs = this.#shard.clock.monotonic()
+      const page = takePage(watch.watcher)
+      if (page !== undefined) return page
+      await new Promise<void>((resolve) => {
+        watch.wake = resolve
+      })
+    }
+  }
+
+  close(id: string): void {
+    const watch = this.#watches.get(id)
+    this.#watches.delete(id)
+    watch?.watcher.close()
+    watch?.wake?.()
+  }
+
+  closeIdle(): void {
+    const nowMs = this.#shard.clock.monotonic()
+    for (const [id, { polledAtMs }] of this.#watches) if (nowMs - polledAtMs > idleMsMax) this.close(id)
+  }
+
+  closeAll(): void {
+    for (const id of this.#watches.keys()) this.close(id)
+  }
+}
+
+function takePage(watcher: Watcher): ChangePage | undefined {
+  let event = watcher.take()
+  if (event === undefined) return undefined
+  const changes: Change[] = []
+  for (let bytes = 0; event !== undefined; event = watcher.take()) {
+    if (event.kind === 'progress') continue
+    changes.push(toChange(event))
+    bytes += event.key.length + (event.value?.length ?? 0)
+    if (changes.length === pageChangesMax || bytes >= replyBytesMax) break
+  }
+  return { changes, revision: watcher.resumeFrom - 1 }
+}
+
+function toChange(event: WatchChange): Change {
+  const { kind, key, revision, time, last } = event
+  if (kind !== 'put') return { kind, key, revision, time, last }
+  return { kind, key, revision, time, last, type: typeOfTag(event.tag), value: event.tag === 0 ? event.value : noBytes }
+}

@@ -1,0 +1,97 @@
+/**
+ * A watch over all shards of a key range.
+ *
+ * Invariants: the changes of a shard arrive in order and without gaps; those of one revision are adjacent; a cursor never
+ * points into the middle of a revision. Any failure ends the watch, and its consumer resumes from the last cursor.
+ */
+
+import type { Router } from '@orbitkv/routing'
+import { kvErrors } from './errors.ts'
+import { type Change, type ChangePage, type KeyRange, type KvRequest, serviceName } from './messages.ts'
+import { formatPosition, type Position, revisionOfShard } from './position.ts'
+import { shardsOfRange } from './ranges.ts'
+
+export interface WatchOptions {
+  /** Unique in the cluster. */
+  readonly id: string
+  readonly range: KeyRange
+  /** Default: now. */
+  readonly after: Position | undefined
+  readonly signal: AbortSignal
+}
+
+/** Without a change it reports progress, as the first one always does. */
+export interface WatchStep {
+  readonly change?: Change
+  readonly cursor?: string
+}
+
+export async function* watchRange(router: Router, options: WatchOptions): AsyncGenerator<WatchStep> {
+  const { id, range, after, signal } = options
+  const { slots } = router
+  const shards = shardsOfRange(slots, range)
+  const revisions = new Map<number, number>()
+  // A poll consumes its changes, so a repeated one would leave a gap.
+  const call = async <Value>(shard: number, request: KvRequest): Promise<Value> =>
+    (await router.call<Value>(shard, serviceName, request, { idempotent: request.kind !== 'poll' })).value
+  const open = async (shard: number): Promise<void> => {
+    const revision = after && revisionOfShard(after, slots, shard)
+    if (after !== undefined && revision === undefined) throw kvErrors.bad_token({ name: 'cursor' })
+    revisions.set(shard, await call(shard, { kind: 'watch', id, range, after: revision }))
+  }
+  const advance = (shard: number, revision: number): string => formatPosition(slots, revisions.set(shard, revision))
+  const polls = new Polls((shard) => call(shard, { kind: 'poll', id }), signal)
+  try {
+    await Promise.all(shards.map(open))
+    yield { cursor: formatPosition(slots, revisions) }
+    for (const shard of shards) polls.start(shard)
+    for (let unfinishedShard: number | undefined; ; ) {
+      const { shard, changes, revision } = await polls.next(unfinishedShard)
+      if (router.slots.version !== slots.version) throw kvErrors.watch_interrupted({ reason: 'slots have moved' })
+      polls.start(shard)
+      for (const change of changes) yield change.last ? { change, cursor: advance(shard, change.revision) } : { change }
+      if (changes.length === 0) yield { cursor: advance(shard, revision) }
+      unfinishedShard = changes.at(-1)?.last === false ? shard : undefined
+    }
+  } finally {
+    // A shard that cannot be reached closes the watch itself once it is idle.
+    void Promise.allSettled(shards.map((shard) => call(shard, { kind: 'unwatch', id })))
+  }
+}
+
+/** At most one poll per shard, handed out in the order of completion. */
+class Polls {
+  readonly #poll: (shard: number) => Promise<ChangePage>
+  readonly #signal: AbortSignal
+  readonly #completed = new Map<number, Promise<ChangePage>>()
+  #wake: (() => void) | undefined
+
+  constructor(poll: (shard: number) => Promise<ChangePage>, signal: AbortSignal) {
+    this.#poll = poll
+    this.#signal = signal
+    signal.addEventListener('abort', () => this.#wake?.(), { once: true })
+  }
+
+  start(shard: number): void {
+    const page = this.#poll(shard)
+    const complete = (): void => {
+      this.#completed.set(shard, page)
+      this.#wake?.()
+    }
+    page.then(complete, complete)
+  }
+
+  async next(onlyShard: number | undefined): Promise<ChangePage & { shard: number }> {
+    for (;;) {
+      this.#signal.throwIfAborted()
+      for (const [shard, page] of this.#completed) {
+        if (onlyShard !== undefined && shard !== onlyShard) continue
+        this.#completed.delete(shard)
+        return { shard, ...(await page) }
+      }
+      await new Promise<void>((resolve) => {
+        this.#wake = resolve
+      })
+    }
+  }
+}
