@@ -52,7 +52,7 @@ export async function startNodeMetrics(options: NodeMetricsOptions): Promise<Met
   }
 }
 
-function machineFacts(folder: string | undefined): MachineFacts {
+export function machineFacts(folder: string | undefined): MachineFacts {
   let storageFreeBytes = 0
   if (folder !== undefined) {
     const { bavail, bsize } = statfsSync(folder)

@@ -12,6 +12,7 @@ import { type ClientCertificates, type Clock, createTlsNetwork, type Timer, type
 import type { Configuration } from '../config/load.ts'
 import { cliErrors } from '../errors.ts'
 import { readPem } from '../targets/credentials.ts'
+import type { WorkerContext } from './component.ts'
 import type { Logger } from './log.ts'
 
 /** How often the files are looked at. */
@@ -33,8 +34,18 @@ export interface TlsPort {
 
 /** Undefined where none is configured. Errors: `cli.tls_file`, `network.tls_unusable`. */
 export function openTlsPort(config: Configuration, clock: Clock, logger: Logger): TlsPort | undefined {
+  return config.number('redis.tls_port') === 0 ? undefined : loadCertificates(config, clock, logger)
+}
+
+/** The worker's TLS network, which Redis and HTTP share so that new certificates reach both. Use through `worker.shared`. */
+export function sharedTls(worker: WorkerContext): TlsDoor {
+  const { door, stop } = loadCertificates(worker.config, worker.clock, worker.logger)
+  worker.onStop(stop)
+  return door
+}
+
+function loadCertificates(config: Configuration, clock: Clock, logger: Logger): TlsPort {
   const port = config.number('redis.tls_port')
-  if (port === 0) return undefined
   let settings: Settings = {
     'tls-cert-file': config.text('redis.tls_cert_file'),
     'tls-key-file': config.text('redis.tls_key_file'),

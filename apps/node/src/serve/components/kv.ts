@@ -1,0 +1,9 @@
+/** The key-value service. It runs without an HTTP port too, since other nodes call the shards that this one hosts. */
+
+import { kvService } from '@orbitkv/kv'
+import type { Component, WorkerContext } from '../component.ts'
+
+export function start({ host }: WorkerContext): Component {
+  host.register(kvService())
+  return {}
+}

@@ -1,0 +1,62 @@
+/** The metrics of the HTTP API, and those of the whole node for `/v1/stats`. */
+
+import { Durations, type Family, histogramOf, mergeFamilies } from '@orbitkv/metrics'
+import type { WorkerContext } from './component.ts'
+import { machineFacts } from './metrics.ts'
+
+export class HttpMetrics {
+  readonly #byRoute = new Map<string, { durations: Durations; countByStatus: Map<number, number> }>()
+
+  record(route: string, status: number, durationMs: number): void {
+    let totals = this.#byRoute.get(route)
+    if (totals === undefined) {
+      totals = { durations: new Durations(), countByStatus: new Map() }
+      this.#byRoute.set(route, totals)
+    }
+    totals.durations.add(durationMs * 1000)
+    totals.countByStatus.set(status, (totals.countByStatus.get(status) ?? 0) + 1)
+  }
+
+  families(connections: number): Family[] {
+    const routes = [...this.#byRoute]
+    return [
+      {
+        name: 'orbit_http_connections',
+        type: 'gauge',
+        help: 'Open HTTP connections.',
+        samples: [{ value: connections }],
+      },
+      {
+        name: 'orbit_http_requests_total',
+        type: 'counter',
+        help: 'HTTP requests by route and status.',
+        samples: routes.flatMap(([route, { countByStatus }]) =>
+          Array.from(countByStatus, ([status, value]) => ({ labels: { route, status: String(status) }, value })),
+        ),
+      },
+      {
+        name: 'orbit_http_request_duration_seconds',
+        type: 'histogram',
+        help: 'Time from the headers of a request to those of its reply.',
+        samples: routes.flatMap(([route, { durations }]) => histogramOf(durations, { route })),
+      },
+    ]
+  }
+}
+
+/** Returns a function that merges the metrics of all workers. It reaches each worker through one of its shards. */
+export function nodeMetricsCollector(worker: WorkerContext): () => Promise<Family[]> {
+  const { config, host, layout, router } = worker
+  const isInMemory = config.text('persistence.backend') === 'memory'
+  const directory = isInMemory ? undefined : config.text('persistence.mmap.data_dir')
+  const collectOwn = (): Promise<Family[]> => worker.metrics(machineFacts(directory))
+  if (worker.workerCount === 1) return collectOwn
+  const name = 'worker-metrics'
+  host.register({ name, start: () => ({ call: collectOwn }) })
+  return async () => {
+    const calls = layout.shardsByWorker.map(([shard]) =>
+      router.call<Family[]>(shard!, name, undefined, { consistency: 'eventual' }),
+    )
+    return mergeFamilies((await Promise.all(calls)).map(({ value }) => value))
+  }
+}

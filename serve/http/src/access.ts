@@ -1,0 +1,136 @@
+/**
+ * Authenticates requests and checks their permissions against the users that Redis has.
+ *
+ * A browser sends requests for any page that it shows. Hence other origins are always refused, and a passwordless server
+ * also refuses foreign Host names, which DNS rebinding would make look like its own origin.
+ */
+
+import type { IncomingMessage } from 'node:http'
+import { type AccessRegistry, bytesOf, type DenialReason, defaultUserName, textOf, type User } from '@orbitkv/access'
+import type { Clock } from '@orbitkv/runtime'
+import { httpErrors } from './errors.ts'
+
+/** The state that all protocols of a worker share. */
+export type SharedAccess = Pick<AccessRegistry, 'users' | 'guard' | 'rates' | 'denials'>
+
+const loggedCharsMax = 128
+
+export function isLoopback(host: string): boolean {
+  return /^(localhost|(::ffff:)?127(\.\d{1,3}){3}|::1)$/i.test(host)
+}
+
+export function isLocalRequest({ headers, socket }: IncomingMessage): boolean {
+  const isLocalName = /^(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?$/i.test(headers.host ?? '')
+  return isLocalName && isLoopback(socket.remoteAddress ?? '')
+}
+
+export function refuseCrossOrigin({ headers }: IncomingMessage): void {
+  const { origin, host, 'sec-fetch-site': site } = headers
+  const isForeignSite = site !== undefined && site !== 'same-origin' && site !== 'none'
+  const isForeignOrigin = origin !== undefined && origin !== `http://${host}` && origin !== `https://${host}`
+  // Behind a proxy that rewrites Host, only the browser can tell that the origin is the same.
+  if (isForeignSite || (isForeignOrigin && site !== 'same-origin')) throw httpErrors.cross_origin()
+}
+
+/** The authenticated sender of a request. Checks use the user's current rules, so a stream can repeat them. */
+export class Caller {
+  readonly user: User
+  readonly #access: SharedAccess
+  readonly #clock: Clock
+  readonly #address: string
+
+  /** Throws `http.unauthorized`, or `http.rate_limited` after too many wrong passwords. */
+  constructor(access: SharedAccess, clock: Clock, { headers, socket }: IncomingMessage) {
+    this.#access = access
+    this.#clock = clock
+    this.#address = socket.remoteAddress ?? ''
+    this.user = headers.authorization === undefined ? this.#anonymous() : this.#logIn(headers.authorization)
+  }
+
+  /** Throws `http.forbidden` unless the user may run a command of the ACL catalogue, on this key if one is given. */
+  require(name: string, key?: Uint8Array, use: 'read' | 'write' = 'read'): void {
+    const command = this.#commandNumber(name)
+    if (this.user.allowsAlways(command)) return
+    const isRead = use === 'read'
+    const keys = key === undefined ? [] : [{ bytes: key, start: 0, end: key.length, isRead, isWritten: !isRead }]
+    const denial = this.user.denies({
+      command,
+      firstArgument: () => undefined,
+      keys,
+      keyCount: keys.length,
+      channels: [],
+      channelCount: 0,
+      touchesUnknownKeys: false,
+    })
+    if (denial === undefined) return
+    if (denial.object === undefined) this.#deny('command', name, `the command ${name}`)
+    this.#deny('key', textOf(denial.object), `${name} on this key`)
+  }
+
+  /** As `require`, for reading every key that starts with the prefix. */
+  requirePrefix(name: string, prefix: Uint8Array): void {
+    this.require(name)
+    if (this.user.allowsPrefix(this.#commandNumber(name), prefix)) return
+    this.#deny('key', `${textOf(prefix)}*`, 'some keys of this range; use a prefix that its key patterns cover')
+  }
+
+  /** Counts one operation against the rate limits. Throws `http.rate_limited`. */
+  admit(): void {
+    const { rates } = this.#access
+    const denial = rates.isOn ? rates.admit(this.user.name, this.#address, this.#clock.now()) : undefined
+    if (denial === undefined) return
+    throw httpErrors.rate_limited({ what: `${denial.what} from this ${denial.metered}`, waitMs: denial.waitMs })
+  }
+
+  countBytes(bytes: number): void {
+    const { rates } = this.#access
+    if (rates.isOn) rates.count(this.user.name, this.#address, bytes, this.#clock.now())
+  }
+
+  #commandNumber(name: string): number {
+    return this.#access.users.catalogue.numberOf(name) ?? this.#deny('command', name, `the command ${name}`)
+  }
+
+  #anonymous(): User {
+    const user = this.#access.users.default
+    if (user.isEnabled && user.isOpen) return user
+    throw httpErrors.unauthorized({ problem: 'this server requires a user and password' })
+  }
+
+  #logIn(authorization: string): User {
+    const { users, guard } = this.#access
+    const { name, password } = parseCredentials(authorization)
+    const nowMs = this.#clock.now()
+    const waitMs = guard.waitMs(this.#address, name, nowMs)
+    if (waitMs > 0) throw httpErrors.rate_limited({ what: 'wrong passwords', waitMs })
+    const user = users.authenticate(name, bytesOf(password))
+    if (user === undefined) {
+      guard.failed(this.#address, name, nowMs)
+      this.#log('auth', 'AUTH', name)
+      throw httpErrors.unauthorized({ problem: 'wrong user or password, or the user is disabled' })
+    }
+    guard.succeeded(this.#address, name)
+    return user
+  }
+
+  #deny(reason: DenialReason, object: string, what: string): never {
+    this.#log(reason, object, this.user.name)
+    throw httpErrors.forbidden({ user: this.user.name, what })
+  }
+
+  #log(reason: DenialReason, object: string, user: string): void {
+    const client = `protocol=http addr=${this.#address}`
+    const names = { object: object.slice(0, loggedCharsMax), user: user.slice(0, loggedCharsMax) }
+    this.#access.denials.add({ reason, context: 'toplevel', client, ...names }, this.#clock.now())
+  }
+}
+
+/** Both parts have one character per byte, as the user registry expects. */
+function parseCredentials(authorization: string): { name: string; password: string } {
+  const [, scheme = '', token = ''] = /^(basic|bearer) +(\S.*)$/i.exec(authorization) ?? []
+  if (scheme.toLowerCase() === 'bearer') return { name: defaultUserName, password: token }
+  const pair = Buffer.from(token, 'base64').toString('latin1')
+  const colon = pair.indexOf(':')
+  if (colon < 0) throw httpErrors.unauthorized({ problem: 'expected Basic or Bearer credentials' })
+  return { name: pair.slice(0, colon) || defaultUserName, password: pair.slice(colon + 1) }
+}

@@ -1,0 +1,62 @@
+/** A runtime connection as the duplex stream that node:http parses. Used by listener.ts only. */
+
+import { Duplex } from 'node:stream'
+import type { Connection } from '@orbitkv/runtime'
+
+type Done = (error?: Error | null) => void
+
+export class ConnectionSocket extends Duplex {
+  readonly remoteAddress: string
+  readonly #connection: Connection
+  #onDrain: Done | undefined
+  #isPaused = false
+
+  constructor(connection: Connection) {
+    super()
+    this.#connection = connection
+    this.remoteAddress = connection.remote.host
+    connection.onData = (bytes, start, end) => {
+      // The connection reuses its buffer.
+      if (this.push(Buffer.from(bytes.subarray(start, end)))) return
+      this.#isPaused = true
+      connection.pause()
+    }
+    connection.onDrain = () => {
+      const done = this.#onDrain
+      this.#onDrain = undefined
+      done?.()
+    }
+    connection.onEnd = () => this.push(null)
+    connection.onClose = () => this.destroy()
+  }
+
+  /** Bytes that the peer has not taken yet. */
+  get pendingBytes(): number {
+    return this.#connection.pendingBytes
+  }
+
+  override _read(): void {
+    if (!this.#isPaused) return
+    this.#isPaused = false
+    this.#connection.resume()
+  }
+
+  override _write(chunk: Buffer, _encoding: string, done: Done): void {
+    if (chunk.length === 0 || this.#connection.send(chunk, 0, chunk.length)) done()
+    else this.#onDrain = done
+  }
+
+  override _writev(chunks: { chunk: Buffer }[], done: Done): void {
+    this._write(Buffer.concat(chunks.map(({ chunk }) => chunk)), 'buffer', done)
+  }
+
+  override _final(done: Done): void {
+    this.#connection.end()
+    done()
+  }
+
+  override _destroy(error: Error | null, done: Done): void {
+    this.#connection.destroy()
+    done(error)
+  }
+}

@@ -1,0 +1,111 @@
+/** Reads and validates the URL and body of a request. Every failure is a coded error that names the field. */
+
+import { isUtf8 } from 'node:buffer'
+import type { IncomingMessage } from 'node:http'
+import { MiB } from '@orbitkv/base'
+import * as v from 'valibot'
+import { httpErrors } from './errors.ts'
+
+/** Of all bodies that a worker is receiving at once. */
+const receivingBytesMax = 256 * MiB
+const jsonDepthMax = 64
+const jsonValuesMax = 200_000
+const problemCharsMax = 300
+
+/** Decodes to bytes, since keys need not be UTF-8. */
+export function percentDecode(text: string): Buffer {
+  if (!text.includes('%')) return Buffer.from(text, 'latin1')
+  const decoded = text.replace(/%([0-9a-f]{2})?/gi, (_, hex: string | undefined) => {
+    if (hex === undefined) throw httpErrors.bad_request({ problem: '% in a URL needs two hexadecimal digits' })
+    return String.fromCharCode(Number.parseInt(hex, 16))
+  })
+  return Buffer.from(decoded, 'latin1')
+}
+
+/** A value that is not UTF-8 becomes `{ base64 }`, as in a JSON body. */
+export function parseQuery(text: string): Record<string, unknown> {
+  const query: Record<string, unknown> = Object.create(null)
+  for (const pair of text.replaceAll('+', ' ').split('&')) {
+    if (pair === '') continue
+    const [name = ''] = pair.split('=', 1)
+    if (name in query) throw httpErrors.bad_request({ problem: `query.${name} is given twice` })
+    const value = percentDecode(pair.slice(name.length + 1))
+    query[name] = isUtf8(value) ? value.toString() : { base64: value.toString('base64') }
+  }
+  return query
+}
+
+export function validate<Output>(schema: v.GenericSchema<unknown, Output>, input: unknown, name: string): Output {
+  const result = v.safeParse(schema, input, { abortEarly: true })
+  if (result.success) return result.output
+  const [issue] = result.issues
+  const path = [name, ...(issue.path?.map(({ key }) => key) ?? [])].join('.')
+  let problem = `${path}: ${issue.message}`
+  if (issue.expected === 'never') problem = `${path} is not a known field`
+  else if (issue.input === undefined) problem = `${path} is required`
+  throw httpErrors.bad_request({ problem: problem.slice(0, problemCharsMax) })
+}
+
+export function parseJson(body: Buffer): unknown {
+  if (!isUtf8(body)) throw httpErrors.bad_request({ problem: 'the body is not UTF-8' })
+  limitJsonStructure(body)
+  try {
+    return body.length === 0 ? {} : JSON.parse(body.toString())
+  } catch (error) {
+    throw httpErrors.bad_request({ problem: `the body is not JSON: ${(error as Error).message}` })
+  }
+}
+
+const [quote, backslash, comma, openArray, closeArray, openObject, closeObject] = Buffer.from('"\\,[]{}')
+
+/** JSON.parse would block the worker for seconds on a body of millions of tiny or nested values. */
+function limitJsonStructure(body: Buffer): void {
+  let depth = 0
+  let values = 0
+  for (let i = 0; i < body.length; i++) {
+    const byte = body[i]
+    if (byte === quote) {
+      for (i++; i < body.length && body[i] !== quote; i++) if (body[i] === backslash) i++
+    } else if (byte === closeArray || byte === closeObject) depth--
+    else if (byte === comma || byte === openArray || byte === openObject) {
+      if (byte !== comma) depth++
+      if (depth > jsonDepthMax) throw httpErrors.body_too_large({ max: jsonDepthMax, unit: 'levels of nesting' })
+      if (++values > jsonValuesMax) throw httpErrors.body_too_large({ max: jsonValuesMax, unit: 'JSON values' })
+    }
+  }
+}
+
+export class BodyReader {
+  readonly #bodyBytesMax: number
+  #receivingBytes = 0
+
+  constructor(bodyBytesMax: number) {
+    this.#bodyBytesMax = bodyBytesMax
+  }
+
+  async read(request: IncomingMessage): Promise<Buffer> {
+    const { 'content-encoding': encoding = 'identity', 'content-length': length = 0 } = request.headers
+    if (encoding !== 'identity') throw httpErrors.unsupported_encoding()
+    this.#checkSize(Number(length))
+    const chunks: Buffer[] = []
+    let bytes = 0
+    try {
+      for await (const chunk of request.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+        bytes += chunk.length
+        this.#receivingBytes += chunk.length
+        this.#checkSize(bytes)
+        chunks.push(chunk)
+      }
+      return Buffer.concat(chunks, bytes)
+    } catch (error) {
+      throw request.destroyed ? httpErrors.bad_request({ problem: 'the body is incomplete' }, error) : error
+    } finally {
+      this.#receivingBytes -= bytes
+    }
+  }
+
+  #checkSize(bytes: number): void {
+    if (bytes > this.#bodyBytesMax) throw httpErrors.body_too_large({ max: this.#bodyBytesMax, unit: 'bytes' })
+    if (this.#receivingBytes > receivingBytesMax) throw httpErrors.unavailable({ reason: 'too many large uploads' })
+  }
+}

@@ -1,0 +1,144 @@
+/**
+ * Runs node:http on a runtime network. HTTP thereby shares the TLS implementation and its certificate reloading with Redis,
+ * and runs in simulation. Node's own timeouts need its own sockets and the real clock, so they are enforced here.
+ *
+ * Invariant: a connection that waits for its peer, to send a request or to take a reply, is closed after a bounded time.
+ */
+
+import { createServer, type RequestListener, type ServerResponse, STATUS_CODES } from 'node:http'
+import type { Duplex } from 'node:stream'
+import { hasCode, type OrbitError, second } from '@orbitkv/base'
+import type { Address, Clock, Connection, Network } from '@orbitkv/runtime'
+import { ConnectionSocket } from './connection-socket.ts'
+import { errorBody, httpErrors } from './errors.ts'
+
+export interface ListenerOptions {
+  readonly network: Network
+  readonly clock: Clock
+  readonly address: Address
+  /** Whether other workers listen on the same port. */
+  readonly isShared?: boolean
+  readonly connectionsMax: number
+  readonly headerBytesMax: number
+  /** The longest wait for a request's headers, for its body, or for the peer to read more of a reply. */
+  readonly requestMsMax: number
+}
+
+export interface HttpListener {
+  readonly address: Address
+  readonly connections: number
+  /** Stops accepting, and gives the requests in progress this long to finish. */
+  close(graceMs?: number): Promise<void>
+}
+
+const drainPollMs = 10
+
+/** Fails with `network.address_in_use` or `network.address_refused`. */
+export async function listenHttp(options: ListenerOptions, handle: RequestListener): Promise<HttpListener> {
+  const { network, clock, headerBytesMax, requestMsMax, isShared = false } = options
+  const peers = new Map<Duplex, Peer>()
+  const server = createServer({ maxHeaderSize: headerBytesMax, requireHostHeader: false }, (request, response) => {
+    peers.get(request.socket)?.begin(response)
+    handle(request, response)
+  })
+  server.keepAliveTimeout = 0
+  // Otherwise a peer that shuts down its sending side after the request would get no reply.
+  Object.assign(server, { httpAllowHalfOpen: true })
+  server.on('clientError', (error, socket) => {
+    const refusal = hasCode(error, 'HPE_HEADER_OVERFLOW')
+      ? httpErrors.headers_too_large({ max: headerBytesMax })
+      : httpErrors.bad_request({ problem: error.message })
+    peers.get(socket)?.refuse(refusal)
+  })
+
+  const accept = (connection: Connection): void => {
+    if (peers.size >= options.connectionsMax) {
+      connection.destroy()
+      return
+    }
+    const socket = new ConnectionSocket(connection)
+    peers.set(socket, new Peer(socket))
+    socket.on('close', () => peers.delete(socket))
+    server.emit('connection', socket)
+  }
+  const listener = await network.listen(options.address, accept, { isShared })
+
+  const sweepMs = Math.min(second, requestMsMax / 4)
+  const sweep = (): void => {
+    for (const peer of peers.values()) peer.age(sweepMs, requestMsMax)
+    timer = clock.after(sweepMs, sweep)
+  }
+  let timer = clock.after(sweepMs, sweep)
+
+  const close = async (graceMs: number): Promise<void> => {
+    await listener.close()
+    for (const endMs = clock.monotonic() + graceMs; clock.monotonic() < endMs; await clock.sleep(drainPollMs)) {
+      for (const [socket, peer] of peers) if (peer.isIdle) socket.destroy()
+      if (peers.size === 0) break
+    }
+    timer.cancel()
+    for (const socket of peers.keys()) socket.destroy()
+  }
+  let closing: Promise<void> | undefined
+  return {
+    address: listener.address,
+    get connections() {
+      return peers.size
+    },
+    close: (graceMs = 0) => (closing ??= close(graceMs)),
+  }
+}
+
+/** Tracks how long one connection has kept the server waiting. */
+class Peer {
+  readonly #socket: ConnectionSocket
+  #response: ServerResponse | undefined
+  #waitedMs = 0
+  #pendingBytes = 0
+  #hasPartialHeaders = false
+
+  constructor(socket: ConnectionSocket) {
+    this.#socket = socket
+    socket.on('data', () => {
+      this.#hasPartialHeaders = this.#response?.req.complete !== false
+    })
+  }
+
+  get isIdle(): boolean {
+    return this.#response?.writableEnded !== false && this.#socket.writableLength === 0
+  }
+
+  begin(response: ServerResponse): void {
+    this.#response = response
+    this.#waitedMs = 0
+    this.#hasPartialHeaders = false
+  }
+
+  age(elapsedMs: number, waitMsMax: number): void {
+    const { pendingBytes, writableEnded } = this.#socket
+    const isReceiving = this.#hasPartialHeaders || this.#response?.req.complete === false
+    const isWaiting = pendingBytes > 0 ? pendingBytes === this.#pendingBytes : isReceiving || this.isIdle
+    this.#pendingBytes = pendingBytes
+    this.#waitedMs = isWaiting ? this.#waitedMs + elapsedMs : 0
+    if (this.#waitedMs < waitMsMax) return
+    if (isReceiving && !writableEnded) this.refuse(httpErrors.request_timeout())
+    else this.#socket.destroy()
+  }
+
+  /** Ends the connection, with an error reply unless the peer could mistake it for that of an earlier request. */
+  refuse(error: OrbitError): void {
+    const response = this.#response
+    if (this.#socket.writableEnded) return
+    const canReply = response?.req.complete === false ? !response.headersSent : this.isIdle
+    if (!canReply) {
+      this.#socket.destroy()
+      return
+    }
+    const body = errorBody(error)
+    const text = JSON.stringify({ error: body })
+    const head = `HTTP/1.1 ${body.status} ${STATUS_CODES[body.status]}\r\nconnection: close\r\ncontent-type: application/json`
+    // The rest of the request may still arrive, and must not run.
+    this.#socket.removeAllListeners('data')
+    this.#socket.end(`${head}\r\ncontent-length: ${Buffer.byteLength(text)}\r\n\r\n${text}`)
+  }
+}

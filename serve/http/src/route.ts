@@ -1,0 +1,65 @@
+/**
+ * The extension point of the HTTP API. A route declares its input and output once; the server authenticates, rate-limits,
+ * validates, maps errors and documents it. The handler checks permissions through `request.caller`.
+ */
+
+import type { IncomingHttpHeaders } from 'node:http'
+import * as v from 'valibot'
+import type { Caller } from './access.ts'
+import type { Statuses } from './errors.ts'
+
+export interface ApiRequest<Query = unknown, Body = unknown> {
+  readonly caller: Caller
+  readonly headers: IncomingHttpHeaders
+  readonly query: Query
+  readonly body: Body
+  /** Sent with the reply, also if the handler throws. Names are lower case. */
+  readonly replyHeaders: Record<string, string>
+  /** The percent-decoded bytes of a path parameter. */
+  param(name: string): Buffer
+}
+
+export interface ServerEvent {
+  readonly event: string
+  /** Comes back in `Last-Event-ID` when the client reconnects. Printable ASCII. */
+  readonly id?: string | undefined
+  readonly data: unknown
+}
+
+/** The reply's status waits for the first event. The source must end soon after the signal is aborted. */
+export type EventSource = (signal: AbortSignal) => AsyncIterable<ServerEvent>
+
+export type ApiReply<Json = unknown> =
+  | { readonly json: Json; readonly status?: number }
+  | { readonly bytes: Uint8Array | null; readonly status?: number }
+  | { readonly events: EventSource }
+
+export interface Route<Query = unknown, Body = unknown, Json = unknown> {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  /** `{name}` is one segment; a final `{name+}` is the rest of the path. */
+  readonly path: string
+  /** The OpenAPI operation id, and the label in metrics. */
+  readonly name: string
+  readonly summary: string
+  /** For probes and static files: no authentication, no origin check and no `caller`. */
+  readonly isPublic?: boolean
+  readonly query?: v.GenericSchema<unknown, Query>
+  /** A JSON schema, or `rawBody`. */
+  readonly body?: v.GenericSchema<unknown, Body>
+  readonly reply: v.GenericSchema<Json, unknown> | 'bytes' | 'events'
+  /** Descriptions of the request headers that it reads, by name. */
+  readonly headers?: Readonly<Record<string, string>>
+  /** For error codes of its own. */
+  readonly statuses?: Statuses
+  /** Further OpenAPI response objects, by status. */
+  readonly responses?: Readonly<Record<number, object>>
+  handle(request: ApiRequest<Query, Body>): ApiReply<NoInfer<Json>> | Promise<ApiReply<NoInfer<Json>>>
+}
+
+/** Infers the handler's types from the schemas. */
+export function route<Query, Body, Json>(definition: Route<Query, Body, Json>): Route {
+  return definition
+}
+
+/** The body as it was sent, whatever its content type. */
+export const rawBody: v.GenericSchema<unknown, Uint8Array> = v.instance(Uint8Array)

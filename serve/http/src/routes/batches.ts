@@ -1,0 +1,176 @@
+/** Several operations in one request: independent ones in a batch, atomic ones in a transaction. */
+
+import { OrbitError } from '@orbitkv/base'
+import { type Condition, type Get, kvErrors, type Mutation, type Outcome, toKeyRange, type Write } from '@orbitkv/kv'
+import { fromPlainError, type Router } from '@orbitkv/routing'
+import { storeErrors } from '@orbitkv/store'
+import * as v from 'valibot'
+import type { Caller } from '../access.ts'
+import { errorBody, httpErrors } from '../errors.ts'
+import { bytes, error, idempotencyKey, integer, ttlMsMax, writeQuery } from '../fields.ts'
+import { type Route, route } from '../route.ts'
+import {
+  boundFields,
+  type CallRequest,
+  entrySchema,
+  idempotencyHeader,
+  idempotencyOf,
+  requireRange,
+  revisionOfEtag,
+  sessionHeader,
+  snapshotQuery,
+  toJsonEntry,
+  withSession,
+} from './common.ts'
+
+const operationsMax = 10_000
+/** Range conditions are checked in one step, which blocks the shard. */
+const rangeKeysMax = 250_000
+
+const putFields = {
+  op: v.literal('put'),
+  key: bytes,
+  value: bytes,
+  ttl: v.optional(integer(1, ttlMsMax)),
+  lease: v.optional(integer(1)),
+}
+const deleteFields = { op: v.literal('delete'), key: bytes }
+const independentFields = { ifRevision: v.optional(integer()), idempotencyKey: v.optional(idempotencyKey) }
+
+const operationSchema = v.variant('op', [
+  v.strictObject({ op: v.literal('get'), key: bytes }),
+  v.strictObject({ ...putFields, ...independentFields }),
+  v.strictObject({ ...deleteFields, ...independentFields }),
+])
+const resultSchema = v.union([
+  v.object({ entry: v.nullable(entrySchema) }),
+  v.object({ revision: integer() }),
+  v.object({ deleted: v.boolean() }),
+  v.object({ error }),
+])
+const conditionSchema = v.union(
+  [
+    v.strictObject({ key: bytes, revision: integer() }),
+    v.strictObject({ key: bytes, etag: v.string() }),
+    v.strictObject({ key: bytes, exists: v.boolean() }),
+    v.strictObject({ key: bytes, value: bytes }),
+    v.strictObject({ range: v.strictObject(boundFields), count: integer(), revisionMax: integer() }),
+  ],
+  'expected key with one of revision, etag, exists or value; or range with count and revisionMax',
+)
+
+type Operation = v.InferOutput<typeof operationSchema>
+type Result = v.InferInput<typeof resultSchema>
+
+export function batchRoutes(router: Router): Route[] {
+  return [batchRoute(router), transactionRoute(router)]
+}
+
+function batchRoute(router: Router): Route {
+  return route({
+    method: 'POST',
+    path: '/v1/batch',
+    name: 'batch',
+    summary: 'Run independent reads and writes, each with its own result',
+    query: v.strictObject({ ...snapshotQuery, ...writeQuery }),
+    headers: { ...sessionHeader, ...idempotencyHeader },
+    body: v.strictObject({ operations: v.pipe(v.array(operationSchema), v.maxLength(operationsMax)) }),
+    reply: v.object({ results: v.array(resultSchema) }),
+    async handle(request) {
+      const { operations } = request.body
+      const results = new Array<Result>(operations.length)
+      const admitted = new Map<number, Get | Write>()
+      for (const [index, operation] of operations.entries()) {
+        try {
+          admitted.set(index, admit(request, operation, index))
+        } catch (refusal) {
+          if (!(refusal instanceof OrbitError)) throw refusal
+          results[index] = { error: errorBody(refusal) }
+        }
+      }
+      const outcomes = await withSession(router, request, (session) => session.batch([...admitted.values()]))
+      for (const [i, index] of [...admitted.keys()].entries()) {
+        results[index] = toResult(operations[index] as Operation, outcomes[i] as Outcome)
+      }
+      return { json: { results } }
+    },
+  })
+}
+
+function admit(request: CallRequest, operation: Operation, index: number): Get | Write {
+  const { caller, headers } = request
+  const { key } = operation
+  // The request itself counted as one operation.
+  if (index > 0) caller.admit()
+  if (operation.op === 'get') {
+    caller.require('get', key)
+    return { kind: 'get', key }
+  }
+  requireMutation(caller, operation)
+  const batchKey = headers['idempotency-key']
+  return {
+    kind: 'write',
+    conditions: operation.ifRevision === undefined ? [] : [{ key, revisionIn: [operation.ifRevision] }],
+    mutations: [operation],
+    idempotency: idempotencyOf(request, operation.idempotencyKey ?? (batchKey && `${batchKey} ${index}`)),
+  }
+}
+
+function toResult(operation: Operation, outcome: Outcome): Result {
+  if ('error' in outcome) return { error: errorBody(fromPlainError(outcome.error) as OrbitError) }
+  const { value } = outcome
+  if (value === undefined) return { entry: null }
+  if ('key' in value) return { entry: toJsonEntry(value) }
+  if (value.failedCondition >= 0 && operation.op !== 'get') {
+    return { error: errorBody(storeErrors.conflict({ found: value.revision, expected: operation.ifRevision })) }
+  }
+  return operation.op === 'put' ? { revision: value.revision } : { deleted: value.deleted > 0 }
+}
+
+function transactionRoute(router: Router): Route {
+  const mutationSchema = v.variant('op', [v.strictObject(putFields), v.strictObject(deleteFields)])
+  return route({
+    method: 'POST',
+    path: '/v1/txn',
+    name: 'transaction',
+    summary: 'Apply writes atomically if all conditions hold',
+    query: v.strictObject(writeQuery),
+    headers: idempotencyHeader,
+    body: v.strictObject({
+      conditions: v.optional(v.pipe(v.array(conditionSchema), v.maxLength(operationsMax)), []),
+      operations: v.pipe(v.array(mutationSchema), v.maxLength(operationsMax)),
+    }),
+    reply: v.object({ revision: integer(), deleted: integer() }),
+    async handle(request) {
+      const { caller, body } = request
+      const conditions = body.conditions.map((condition) => admitCondition(caller, condition))
+      if (conditions.reduce((sum, one) => sum + ('count' in one ? one.count : 0), 0) > rangeKeysMax) {
+        throw httpErrors.body_too_large({ max: rangeKeysMax, unit: 'keys in range conditions' })
+      }
+      for (const mutation of body.operations) requireMutation(caller, mutation)
+      const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
+        session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request) }),
+      )
+      if (failedCondition >= 0) throw kvErrors.condition_failed({ index: failedCondition, found: revision })
+      return { json: { revision, deleted } }
+    },
+  })
+}
+
+function requireMutation(caller: Caller, { op, key }: Mutation): void {
+  caller.require(op === 'put' ? 'set' : 'del', key, 'write')
+}
+
+/** A condition reveals data, so it needs the right to read. */
+function admitCondition(caller: Caller, condition: v.InferOutput<typeof conditionSchema>): Condition {
+  if ('range' in condition) {
+    const range = toKeyRange(condition.range)
+    requireRange(caller, 'orbit.range', range)
+    return { ...condition, range }
+  }
+  const { key } = condition
+  caller.require('get', key)
+  if ('value' in condition) return condition
+  if ('exists' in condition) return condition.exists ? { key, revisionNotIn: [0] } : { key, revisionIn: [0] }
+  return { key, revisionIn: ['etag' in condition ? revisionOfEtag(condition.etag) : condition.revision] }
+}

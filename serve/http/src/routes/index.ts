@@ -1,0 +1,15 @@
+/** The routes that every server has. */
+
+import type { Router } from '@orbitkv/routing'
+import type { HttpApi } from '../api.ts'
+import { batchRoutes } from './batches.ts'
+import { keyRoutes } from './keys.ts'
+import { leaseRoutes } from './leases.ts'
+import { rangeRoutes } from './ranges.ts'
+import { type ServerInfo, serverRoutes } from './server.ts'
+import { watchRoute } from './watch.ts'
+
+export function addStandardRoutes(api: HttpApi, router: Router, info: ServerInfo): void {
+  api.add(...keyRoutes(router), ...batchRoutes(router), ...rangeRoutes(router), ...leaseRoutes(router))
+  api.add(watchRoute(router), ...serverRoutes(router, info, api.routes))
+}

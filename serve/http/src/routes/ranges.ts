@@ -1,0 +1,99 @@
+/** Paged reads of key ranges and key histories, and snapshots. The server keeps no state between pages. */
+
+import { kvErrors, rangeAfter, toKeyRange } from '@orbitkv/kv'
+import type { Router } from '@orbitkv/routing'
+import * as v from 'valibot'
+import { callQuery, integer, queryFlag, queryInteger, readQuery } from '../fields.ts'
+import { type Route, route } from '../route.ts'
+import {
+  boundFields,
+  entrySchema,
+  requireRange,
+  sessionHeader,
+  snapshotQuery,
+  toJsonEntry,
+  withSession,
+} from './common.ts'
+
+const pageQuery = { limit: v.optional(queryInteger(1, 10_000), '100'), cursor: v.optional(v.string()) }
+/** The latest time that a Date can hold. */
+const timeMsMax = 8.64e15
+
+export function rangeRoutes(router: Router): Route[] {
+  return [rangeRoute(router), historyRoute(router), snapshotRoute(router)]
+}
+
+function rangeRoute(router: Router): Route {
+  const flag = v.optional(queryFlag, 'false')
+  return route({
+    method: 'GET',
+    path: '/v1/kv',
+    name: 'range',
+    summary: 'List entries in key order',
+    query: v.strictObject({ ...snapshotQuery, ...boundFields, ...pageQuery, reverse: flag, keysOnly: flag }),
+    headers: sessionHeader,
+    reply: v.object({ entries: v.array(entrySchema), cursor: v.nullable(v.string()) }),
+    async handle(request) {
+      const { cursor, limit, reverse, keysOnly } = request.query
+      const whole = toKeyRange(request.query)
+      requireRange(request.caller, 'orbit.range', whole)
+      const range = cursor === undefined ? whole : rangeAfter(whole, keyOfCursor(cursor), reverse)
+      const page = await withSession(router, request, (session) => session.scan({ range, limit, reverse, keysOnly }))
+      const last = page.hasMore ? page.entries.at(-1) : undefined
+      const entries = page.entries.map((entry) => toJsonEntry(entry, keysOnly))
+      return { json: { entries, cursor: last === undefined ? null : cursorOfKey(last.key) } }
+    },
+  })
+}
+
+function cursorOfKey(key: Uint8Array): string {
+  return `k.${Buffer.from(key).toString('base64url')}`
+}
+
+function keyOfCursor(cursor: string): Uint8Array {
+  const key = Buffer.from(cursor.slice(2), 'base64url')
+  if (cursorOfKey(key) !== cursor) throw kvErrors.bad_token({ name: 'cursor' })
+  return key
+}
+
+function historyRoute(router: Router): Route {
+  const versionSchema = v.object({ ...entrySchema.entries, time: v.optional(integer()) })
+  return route({
+    method: 'GET',
+    path: '/v1/history/{key+}',
+    name: 'history',
+    summary: 'List the retained versions of a key, newest first',
+    query: v.strictObject({ ...readQuery, ...pageQuery }),
+    headers: sessionHeader,
+    reply: v.object({ entries: v.array(versionSchema), cursor: v.nullable(v.string()) }),
+    async handle(request) {
+      const { cursor, limit } = request.query
+      const key = request.param('key')
+      request.caller.require('get', key)
+      request.caller.require('orbit.at', key)
+      if (cursor !== undefined && !/^h\.\d{1,15}$/.test(cursor)) throw kvErrors.bad_token({ name: 'cursor' })
+      const at = cursor === undefined ? undefined : Number(cursor.slice(2))
+      const page = await withSession(router, request, (session) => session.history(key, limit, at))
+      const last = page.hasMore ? page.entries.at(-1) : undefined
+      const entries = page.entries.map((version) => ({ ...toJsonEntry(version), time: version.time }))
+      return { json: { entries, cursor: last === undefined ? null : `h.${last.revision - 1}` } }
+    },
+  })
+}
+
+function snapshotRoute(router: Router): Route {
+  return route({
+    method: 'GET',
+    path: '/v1/snapshot',
+    name: 'snapshot',
+    summary: 'Get a token for reading each shard at one revision',
+    query: v.strictObject({ ...callQuery, ...boundFields, time: v.optional(queryInteger(0, timeMsMax)) }),
+    reply: v.object({ snapshot: v.string() }),
+    async handle(request) {
+      const { caller, query } = request
+      caller.require('orbit.at')
+      const snapshot = await withSession(router, request, (session) => session.snapshot(toKeyRange(query), query.time))
+      return { json: { snapshot } }
+    },
+  })
+}

@@ -1,0 +1,42 @@
+/** Changes as server-sent events. The id of an event is the cursor that resumes after it. */
+
+import { type KeyRange, parsePosition, toKeyRange, type WatchStep, watchRange } from '@orbitkv/kv'
+import type { Router } from '@orbitkv/routing'
+import { realRandomUint32 } from '@orbitkv/runtime'
+import * as v from 'valibot'
+import type { Caller } from '../access.ts'
+import { toJsonBytes } from '../fields.ts'
+import { type Route, route, type ServerEvent } from '../route.ts'
+import { boundFields, requireRange } from './common.ts'
+
+export function watchRoute(router: Router): Route {
+  return route({
+    method: 'GET',
+    path: '/v1/watch',
+    name: 'watch',
+    summary: 'Follow the changes of a key, a prefix or a range',
+    query: v.strictObject({ ...boundFields, cursor: v.optional(v.string()) }),
+    headers: { 'Last-Event-ID': 'The cursor to resume after; overrides the query parameter' },
+    reply: 'events',
+    handle({ caller, query, headers }) {
+      const range = toKeyRange(query)
+      requireRange(caller, 'orbit.watch', range)
+      const cursor = headers['last-event-id'] || query.cursor
+      const after = cursor === undefined ? undefined : parsePosition(String(cursor), 'cursor')
+      const id = Array.from({ length: 4 }, realRandomUint32).join('-')
+      return { events: (signal) => toEvents(watchRange(router, { id, range, after, signal }), caller, range) }
+    },
+  })
+}
+
+async function* toEvents(steps: AsyncIterable<WatchStep>, caller: Caller, range: KeyRange): AsyncIterable<ServerEvent> {
+  for await (const { change, cursor } of steps) {
+    // Rights can be withdrawn while the stream is open.
+    requireRange(caller, 'orbit.watch', range)
+    if (change === undefined) yield { event: 'progress', id: cursor, data: {} }
+    else {
+      const value = change.type === 'string' && change.value !== undefined ? toJsonBytes(change.value) : undefined
+      yield { event: change.kind, id: cursor, data: { ...change, key: toJsonBytes(change.key), value } }
+    }
+  }
+}
