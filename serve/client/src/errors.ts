@@ -1,0 +1,39 @@
+/** Errors of the client (documented in docs/errors.md), and those that the server sends. */
+
+import { defineErrors, type ErrorDetails, OrbitError, type Retry } from '@orbitkv/base'
+
+export const clientErrors = defineErrors('client', {
+  bad_argument: { retry: 'no', text: '{name} must be {expected}' },
+  closed: { retry: 'no', text: 'the {what} is closed' },
+  unreachable: { retry: 'later', text: 'cannot connect to {url}: {reason}' },
+  connection_lost: {
+    retry: 'no',
+    text: 'the connection to {url} failed ({reason}); a write may or may not have taken effect',
+  },
+  timeout: {
+    retry: 'no',
+    text: 'no result within {timeoutMs} ms ({reason}); a write may or may not have taken effect',
+  },
+  bad_reply: { retry: 'no', text: 'the reply with status {status} is not from an OrbitKV HTTP API' },
+  overloaded: { retry: 'later', text: '{max} calls are in progress already; await some of them first' },
+})
+
+export interface ErrorBody {
+  readonly status: number
+  readonly code: string
+  readonly message: string
+  readonly retry: Retry
+  readonly details: ErrorDetails
+}
+
+/** An error that the server reported, with the code that it has there. */
+export class ServerError extends OrbitError {
+  readonly status: number
+  override readonly details: ErrorDetails
+
+  constructor({ status, code, message, retry, details }: ErrorBody) {
+    super(code, { retry, text: '{message}' }, { message })
+    this.status = status
+    this.details = details
+  }
+}

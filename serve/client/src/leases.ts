@@ -1,0 +1,35 @@
+/** Leases over HTTP. The id is drawn here, so a repeated grant makes no second lease. */
+
+import { hasCode } from '@orbitkv/base'
+import { realRandomUint32 } from '@orbitkv/runtime'
+import { checkInteger } from './encoding.ts'
+import type { Api, Leases } from './types.ts'
+
+export function remoteLeases(api: Api): Leases {
+  return {
+    async grant(ttl, options) {
+      const id = (realRandomUint32() >>> 12) * 2 ** 32 + realRandomUint32() + 1
+      await api.call({ method: 'PUT', path: pathOf(id), query: { ttl } }, options)
+      return id
+    },
+    async keepAlive(id, options) {
+      return (await api.call<{ ttl: number }>({ method: 'POST', path: `${pathOf(id)}/keepalive` }, options)).ttl
+    },
+    async revoke(id, options) {
+      await api.call({ method: 'DELETE', path: pathOf(id) }, options)
+    },
+    async timeLeft(id, options) {
+      try {
+        return (await api.call<{ timeLeft: number }>({ method: 'GET', path: pathOf(id) }, options)).timeLeft
+      } catch (error) {
+        if (hasCode(error, 'store.no_such_lease')) return undefined
+        throw error
+      }
+    },
+  }
+}
+
+function pathOf(id: number): string {
+  checkInteger('lease', id, 1)
+  return `/v1/leases/${id}`
+}

@@ -1,0 +1,208 @@
+/**
+ * Optimistic transactions. Reads come from a snapshot and writes are buffered. The commit is one conditional request,
+ * which succeeds only if every key and range that was read is unchanged. The server holds no state in between.
+ */
+
+import { hasCode } from '@orbitkv/base'
+import { prefixEnd } from '@orbitkv/bytes'
+import { realClock } from '@orbitkv/runtime'
+import {
+  checkInteger,
+  decodeBytes,
+  deleteOperation,
+  encodeBytes,
+  type Operation,
+  putOperation,
+  refuseOption,
+  toBuffer,
+} from './encoding.ts'
+import { clientErrors, ServerError } from './errors.ts'
+import { BaseReader, type Remote, RemoteSnapshot } from './reader.ts'
+import { backoffMs } from './retry.ts'
+import type { Bytes, Entry, ExpiryOptions, Query, RangeOptions, Transaction, TransactOptions } from './types.ts'
+
+/** Keys are held as Latin-1 strings here, which compare as their bytes do. */
+interface Interval {
+  gte: string
+  lt: string | undefined
+}
+
+interface RangeRead {
+  walked: Interval
+  count: number
+  revisionMax: number
+}
+
+export async function transact<Result>(
+  remote: Remote,
+  run: (tx: Transaction) => Result | PromiseLike<Result>,
+  options: TransactOptions,
+): Promise<Result> {
+  const { attempts = 10, ack, timeout, signal } = options
+  checkInteger('attempts', attempts, 1, 1000)
+  if (typeof run !== 'function') throw clientErrors.bad_argument({ name: 'a transaction', expected: 'a function' })
+  for (let attempt = 0; attempt < attempts; attempt++) {
+    if (attempt > 0) await realClock.sleep(backoffMs(attempt))
+    const tx = new RemoteTransaction(remote, { ack, timeout, signal })
+    let result: Result
+    try {
+      result = await run(tx)
+    } finally {
+      tx.end()
+    }
+    if (await tx.commit()) return result
+  }
+  const message = `the transaction conflicted with other writes ${attempts} times and wrote nothing`
+  throw new ServerError({
+    status: 412,
+    code: 'store.transaction_conflict',
+    message,
+    retry: 'later',
+    details: { attempts },
+  })
+}
+
+class RemoteTransaction extends BaseReader implements Transaction {
+  readonly #remote: Remote
+  readonly #options: TransactOptions
+  readonly #writes = new Map<string, Operation>()
+  readonly #keyReads = new Map<string, { revision: number } | { exists: true }>()
+  readonly #rangeReads: RangeRead[] = []
+  #snapshot: Promise<RemoteSnapshot> | undefined
+  #isEnded = false
+
+  constructor(remote: Remote, options: TransactOptions) {
+    super()
+    this.#remote = remote
+    this.#options = options
+  }
+
+  put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
+    this.#assertOpen()
+    this.#writes.set(nameOf(key), putOperation(key, value, options))
+  }
+
+  delete(key: Bytes): void {
+    this.#assertOpen()
+    this.#writes.set(nameOf(key), deleteOperation(key))
+  }
+
+  async getEntry(key: Bytes): Promise<Entry | undefined> {
+    this.#assertOpen()
+    const name = nameOf(key)
+    if (this.#writes.has(name)) return this.#ownEntry(name)
+    const snapshot = await this.#snapshotFor({ key: keyOf(name) })
+    try {
+      const entry = await snapshot.getEntry(keyOf(name), this.#options)
+      this.#keyReads.set(name, { revision: entry?.revision ?? 0 })
+      return entry
+    } catch (error) {
+      if (hasCode(error, 'kv.wrong_type')) this.#keyReads.set(name, { exists: true })
+      throw error
+    }
+  }
+
+  async *range(options: RangeOptions = {}): AsyncIterable<Entry> {
+    this.#assertOpen()
+    checkInteger('limit', options.limit, 0)
+    refuseOption(options, 'cursor', 'a transaction has no pages')
+    const { limit = Number.POSITIVE_INFINITY, ...unlimited } = options
+    if (limit === 0) return
+    let count = 0
+    for await (const entry of this.#merged(unlimited)) {
+      if (entry === undefined) continue
+      yield entry
+      if (++count === limit) return
+    }
+  }
+
+  end(): void {
+    this.#isEnded = true
+  }
+
+  /** False after a conflict. */
+  async commit(): Promise<boolean> {
+    const hasOneShard = this.#rangeReads.length === 0
+    // Reads of one shard's snapshot are serializable as they are.
+    if (this.#writes.size === 0 && hasOneShard) return true
+    const encode = (name: string): unknown => encodeBytes(keyOf(name), 'key')
+    const conditions = [
+      ...Array.from(this.#keyReads, ([name, state]) => ({ key: encode(name), ...state })),
+      ...this.#rangeReads.map(({ walked: { gte, lt }, ...seen }) => ({
+        range: { gte: encode(gte), lt: lt && encode(lt) },
+        ...seen,
+      })),
+    ]
+    const body = { conditions, operations: [...this.#writes.values()] }
+    try {
+      await this.#remote.transport.write({ method: 'POST', path: '/v1/txn', body }, this.#options)
+      return true
+    } catch (error) {
+      if (hasCode(error, 'kv.condition_failed')) return false
+      throw error
+    }
+  }
+
+  /** Stored entries with own writes over them; undefined stands for an own delete. */
+  async *#merged(options: RangeOptions): AsyncIterable<Entry | undefined> {
+    const { gte, lt } = intervalOf(options)
+    const precedes = (a: string, b: string): boolean => (options.reverse === true ? a > b : a < b)
+    // The next one is at the end.
+    const own = [...this.#writes.keys()]
+      .filter((name) => name >= gte && (lt === undefined || name < lt))
+      .sort((a, b) => (precedes(a, b) ? 1 : -1))
+    for await (const entry of this.#stored(options)) {
+      const name = nameOf(entry.key)
+      while (precedes(own.at(-1) ?? name, name)) yield this.#ownEntry(own.pop() as string)
+      if (own.at(-1) === name) own.pop()
+      yield this.#writes.has(name) ? this.#ownEntry(name) : entry
+    }
+    for (const name of own.reverse()) yield this.#ownEntry(name)
+  }
+
+  /** Only the part of the range that was walked counts as read. */
+  async *#stored(options: RangeOptions): AsyncIterable<Entry> {
+    const whole = intervalOf(options)
+    const snapshot = await this.#snapshotFor({ gte: keyOf(whole.gte), lt: whole.lt && keyOf(whole.lt) })
+    const read: RangeRead = { walked: whole, count: 0, revisionMax: 0 }
+    this.#rangeReads.push(read)
+    for await (const entry of snapshot.range({ ...options, ...this.#options })) {
+      const name = nameOf(entry.key)
+      read.walked = options.reverse === true ? { ...whole, gte: name } : { ...whole, lt: `${name}\0` }
+      read.count++
+      read.revisionMax = Math.max(read.revisionMax, entry.revision)
+      yield entry
+    }
+    read.walked = whole
+  }
+
+  /** The first read decides the shard. */
+  #snapshotFor(bounds: Query): Promise<RemoteSnapshot> {
+    this.#snapshot ??= RemoteSnapshot.take(this.#remote, bounds, this.#options)
+    return this.#snapshot
+  }
+
+  #ownEntry(name: string): Entry | undefined {
+    const { op, key, value } = this.#writes.get(name) as Operation
+    return op === 'put' ? { key: decodeBytes(key), value: decodeBytes(value), revision: 0 } : undefined
+  }
+
+  #assertOpen(): void {
+    if (this.#isEnded) throw clientErrors.closed({ what: 'transaction' })
+  }
+}
+
+function nameOf(key: Bytes): string {
+  return toBuffer(key, 'key').toString('latin1')
+}
+
+function keyOf(name: string): Uint8Array {
+  return Buffer.from(name, 'latin1')
+}
+
+function intervalOf({ prefix, gt, gte = prefix ?? '', lt, lte }: RangeOptions): Interval {
+  const start = gt === undefined ? nameOf(gte) : `${nameOf(gt)}\0`
+  if (lte !== undefined) return { gte: start, lt: `${nameOf(lte)}\0` }
+  const end = prefix === undefined ? lt : prefixEnd(toBuffer(prefix, 'prefix'))
+  return { gte: start, lt: end === undefined ? undefined : nameOf(end) }
+}
