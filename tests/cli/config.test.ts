@@ -10,7 +10,7 @@ import { orbit, orbitJson, orbitOk, parseDocument, temporaryFolder } from './orb
 test('check prints every fault with its origin and the effective values, and exits with 3', async (context) => {
   const folder = temporaryFolder(context)
   writeFileSync(join(folder.path, 'orbit.toml'), '[persistence]\nbackend = "rocksdb"\n[redis]\nprot = 1\n')
-  const options = { folder: folder.path, env: { ORBIT_REDIS_PORT: '99999', ORBIT_NODE_ID: 'n1' } }
+  const options = { folder: folder.path, env: { ORBIT_REDIS_PORT: '99999', ORBIT_MONITORING_EXPORT_INTERVAL: '5s' } }
   const { code, stdout } = await orbit(['config', 'check', '--redis-host', '0.0.0.0'], options)
   assert.equal(code, 3)
   assert.match(
@@ -22,7 +22,7 @@ test('check prints every fault with its origin and the effective values, and exi
   assert.match(stdout, /^fault {2}--redis-host: redis\.host = "0\.0\.0\.0": must be this machine/m)
   assert.match(
     stdout,
-    /^note {3}ORBIT_NODE_ID: node\.id: this version does not act upon it; it waits for the cluster$/m,
+    /^note {3}ORBIT_MONITORING_EXPORT_INTERVAL: monitoring\.export_interval: this version does not act upon it/m,
   )
   assert.match(stdout, /^persistence\.mmap\.data_dir +\.\/data +default$/m)
   assert.match(stdout, /4 faults: orbit\.toml\n$/)

@@ -3,6 +3,7 @@
  * every document against. Fields are only ever added; one that is there keeps its name, type and meaning.
  */
 
+import { clusterSchemas } from './cluster/schemas.ts'
 import { assert } from '@orbitkv/base'
 
 export interface Field {
@@ -107,6 +108,7 @@ export const schemas = {
       message: text('What happened.'),
     },
   },
+  ...clusterSchemas,
   get: {
     name: 'get',
     where: 'standard output, one document',

@@ -14,7 +14,7 @@ export type ChannelMessage =
   | readonly [kind: 'error', id: number, error: PlainError]
 
 export interface ChannelOptions<Request, Response> {
-  readonly clock: Clock
+  readonly clock: Pick<Clock, 'turn'>
   /** Sends a batch, or throws and sends nothing if it cannot be encoded. */
   readonly send: (batch: readonly ChannelMessage[]) => void
   /** Answers a request from the other side. */

@@ -3,6 +3,7 @@
  * each command does is in the file of its name (runners.ts).
  */
 
+import { clusterCommand } from '../cluster/command.ts'
 import type { Command } from '../args/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import {
@@ -312,6 +313,7 @@ const help: Command = {
 
 export const commands: readonly Command[] = [
   serve,
+  clusterCommand,
   get,
   put,
   del,

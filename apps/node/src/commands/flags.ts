@@ -1,5 +1,6 @@
 /** Flags that several commands share. */
 
+import { clusterServeFlags } from '../cluster/flags.ts'
 import type { Flag } from '../args/command.ts'
 import { etcdFlags } from '../config/etcd-keys.ts'
 
@@ -201,4 +202,5 @@ export const serveFlags: readonly Flag[] = [
     help: 'Log lines on standard error: for people, or one JSON document a line.',
   },
   ...etcdFlags,
+  ...clusterServeFlags,
 ]

@@ -5,6 +5,7 @@ import type { RunCommand } from '../context.ts'
 /** `help` has no entry: run.ts answers it from the tables. */
 export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   serve: async () => (await import('./serve.ts')).serve,
+  cluster: async () => (await import('../cluster/run.ts')).cluster,
   get: async () => (await import('./get.ts')).get,
   put: async () => (await import('./put.ts')).put,
   del: async () => (await import('./del.ts')).del,

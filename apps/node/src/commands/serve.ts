@@ -20,7 +20,15 @@ export async function serve(context: Context): Promise<number> {
     debug: (env.ORBIT_DEBUG ?? '') !== '',
   })
   await favourLoops()
-  const options = { config, network: realNetwork, clock, logger, env, recovering: recoveryProgress(context) }
+  const options = {
+    config,
+    network: realNetwork,
+    clock,
+    logger,
+    env,
+    signal: interrupts.signal,
+    recovering: recoveryProgress(context),
+  }
   const server = await startServer(options, await openDataDirectory(options))
   await announce(context, server)
   logger.tell('info', 'ready', {
@@ -31,7 +39,7 @@ export async function serve(context: Context): Promise<number> {
   })
   const failure = await Promise.race([untilStopped(context), server.failure])
   if (failure !== undefined) {
-    logger.log('error', 'a worker ended: the server stops', failure)
+    logger.log('error', 'stopping after a fatal error', failure)
     await server.stop()
     throw failure
   }

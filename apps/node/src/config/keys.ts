@@ -4,6 +4,7 @@
  * from this table.
  */
 
+import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { accessConfig } from '@orbitkv/access/config'
 import { backupConfig } from '@orbitkv/backup/config'
 import {
@@ -174,6 +175,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...keysOf('access', accessConfig.settings),
   ...s3Keys,
   ...backupKeys,
+  ...clusterKeys,
   ...laterKeys,
 ]
 
@@ -215,7 +217,7 @@ export function relationFaults(valueOf: (path: string) => unknown): { path: stri
       faults.push({ path: pathOf(field), fault: renameSettings(rest, table.settings, pathOf) })
     }
   }
-  faults.push(...accessFaults(valueOf), ...etcdFaults(valueOf))
+  faults.push(...accessFaults(valueOf), ...clusterFaults(valueOf), ...etcdFaults(valueOf))
   const fileSize = valueOf(fileSizePath) as number
   if ((valueOf(mappedSizePath) as number) < fileSize) {
     const fault = `must be at least file_size_gb, ${fileSize}: all that is stored is mapped, which takes no memory by itself; what bounds memory are store.resident_bytes_max and store.index_bytes_max`

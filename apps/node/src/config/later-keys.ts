@@ -13,7 +13,6 @@ const waits = {
   rocksdb: 'the engine rocksdb',
   tiering: 'data tiering',
   monitoring: 'alerts and exports of our own; Prometheus does both with what /metrics tells',
-  cluster: 'the cluster',
 }
 
 export const laterKeys: readonly ConfigKey[] = [
@@ -81,11 +80,6 @@ export const laterKeys: readonly ConfigKey[] = [
     disk_usage_threshold: percent('85%', 'more disk in use raises an alert'),
     error_rate_threshold: percent('0.1%', 'more failures raise an alert'),
   }),
-  configKey('node.id', text({ default: '', why: 'the name of this node in its cluster' }), { later: waits.cluster }),
-  ...section('cluster', waits.cluster, {
-    size: count({ default: 1, min: 1, max: 10_000, why: 'nodes in the cluster' }),
-    peers: peers(),
-  }),
 ]
 
 function section(path: string, later: string, settings: Readonly<Record<string, Setting<unknown>>>): ConfigKey[] {
@@ -121,25 +115,6 @@ function compactionStrategy(): Setting<unknown> {
       if (field === undefined || Object.keys(rest).some((name) => name !== field)) return expected
       const ratio = rest[field] ?? (type === 'Leveled' ? 10 : 4)
       return typeof ratio === 'number' && ratio > 1 ? { value: `${type}, ${field} ${ratio}` } : expected
-    },
-  }
-}
-
-/** `a:8080,b:8080`, or a list of such texts. */
-function peers(): Setting<string> {
-  return {
-    kind: 'text',
-    default: '',
-    why: 'the other nodes, HOST:PORT each',
-    parse(raw) {
-      const list = Array.isArray(raw)
-        ? raw
-        : typeof raw === 'string'
-          ? raw.split(',').filter((peer) => peer.trim() !== '')
-          : undefined
-      const wrong = list?.find((peer) => typeof peer !== 'string' || !/^[^\s:]+:\d{1,5}$/.test(peer.trim()))
-      if (list === undefined || wrong !== undefined) return { fault: 'must be HOST:PORT, several with commas' }
-      return { value: list.map((peer: string) => peer.trim()).join(',') }
     },
   }
 }

@@ -188,7 +188,7 @@ peers = ["a:8080", "b:8080"]
   )
   assert.deepEqual(config.faults, [])
   const noted = config.notes.map(({ key }) => key)
-  for (const key of ['persistence.lsm_tree.compaction_strategy', 'node.id', 'cluster.size', 'cluster.peers']) {
+  for (const key of ['persistence.lsm_tree.compaction_strategy']) {
     assert.ok(noted.includes(key), key)
   }
   assert.ok(!noted.some((key) => key.startsWith('persistence.mmap.')))

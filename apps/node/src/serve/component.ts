@@ -22,6 +22,8 @@ export interface NodeOptions {
   readonly clock: Clock
   readonly logger: Logger
   readonly env: Env
+  /** Aborts a start that is waiting, for example for the coordinator. */
+  readonly signal?: AbortSignal
   /** Called while the log of an existing store is read. */
   readonly recovering: (bytesDone: number, bytesTotal: number) => void
 }

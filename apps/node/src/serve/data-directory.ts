@@ -1,5 +1,6 @@
 /** Decides from the configuration and the data directory which shards a server has and which worker runs each. */
 
+import { assertNotClusterNode } from '../cluster/directory.ts'
 import { dealShards } from '@orbitkv/redis'
 import { realDisk } from '@orbitkv/runtime'
 import type { Layout, NodeOptions } from './component.ts'
@@ -22,6 +23,7 @@ export interface DataDirectory {
 export const singleStore: DataDirectory = unlocked({ kind: 'single', shardsByWorker: [[0]], nodeId: '' })
 
 export async function openDataDirectory({ config, clock }: NodeOptions): Promise<DataDirectory> {
+  if (config.text('cluster.coordinator') !== '') return unlocked({ kind: 'cluster', shardsByWorker: [[]], nodeId: '' })
   const wanted = { workers: config.number('server.workers'), shards: config.number('server.shards'), now: clock.now() }
   const wantsShards = wanted.workers > 1 || wanted.shards > 1
   if (config.text('persistence.backend') === 'memory') {
@@ -29,6 +31,7 @@ export async function openDataDirectory({ config, clock }: NodeOptions): Promise
   }
   const disk = realDisk()
   const path = config.text('persistence.mmap.data_dir')
+  assertNotClusterNode(path)
   if (!wantsShards && !hasShards(disk, path)) return singleStore
   const folder = await openShardFolder(disk, path, wanted)
   return {

@@ -5,7 +5,7 @@ import type { ComponentModule } from '../component.ts'
 
 export function loadComponents(config: Configuration): Promise<ComponentModule[]> {
   const modules: (Promise<ComponentModule> | false)[] = [
-    import('./shards.ts'),
+    config.text('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
     import('./store-warnings.ts'),
     config.text('backup.target') !== '' && import('./backup.ts'),
     import('./redis.ts'),
