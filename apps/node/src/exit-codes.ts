@@ -40,6 +40,7 @@ export const exitCodes = {
       'node.unreadable_file',
       'network.tls_unusable',
       'redis.not_loopback',
+      'http.not_loopback',
     ],
   },
   store: {

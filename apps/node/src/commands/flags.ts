@@ -174,6 +174,13 @@ export const serveFlags: readonly Flag[] = [
     help: 'Parts into which a new folder deals out its keys: the most workers that it can ever have.',
   },
   {
+    name: 'http-port',
+    kind: 'text',
+    value: 'PORT',
+    configKey: 'http.port',
+    help: 'Serve the HTTP API on this port; 0 picks a free one.',
+  },
+  {
     name: 'metrics-port',
     kind: 'text',
     value: 'PORT',

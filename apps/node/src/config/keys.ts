@@ -27,6 +27,7 @@ import { backends, openConfig } from 'orbitkv/config'
 import { accessFaults, accessKeys } from './access-keys.ts'
 import { endpointSetting } from './endpoint.ts'
 import { etcdFaults, etcdKeys } from './etcd-keys.ts'
+import { httpFaults, httpKeys } from './http-keys.ts'
 import { type ConfigKey, configKey } from './key.ts'
 import { laterKeys } from './later-keys.ts'
 
@@ -173,6 +174,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...accessKeys,
   ...etcdKeys,
   ...keysOf('access', accessConfig.settings),
+  ...httpKeys,
   ...s3Keys,
   ...backupKeys,
   ...clusterKeys,
@@ -217,7 +219,7 @@ export function relationFaults(valueOf: (path: string) => unknown): { path: stri
       faults.push({ path: pathOf(field), fault: renameSettings(rest, table.settings, pathOf) })
     }
   }
-  faults.push(...accessFaults(valueOf), ...clusterFaults(valueOf), ...etcdFaults(valueOf))
+  faults.push(...accessFaults(valueOf), ...httpFaults(valueOf), ...clusterFaults(valueOf), ...etcdFaults(valueOf))
   const fileSize = valueOf(fileSizePath) as number
   if ((valueOf(mappedSizePath) as number) < fileSize) {
     const fault = `must be at least file_size_gb, ${fileSize}: all that is stored is mapped, which takes no memory by itself; what bounds memory are store.resident_bytes_max and store.index_bytes_max`

@@ -57,6 +57,8 @@ export interface WorkerContext extends NodeOptions {
   shared<Value>(create: (worker: WorkerContext) => Value): Value
   /** Runs when the worker stops or fails to start, in reverse order of registration. */
   onStop(release: () => unknown): void
+  /** The metrics of all components of this worker. */
+  metrics(machine: MachineFacts): Promise<Family[]>
   /** Ends the server with this error. */
   fail(error: Error): void
 }

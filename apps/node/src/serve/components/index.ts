@@ -9,6 +9,8 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./store-warnings.ts'),
     config.text('backup.target') !== '' && import('./backup.ts'),
     import('./redis.ts'),
+    import('./kv.ts'),
+    config.number('http.port') >= 0 && import('./http.ts'),
     config.number('etcd.port') >= 0 && import('./etcd.ts'),
   ]
   return Promise.all(modules.filter((module) => module !== false))

@@ -65,6 +65,7 @@ export class LocalWorker implements WorkerControl {
         if (!this.#shared.has(create)) this.#shared.set(create, create(this.context))
         return this.#shared.get(create) as Value
       },
+      metrics: (machine) => this.metrics(machine),
       onStop: (release) => void this.#releases.push(release),
     }
   }
