@@ -1,4 +1,4 @@
-/** Directories written by release 0.1.0 open with all their data and accept further writes. */
+/** Directories in every released format open with all their data and accept further writes. */
 
 import assert from 'node:assert/strict'
 import { cpSync, readFileSync } from 'node:fs'
@@ -16,7 +16,7 @@ function copyOf(context: TestContext, fixture: string): string {
   return path
 }
 
-for (const [fixture, workers] of Object.entries({ 'redis-v1': '1', 'shards-v1': '2' })) {
+for (const [fixture, workers] of Object.entries({ 'redis-v1': '1', 'redis-v2': '1', 'shards-v1': '2' })) {
   test(`${fixture}: every type in every database reads as it was written`, async (context) => {
     const server = await startServer(['--data', copyOf(context, fixture), '--workers', workers])
     const client = await RawClient.connect(server.port)

@@ -11,7 +11,7 @@ import { globSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'nod
 import { join, resolve } from 'node:path'
 import type * as orbitkv from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
-import { declareKeyspaces, fillRedis, readRedis } from './contents.ts'
+import { declareKeyspaces, fillRedis, longestMember, readRedis } from './contents.ts'
 
 const [release, output] = process.argv.slice(2).map((path) => resolve(path))
 assert.ok(release && output, 'usage: write-fixtures.ts RELEASE_CHECKOUT OUTPUT_DIRECTORY')
@@ -24,6 +24,9 @@ for (const [name, workers] of Object.entries({ 'redis-v1': '1', 'shards-v1': '2'
     const client = await RawClient.connect(JSON.parse(ready).redis.port)
     await fillRedis(client)
     if (workers === '1') await client.call('SWAPDB', 1, 7)
+    // Release 0.1.0 refuses these. The `redis-v1` output of the next version is committed as `redis-v2`.
+    await client.call('ZADD', 'long member', 1, `${longestMember}tail`)
+    await client.call('HSET', 'long field', `${longestMember}tail`, 'value')
     writeFileSync(join(output, name, 'expected.ndjson'), `${(await readRedis(client)).join('\n')}\n`)
     client.close()
   } finally {

@@ -24,6 +24,8 @@ interface Node {
   left: Node | undefined
   right: Node | undefined
   isStored: boolean | undefined
+  /** The number of stored keys before this one. */
+  storedRank: number | undefined
   /** Keys added minus keys deleted in this subtree. */
   growth: number | undefined
 }
@@ -58,7 +60,9 @@ export class PendingIndex {
   count(range: Range): number {
     this.#update()
     const bounds = boundsOf(range)
-    return this.#first(bounds) === undefined ? this.#stored.count(range) : this.#count(bounds)
+    return this.#first(bounds) === undefined
+      ? this.#stored.count(range)
+      : this.#rank(bounds.lt) - this.#rank(bounds.gte)
   }
 
   /** Stored records and pending puts in the order of the range. The caller applies `limit`. */
@@ -104,17 +108,24 @@ export class PendingIndex {
 
   /** Moves past every change ahead of the live key at `offset`. The offset that is left skips stored records only. */
   #seek(bounds: Bounds, offset: number): [Bounds, number] {
-    let found: [Bounds, number] = [bounds, offset]
+    const startRank = this.#rank(bounds.reverse ? bounds.lt : bounds.gte)
+    let last: Node | undefined
+    let rest = offset
+    let growthBefore = 0
     for (let node = this.#root; node !== undefined; ) {
       let side = sideOf(node.key, bounds)
       if (side === 0) {
-        const passed = this.#count(through(bounds, node.key))
-        if (passed <= offset) found = [after(bounds, node.key), offset - passed]
-        side = passed <= offset === bounds.reverse ? 1 : -1
+        node.storedRank ??= this.#stored.count({ lt: node.key })
+        const rank = node.storedRank + growthBefore + this.#growth(node.left)
+        const liveKeys = bounds.reverse ? startRank - rank : rank + Number(node.change.kind === 'put') - startRank
+        const isPassed = liveKeys <= offset
+        if (isPassed) [last, rest] = [node, offset - liveKeys]
+        side = isPassed === bounds.reverse ? 1 : -1
       }
+      if (side < 0) growthBefore += this.#growth(node) - this.#growth(node.right)
       node = side > 0 ? node.left : node.right
     }
-    return found
+    return [last === undefined ? bounds : after(bounds, last.key), rest]
   }
 
   #first(bounds: Bounds): Node | undefined {
@@ -127,19 +138,16 @@ export class PendingIndex {
     return found
   }
 
-  #count(bounds: Bounds): number {
-    const upToEnd = bounds.lt === undefined ? this.#growth(this.#root) : this.#growthBefore(bounds.lt)
-    return this.#stored.count(bounds) + upToEnd - this.#growthBefore(bounds.gte)
-  }
-
-  #growthBefore(key: Uint8Array): number {
+  /** The number of live keys before a key, or of all. */
+  #rank(key: Uint8Array | undefined): number {
+    if (key === undefined) return this.#stored.count({}) + this.#growth(this.#root)
     let growth = 0
     for (let node = this.#root; node !== undefined; ) {
       const isBefore = compareKeys(node.key, key) < 0
       if (isBefore) growth += this.#growth(node) - this.#growth(node.right)
       node = isBefore ? node.right : node.left
     }
-    return growth
+    return this.#stored.count({ lt: key }) + growth
   }
 
   #growth(node: Node | undefined): number {
@@ -164,7 +172,16 @@ export class PendingIndex {
 function insert(node: Node | undefined, key: Uint8Array, change: Change): Node {
   if (node === undefined) {
     const priority = priorities.below(2 ** 30)
-    return { key, change, priority, left: undefined, right: undefined, isStored: undefined, growth: undefined }
+    return {
+      key,
+      change,
+      priority,
+      left: undefined,
+      right: undefined,
+      isStored: undefined,
+      storedRank: undefined,
+      growth: undefined,
+    }
   }
   node.growth = undefined
   const order = compareKeys(key, node.key)
@@ -190,11 +207,6 @@ function boundsOf({ gt, gte = firstKey, lt, lte, reverse = false }: Range): Boun
 /** The part of the bounds that a scan reaches after a key. */
 function after(bounds: Bounds, key: Uint8Array): Bounds {
   return bounds.reverse ? { ...bounds, lt: key } : { ...bounds, gte: keyAfter(key) }
-}
-
-/** The part of the bounds that a scan covers up to and including a key. */
-function through(bounds: Bounds, key: Uint8Array): Bounds {
-  return bounds.reverse ? { ...bounds, gte: key } : { ...bounds, lt: keyAfter(key) }
 }
 
 /** -1 for a key below the bounds, 1 above, 0 within. */

@@ -41,6 +41,7 @@ export class PendingChanges implements Owner {
   #bytes = new Uint8Array(sharedBytes)
   #bytesUsed = 0
   #copiedBytes = 0
+  #indexedRevision = 0
 
   constructor(base: Owner) {
     this.base = base
@@ -115,6 +116,9 @@ export class PendingChanges implements Owner {
 
   /** Built on first use, so that a command that reads no range pays nothing for it. */
   #indexOf(keyspace: Keyspace): PendingIndex {
+    // Indexes cache facts about the store, which staging changes beneath a transaction.
+    if (this.#indexedRevision !== this.revision) this.#indexes.clear()
+    this.#indexedRevision = this.revision
     const known = this.#indexes.get(keyspace)
     if (known !== undefined) return known
     const stored: Stored = {

@@ -65,7 +65,7 @@ export const keyCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N keys',
     summary: 'As EXISTS.',
     syntax: 'key [key ...]',
-    difference: 'Nothing is touched: the time of the last access is not kept, since keys are not evicted by it.',
+    difference: 'No access time is stored.',
     run: countExisting,
   },
   {
@@ -94,7 +94,7 @@ export const keyCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N keys that begin as the pattern does',
     summary: 'Every key that matches a pattern. For large stores there is SCAN.',
     syntax: 'pattern',
-    difference: 'Keys come in their order as bytes, and only those that begin as the pattern does are looked at.',
+    difference: 'Keys are returned in byte order, and only those with the literal prefix of the pattern are scanned.',
     run: listKeys,
   },
   {
@@ -108,7 +108,7 @@ export const keyCommands: readonly CommandSpec[] = [
     summary: 'Keys, a few for each call: begin with cursor 0, go on with the cursor of the reply until it is 0.',
     syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
     difference:
-      'Keys come in their order as bytes, each once. A cursor is good until the server stops and while it is among the newest (16 MiB of them are kept); an older one begins anew, so that keys come twice and none is missed.',
+      'Keys are returned in byte order, each once. A cursor is valid until the server stops and while it is among the newest (16 MiB of them are kept); an older one restarts the scan, so keys may repeat but none is missed.',
     run: scan,
   },
   {

@@ -74,7 +74,7 @@ const subcommands: readonly CommandSpec[] = [
     summary:
       'The bytes that a key and its value take; of a collection from so many of its elements, 5 unless told otherwise.',
     syntax: 'key [SAMPLES count]',
-    difference: 'What they take in the log and the indexes, which is where they are.',
+    difference: 'Reports the size in the log and the indexes.',
     run: usage,
   },
 ]

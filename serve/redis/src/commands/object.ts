@@ -29,7 +29,7 @@ const subcommands: readonly CommandSpec[] = [
     name: 'encoding',
     since: '2.2.3',
     summary: 'How Redis would keep the value.',
-    difference: 'Told by what a value holds and has held: a string that was changed in place counts as set anew.',
+    difference: 'Derived from the contents of a value. A string that was modified in place counts as newly set.',
     run: (call) => replyFor(call, (record) => call.reply.bulkText(encodingOf(record))),
   },
   {

@@ -95,7 +95,7 @@ const scriptSubcommands: readonly CommandSpec[] = [
     summary: 'Keeps a script for EVALSHA.',
     syntax: 'script',
     difference:
-      'All scripts together take at most `redis.scripts_bytes_max`: those that only EVAL has brought make room for others, the one that ran longest ago first, as in Redis 7.4.',
+      'All scripts together take at most `redis.scripts_bytes_max`: scripts loaded by EVAL are evicted in LRU order, as in Redis 7.4.',
     run: ({ arguments: found, reply, server }) => {
       reply.bulkText(server.scripts.load(found.copy(2), true).digest)
     },

@@ -110,7 +110,7 @@ export class Scripts implements LuaHost {
     if (fault !== undefined) throw new CommandError(fault)
     if (!this.#makeRoom(script.bytes)) {
       if (!isForGood) return script
-      throw new CommandError(`OOM the scripts that are kept may take ${this.#limits.scriptsBytesMax} bytes`)
+      throw new CommandError(`OOM the script cache is limited to ${this.#limits.scriptsBytesMax} bytes`)
     }
     this.#byDigest.set(script.digest, script)
     this.#bytes += script.bytes
@@ -216,9 +216,7 @@ export class Scripts implements LuaHost {
       if (error instanceof ScriptStopped) throw new CommandError(this.#stoppedText())
       const isMemory = error instanceof LuaMachineFailed || error instanceof wasm.RuntimeError
       if (isMemory || error instanceof RangeError) {
-        throw new CommandError(
-          `ERR the script needs more memory than it may have: nothing of it was written (${error})`,
-        )
+        throw new CommandError(`ERR the script exceeded its memory limit; nothing was written (${error})`)
       }
       throw error
     }
@@ -226,7 +224,7 @@ export class Scripts implements LuaHost {
 
   #stoppedText(): string {
     const { digest } = (this.#run as Run).script
-    return `ERR Script stopped: it ran longer than ${this.#limits.scriptMs} ms, nothing of it was written. script: ${digest}`
+    return `ERR Script stopped: it ran longer than ${this.#limits.scriptMs} ms, nothing was written. script: ${digest}`
   }
 
   /** What the machine is given: arguments of the script, its text, and what to do with it. */
@@ -236,7 +234,7 @@ export class Scripts implements LuaHost {
     list.unsigned(given.length + 2)
     for (const bytes of [...given, text, mode]) {
       if (list.length + bytes.length > crossingBytesMax) {
-        throw new CommandError(`ERR a script with its keys and arguments may have ${crossingBytesMax} bytes`)
+        throw new CommandError(`ERR a script with its keys and arguments is limited to ${crossingBytesMax} bytes`)
       }
       list.unsigned(bytes.length)
       list.copy(bytes)

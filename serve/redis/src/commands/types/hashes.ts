@@ -139,7 +139,7 @@ export const hashCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N fields',
     summary: 'Every field and its value.',
     syntax: 'key',
-    difference: 'Fields come in their order as bytes.',
+    difference: 'Fields are returned in byte order.',
     run: hash.hgetall,
   },
   {
@@ -153,7 +153,7 @@ export const hashCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N fields',
     summary: 'Every field.',
     syntax: 'key',
-    difference: 'Fields come in their order as bytes.',
+    difference: 'Fields are returned in byte order.',
     run: hash.hkeys,
   },
   {
@@ -167,7 +167,7 @@ export const hashCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N fields',
     summary: 'Every value, in the order of the fields.',
     syntax: 'key',
-    difference: 'Fields come in their order as bytes.',
+    difference: 'Fields are returned in byte order.',
     run: hash.hvals,
   },
   {
@@ -221,7 +221,7 @@ export const hashCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for a COUNT of N',
     summary: 'Fields, a few for each call: begin with cursor 0, go on with the cursor of the reply until it is 0.',
     syntax: 'key cursor [MATCH pattern] [COUNT count]',
-    difference: 'As SCAN: in order, each once, and COUNT holds for small hashes, too.',
+    difference: 'As SCAN: in order, each once, and COUNT applies to small hashes, too.',
     run: hash.hscan,
   },
 ]

@@ -96,7 +96,7 @@ export const setCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N members',
     summary: 'Every member.',
     syntax: 'key',
-    difference: 'Members come in their order as bytes.',
+    difference: 'Members are returned in byte order.',
     run: set.smembers,
   },
   {
@@ -223,7 +223,7 @@ export const setCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for a COUNT of N',
     summary: 'Members, a few for each call: begin with cursor 0, go on with the cursor of the reply until it is 0.',
     syntax: 'key cursor [MATCH pattern] [COUNT count]',
-    difference: 'As SCAN: in order, each once, and COUNT holds for small sets, too.',
+    difference: 'As SCAN: in order, each once, and COUNT applies to small sets, too.',
     run: set.sscan,
   },
 ]

@@ -85,7 +85,7 @@ export const sortedSetCommands: readonly CommandSpec[] = [
     complexity: 'O(log N + M) for M members of N',
     summary: 'Removes the members between two members, where all scores are equal.',
     syntax: 'key min max',
-    difference: 'Where scores differ, which Redis leaves undefined, members are taken in their order as bytes.',
+    difference: 'Where scores differ, which Redis leaves undefined, members are taken in byte order.',
     run: writing(writes.zremrangebylex),
   },
   {
@@ -237,7 +237,7 @@ export const sortedSetCommands: readonly CommandSpec[] = [
     summary:
       'Members and scores, a few for each call: begin with cursor 0, go on with the cursor of the reply until it is 0.',
     syntax: 'key cursor [MATCH pattern] [COUNT count]',
-    difference: 'As SCAN: in the order of members as bytes, each once, and COUNT holds for small sorted sets, too.',
+    difference: 'As SCAN: in the order of members as bytes, each once, and COUNT applies to small sorted sets, too.',
     run: reads.zscan,
   },
 ]

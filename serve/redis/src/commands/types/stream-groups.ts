@@ -69,7 +69,7 @@ const groupSubcommands: readonly CommandSpec[] = [
     summary: 'Deletes a consumer with what it has pending.',
     syntax: 'key group consumer',
     difference:
-      'Refused where it has more than about half a million pending entries, and the other consumers of the group, too.',
+      'Refused if both this consumer and the rest of the group have over about half a million pending entries.',
     run: writing(groups.deleteConsumer),
   },
 ]
@@ -189,7 +189,7 @@ export const streamGroupCommands: readonly CommandSpec[] = [
     complexity: 'O(1) for COUNT being small',
     summary: 'Gives a consumer what others have had pending for long, a few entries at a time.',
     syntax: 'key group consumer min-idle-time start [COUNT count] [JUSTID]',
-    difference: 'Claims at most 10,000 entries at a time, whatever COUNT says; the id in its reply leads on.',
+    difference: 'Claims at most 10,000 entries at a time, whatever COUNT says; continue from the returned id.',
     run: writing(xautoclaim),
   },
   {

@@ -20,7 +20,7 @@ export const streamCommands: readonly CommandSpec[] = [
     complexity: 'O(1), and O(N) for N entries that are cut off',
     summary: 'Adds an entry to a stream.',
     syntax: 'key [NOMKSTREAM] [MAXLEN | MINID [= | ~] threshold [LIMIT count]] * | id field value [field value ...]',
-    difference: `An entry is a value: all its fields and values together are as long as one may be. ${wholeHundreds}`,
+    difference: `The fields and values of an entry together must fit the value size limit. ${wholeHundreds}`,
     run: writing(writes.xadd),
   },
   {

@@ -54,7 +54,7 @@ export const valueCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N elements',
     summary: 'A value as bytes, for RESTORE.',
     syntax: 'key',
-    difference: 'The bytes are in a form of our own, with a checksum: Redis does not take them, nor we its.',
+    difference: 'The payload has its own checksummed format and is not interchangeable with that of Redis.',
     run: dump,
   },
   {
@@ -93,7 +93,7 @@ export const valueCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N keys',
     summary: 'About how many different elements were added.',
     syntax: 'key [key ...]',
-    difference: 'Counts anew each time: no count is kept in the value.',
+    difference: 'The count is not cached in the value.',
     run: pfcount,
   },
   {
