@@ -1,11 +1,16 @@
 /** getAsync and rangeAsync where nothing is in memory: they never read on the loop, and give what `get` and `range` give. */
 
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { mock, test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { copyKey, copyValue, type Engine, latest, putChange, type RecordView } from '@orbitkv/engine'
+import { realDisk } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import type { LogEngine } from './engine.ts'
+import { Segment } from './log/segment.ts'
 import { openLogEngine } from './open.ts'
 import { Prefetch } from './versions/prefetch.ts'
 
@@ -152,4 +157,26 @@ test('a checked read goes on while compaction takes the segment of its record', 
   await compacting
   await Promise.all(reads)
   await engine.close()
+})
+
+test('warm reads a record that was paged out, and returns nothing for one in memory', async (t) => {
+  const path = mkdtempSync(`${tmpdir()}/orbit-warm-`)
+  const mapFile = t.mock.method(Segment.prototype, 'mapFile')
+  const engine = (await openLogEngine(path, { disk: realDisk(), config })) as LogEngine
+  t.after(() => engine.close().then(() => rmSync(path, { recursive: true })))
+  for (let i = 1; i <= 3; i++) {
+    engine.append({ changes: [putChange(0, Uint8Array.of(i), new Uint8Array(12_000))], revision: i, time: 0 })
+  }
+  engine.publish(await engine.sync())
+  const key = Uint8Array.of(1)
+  copyValue(engine.get(0, key, 0, 1) as RecordView)
+  assert.equal(engine.warm(0, key, 0, 1), undefined)
+
+  const mapping = (mapFile.mock.calls[0]?.this as Segment | undefined)?.mapping
+  mapping?.advise('page-out')
+  if (mapping?.residentBytes() !== 0) return t.skip('this disk does not page out')
+  const warming = engine.warm(0, key, 0, 1)
+  assert.ok(warming instanceof Promise)
+  await warming
+  assert.equal(engine.warm(0, key, 0, 1), undefined)
 })

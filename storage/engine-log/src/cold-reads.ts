@@ -9,18 +9,16 @@
 
 import { align8 } from '@orbitkv/bytes'
 import { type At, copyKey, type Engine, engineErrors, type Keyspace, type Range } from '@orbitkv/engine'
-import type { Clock } from '@orbitkv/runtime'
+import { type Clock, type Mapping, mapAlignmentBytes } from '@orbitkv/runtime'
 import { checkRecord } from './log/check-record.ts'
 import { recordHeaderBytes } from './log/format.ts'
 import type { Log } from './log/log.ts'
 import { LogRecord, recordBytesAt } from './log/record.ts'
-import { isResident } from './memory/read-ahead.ts'
 import type { VersionIndex } from './versions/version-index.ts'
 
 /** Each try brings in a page that the look-up needs, and it needs few: more tries mean that the state moves all the time. */
 const triesMax = 64
 const headBytes = 64
-const pageShift = 12
 /** Records of a range between two turns of the loop: reading them may wait for nothing. */
 const recordsPerTurn = 256
 
@@ -62,10 +60,7 @@ export async function readCold(
   throw engineErrors.evicting({ tries: triesMax })
 }
 
-/**
- * Whether a `get` of the key would wait for the disk, judged by the first and last page of its record. It makes no system
- * call for a record in a segment image.
- */
+/** Whether a `get` of the key would wait for the disk. Makes no system call for a record in a segment image. */
 export function isCold(
   log: Log,
   index: VersionIndex,
@@ -79,9 +74,10 @@ export function isCold(
     const { mapping, words, end: segmentEnd } = log.segment(segment)
     if (mapping === undefined) return
     const first = offset8 << 3
-    if (!isResident(mapping, first)) throw new ColdPage(segment, first, 1)
-    const last = Math.min(first + (recordBytesAt(words, offset8) >>> 0), segmentEnd) - 1
-    if (last >>> pageShift !== first >>> pageShift && !isResident(mapping, last)) throw new ColdPage(segment, last, 1)
+    const isWarm =
+      isResident(mapping, first, first + recordHeaderBytes) &&
+      isResident(mapping, first, Math.min(first + (recordBytesAt(words, offset8) >>> 0), segmentEnd))
+    if (!isWarm) throw new ColdPage(segment, first, recordHeaderBytes)
   }
   try {
     point.find(keyspace, key, start, end)
@@ -92,6 +88,12 @@ export function isCold(
   } finally {
     records.guard = undefined
   }
+}
+
+function isResident(mapping: Mapping, start: number, end: number): boolean {
+  const aligned = start - (start % mapAlignmentBytes)
+  const bytes = mapping.residentBytes(aligned, end - aligned)
+  return bytes === end - aligned || bytes - mapping.residentBytes(aligned, start - aligned) === end - start
 }
 
 export interface ColdRangeOptions {
