@@ -17,13 +17,13 @@ export const exitCodes = {
   usage: {
     code: 2,
     name: 'usage',
-    means: 'The command line is wrong; nothing was done.',
-    errors: ['etcd.bad_source', 'cli'],
+    means: 'Invalid command line; nothing was changed.',
+    errors: ['cli', 'etcd.bad_source', 'node.missing_argument'],
   },
   config: {
     code: 3,
     name: 'configuration',
-    means: 'The configuration is wrong; nothing was done. `orbit config check` lists every fault.',
+    means: 'Invalid configuration; nothing was changed. `orbit config check` lists every error.',
     errors: [
       'config',
       'backup.bad_key',
@@ -46,7 +46,7 @@ export const exitCodes = {
   store: {
     code: 4,
     name: 'store',
-    means: 'The store or the disk refused, or a server answered with an error.',
+    means: 'The store, the disk or a server returned an error.',
     errors: [
       'etcd',
       'disk',
@@ -112,8 +112,7 @@ export const exitCodes = {
   input: {
     code: 7,
     name: 'input',
-    means:
-      'A file or another source that was read or written is not as it must be (`import`, `export`, `plan`), or the inputs of a plan are not.',
+    means: 'Invalid input, or a file or source could not be read or written (`import`, `export`, `plan`).',
     errors: [
       'etcd.bad_snapshot',
       'etcd.entry_too_large',
@@ -146,20 +145,20 @@ export const exitCodes = {
   internal: {
     code: 70,
     name: 'internal',
-    means: 'A fault of OrbitKV itself; please report it.',
+    means: 'A bug in OrbitKV; please report it.',
     errors: ['base', 'chart', 'cli.internal', 'cli.worker_died'],
   },
   interrupted: { code: 130, name: 'interrupted', means: 'Stopped by Ctrl-C (SIGINT).', errors: ['cli.interrupted'] },
   outputClosed: {
     code: 141,
     name: 'output closed',
-    means: 'Whoever read our output stopped reading (`orbit scan | head`); as a shell reports SIGPIPE.',
+    means: 'The output pipe was closed (`orbit scan | head`), as with SIGPIPE.',
     errors: ['cli.output_closed'],
   },
   terminated: {
     code: 143,
     name: 'terminated',
-    means: 'Stopped by SIGTERM, or by the end of the terminal.',
+    means: 'Stopped by SIGTERM or a terminal hangup.',
     errors: ['cli.terminated'],
   },
 } as const satisfies Record<string, ExitCode>

@@ -51,7 +51,7 @@ const perStore = optional({
 const transfer = {
   notes: optional({ type: 'any', means: 'What was left out, as a list of strings.' }),
   file: text('The file, as the command line names it.'),
-  target: text('The folder or the address of the server.'),
+  target: text('The data directory or server URL.'),
   finished: boolean('False when it was interrupted.'),
   records: number('Records of the file so far, those of earlier runs included.'),
   resumed_at: number('Records that earlier runs had done.'),
@@ -64,8 +64,8 @@ const backupFields = {
   backup: number('Its number; those of a store ascend.'),
   kind: text('full, incremental or archive.'),
   finishedAt: text('When it ended.'),
-  revision: number('The newest state that it has.'),
-  time: nullable(text('When that state came about; null where nothing had been written.')),
+  revision: number('Its newest revision.'),
+  time: nullable(text('Time of that revision; null for an empty store.')),
   oldestRevision: number('The oldest state that can be restored from it.'),
   bytesCopied: number('Bytes of files that it copied.'),
   bytesTotal: number('Bytes of all files of the store then.'),
@@ -75,15 +75,15 @@ export const schemas = {
   version: {
     name: '--version',
     where: 'standard output, one document',
-    fields: { version: text('Of OrbitKV.'), node: text('Of Node.') },
+    fields: { version: text('OrbitKV version.'), node: text('Node version.') },
   },
   serve: {
     name: 'serve',
     where: 'standard output, one document once it listens; log lines are on standard error (--log-format json)',
     fields: {
-      version: text('Of OrbitKV.'),
+      version: text('OrbitKV version.'),
       pid: number('Id of the server process.'),
-      redis: object('Where the Redis protocol is spoken.', {
+      redis: object('The Redis listener.', {
         host: text('Address.'),
         port: number('Port.'),
         url: text('What --url takes.'),
@@ -91,17 +91,17 @@ export const schemas = {
       }),
       http: optional(object('The HTTP API.', listenerFields)),
       etcd: optional(object('The etcd API.', listenerFields)),
-      metrics: nullable(text('Where the metrics for Prometheus are; null where there are none.')),
-      data: nullable(text('The folder; null with the backend memory.')),
-      backend: text('mmap or memory.'),
+      metrics: nullable(text('URL of the Prometheus metrics; null if disabled.')),
+      data: nullable(text('The data directory; null with the memory backend.')),
+      backend: text('The storage backend.'),
       durability: text('always, interval or none.'),
-      shards: optional(number('Of a server with workers: into how many parts its keys are dealt out.')),
-      workers: optional(list('Of a server with workers: each of them.', { port: number('Its own port.') })),
+      shards: optional(number('Number of shards, if sharded.')),
+      workers: optional(list('The workers, if sharded.', { port: number('Its own port.') })),
     },
   },
   log: {
     name: 'serve --log-format json',
-    where: 'standard error, a document a line; facts of the event stand beside these fields',
+    where: 'standard error, one document per line, with further fields for each event',
     fields: {
       time: text('ISO 8601, UTC.'),
       level: text('debug, info, warn or error.'),
@@ -124,7 +124,7 @@ export const schemas = {
     fields: {
       key: bytes('The key.'),
       bytes: number('Size of the value.'),
-      revision: optional(number('The revision of the write; of a folder only.')),
+      revision: optional(number('The revision of the write; not with --url.')),
     },
   },
   del: {
@@ -140,7 +140,7 @@ export const schemas = {
   },
   scan: {
     name: 'scan',
-    where: 'standard output, a document a line',
+    where: 'standard output, one document per line',
     fields: { key: bytes('The key.'), value: optional(bytes('The value; not with --keys-only.')) },
   },
   import: {
@@ -152,36 +152,34 @@ export const schemas = {
       replaced: number(
         'Of these, records that took the place of an earlier value. After a resumption, at least so many.',
       ),
-      rejected: number('Records passed over by --on-error skip.'),
+      rejected: number('Records skipped by --on-error skip.'),
       expired: number('Records left out because their expires_at had passed.'),
       rejects_file: nullable(text('Where the rejected records are; null if there are none.')),
-      verified: optional(number('Of a Redis: keys that were compared at the end and are on both sides.')),
-      mended: optional(
-        number('Of a Redis: keys that differed in the last comparison and were brought over again; 0: both are equal.'),
-      ),
-      followed: optional(number('Of a Redis: changes that were brought over after the copy.')),
+      verified: optional(number('Redis source: keys verified on both sides.')),
+      mended: optional(number('Redis source: keys copied again in the last comparison; 0 if both sides were equal.')),
+      followed: optional(number('Redis source: changes applied after the initial copy.')),
       followed_by: optional(
-        nullable(text('Of a Redis: events or comparisons, by which it was followed; null without --follow.')),
+        nullable(text('Redis source: how changes were detected, events or comparisons; null without --follow.')),
       ),
     },
   },
   reject: {
     name: 'import --on-error skip',
-    where: 'the file of rejects, a document a line',
+    where: 'the file of rejects, one document per line',
     fields: {
       file: text('The imported file.'),
-      line: number('From 1 on.'),
-      column: number('Characters, from 1 on.'),
+      line: number('Line number, from 1.'),
+      column: number('Column in characters, from 1.'),
       problem: text('What is wrong.'),
-      record: text('The record as it stands in the file.'),
+      record: text('The original record.'),
     },
   },
   rejectedKey: {
     name: 'import --on-error skip, of a folder or a Redis',
-    where: 'the file of rejects, a document a line',
+    where: 'the file of rejects, one document per line',
     fields: {
       file: text('The source, as the command line names it.'),
-      key: bytes('The key that was passed over.'),
+      key: bytes('The skipped key.'),
       problem: text('What is wrong.'),
     },
   },
@@ -196,7 +194,7 @@ export const schemas = {
   },
   record: {
     name: 'export --format ndjson',
-    where: 'the file, a document a line; import reads it back',
+    where: 'the file, one document per line; import reads it back',
     fields: {
       key: bytes('The key.'),
       value: bytes('The value.'),
@@ -207,7 +205,7 @@ export const schemas = {
     name: 'stats',
     where: 'standard output, one document',
     fields: {
-      target: text('The folder or the address of the server.'),
+      target: text('The data directory or server URL.'),
       stats: object(
         'Of a folder the fields of `StoreStats`; of a server the sections of INFO, each an object of texts. More may come.',
       ),
@@ -217,9 +215,9 @@ export const schemas = {
     name: 'verify',
     where: 'standard output, one document',
     fields: {
-      path: text('The folder.'),
-      ok: boolean('Whether everything is sound.'),
-      faults: list('Damaged places.', {
+      path: text('The data directory.'),
+      ok: boolean('Whether no corruption was found.'),
+      faults: list('Corruptions found.', {
         file: text('The file.'),
         offset: number('Bytes from its start.'),
         problem: text('What is wrong.'),
@@ -233,26 +231,26 @@ export const schemas = {
     name: 'repair',
     where: 'standard output, one document',
     fields: {
-      path: text('The folder.'),
-      ok: boolean('Whether it was sound, so that nothing was done.'),
-      repaired: optional(text('The folder of the sound store that was made.')),
-      faults: list('Damaged places.', {
+      path: text('The data directory.'),
+      ok: boolean('Whether the store was undamaged.'),
+      repaired: optional(text('The directory of the repaired store.')),
+      faults: list('Corruptions found.', {
         file: text('The file.'),
         offset: number('Bytes from its start.'),
         problem: text('What is wrong.'),
       }),
-      lost: list('Stretches of files that could not be saved.', {
+      lost: list('File ranges that could not be recovered.', {
         file: text('The file.'),
         offset: number('Bytes from its start.'),
-        bytes: number('How many.'),
+        bytes: number('Length in bytes.'),
         positions: optional(
-          object('Of the log: the batches that stood there.', {
+          object('In the log: the lost batches.', {
             first: number('Position of the first.'),
             last: number('Position of the last.'),
           }),
         ),
-        recordsSaved: optional(number('Records of these batches that were saved all the same.')),
-        records: optional(number('Of a sorted segment that is gone: its records.')),
+        recordsSaved: optional(number('Records recovered from these batches.')),
+        records: optional(number('Records in a missing sorted segment.')),
         keyAfter: optional(bytes('Of a sorted segment: lost keys come after this one.')),
         keyBefore: optional(bytes('Of a sorted segment: lost keys come before this one.')),
       }),
@@ -269,7 +267,7 @@ export const schemas = {
     name: 'compact',
     where: 'standard output, one document',
     fields: {
-      path: text('The folder.'),
+      path: text('The data directory.'),
       bytesBefore: number('Bytes of records before.'),
       bytesAfter: number('Bytes of records now.'),
     },
@@ -278,7 +276,7 @@ export const schemas = {
     name: 'backup',
     where: 'standard output, one document',
     fields: {
-      path: text('The folder.'),
+      path: text('The data directory.'),
       target: text('Where it was backed up to.'),
       ...backupFields,
       stores: perStore,
@@ -291,14 +289,14 @@ export const schemas = {
   },
   backupVerify: {
     name: 'backup verify',
-    where: 'standard output, one document; exit code 5 where there are faults',
+    where: 'standard output, one document; exit code 5 if it finds damage',
     fields: {
       target: text('Where the backups are.'),
       store: text('Id of the store.'),
       ok: boolean('Whether nothing is damaged or missing.'),
-      faults: list('What is.', {
+      faults: list('Damaged or missing objects.', {
         object: text('The object, or the backup that misses something.'),
-        file: text('The file of the store that it has a part of; empty for what is no part of one.'),
+        file: text('The store file that the object belongs to, if any.'),
         problem: text('What is wrong.'),
       }),
       backupsChecked: number('Backups.'),
@@ -312,7 +310,7 @@ export const schemas = {
     fields: {
       target: text('Where the backups are.'),
       store: text('Id of the store.'),
-      backupsRemoved: number('Backups that no kept moment needed.'),
+      backupsRemoved: number('Backups outside the retention period.'),
       piecesRemoved: number('Objects that no kept backup needed.'),
       backupsKept: number('Backups that are left.'),
     },
@@ -321,13 +319,13 @@ export const schemas = {
     name: 'restore',
     where: 'standard output, one document',
     fields: {
-      path: text('The folder.'),
+      path: text('The data directory.'),
       target: text('Where the backups are.'),
       from: text('Id of the store that was backed up.'),
       store: text('Id of the new store.'),
       revision: number('The state that was restored.'),
-      time: nullable(text('When that state came about; null where nothing had been written.')),
-      revisionNext: number('The revision that the new store goes on from.'),
+      time: nullable(text('Time of that revision; null for an empty store.')),
+      revisionNext: number('The revision from which the new store continues.'),
       keys: number('Keys in it.'),
       bytes: number('Bytes of files.'),
       files: number('Files.'),
@@ -339,7 +337,7 @@ export const schemas = {
     name: 'bench',
     where: 'standard output, one document at the end',
     fields: {
-      version: text('Of OrbitKV.'),
+      version: text('OrbitKV version.'),
       machine: object('Where it ran.', {
         cores: number('Processors that the system shows.'),
         processor: text('Model of the first.'),
@@ -352,27 +350,27 @@ export const schemas = {
         value_bytes: number('Size of each value.'),
         seconds: number('Time for each measurement, at most.'),
         seed: number('Seed of keys and values.'),
-        backend: text('mmap or memory.'),
-        path: text('Folder of the store, or the one its temporary folder was in.'),
+        backend: text('The storage backend.'),
+        path: text('The data directory, or the parent of the temporary one.'),
       }),
       results: list('One for each measurement, in the order they ran.', {
         name: text('put_batch, put, put_durable, put_durable_100, get, view or range_100.'),
         does: text('What one operation is.'),
         operations: number('How many ran.'),
-        seconds: number('In what time.'),
+        seconds: number('Elapsed time.'),
         operations_per_second: number('The rate.'),
-        p50_microseconds: number('Half of the operations took at most this long; for put_batch a batch is timed.'),
-        p99_microseconds: number('99 in 100 took at most this long.'),
-        p999_microseconds: number('999 in 1,000 took at most this long.'),
+        p50_microseconds: number('Median latency; put_batch times a whole batch.'),
+        p99_microseconds: number('99th percentile latency.'),
+        p999_microseconds: number('99.9th percentile latency.'),
       }),
     },
   },
   plan: {
     name: 'plan',
-    where: 'standard output, one document; numbers are in the unit that stands beside them, null where there is no end',
+    where: 'standard output, one document; each number has its unit, and null means unbounded',
     fields: {
-      version: text('Of OrbitKV.'),
-      title: text('Of the plan; empty if it has none.'),
+      version: text('OrbitKV version.'),
+      title: text('The title of the plan, if any.'),
       node_kind: text('Kind of the machines.'),
       backend: text('mmap, lsm, rocksdb or objects.'),
       binding: { type: 'any', means: 'Names of the limits that ask for the most machines, a list of texts.' },
@@ -382,7 +380,7 @@ export const schemas = {
       ),
       notes: list('What to know about the plan.', {
         about: text('The figure or input.'),
-        text: text('What about it.'),
+        text: text('The note.'),
       }),
       scenarios: list('The plan with inputs changed: on demand, reserved, spot, tiered, and those of the file.', {
         name: text('The scenario.'),
@@ -393,7 +391,7 @@ export const schemas = {
         binding: { type: 'any', means: 'As above, in that year.' },
         figures: object('Values by the ids of figures.'),
       }),
-      headroom: object('When the machines of the plan no longer do.', {
+      headroom: object('When growth exceeds the planned capacity.', {
         days: nullable(number('Days from the plan on; null if never.')),
         binding: { type: 'any', means: 'The limits that are passed then.' },
       }),
@@ -401,17 +399,17 @@ export const schemas = {
         object('With --vary.', {
           input: text('Id of the input.'),
           points: list('One for each value, in order.', {
-            value: number('Of the input.'),
+            value: number('The value of the input.'),
             figures: object('Values by the ids of figures.'),
           }),
         }),
       ),
       simulation: optional(
         object('With --simulate, for a year. Estimates have value, low and high (95%), and method.', {
-          seed: number('Of chance.'),
+          seed: number('The random seed.'),
           target: number('The availability that is asked for.'),
           partition_reads: object('Availability of reads of any key, with the verdict: holds, fails or undecided.'),
-          partition_writes: object('The same of writes.'),
+          partition_writes: object('The same for writes.'),
           cluster_reads: object('Availability of all keys at once, for reads.'),
           cluster_writes: object('The same for writes.'),
           partition_loss: object('Probability that a given partition is lost.'),
@@ -423,9 +421,9 @@ export const schemas = {
   },
   config: {
     name: 'config check, config show',
-    where: 'standard output, one document; with faults too',
+    where: 'standard output, one document, even if the configuration is invalid',
     fields: {
-      ok: boolean('Whether there are no faults.'),
+      ok: boolean('Whether the configuration is valid.'),
       file: nullable(text('The file that was read; null if there is none.')),
       faults: list('What is wrong.', {
         key: text('The key, or what was written in its place.'),
@@ -433,17 +431,17 @@ export const schemas = {
         origin: text('File and line, variable or flag.'),
         fault: text('What is wrong and what would be right.'),
       }),
-      notes: list('Keys that are set and that this version does not act upon.', {
+      notes: list('Keys that are set but have no effect.', {
         key: text('The key.'),
         origin: text('File and line, variable or flag.'),
-        note: text('What it waits for.'),
+        note: text('Why it has no effect.'),
       }),
       values: list('Every key.', {
         key: text('The key.'),
         value: { type: 'any', means: 'The effective value; bytes and milliseconds as numbers.' },
         origin: text('File and line, variable, flag, or "default".'),
         variable: text('The variable that sets it.'),
-        acts: boolean('Whether this version acts upon it.'),
+        acts: boolean('Whether it has an effect.'),
       }),
     },
   },

@@ -23,16 +23,16 @@ import { unlockCommand } from './unlock-command.ts'
 
 const serve: Command = {
   name: 'serve',
-  summary: 'start a server on a folder',
+  summary: 'start a server',
   description: [
-    'Opens the store in a folder, which is made if it is not there, and serves it by the Redis protocol. Prints the address it listens on and goes on until Ctrl-C or SIGTERM.',
-    'On the first signal it takes no new connections, finishes what is under way within the drain timeout, and closes the store; a second signal stops it at once. Nothing acknowledged is lost either way.',
+    'Opens or creates a data directory and serves it over the Redis protocol, and over HTTP and the etcd API if their ports are set. Runs until Ctrl-C or SIGTERM.',
+    'The first signal stops new connections and finishes running requests within the drain timeout; a second stops the server at once. No acknowledged write is lost either way.',
   ],
   operands: [],
   flags: [...serveFlags, ...commonFlags],
   examples: [
     { line: 'orbit serve', does: 'serve ./data on port 7379' },
-    { line: 'orbit serve --data /var/lib/orbit --redis-port 6380', does: 'another folder, another port' },
+    { line: 'orbit serve --data /var/lib/orbit --redis-port 6380', does: 'another directory and port' },
     { line: 'orbit serve --backend memory --redis-port 0', does: 'a throw-away server on a free port' },
     { line: 'orbit serve --log-format json 2>> orbit.log', does: 'log lines for a collector' },
   ],
@@ -44,7 +44,7 @@ const get: Command = {
   name: 'get',
   summary: 'print the value of a key',
   description: [
-    'Prints the value of a key. On a terminal control characters and bytes that are no text are shown as escapes and a line break follows; in a pipe or a file the value is written as it is, byte for byte.',
+    'Prints the value of a key. On a terminal, control characters and invalid UTF-8 are escaped and a newline follows; a pipe or file gets the exact bytes.',
   ],
   operands: [{ name: 'KEY', help: 'The key.', required: true }],
   flags: [
@@ -54,7 +54,7 @@ const get: Command = {
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit get user:1', does: 'from the folder ./data' },
+    { line: 'orbit get user:1', does: 'from ./data' },
     { line: 'orbit get --url redis://127.0.0.1:7379 user:1', does: 'from a running server' },
     { line: 'orbit get photo:7 > photo.jpg', does: 'bytes into a file' },
   ],
@@ -77,15 +77,15 @@ const put: Command = {
       kind: 'duration',
       value: 'TIME',
       min: 1,
-      help: 'Time after which the key is gone: 500ms, 30s, 1h; a number alone is milliseconds.',
+      help: 'Time to live: 500ms, 30s, 1h; a bare number is milliseconds.',
     },
     ...encodingFlags,
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit put user:1 \'{"name":"Ada"}\'', does: 'a text' },
+    { line: 'orbit put user:1 \'{"name":"Ada"}\'', does: 'a string' },
     { line: 'orbit put photo:7 - < photo.jpg', does: 'a file' },
-    { line: 'orbit put --ttl 30s session:9 open', does: 'gone after half a minute' },
+    { line: 'orbit put --ttl 30s session:9 open', does: 'expires after 30 seconds' },
   ],
   exits: ['store', 'network'],
 }
@@ -93,7 +93,7 @@ const put: Command = {
 const del: Command = {
   name: 'del',
   summary: 'delete keys',
-  description: ['Deletes keys, all in one batch. A key that is not there is no error.'],
+  description: ['Deletes keys, in one batch per shard. A missing key is not an error.'],
   operands: [{ name: 'KEY', help: 'The keys.', required: true, many: true }],
   flags: [...targetFlags, durabilityFlag, ...encodingFlags, ...commonFlags],
   examples: [
@@ -107,14 +107,14 @@ const scan: Command = {
   name: 'scan',
   summary: 'list keys and values in order',
   description: [
-    'Lists the entries of database 0, which is where programs put raw keys, in the order of their keys as bytes: the key, a tab, the value, with control characters, backslashes and bytes that are no text shown as escapes. With --json each entry is one JSON document on a line.',
-    'From a folder the list is of one moment. A running server is asked page by page, so that what others write meanwhile may or may not be in the list.',
+    'Lists the default keyspace (Redis database 0) in byte order: key, tab, value, with control characters, backslashes and invalid UTF-8 escaped. --json prints one document per line.',
+    'A store is read from a snapshot. A server is read page by page, so concurrent writes may or may not appear.',
   ],
   operands: [],
   flags: [
     ...targetFlags,
     ...rangeFlags,
-    { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Entries at most.' },
+    { name: 'limit', kind: 'count', value: 'N', min: 0, help: 'Maximum number of entries.' },
     { name: 'reverse', kind: 'switch', help: 'Begins with the last key.' },
     { name: 'keys-only', kind: 'switch', help: 'Leaves the values out.' },
     ...encodingFlags,
@@ -131,14 +131,12 @@ const scan: Command = {
 
 const stats: Command = {
   name: 'stats',
-  summary: 'show how large a store is and what it does',
-  description: [
-    'Shows keys, bytes, positions and settings of a store; of a running server what its INFO command says.',
-  ],
+  summary: 'show store statistics',
+  description: ['Shows key counts, sizes, log positions and settings; for a server, its INFO output.'],
   operands: [],
   flags: [...targetFlags, ...commonFlags],
   examples: [
-    { line: 'orbit stats', does: 'the folder ./data' },
+    { line: 'orbit stats', does: 'the directory ./data' },
     { line: 'orbit stats --url redis://127.0.0.1:7379 --json', does: 'a server, for a program' },
   ],
   exits: ['store', 'network'],
@@ -147,13 +145,11 @@ const stats: Command = {
 const verify: Command = {
   name: 'verify',
   summary: 'check every byte of a store',
-  description: [
-    'Reads the whole store from the disk and checks every record. Each damaged place is named with its file and offset. Changes nothing.',
-  ],
+  description: ['Reads every record from disk and reports the file and offset of each corruption. Changes nothing.'],
   operands: [],
   flags: [dataFlag, ...commonFlags],
   examples: [
-    { line: 'orbit verify', does: 'the folder ./data' },
+    { line: 'orbit verify', does: 'the directory ./data' },
     { line: 'orbit verify --data /backup/orbit --json', does: 'for a nightly job' },
   ],
   exits: ['store', 'damage'],
@@ -161,10 +157,10 @@ const verify: Command = {
 
 const repair: Command = {
   name: 'repair',
-  summary: 'make a sound store of a damaged one',
+  summary: 'recover the valid data of a damaged store',
   description: [
-    'Writes everything that is sound to a new folder, and lists what is lost: the file, the place, and which positions or keys it may concern. The new store is checked before the command ends. The damaged folder is left as it was, so a repair can be run again, and onto another disk; to use the new store, move it to where the old one was.',
-    'A store that is sound is left alone. A key whose newest record is lost shows an older one, or none.',
+    'Copies all valid records to a new directory, verifies it, and lists what was lost by file, offset, and affected positions or keys. The damaged directory is not changed; move the new one into its place to use it.',
+    'An undamaged store is left alone. In the repaired store, a key whose newest record was lost has an older value or none.',
   ],
   operands: [],
   flags: [
@@ -174,14 +170,14 @@ const repair: Command = {
       kind: 'text',
       value: 'DIR',
       completes: 'folder',
-      default: 'the folder of the store with .repaired behind its name',
-      help: 'A new or empty folder for the sound store.',
+      default: 'the data directory with .repaired appended',
+      help: 'A new or empty directory for the repaired store.',
     },
-    { name: 'dry-run', kind: 'switch', help: 'Only tells what is damaged and what would be lost.' },
+    { name: 'dry-run', kind: 'switch', help: 'Only report the damage and what would be lost.' },
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit repair --dry-run', does: 'what ails ./data' },
+    { line: 'orbit repair --dry-run', does: 'report damage in ./data' },
     { line: 'orbit repair --data ./data --to /mnt/other/data', does: 'onto another disk' },
   ],
   exits: ['store', 'damage'],
@@ -189,25 +185,25 @@ const repair: Command = {
 
 const compact: Command = {
   name: 'compact',
-  summary: 'rewrite a store without what is dead',
+  summary: 'reclaim disk space',
   description: [
-    'Rewrites the whole store in the order of its keys, without overwritten and deleted records and without history. A store compacts itself while it runs; this makes it as small, and its scans as fast, as they can be. Takes as much free space as there is live data. A crash in the middle loses nothing.',
-    'With --compression zstd, or store.compression in the configuration, all of it is compressed; without, what was compressed is so no more.',
+    'Rewrites the store in key order, dropping history and overwritten or deleted records. Stores also compact in the background; this gives the smallest size and fastest scans. It needs free space equal to the live data, and a crash loses nothing.',
+    'With --compression zstd or store.compression, all data is compressed; otherwise all data is decompressed.',
   ],
   operands: [],
   flags: [dataFlag, compressionFlag, ...commonFlags],
   examples: [
-    { line: 'orbit compact --data ./data', does: 'the folder ./data, which nobody else may have open' },
-    { line: 'orbit compact --compression zstd', does: 'the folder ./data, compressed' },
+    { line: 'orbit compact --data ./data', does: './data, which no other process may have open' },
+    { line: 'orbit compact --compression zstd', does: './data, with compression' },
   ],
   exits: ['store', 'damage'],
 }
 
 const bench: Command = {
   name: 'bench',
-  summary: 'measure this machine',
+  summary: 'benchmark this machine',
   description: [
-    'Writes and reads random keys in a store of its own and prints operations per second and latencies: single puts, puts in batches of 1,000, durable puts alone and a hundred at a time, reads, and ranges of 100. The store is a temporary folder, removed at the end, unless --data names a new folder to keep.',
+    'Prints throughput and latency for single puts, batches of 1,000, durable puts (1 and 100 at a time), reads, and ranges of 100. It uses a temporary directory unless --data names a new one to keep.',
     'It measures the library in one process; redis-benchmark measures a server.',
   ],
   operands: [],
@@ -217,8 +213,8 @@ const bench: Command = {
       kind: 'text',
       value: 'DIR',
       completes: 'folder',
-      default: 'a temporary folder',
-      help: 'A new folder for the store; put it on the disk that is to be measured.',
+      default: 'a temporary directory',
+      help: 'A new directory on the disk to measure.',
     },
     {
       name: 'keys',
@@ -245,7 +241,7 @@ const bench: Command = {
       default: '2',
       min: 1,
       max: 3600,
-      help: 'Time for each measurement, at most.',
+      help: 'Time limit for each measurement.',
     },
     {
       name: 'seed',
@@ -260,8 +256,8 @@ const bench: Command = {
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit bench', does: 'about a quarter of a minute' },
-    { line: 'orbit bench --keys 1000000 --seconds 10 --data /nvme/bench', does: 'longer, on a certain disk' },
+    { line: 'orbit bench', does: 'about 15 seconds' },
+    { line: 'orbit bench --keys 1000000 --seconds 10 --data /nvme/bench', does: 'longer, on a specific disk' },
     { line: 'orbit bench --json > machine.json', does: 'to keep and compare' },
   ],
   exits: ['store'],
@@ -272,13 +268,13 @@ const config: Command = {
   name: 'config',
   summary: 'check or show the configuration',
   description: [
-    'The configuration is what defaults, orbit.toml, ORBIT_* variables and flags say, the later winning. `check` lists every fault with its origin, keys that this version does not act upon, and the effective values with where each comes from. `show` prints the effective values as an orbit.toml.',
+    'Flags override ORBIT_* variables, which override orbit.toml. `check` lists errors, keys without effect, and each effective value with its source. `show` prints the effective values as TOML.',
   ],
   operands: [{ name: 'ACTION', help: 'What to do.', required: true, choices: ['check', 'show'] }],
   flags: [...serveFlags, ...commonFlags],
   examples: [
     { line: 'orbit config check', does: 'before a restart' },
-    { line: 'orbit config check --config /etc/orbit.toml --json', does: 'a certain file, for a program' },
+    { line: 'orbit config check --config /etc/orbit.toml --json', does: 'a specific file, as JSON' },
     { line: 'orbit config show > orbit.toml', does: 'a file to begin with' },
   ],
   exits: [],
@@ -287,7 +283,7 @@ const config: Command = {
 
 const completion: Command = {
   name: 'completion',
-  summary: 'print a script that completes commands and flags in a shell',
+  summary: 'print a shell completion script',
   description: ['Prints the script; the examples show how each shell takes it.'],
   operands: [{ name: 'SHELL', help: 'The shell.', required: true, choices: ['bash', 'zsh', 'fish'] }],
   flags: commonFlags.filter((flag) => flag.name !== 'json'),

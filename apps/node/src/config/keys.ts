@@ -63,7 +63,7 @@ const ownKeys: readonly ConfigKey[] = [
   configKey('persistence.backend', backendSetting()),
   configKey(
     'persistence.mmap.type',
-    choice({ default: 'memory_mapped', choices: ['memory_mapped'], why: 'names the engine that the section is for' }),
+    choice({ default: 'memory_mapped', choices: ['memory_mapped'], why: 'the engine that this section configures' }),
   ),
   configKey('persistence.mmap.data_dir', folderSetting(), { aliases: ['ORBIT_DATA_DIR'] }),
   configKey('persistence.mmap.sync_mode', syncModeSetting()),
@@ -73,7 +73,7 @@ const ownKeys: readonly ConfigKey[] = [
       default: 1000,
       min: 1,
       max: gibibytesMax,
-      why: 'GiB that log and sorted segments may take together: a write beyond it is refused, a delete is not',
+      why: 'disk quota in GiB; writes beyond it are refused, deletes are not',
     }),
   ),
   configKey(
@@ -82,24 +82,21 @@ const ownKeys: readonly ConfigKey[] = [
       default: 2000,
       min: 1,
       max: gibibytesMax,
-      why: 'GiB that are mapped at once: all that is stored is, so it is at least file_size_gb; memory is bounded by store.resident_bytes_max',
+      why: 'address space in GiB, at least file_size_gb; store.resident_bytes_max limits memory',
     }),
   ),
   storeKeyElsewhere('hugePages'),
   storeKeyElsewhere('prefault'),
   storeKeyElsewhere('adviseRandom'),
   configKey('redis.host', hostSetting()),
-  configKey(
-    'redis.port',
-    count({ default: 7379, min: 0, max: 65_535, why: 'beside a Redis on 6379; 0 takes a free port' }),
-  ),
+  configKey('redis.port', count({ default: 7379, min: 0, max: 65_535, why: 'the Redis port; 0 picks a free one' })),
   configKey(
     'server.workers',
     count({
       default: 1,
       min: 1,
       max: 256,
-      why: 'event loops, each with a part of the keys; more than one needs a folder with as many shards (server.shards)',
+      why: 'number of worker threads, at most server.shards',
     }),
   ),
   configKey(
@@ -108,7 +105,7 @@ const ownKeys: readonly ConfigKey[] = [
       default: 0,
       min: 0,
       max: 1024,
-      why: 'parts of the keys, each a store of its own: fixed when the folder is made, and the most workers it can have; 0: as many as workers then',
+      why: 'number of shards, fixed when the directory is created; 0 means one per worker',
     }),
   ),
   configKey(
@@ -117,7 +114,7 @@ const ownKeys: readonly ConfigKey[] = [
       default: 0,
       min: 0,
       max: 65_535,
-      why: 'the first of the ports that workers have of their own, one after the other; 0: those after redis.port',
+      why: 'first of the consecutive per-worker Redis ports; 0 means redis.port + 1',
     }),
   ),
   configKey(
@@ -126,7 +123,7 @@ const ownKeys: readonly ConfigKey[] = [
       default: 10 * second,
       min: 0,
       max: 10 * minute,
-      why: 'how long a stopping server waits for the commands under way',
+      why: 'how long shutdown waits for running requests',
     }),
   ),
   configKey('monitoring.enabled', flag({ default: true, why: 'serves metrics for Prometheus' })),
@@ -134,32 +131,29 @@ const ownKeys: readonly ConfigKey[] = [
     'monitoring.metrics_endpoint',
     endpointSetting(
       '127.0.0.1:9090',
-      'where /metrics is; there is no access control, so elsewhere than on this machine a firewall has to say who may read it',
+      'address of /metrics; it has no authentication, so use a firewall beyond loopback',
     ),
   ),
   configKey(
     'log.format',
-    choice({ default: 'human', choices: ['human', 'json'], why: 'json writes one document a line' }),
+    choice({ default: 'human', choices: ['human', 'json'], why: 'json writes one document per line' }),
   ),
 ]
 
 const s3Keys: readonly ConfigKey[] = [
   configKey(
     'persistence.s3.type',
-    choice({ default: 's3', choices: ['s3'], why: 'names the storage that the section is for' }),
+    choice({ default: 's3', choices: ['s3'], why: 'the storage that this section configures' }),
   ),
   configKey('persistence.s3.connection_timeout', secondsSetting(s3Config.settings.connectionTimeout)),
   ...keysOf('persistence.s3', s3Config.settings, { connectionTimeout: 'persistence.s3.connection_timeout' }),
 ]
 
 const backupKeys: readonly ConfigKey[] = [
-  configKey(
-    'backup.target',
-    text({ default: '', why: 'where backups go: a folder, or s3://BUCKET/PREFIX; empty makes none' }),
-  ),
+  configKey('backup.target', text({ default: '', why: 'a directory or s3://BUCKET/PREFIX; empty disables backups' })),
   configKey(
     'backup.key_file',
-    text({ default: '', why: 'a file with the key that encrypts backups; empty takes ORBIT_BACKUP_KEY, if it is set' }),
+    text({ default: '', why: 'file with the backup encryption key; empty uses ORBIT_BACKUP_KEY if set' }),
   ),
   ...keysOf('backup', backupConfig.settings),
 ]
@@ -184,17 +178,17 @@ export const configKeys: readonly ConfigKey[] = [
 /** Variables that begin with ORBIT_ and are no configuration keys. */
 export const otherVariables: Readonly<Record<string, string>> = {
   ORBIT_CONFIG: 'the configuration file, as --config',
-  ORBIT_BACKUP_KEY: 'the key that encrypts backups, where backup.key_file names no file',
+  ORBIT_BACKUP_KEY: 'the backup encryption key, if backup.key_file is not set',
   ORBIT_URL: 'the server that client commands talk to, as --url',
   ORBIT_REDIS_PASSWORD: 'the password for the server of --url, or of ORBIT_URL',
-  ORBIT_CLIENT_CERT_FILE: 'a certificate in PEM, for servers that want one of their clients over TLS (rediss://)',
-  ORBIT_CLIENT_KEY_FILE: 'its key in PEM, where that stands in a file of its own',
+  ORBIT_CLIENT_CERT_FILE: 'client certificate (PEM) for rediss:// URLs',
+  ORBIT_CLIENT_KEY_FILE: 'its private key (PEM), if in a separate file',
   ORBIT_SOURCE_PASSWORD: 'the password of the Redis that `orbit import` copies, as --source-password',
-  ORBIT_DEBUG: 'set to anything, errors show where they happened',
-  ORBIT_NATIVE: '0 keeps the native addon out: the disk is then plain JavaScript',
+  ORBIT_DEBUG: 'if set, errors include stack traces',
+  ORBIT_NATIVE: '0 disables the native addon',
   ORBIT_SEED: "the seed of the project's random tests",
-  ORBIT_FUZZ_SEEDS: 'how many seeds those of the Redis front take',
-  ORBIT_SHARED_DATA: "the folder of what the project's benchmarks replay",
+  ORBIT_FUZZ_SEEDS: 'the number of seeds in random tests',
+  ORBIT_SHARED_DATA: 'the directory of benchmark data sets',
 }
 
 /** The variable of a key, for help. */
@@ -222,7 +216,7 @@ export function relationFaults(valueOf: (path: string) => unknown): { path: stri
   faults.push(...accessFaults(valueOf), ...httpFaults(valueOf), ...clusterFaults(valueOf), ...etcdFaults(valueOf))
   const fileSize = valueOf(fileSizePath) as number
   if ((valueOf(mappedSizePath) as number) < fileSize) {
-    const fault = `must be at least file_size_gb, ${fileSize}: all that is stored is mapped, which takes no memory by itself; what bounds memory are store.resident_bytes_max and store.index_bytes_max`
+    const fault = `must be at least file_size_gb, ${fileSize}: all data is mapped, which uses no memory by itself; to limit memory, set store.resident_bytes_max and store.index_bytes_max`
     faults.push({ path: mappedSizePath, fault })
   }
   return faults
@@ -314,7 +308,7 @@ function backendSetting(): Setting<string> {
 }
 
 function folderSetting(): Setting<string> {
-  const base = text({ default: './data', why: 'the folder of the store; relative to the working directory' })
+  const base = text({ default: './data', why: 'the data directory, relative to the working directory' })
   return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a folder' } : base.parse(raw)) }
 }
 
@@ -324,7 +318,7 @@ function syncModeSetting(): Setting<string> {
     kind: 'choice',
     default: 'always',
     choices: Object.keys(syncModes),
-    why: 'when a write is acknowledged: sync (or always) once it is on the disk, async (or interval) once the system has it with a sync soon after, none without a sync',
+    why: 'when a write is acknowledged: sync (always) after fdatasync; async (interval) after write, with a sync soon after; none without a sync',
     parse(raw) {
       const durability = typeof raw === 'string' && Object.hasOwn(syncModes, raw) ? syncModes[raw] : undefined
       if (durability !== undefined) return { value: durability }
@@ -337,7 +331,7 @@ function syncModeSetting(): Setting<string> {
 }
 
 function hostSetting(): Setting<string> {
-  const why = 'where to listen; elsewhere than on this machine only with redis.requirepass or redis.acl_file'
+  const why = 'listen address; beyond loopback it requires redis.requirepass or redis.acl_file'
   const base = text({ default: '127.0.0.1', why })
   return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name an address' } : base.parse(raw)) }
 }

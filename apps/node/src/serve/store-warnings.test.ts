@@ -24,7 +24,7 @@ test('a problem of a store is told once, and again when it is another or comes b
   })
   warnings.start()
   assert.deepEqual(told, [])
-  const none = 'warn: no checkpoint can be made: opening will take longer'
+  const none = 'warn: cannot write a checkpoint: opening will take longer'
   now.details.checkpointProblem = 'the disk is full'
   for (let i = 0; i < 3; i++) clock.advance(minute)
   assert.deepEqual(told, [`${none}: the disk is full`])
@@ -38,7 +38,7 @@ test('a problem of a store is told once, and again when it is another or comes b
   assert.deepEqual(told.slice(1), [
     `${none}: no memory`,
     `${none}: no memory`,
-    'warn: compaction does not get on: a file is gone',
+    'warn: compaction is stalled: a file is gone',
   ])
   warnings.stop()
   const before = asked
@@ -80,6 +80,6 @@ test('a store with more segments than open files are left is told of once', () =
   clock.advance(2 * minute)
   warnings.stop()
   assert.deepEqual(told, [
-    'warn: open files run short: writes will be refused when none is left: each segment of the store is an open file (ulimit -n)',
+    'warn: few file descriptors are left: writes will be refused when none is left: each segment of the store is an open file (ulimit -n)',
   ])
 })

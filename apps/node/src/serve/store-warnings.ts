@@ -50,11 +50,11 @@ export class StoreWarnings {
   #check(): void {
     const { store, clock, openFilesLeft: left = openFilesLeft } = this.#warned
     const { compactionFailure, details, segments } = store.stats()
-    this.#tell('no checkpoint can be made: opening will take longer', details.checkpointProblem)
-    this.#tell('compaction does not get on', compactionFailure)
+    this.#tell('cannot write a checkpoint: opening will take longer', details.checkpointProblem)
+    this.#tell('compaction is stalled', compactionFailure)
     // A store that has as many as are left can only double once more.
     const fewLeft = segments > left() ? 'each segment of the store is an open file (ulimit -n)' : ''
-    this.#tell('open files run short: writes will be refused when none is left', fewLeft)
+    this.#tell('few file descriptors are left: writes will be refused when none is left', fewLeft)
     this.#timer = clock.after(checkMs, () => this.#check())
   }
 
