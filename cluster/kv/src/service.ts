@@ -97,6 +97,10 @@ class KvService implements Service<KvRequest> {
     this.#watches.closeIdle()
   }
 
+  drain(): void {
+    this.#watches.closeAll()
+  }
+
   stop(): void {
     this.#watches.closeAll()
   }

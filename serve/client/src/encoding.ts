@@ -81,7 +81,7 @@ export function deleteOperation(key: Bytes): Operation {
 
 export function encodePathSegment(bytes: Bytes, name = 'key'): string {
   const text = toBuffer(bytes, name).toString('latin1')
-  return text.replace(/[^\w~-]/g, (char) => `%${char.charCodeAt(0).toString(16).padStart(2, '0')}`)
+  return text.replace(/[^\w.~-]/g, (char) => `%${char.charCodeAt(0).toString(16).padStart(2, '0')}`)
 }
 
 export function encodeQuery(query: Query = {}): string {

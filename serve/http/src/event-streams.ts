@@ -23,14 +23,8 @@ export class EventStreams {
       events.return?.().catch(describeError)
     }
     this.#open.add(lifetime)
-    // The request closes too early to tell, and a pipelined response may never get the socket.
-    const { socket } = response.req
-    if (socket.destroyed) end()
-    socket.once('close', end)
-    response.once('finish', () => {
-      socket.off('close', end)
-      end()
-    })
+    if (response.destroyed) end()
+    else response.once('close', end)
     const first = await events.next()
     async function* chunks(): AsyncGenerator<Uint8Array> {
       try {

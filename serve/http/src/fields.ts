@@ -39,7 +39,7 @@ export function queryDuration(msMax: number): Field<string, number> {
   return v.pipe(
     v.string(),
     v.description('Milliseconds, or a number with a unit such as 30s'),
-    v.transform((text) => (/^\d+$/.test(text) ? Number(text) : (parseDuration(text) ?? 0))),
+    v.transform((text) => (/^[\d.]+$/.test(text) ? Number(text) : (parseDuration(text) ?? 0))),
     v.check((ms) => Number.isInteger(ms) && ms >= 1 && ms <= msMax, message),
   )
 }

@@ -32,14 +32,18 @@ export interface HttpListener {
 }
 
 const drainPollMs = 10
+const pipelinedMax = 1024
 
 /** Fails with `network.address_in_use` or `network.address_refused`. */
 export async function listenHttp(options: ListenerOptions, handle: RequestListener): Promise<HttpListener> {
   const { network, clock, headerBytesMax, requestMsMax, isShared = false } = options
   const peers = new Map<Duplex, Peer>()
   const server = createServer({ maxHeaderSize: headerBytesMax, requireHostHeader: false }, (request, response) => {
-    peers.get(request.socket)?.begin(response)
-    handle(request, response)
+    const peer = peers.get(request.socket)
+    peer?.begin(response)
+    // Pipelined requests run one after another: that keeps their order, and one reply per connection in memory.
+    if (response.socket !== null) handle(request, response)
+    else peer?.enqueue(response, () => handle(request, response))
   })
   server.keepAliveTimeout = 0
   // Otherwise a peer that shuts down its sending side after the request would get no reply.
@@ -93,6 +97,7 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
 class Peer {
   readonly #socket: ConnectionSocket
   #response: ServerResponse | undefined
+  #queued = 0
   #waitedMs = 0
   #pendingBytes = 0
   #hasPartialHeaders = false
@@ -112,6 +117,15 @@ class Peer {
     this.#response = response
     this.#waitedMs = 0
     this.#hasPartialHeaders = false
+  }
+
+  enqueue(response: ServerResponse, run: () => void): void {
+    if (++this.#queued > pipelinedMax) this.#socket.destroy()
+    response.once('socket', () => {
+      this.#queued--
+      // Node is still assigning the socket, and would finish a synchronous reply twice.
+      queueMicrotask(run)
+    })
   }
 
   age(elapsedMs: number, waitMsMax: number): void {

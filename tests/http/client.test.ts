@@ -1,0 +1,167 @@
+/** The client against a healthy server. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { MiB, Random, seedsFor } from '@orbitkv/base'
+import { type Client, connect, type Entry, type RangeOptions } from '@orbitkv/client'
+import { clientOf, collect, openShards, type Shards, serve, textOf } from './harness.ts'
+
+async function start(t: TestContext, shardCount: number): Promise<Shards & { db: Client }> {
+  const shards = await openShards(t, shardCount)
+  return { ...shards, db: await clientOf(t, (await serve(t, shards)).url) }
+}
+
+function pairs(entries: Iterable<Pick<Entry, 'key' | 'value'>>): string[] {
+  return Array.from(entries, ({ key, value }) => `${key}=${value}`)
+}
+
+for (const seed of seedsFor('http-client', { kept: [1], fresh: 1 })) {
+  test(`ranges over three shards and in transactions agree with an embedded store, seed ${seed}`, async (t) => {
+    const random = new Random(seed)
+    const { db } = await start(t, 3)
+    const single = await start(t, 1)
+    const model = single.stores[0]!
+    const bytes = (): Uint8Array =>
+      Uint8Array.from({ length: random.below(6) }, () => random.pick([0, 97, 123, 125, 255]))
+    for (let round = 0; round < 25; round++) {
+      const writes = Array.from({ length: 60 }, () => ({ key: bytes(), value: random.below(2) ? bytes() : undefined }))
+      const bounds = [
+        {},
+        { prefix: bytes() },
+        { prefix: '{a}' },
+        { gt: bytes(), lte: bytes() },
+        { gte: bytes(), lt: bytes() },
+      ]
+      const range: RangeOptions = { ...random.pick(bounds), reverse: random.below(2) === 0 }
+      const limit = random.below(80)
+      await Promise.all(writes.map(({ key, value }) => (value ? db.put(key, value) : db.delete(key))))
+      const inside = await single.db.transact((tx) => {
+        for (const { key, value } of writes) value ? tx.put(key, value) : tx.delete(key)
+        return collect(tx.range({ ...range, limit }))
+      })
+      assert.deepEqual(pairs(inside), pairs(model.range({ ...range, limit })))
+      const paged: Entry[] = []
+      let cursor: string | undefined
+      do {
+        const page = await db.page({ ...range, cursor, limit: 1 + random.below(40) })
+        paged.push(...page.entries)
+        cursor = page.cursor
+      } while (cursor !== undefined)
+      assert.deepEqual(pairs(paged), pairs(model.range(range)))
+    }
+  })
+}
+
+test('calls of one turn share a request and fail separately', async (t) => {
+  const { db, router } = await start(t, 1)
+  const calls = t.mock.method(router, 'call')
+  const results = await Promise.allSettled([
+    db.put('a', '1'),
+    db.put('a', '2', { ifAbsent: true }),
+    db.put('b', '3', { ttl: -1 }),
+    db.put('k'.repeat(9000), ''),
+    db.put(7 as never, ''),
+    db.delete('a', { ifRevision: 1 }),
+  ])
+  assert.deepEqual(
+    results.map((result) => (result.status === 'fulfilled' ? result.value : result.reason.code)),
+    [1, 'store.conflict', 'client.bad_argument', 'engine.key_too_large', 'client.bad_argument', true],
+  )
+  assert.equal(calls.mock.callCount(), 1)
+  assert.equal(await db.get('k'.repeat(90_000)), undefined)
+})
+
+test('reads that exceed one reply arrive whole', async (t) => {
+  const { db } = await start(t, 2)
+  const keys = [...'abcdefghijkl']
+  await Promise.all(keys.map((key) => db.put(key, Buffer.alloc(MiB, key))))
+  const lastOf = (value?: Uint8Array): unknown => textOf(value?.subarray(MiB - 1))
+  assert.deepEqual((await db.getMany(keys)).map(lastOf), keys)
+  assert.deepEqual(
+    (await collect(db.range())).map(({ value }) => lastOf(value)),
+    keys,
+  )
+})
+
+test('transactions see phantoms and refuse to span shards', async (t) => {
+  const { db } = await start(t, 2)
+  const book = (name: string): Promise<void> =>
+    db.transact(async (tx) => {
+      if ((await collect(tx.range({ prefix: '{seat}' }))).length < 2) tx.put(`{seat}${name}`, '')
+    })
+  await Promise.all([...'abcdef'].map(book))
+  assert.equal((await collect(db.range())).length, 2)
+  await assert.rejects(
+    db.transact((tx) => tx.getMany(['a', 'b'])),
+    { code: 'kv.cross_shard' },
+  )
+  await assert.rejects(
+    db.transact((tx) => collect(tx.range())),
+    { code: 'kv.cross_shard' },
+  )
+  const losing = db.transact(
+    async (tx) => {
+      tx.put('a', `${await tx.get('a')}`)
+      await db.put('a', 'other')
+    },
+    { attempts: 2 },
+  )
+  await assert.rejects(losing, { code: 'store.transaction_conflict' })
+})
+
+test('snapshots, history and watches read the past until it is compacted', async (t) => {
+  const { db, stores } = await start(t, 2)
+  await db.put('a', 'old')
+  const snapshot = await db.snapshot()
+  const values = Array.from({ length: 150 }, (_, i) => String(i))
+  await Promise.all(values.map((value) => db.put('a', value)))
+  await db.put('b', 'new')
+  assert.deepEqual((await snapshot.getMany(['a', 'b'])).map(textOf), ['old', undefined])
+  assert.equal((await collect(snapshot.range())).length, 1)
+  const textsOf = (items: { value: Uint8Array | undefined }[]): unknown[] => items.map(({ value }) => textOf(value))
+  assert.deepEqual(textsOf(await collect(db.history('a'))).reverse(), ['old', ...values])
+  assert.deepEqual(textsOf(await collect(db.watch({ key: 'a', from: snapshot.token }), 150)), values)
+  for (const store of stores) await store.compactTo(store.publishedRevision)
+  await assert.rejects(snapshot.get('a'), { code: 'engine.compacted', status: 410 })
+  await assert.rejects(db.watch({ from: snapshot.token }).next(), { code: 'engine.compacted' })
+  assert.deepEqual(textsOf(await collect(db.history('a'))), ['149'])
+  while (stores.some((store) => store.stats().watchesOpen > 0)) await sleep(10)
+})
+
+test('keys go with their ttl or their lease, on every shard', async (t) => {
+  const { db } = await start(t, 2)
+  const watch = db.watch({ key: 'short' })
+  await db.put('short', '', { ttl: 1 })
+  assert.deepEqual(
+    (await collect(watch, 2)).map(({ kind }) => kind),
+    ['put', 'expire'],
+  )
+  const lease = await db.leases.grant(600_000)
+  await Promise.all(['a', 'b'].map((key) => db.put(key, '', { lease })))
+  assert.equal(await db.leases.keepAlive(lease), 600_000)
+  await db.leases.revoke(lease)
+  assert.deepEqual(await collect(db.range()), [])
+  assert.equal(await db.leases.timeLeft(lease), undefined)
+})
+
+test('close finishes calls and ends watches; a signal cancels them', async (t) => {
+  const { db } = await start(t, 1)
+  const controller = new AbortController()
+  const aborted = db.watch({ signal: controller.signal })
+  await aborted.ready
+  controller.abort(new Error('enough'))
+  await assert.rejects(aborted.next(), /enough/)
+  await assert.rejects(db.put('a', '', { signal: controller.signal }), /enough/)
+  const [changes, revision] = await Promise.all([collect(db.watch({ key: 'b' })), db.put('a', ''), db.close()])
+  assert.deepEqual([changes, revision], [[], 1])
+  await assert.rejects(db.get('a'), { code: 'client.closed' })
+})
+
+test('connect names a bad URL, a wrong password and a stopped server', async (t) => {
+  const { url, api } = await serve(t, await openShards(t), { access: { password: 'secret' } })
+  await assert.rejects(connect(url.replace('http', 'redis')), { code: 'client.bad_argument' })
+  await assert.rejects(connect(url, { password: 'wrong' }), { code: 'http.unauthorized' })
+  await api.close()
+  await assert.rejects(connect(url), { code: 'client.unreachable' })
+})

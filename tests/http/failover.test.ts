@@ -1,0 +1,110 @@
+/** The client while replies are lost, nodes stop and leaders change. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Random, seedsFor } from '@orbitkv/base'
+import type { ClusterNode } from '@orbitkv/http'
+import { clientOf, collect, openShards, proxyTo, serve, textOf } from './harness.ts'
+
+for (const seed of seedsFor('http-failover', { kept: [1], fresh: 1 })) {
+  test(`with cut connections, each transaction applies once and a watch sees it once, seed ${seed}`, async (t) => {
+    const proxy = await proxyTo(t, await serve(t, await openShards(t, 2)))
+    const db = await clientOf(t, proxy.url)
+    const random = new Random(seed)
+    proxy.fate = () => (random.below(5) === 0 ? 'cut' : 'pass')
+    const counts = Array.from({ length: 20 }, (_, i) => String(i + 1))
+    const watching = collect(db.watch(), 4 * counts.length)
+    const count = async (key: string): Promise<void> => {
+      for (const _ of counts) {
+        await db.transact(async (tx) => {
+          const next = String(Number(textOf(await tx.get(key)) ?? 0) + 1)
+          tx.put(key, next)
+          tx.put(`{${key}}`, next)
+        })
+      }
+    }
+    const [changes] = await Promise.all([watching, count('a'), count('b')])
+    for (const key of ['a', '{a}', 'b', '{b}']) {
+      assert.equal(textOf(await db.get(key)), counts.at(-1))
+      assert.deepEqual(
+        changes.filter((change) => textOf(change.key) === key).map(({ value }) => textOf(value)),
+        counts,
+      )
+    }
+  })
+}
+
+test('a write without an idempotency key is not repeated after a lost reply', async (t) => {
+  const shards = await openShards(t)
+  const proxy = await proxyTo(t, await serve(t, shards))
+  const db = await clientOf(t, proxy.url, { retryWrites: false })
+  proxy.fate = () => 'cut'
+  await assert.rejects(db.put('a', ''), { code: 'client.connection_lost' })
+  assert.equal(shards.stores[0]!.owner.revision, 1)
+})
+
+test('a silent node times a call out, or is left for another', async (t) => {
+  const server = await serve(t, await openShards(t))
+  const proxy = await proxyTo(t, server)
+  const alone = await clientOf(t, proxy.url)
+  const db = await clientOf(t, [proxy.url, server.url], { attemptTimeout: 1000 })
+  proxy.fate = () => 'drop'
+  await assert.rejects(alone.get('a', { timeout: 50 }), { code: 'client.timeout' })
+  assert.equal(await db.put('a', '', { ifAbsent: true }), 1)
+})
+
+test('stopping discovered nodes one by one fails no call and no watch', async (t) => {
+  const shards = await openShards(t)
+  const nodes: ClusterNode[] = []
+  const servers = await Promise.all([0, 1, 2].map(() => serve(t, shards, { nodes })))
+  nodes.push(...servers.map(({ url }) => ({ id: url, url })))
+  const db = await clientOf(t, servers[0]!.url)
+  const watching = collect(db.watch(), 30)
+  const revisions: number[] = []
+  for (let i = 0; i < 30; i++) {
+    const writing = db.put('a', '', { ifRevision: revisions.at(-1) ?? 0 })
+    if (i === 10) await servers[0]!.api.close(60_000)
+    if (i === 15) shards.host.attach(0, shards.stores[0]!)
+    if (i === 20) await servers[1]!.api.close()
+    revisions.push(await writing)
+  }
+  assert.deepEqual(
+    (await watching).map(({ revision }) => revision),
+    revisions,
+  )
+})
+
+test('a lagging follower serves only eventual reads; promoted, it honours receipts and cursors', async (t) => {
+  const [one, two] = [await openShards(t, 1, { replica: true }), await openShards(t, 1, { replica: true })]
+  const [leader, follower] = [one.stores[0]!, two.stores[0]!]
+  leader.lead(1)
+  one.host.attach(0, leader, { role: 'leader', epoch: 1 })
+  let leaderHost = one.host
+  two.router.locator = { slots: two.router.slots, locate: (_, replica) => (replica === 'any' ? two.host : leaderHost) }
+  const { url } = await serve(t, two)
+  const [db, other] = [await clientOf(t, url), await clientOf(t, url)]
+  const watching = collect(db.watch(), 2)
+  const create = { ifAbsent: true, idempotencyKey: 'create', ack: 'all' } as const
+  const settles = t.mock.method(leader.owner, 'settle')
+  const revision = await db.put('a', 'one', create)
+  assert.ok(settles.mock.calls.some((call) => call.arguments[2] === 'all'))
+  assert.equal(await db.get('a', { consistency: 'eventual' }), undefined)
+  assert.equal(textOf(await db.get('a', { consistency: 'session' })), 'one')
+  assert.equal(await other.get('a', { consistency: 'session' }), undefined)
+  assert.equal(textOf(await other.get('a', { session: db.session })), 'one')
+
+  while (follower.log.head < leader.log.head) follower.log.append(leader.log.read(follower.log.head, 4096)!.bytes)
+  follower.log.commit(await follower.log.sync())
+  one.host.detach(0)
+  assert.equal(textOf(await db.get('a', { consistency: 'session' })), 'one')
+  const repeated = db.put('a', 'one', create)
+  follower.lead(2)
+  two.host.attach(0, follower, { role: 'leader', epoch: 2 })
+  leaderHost = two.host
+  assert.equal(await repeated, revision)
+  await db.put('a', 'two', { ifRevision: revision })
+  assert.deepEqual(
+    (await watching).map(({ value }) => textOf(value)),
+    ['one', 'two'],
+  )
+})

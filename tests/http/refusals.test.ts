@@ -1,0 +1,177 @@
+/** Malformed, oversized, slow and unauthorized requests get the right status and code, and change nothing. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import net from 'node:net'
+import { text } from 'node:stream/consumers'
+import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { MiB } from '@orbitkv/base'
+import { clientOf, collect, openShards, serve } from './harness.ts'
+
+const put = { op: 'put', key: 'a', value: 'b' }
+
+function basic(credentials: string): Record<string, string> {
+  return { authorization: `Basic ${btoa(credentials)}` }
+}
+
+test('bad input', async (t) => {
+  const shards = await openShards(t)
+  const { send, internalErrors } = await serve(t, shards, { limits: { bodyBytesMax: 2 * MiB } })
+  const cases: Record<string, Parameters<typeof send>[]> = {
+    '400 http.bad_request': [
+      ...['ttl=0', 'ttl=-1', 'ttl=1.5', 'ttl=', 'ttl=1&ttl=2', 'tll=5', 'ack=two', 'lease=x', '__proto__=1'].map(
+        (query): [string] => [`PUT /v1/kv/a?${query}`],
+      ),
+      ['PUT /v1/kv/%zz'],
+      ['PUT /v1/kv/a', 'x', { 'if-none-match': 'r1' }],
+      ['PUT /v1/kv/a', 'x', { 'idempotency-key': 'k'.repeat(257) }],
+      ['PUT /v1/kv/a', 'x', { host: 'a b' }],
+      ['GET /v1/kv?limit=10001'],
+      ['GET /v1/kv/a?consistency=weak'],
+      ['GET /v1/snapshot?time=yesterday'],
+      ['PUT /v1/leases/0?ttl=1s'],
+      ['PUT /v1/leases/1'],
+      ['POST /v1/batch', '{'],
+      ['POST /v1/batch', 'null'],
+      ['POST /v1/batch', Buffer.from([0x22, 0xff, 0x22])],
+      ['POST /v1/batch', { operations: [put, { op: 'constructor' }] }],
+      ['POST /v1/batch', { operations: [put, { ...put, value: { base64: '!' } }] }],
+      ['POST /v1/batch', { operations: [put, { ...put, key: '\ud800' }] }],
+      ['POST /v1/txn', { operations: [put], conditions: [{ key: 'a' }] }],
+      ['POST /v1/txn', { operations: [put], condition: [] }],
+    ],
+    '400 kv.bad_token': [
+      ['GET /v1/kv?cursor=x'],
+      ['GET /v1/kv?snapshot=x'],
+      ['GET /v1/history/a?cursor=x'],
+      ['GET /v1/watch?cursor=0-16383.99'],
+      ['GET /v1/kv/a', undefined, { 'orbit-session': 'x' }],
+    ],
+    '400 store.bad_range': [['GET /v1/kv?prefix=a&lt=b'], ['GET /v1/watch?key=a&prefix=b']],
+    '403 http.cross_origin': [
+      ['PUT /v1/kv/a', 'x', { origin: 'http://other.example' }],
+      ['POST /v1/txn', { operations: [put] }, { origin: 'null' }],
+      ['GET /v1/kv/a', undefined, { 'sec-fetch-site': 'same-site' }],
+    ],
+    '403 http.not_local': [
+      ['PUT /v1/kv/a', 'x', { host: 'other.example', origin: 'http://other.example' }],
+      ['PUT /v1/kv/a', 'x', { host: '127.0.0.1.other.example', ...basic('default:anything') }],
+    ],
+    '404 http.no_such_route': [['GET /v2'], ['DELETE /v1/kv/']],
+    '404 store.no_such_lease': [['PUT /v1/kv/a?lease=9'], ['POST /v1/leases/9/keepalive']],
+    '405 http.method_not_allowed': [['POST /v1/kv/a'], ['OPTIONS /v1/txn']],
+    '413 engine.key_too_large': [[`PUT /v1/kv/${'k'.repeat(9000)}`]],
+    '413 engine.value_too_large': [
+      ['POST /v1/txn', { operations: [put, { ...put, key: 'b', value: 'x'.repeat(MiB + 1) }] }],
+    ],
+    '413 http.body_too_large': [
+      ['PUT /v1/kv/a', Buffer.alloc(3 * MiB)],
+      ['PUT /v1/kv/a', Buffer.alloc(3 * MiB), { 'transfer-encoding': 'chunked' }],
+      ['POST /v1/batch', '['.repeat(100)],
+      ['POST /v1/batch', `[${'0,'.repeat(300_000)}0]`],
+    ],
+    '415 http.unsupported_encoding': [['PUT /v1/kv/a', 'x', { 'content-encoding': 'gzip' }]],
+    '431 http.headers_too_large': [['PUT /v1/kv/a', 'x', { filler: 'x'.repeat(70_000) }]],
+  }
+  for (const [expected, requests] of Object.entries(cases)) {
+    for (const request of requests) {
+      const { status, json } = await send(...request)
+      assert.equal(`${status} ${json?.error?.code}`, expected, JSON.stringify(request).slice(0, 200))
+    }
+  }
+  assert.equal(shards.stores[0]!.owner.revision, 0)
+  assert.deepEqual(internalErrors, [])
+})
+
+test('slow, truncated and malformed requests end their connection', async (t) => {
+  const shards = await openShards(t)
+  const { port, internalErrors } = await serve(t, shards, { limits: { requestMsMax: 300 } })
+  const exchange = (request: string, how: 'write' | 'end' = 'write'): Promise<string> => {
+    const socket = net.connect(port, '127.0.0.1')
+    socket[how](request)
+    return text(socket)
+  }
+  const head = 'PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\ncontent-length: 5\r\n'
+  assert.match(await exchange(head), /^HTTP\/1.1 408 .*http.request_timeout/s)
+  assert.match(await exchange(`${head}\r\nab`), /^HTTP\/1.1 408 /)
+  assert.match(await exchange(`${head}\r\nab`, 'end'), /^HTTP\/1.1 400 /)
+  assert.match(await exchange(`${head}transfer-encoding: chunked\r\n\r\n0\r\n\r\n`), /^HTTP\/1.1 400 /)
+  assert.match(await exchange('*1\r\n$4\r\nPING\r\n'), /^HTTP\/1.1 400 .*http.bad_request/s)
+  assert.equal(await exchange(''), '')
+  const get = 'GET /livez HTTP/1.1\r\nhost: localhost\r\n\r\n'
+  assert.deepEqual((await exchange(get + get)).match(/HTTP\/1.1 \d+/g), ['HTTP/1.1 200', 'HTTP/1.1 200'])
+  assert.equal(shards.stores[0]!.owner.revision, 0)
+  assert.deepEqual(internalErrors, [])
+})
+
+test('a client that pipelines without reading holds a bounded number of replies, and is dropped', async (t) => {
+  const shards = await openShards(t)
+  const { port, api } = await serve(t, shards, { limits: { requestMsMax: 300 } })
+  await shards.stores[0]!.put('big', new Uint8Array(MiB))
+  const calls = t.mock.method(shards.router, 'call')
+  const socket = net.connect(port, '127.0.0.1').on('error', () => {})
+  t.after(() => socket.destroy())
+  await once(socket, 'connect')
+  socket.write('GET /v1/kv/big HTTP/1.1\r\nhost: localhost\r\n\r\n'.repeat(200))
+  while (calls.mock.callCount() === 0 || api.connections > 0) await sleep(20)
+  assert.ok(calls.mock.callCount() < 50)
+})
+
+test('every route needs credentials, and every data route needs rights', async (t) => {
+  const shards = await openShards(t)
+  const { send, api, access } = await serve(t, shards, { access: { password: 'secret' } })
+  await access.update((users) => users.set('none', ['on', '>pw', '~*']))
+  for (const { method, path, name, isPublic, body } of api.routes) {
+    const line = `${method} ${path.replace(/\{.*\}/, '1')}${name === 'grantLease' ? '?ttl=1s' : ''}`
+    const json = body && { operations: [put] }
+    assert.equal((await send(line, json)).status, name === 'live' || name === 'ready' ? 200 : 401, line)
+    if (isPublic === true || name === 'cluster' || name === 'openApi') continue
+    const reply = (await send(line, json, basic('none:pw'))).json
+    assert.equal((reply.results?.[0] ?? reply).error.code, 'http.forbidden', line)
+  }
+  assert.equal(shards.stores[0]!.owner.revision, 0)
+  assert.equal((await send('PUT /v1/kv/a', 'x', { authorization: 'Bearer secret', host: 'db.example' })).status, 200)
+})
+
+test('key patterns cover keys, ranges, cursors, conditions, leases and open watches', async (t) => {
+  const { url, access, send } = await serve(t, await openShards(t))
+  await access.update((users) => users.set('app', ['on', '>p@ss', '~app:*', '%W~in:*', '+@read', '+@write']))
+  const admin = await clientOf(t, url)
+  const app = await clientOf(t, url.replace('//', '//app:p%40ss@'))
+  const lease = await admin.leases.grant(600_000)
+  await Promise.all([admin.put('aa', '', { lease }), admin.put('ab', ''), app.put('app:1', ''), app.put('in:1', '')])
+  const forbidden = { code: 'http.forbidden', status: 403 }
+  await assert.rejects(app.get('in:1'), forbidden)
+  await assert.rejects(app.batch().put('app:2', '').delete('aa').commit(), forbidden)
+  await assert.rejects(collect(app.history('aa')), forbidden)
+  await assert.rejects(app.leases.revoke(lease), forbidden)
+  await assert.rejects(app.watch().next(), forbidden)
+  for (const range of [{}, { prefix: 'app' }, { gte: 'app:' }, { gte: 'app:', lte: 'app;' }]) {
+    await assert.rejects(app.page(range), forbidden)
+  }
+  const guess = { conditions: [{ key: 'in:1', value: '' }], operations: [] }
+  assert.equal((await send('POST /v1/txn', guess, basic('app:p@ss'))).status, 403)
+  const { cursor } = await admin.page({ limit: 1 })
+  assert.equal((await app.page({ prefix: 'app:', cursor })).entries.length, 1)
+  assert.equal(access.denials.entries(1)[0]?.user, 'app')
+
+  const watch = app.watch({ prefix: 'app:' })
+  await watch.ready
+  await access.update((users) => users.remove('app'))
+  await admin.put('app:1', 'private')
+  await assert.rejects(watch.next(), forbidden)
+})
+
+test('wrong passwords and the operations of a batch count against the shared limits', async (t) => {
+  const limits = { loginFailuresMax: 2, loginDelayMs: 600_000, userCommandsPerSecondMax: 2 }
+  const { send } = await serve(t, await openShards(t), { access: { limits } })
+  const { results } = (await send('POST /v1/batch', { operations: Array(100).fill(put) })).json
+  assert.deepEqual(results[0], { revision: 1 })
+  assert.ok(results.filter((result: { error?: { status: number } }) => result.error?.status === 429).length > 50)
+  for (const status of [401, 401, 429]) {
+    const reply = await send('GET /v1/kv/a', undefined, basic('who:what'))
+    assert.equal(reply.status, status)
+    assert.ok(reply.headers[status === 401 ? 'www-authenticate' : 'retry-after'])
+  }
+})
