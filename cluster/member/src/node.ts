@@ -98,6 +98,12 @@ export class ClusterNode implements Locator {
     return this.#slots
   }
 
+  /** The local replicas that are open and healthy, by shard. */
+  get replicas(): Map<number, Replica> {
+    const open = [...this.#supervisors.values()].filter(({ replica }) => replica.isHealthy)
+    return new Map(open.map(({ shard, replica }) => [shard, replica]))
+  }
+
   /** Opens the local replicas and registers with the coordinator. Call `stop` even if it fails. */
   async join(): Promise<void> {
     const { storage, path, listen, advertisedHost, host } = this.#options
@@ -155,11 +161,10 @@ export class ClusterNode implements Locator {
   describe(): NodeDescription {
     const { state, isConnected } = this.#membership
     const supervisors = [...this.#supervisors.values()]
-    const open = supervisors.filter(({ replica }) => replica.isHealthy)
     return {
       ...state,
       record: this.#membership.record(state.nodes.find(({ id }) => id === this.nodeId)),
-      replicas: new Map(open.map(({ shard, replica }) => [shard, replica.status()])),
+      replicas: new Map(Array.from(this.replicas, ([shard, replica]) => [shard, replica.status()])),
       elections: supervisors.reduce((sum, { elections }) => sum + elections, 0),
       hasCoordinator: isConnected,
     }

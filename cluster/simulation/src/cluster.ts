@@ -1,0 +1,162 @@
+/** A whole cluster in one process. The seed decides everything, and time passes only inside `run`. */
+
+import assert from 'node:assert/strict'
+import { Random } from '@orbitkv/base'
+import { ClusterClient, type ClusterStatus, clusterStatus, type NodeOptions, verifyShard } from '@orbitkv/cluster'
+import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import type { ServiceDefinition } from '@orbitkv/shard'
+import { SimulatedCoordinator } from './coordinator.ts'
+import { Invariants } from './invariants.ts'
+import { clientSettings, Machine, type World } from './machine.ts'
+
+export interface SimulationOptions {
+  readonly seed: number
+  readonly services: readonly ServiceDefinition[]
+  /** Defaults: 3 nodes, 1 shard, 3 replicas. */
+  readonly nodes?: number
+  readonly shards?: number
+  readonly replicas?: number
+}
+
+const stepMs = 100
+const runMsMax = 600_000
+const healingMsMax = 90_000
+
+export class SimulatedCluster implements World {
+  readonly clock: SimulatedClock = new SimulatedClock()
+  readonly random: Random
+  readonly network: SimulatedNetwork
+  readonly coordinator: SimulatedCoordinator
+  readonly services: readonly ServiceDefinition[]
+  readonly initial: NodeOptions['initial']
+  readonly machines: Machine[] = []
+  /** An administrator's client, which no partition affects. */
+  readonly admin: ClusterClient
+  /** The log of all nodes and faults. */
+  readonly trace: string[] = []
+  /** Turn off to accept a loss of data. */
+  checksInvariants = true
+  readonly #invariants = new Map<number, Invariants>()
+  #violation: unknown
+
+  constructor({ seed, services, nodes = 3, shards = 1, replicas = 3 }: SimulationOptions) {
+    const { clock } = this
+    this.random = new Random(seed)
+    this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048 })
+    this.coordinator = new SimulatedCoordinator(clock, this.random)
+    this.services = services
+    this.initial = { size: nodes, shards, replicas }
+    const coordinator = this.coordinator.connect(clock)
+    this.admin = new ClusterClient({ ...clientSettings, clock, network: this.network, coordinator, randomUint32: () => this.random.uint32() })
+    for (let index = 0; index < nodes; index++) this.addMachine()
+  }
+
+  /** Lets time pass until `scenario` ends. Throws its error, or the first violated invariant. */
+  async run<Result>(scenario: () => Promise<Result>): Promise<Result> {
+    let isDone = false
+    const result = scenario().finally(() => {
+      isDone = true
+    })
+    result.catch(() => {})
+    for (let elapsedMs = 0; !isDone; elapsedMs += stepMs) {
+      assert.ok(elapsedMs < runMsMax, 'the scenario does not end')
+      await this.clock.advanceAwaiting(stepMs)
+      if (this.#violation !== undefined) throw this.#violation
+    }
+    return result
+  }
+
+  addMachine(overrides: Partial<NodeOptions> = {}): Machine {
+    const machine = new Machine(this, `n${this.machines.length + 1}`, overrides)
+    this.machines.push(machine)
+    machine.start()
+    return machine
+  }
+
+  /** The machine that serves a shard in the highest epoch. */
+  leaderOf(shard: number): Machine | undefined {
+    const epochOn = ({ running }: Machine): number => {
+      const hosted = running?.host.shard(shard)
+      return hosted?.role === 'leader' ? hosted.epoch : 0
+    }
+    return this.machines.filter(epochOn).sort((a, b) => epochOn(b) - epochOn(a))[0]
+  }
+
+  /** Holds back bytes in one direction. */
+  block(from: Machine, to: Machine): void {
+    to.blocked.add(from.name)
+    to.running?.process.updateConnections()
+  }
+
+  /** Cuts a machine off from the others, but not from the coordinator. */
+  isolate(machine: Machine): void {
+    for (const other of this.machines) {
+      this.block(machine, other)
+      this.block(other, machine)
+    }
+  }
+
+  /** Ends every fault and starts the machines that were stopped. */
+  heal(): void {
+    this.coordinator.isDown = false
+    for (const machine of this.machines) {
+      machine.blocked.clear()
+      machine.diskDelayMsMax = 3
+      machine.running?.process.resume()
+      if (machine.failure === undefined) machine.start()
+    }
+  }
+
+  async untilHealthy(): Promise<ClusterStatus> {
+    const deadlineMs = this.clock.monotonic() + healingMsMax
+    for (;;) {
+      await this.clock.sleep(300)
+      const status = await clusterStatus(this.admin).catch(() => undefined)
+      if (status?.health === 'healthy') return status
+      if (this.clock.monotonic() > deadlineMs) assert.fail(`the cluster does not heal: ${JSON.stringify(status)}`)
+    }
+  }
+
+  /** Waits for full replication, then checks that every replica is intact and has the same contents. */
+  async verify(): Promise<void> {
+    for (const { id } of (await this.untilHealthy()).shards) {
+      let check = await verifyShard(this.admin, id)
+      // A replica may move while it is being checked.
+      for (let retries = 0; retries < 3 && check.result === 'incomplete'; retries++) {
+        await this.untilHealthy()
+        check = await verifyShard(this.admin, id)
+      }
+      assert.equal(check.result, 'ok', `replicas differ: ${JSON.stringify(check)}`)
+    }
+  }
+
+  note(text: string): void {
+    this.trace.push(`${this.clock.monotonic().toFixed(1)} ${text}`)
+  }
+
+  onEvent(machine: Machine, event: string, fields: Readonly<Record<string, string | number>> = {}): void {
+    this.note(`${machine.name}: ${event} ${JSON.stringify(fields)}`)
+    try {
+      assert.notEqual(fields.code, 'internal', event)
+      if (!this.checksInvariants) return
+      assert.doesNotMatch(String(fields.reason), /^it has (committed|lost) entries/, `a replica diverged: ${fields.reason}`)
+      if (event === 'leading' || event === 'process ends') this.#observeLogs()
+      if (event !== 'leading') return
+      const shard = Number(fields.shard)
+      this.#invariantsOf(shard).elected(machine.running!.node.replica(shard).store.log, Number(fields.epoch))
+    } catch (error) {
+      this.#violation ??= error
+    }
+  }
+
+  #observeLogs(): void {
+    for (const { running } of this.machines) {
+      for (const [shard, replica] of running?.node.replicas ?? []) this.#invariantsOf(shard).observe(replica.store.log, replica.epoch)
+    }
+  }
+
+  #invariantsOf(shard: number): Invariants {
+    if (!this.#invariants.has(shard)) this.#invariants.set(shard, new Invariants())
+    return this.#invariants.get(shard)!
+  }
+}

@@ -1,0 +1,117 @@
+/** A model of etcd on simulated time. tests/cluster/coordinator.test.ts holds it to the same contract as the real one. */
+
+import type { Random } from '@orbitkv/base'
+import { type Coordinator, coordinatorErrors, type Entry, type Swap } from '@orbitkv/coordination'
+import type { Clock, Timer } from '@orbitkv/runtime'
+
+const timeoutMs = 2000
+
+export class SimulatedCoordinator {
+  isDown = false
+  readonly #clock: Clock
+  readonly #random: Random
+  readonly #leases = new Map<string, { ttlMs: number; timer?: Timer }>()
+  readonly #watchers = new Set<() => void>()
+  /** Every change; the revision is its length. */
+  #history: (Entry & Pick<Swap, 'lease'>)[] = []
+
+  constructor(clock: Clock, random: Random) {
+    this.#clock = clock
+    this.#random = random
+  }
+
+  get revision(): number {
+    return this.#history.length
+  }
+
+  /** Goes back to a revision, as a restore from a backup does. 0 loses everything. */
+  restore(revision: number): void {
+    this.#history = this.#history.slice(0, revision)
+    for (const lease of this.#leases.keys()) this.#expire(lease)
+    for (const notify of this.#watchers) notify()
+  }
+
+  /** A client whose replies arrive on `clock`. Requests and replies are lost while it is not reachable. */
+  connect(clock: Clock, isReachable: () => boolean = () => true): Coordinator {
+    let isClosed = false
+    const isUp = (): boolean => !this.isDown && !isClosed && isReachable()
+    const call = <Result>(run: () => Result): Promise<Result> =>
+      new Promise((resolve, reject) => {
+        const fail = (): void => reject(coordinatorErrors.unavailable({ endpoints: 'simulation', reason: 'timeout' }))
+        const timer = clock.after(isClosed ? 0 : timeoutMs, fail)
+        this.#clock.after(this.#delayMs(), () => {
+          if (!isUp()) return
+          const result = run()
+          clock.after(this.#delayMs(), () => {
+            if (!isUp()) return
+            timer.cancel()
+            resolve(result)
+          })
+        })
+      })
+    return {
+      list: () => call(() => ({ entries: this.#current(), revision: this.revision })),
+      swap: (swap) => call(() => this.#swap(swap)),
+      grant: (ttlMs) => call(() => this.#grant(ttlMs)),
+      renew: (lease) => call(() => this.#renew(lease)),
+      revoke: (lease) => call(() => this.#expire(lease)),
+      watch: (revision, onEntries, onBreak) => {
+        const history = this.#history
+        const deliver = (): void => {
+          if (!this.#watchers.has(notify)) return
+          if (isUp() && history === this.#history) onEntries(history.slice(revision))
+          else if (this.#watchers.delete(notify)) onBreak()
+          revision = history.length
+        }
+        const notify = (): void => void clock.after(this.#delayMs(), deliver)
+        this.#watchers.add(notify)
+        notify()
+        return () => void this.#watchers.delete(notify)
+      },
+      close: () => {
+        isClosed = true
+      },
+    }
+  }
+
+  #current(): (Entry & Pick<Swap, 'lease'>)[] {
+    const latest = new Map(this.#history.map((entry) => [entry.key, entry]))
+    return [...latest.values()].filter(({ value }) => value !== undefined)
+  }
+
+  #swap({ key, expected, value, lease }: Swap): number | undefined {
+    if (lease !== undefined && !this.#leases.has(lease)) return undefined
+    if (this.#history.findLast((entry) => entry.key === key)?.value !== expected) return undefined
+    this.#write(key, value, lease)
+    return this.revision
+  }
+
+  #write(key: string, value?: string, lease?: string): void {
+    this.#history.push({ key, value, lease, revision: this.revision + 1 })
+    for (const notify of this.#watchers) notify()
+  }
+
+  #grant(ttlMs: number): string {
+    const id = String(this.#random.uint32())
+    this.#leases.set(id, { ttlMs })
+    this.#renew(id)
+    return id
+  }
+
+  #renew(id: string): boolean {
+    const lease = this.#leases.get(id)
+    if (lease === undefined) return false
+    lease.timer?.cancel()
+    lease.timer = this.#clock.after(lease.ttlMs, () => this.#expire(id))
+    return true
+  }
+
+  #expire(id: string): void {
+    this.#leases.delete(id)
+    for (const { key, lease } of this.#current()) if (lease === id) this.#write(key)
+  }
+
+  #delayMs(): number {
+    return this.#random.chance(20) ? this.#random.between(20, 300) : this.#random.between(1, 5)
+  }
+}

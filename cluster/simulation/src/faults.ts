@@ -1,0 +1,94 @@
+/**
+ * Random, overlapping faults. A cluster must survive all of them without losing an acknowledged write: any number of
+ * machines may fail at once, but only one loses its data in a run.
+ */
+
+import { drainNode, undrainNode } from '@orbitkv/cluster'
+import type { SimulatedCluster } from './cluster.ts'
+import type { Machine } from './machine.ts'
+
+type Fault = (cluster: SimulatedCluster, victim: Machine) => unknown
+
+const machinesMax = 6
+
+const faults: Readonly<Record<string, Fault>> = {
+  kill: (_, victim) => victim.crash('keep-all'),
+  'power cut': (_, victim) => victim.crash(),
+  'power cut everywhere': ({ machines, random }) => {
+    for (const machine of machines) machine.crash(random.pick(['random', 'drop-all', 'prefix']))
+    const late = random.pick(machines)
+    for (const machine of machines) if (machine !== late) machine.start()
+  },
+  reboot: (_, victim) => {
+    victim.crash('drop-all')
+    victim.start()
+  },
+  shutdown: (_, victim) => victim.stop(),
+  pause: async ({ clock, random }, { running }) => {
+    running?.process.pause()
+    await clock.sleep(random.between(500, 5000))
+    running?.process.resume()
+  },
+  isolate: (cluster, victim) => cluster.isolate(victim),
+  'one-way partition': (cluster, victim) => {
+    const isInbound = cluster.random.chance(2)
+    for (const other of cluster.machines.filter(() => !cluster.random.chance(3))) {
+      if (isInbound) cluster.block(other, victim)
+      else cluster.block(victim, other)
+    }
+  },
+  'reset connections': ({ network }, victim) => network.cut(victim.name),
+  'cut off from the coordinator': (_, victim) => victim.blocked.add('coordinator'),
+  'coordinator outage': ({ coordinator }) => {
+    coordinator.isDown = true
+  },
+  'clock jump': ({ random }, { running }) => {
+    if (running !== undefined) running.process.wallOffsetMs = random.between(-60_000, 60_000)
+  },
+  'slow disks': ({ machines, random }, victim) => {
+    for (const machine of machines) if (machine !== victim) machine.diskDelayMsMax = random.between(20, 300)
+  },
+  compact: ({ machines }) => Promise.all(machines.flatMap(({ running }) => running?.host.shards.map(({ store }) => store.compact()))),
+  'add nodes': (cluster) => {
+    const count = Math.min(machinesMax, cluster.machines.length + cluster.random.between(1, 3))
+    while (cluster.machines.length < count) cluster.addMachine()
+  },
+  drain: ({ admin, machines, random }, victim) => Promise.all([undrainNode(admin, random.pick(machines).name), drainNode(admin, victim.name)]),
+  wipe: (_, victim) => {
+    victim.wipe()
+    victim.start()
+  },
+}
+
+/** Injects faults for a while, then heals the cluster. Call inside `run`, once the cluster is healthy. */
+export async function injectFaults(cluster: SimulatedCluster, durationMs: number): Promise<void> {
+  const { clock, random, machines, initial } = cluster
+  // Each run draws on a subset, so that some runs repeat a few faults often.
+  let names = Object.keys(faults).filter((name) => name === 'isolate' || random.chance(2))
+  const endMs = clock.monotonic() + durationMs
+  while (clock.monotonic() < endMs) {
+    const name = random.pick(names)
+    const victim = (random.chance(2) && cluster.leaderOf(random.below(initial.shards))) || random.pick(machines)
+    if (name === 'wipe') names = names.filter((other) => other !== name)
+    cluster.note(`FAULT ${name}: ${victim.name}`)
+    // An operation may be refused, or be cut short by the next fault.
+    Promise.resolve(faults[name](cluster, victim)).catch((error: Error) => cluster.note(`${name}: ${error.message}`))
+    await pause(cluster)
+    if (random.chance(2)) continue
+    cluster.note('HEAL')
+    cluster.heal()
+    if (random.chance(2)) await pause(cluster)
+  }
+  cluster.heal()
+  // A graceful shutdown that was under way ends later.
+  for (let second = 1; second <= 30; second++) clock.after(1000 * second, () => cluster.heal())
+}
+
+/** Waits a random time, or until just after an election has begun, when faults do most harm. */
+async function pause({ clock, random, trace }: SimulatedCluster): Promise<void> {
+  if (random.chance(2)) return clock.sleep(random.between(1, random.pick([300, 4000])))
+  const seen = trace.length
+  const endMs = clock.monotonic() + 3000
+  while (clock.monotonic() < endMs && !trace.slice(seen).some((line) => line.includes('electing'))) await clock.sleep(10)
+  await clock.sleep(random.below(40))
+}

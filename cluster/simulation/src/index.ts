@@ -1,0 +1,8 @@
+/** Runs a whole cluster, with any services, in one process from a seed. */
+
+export { SimulatedCluster, type SimulationOptions } from './cluster.ts'
+export { SimulatedCoordinator } from './coordinator.ts'
+export { injectFaults } from './faults.ts'
+export { type Machine, peerPort } from './machine.ts'
+export { randomRun } from './random-run.ts'
+export { assertLinearizable, type RegisterOperation, RegisterWorkload, registerService } from './registers.ts'

@@ -1,0 +1,170 @@
+/** A simulated machine that runs the production cluster node, shard host, router, store and engine. */
+
+import { KiB, MiB, type Random } from '@orbitkv/base'
+import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
+import { installSnapshot, openLogEngine } from '@orbitkv/engine-log'
+import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+import { type CrashMode, SimulatedDisk, type SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
+import { EngineStore, storeConfig } from '@orbitkv/store'
+import type { SimulatedCoordinator } from './coordinator.ts'
+import { SimulatedProcess } from './process.ts'
+
+export const peerPort = 7390
+export const clientSettings = { secret: 'simulation', electionTimeoutMs: 2000 }
+
+/** Small files, so that a short run compacts its log and needs snapshots. */
+const engineSettings = { segmentBytes: 32 * KiB, zeroAheadBytes: 8 * KiB, reserveBytes: 0, scrubBytesPerSecond: 0, hugePages: false }
+
+export interface World {
+  readonly clock: Clock
+  readonly random: Random
+  readonly network: SimulatedNetwork
+  readonly coordinator: SimulatedCoordinator
+  readonly services: readonly ServiceDefinition[]
+  readonly initial: NodeOptions['initial']
+  onEvent(machine: Machine, event: string, fields?: Readonly<Record<string, string | number>>): void
+}
+
+export interface Running {
+  readonly process: SimulatedProcess
+  readonly host: ShardHost
+  readonly node: ClusterNode
+}
+
+export class Machine {
+  readonly name: string
+  /** Hosts whose bytes do not arrive here; `coordinator` counts as one. */
+  readonly blocked = new Set<string>()
+  disk: SimulatedDisk
+  /** The longest that an asynchronous disk operation takes. */
+  diskDelayMsMax = 3
+  running: Running | undefined
+  /** Why the last process ended by itself. */
+  failure: Error | undefined
+  readonly #world: World
+  readonly #overrides: Partial<NodeOptions>
+  /** Each fails a client's call. */
+  readonly #calls = new Set<(error: Error) => void>()
+
+  constructor(world: World, name: string, overrides: Partial<NodeOptions>) {
+    this.name = name
+    this.#world = world
+    this.#overrides = overrides
+    this.disk = this.#newDisk()
+  }
+
+  /** Starts the process unless it runs. It joins as simulated time passes. */
+  start(): void {
+    if (this.running !== undefined) return
+    const { clock, network, random, services } = this.#world
+    const process = new SimulatedProcess({
+      clock,
+      disk: this.disk,
+      network: network.host(this.name),
+      hears: (host) => !this.blocked.has(host),
+      clockRate: random.between(80, 125) / 100,
+    })
+    const fail = (error: unknown): void => {
+      if (!process.isAlive) return
+      this.failure = error as Error
+      this.crash('keep-all')
+    }
+    const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, process)
+    const host = new ShardHost({ clock: process, router, onError: fail })
+    for (const service of services) host.register(service)
+    const node = new ClusterNode({ ...this.#nodeOptions(process), host, onFatal: fail, ...this.#overrides })
+    this.running = { process, host, node }
+    this.failure = undefined
+    node.join().then(() => process.after(0, () => node.serve()), fail)
+  }
+
+  /** `keep-all` is `kill -9`, which resets connections. The other modes cut the power and lose unsynced writes. */
+  crash(mode: CrashMode = 'random'): void {
+    if (this.running === undefined) return
+    this.#world.onEvent(this, 'process ends', { mode })
+    this.running.process.isAlive = false
+    this.running = undefined
+    if (mode === 'keep-all') this.#world.network.cut(this.name)
+    this.#world.network.vanish(this.name)
+    this.disk.crash({ mode })
+    for (const fail of this.#calls) fail(routingErrors.outcome_unknown({ reason: `${this.name} ended` }))
+    this.#calls.clear()
+  }
+
+  /** A graceful shutdown. It never resolves if the process crashes meanwhile. */
+  async stop(): Promise<void> {
+    const { running } = this
+    await running?.node.leave(10_000)
+    await running?.node.stop()
+    if (running === this.running) this.crash('keep-all')
+  }
+
+  wipe(): void {
+    this.crash()
+    this.disk = this.#newDisk()
+  }
+
+  /** A client's request to this machine's router. */
+  call<Value>(shard: number, service: string, request: unknown, options?: CallOptions): Promise<Reply<Value>> {
+    const { running } = this
+    return new Promise((resolve, reject) => {
+      if (running === undefined) throw routingErrors.unavailable({ shard })
+      this.#calls.add(reject)
+      running.process.after(0.1, () => {
+        void running.host.router
+          .call<Value>(shard, service, request, options)
+          .then(resolve, reject)
+          .finally(() => this.#calls.delete(reject))
+      })
+    })
+  }
+
+  #nodeOptions(process: SimulatedProcess): Omit<NodeOptions, 'host' | 'onFatal'> {
+    const { coordinator, random, services, initial } = this.#world
+    const { name } = this
+    return {
+      ...clientSettings,
+      clock: process,
+      network: process.network,
+      coordinator: coordinator.connect(process, () => process.isAlive && !this.blocked.has('coordinator')),
+      randomUint32: () => random.uint32(),
+      nodeId: name,
+      zone: '',
+      listen: { host: name, port: peerPort },
+      advertisedHost: name,
+      peers: [],
+      initial,
+      serviceShards: services.flatMap(({ shard }) => shard ?? []),
+      path: '/data',
+      storage: simulatedStorage(process, () => random.uint32()),
+      joinTimeoutMs: 300_000,
+      replaceAfterMs: 3000,
+      moveBytesPerSecond: 1 * MiB,
+      report: (_level, event, fields) => void (process.isAlive && this.#world.onEvent(this, event, fields)),
+    }
+  }
+
+  #newDisk(): SimulatedDisk {
+    const { random } = this.#world
+    const schedule = (run: () => void): void => void this.running?.process.after((random.between(1, 100) * this.diskDelayMsMax) / 100, run)
+    return new SimulatedDisk({ seed: random.uint32(), schedule })
+  }
+}
+
+function simulatedStorage(clock: SimulatedProcess, randomUint32: () => number): NodeOptions['storage'] {
+  const { disk } = clock
+  return {
+    disk,
+    async open(_shard, path, createIfMissing) {
+      const engine = await openLogEngine(path, { disk, clock, randomUint32, createIfMissing, replica: true, config: engineSettings })
+      return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
+    },
+    install: (path, chunks) => installSnapshot(disk, path, chunks, randomUint32),
+    // The simulated disk cannot remove a directory.
+    async remove(path) {
+      if (disk.exists(path)) disk.rename(path, `${path.slice(0, path.lastIndexOf('/'))}/removed-${randomUint32()}`)
+    },
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * One life of a simulated process: its view of the clock, the disk and the network.
+ *
+ * While paused, its timers and incoming bytes wait. Once killed, its timers never fire, and whatever code of it is
+ * still unwinding can touch neither disk nor network.
+ */
+
+import { type Clock, type Connection, type Disk, diskErrors, type Network, type Timer } from '@orbitkv/runtime'
+
+export interface Surroundings {
+  readonly clock: Clock
+  readonly disk: Disk
+  readonly network: Network
+  /** Whether bytes from a host arrive here now. */
+  readonly hears: (host: string) => boolean
+  /** How fast its clock runs; 1 is true time. */
+  readonly clockRate: number
+}
+
+export class SimulatedProcess implements Clock {
+  readonly disk: Disk
+  readonly network: Network
+  isAlive = true
+  wallOffsetMs = 0
+  readonly #world: Surroundings
+  readonly #connections: Connection[] = []
+  /** The timers that fell due during a pause. */
+  #held: (() => void)[] | undefined
+
+  constructor(world: Surroundings) {
+    this.#world = world
+    this.disk = new Proxy(world.disk, {
+      get: (disk, name) => {
+        const member: unknown = Reflect.get(disk, name)
+        if (typeof member !== 'function') return member
+        return (...parameters: unknown[]) => {
+          if (!this.isAlive) throw diskErrors.failed({ operation: String(name), path: '', reason: 'the process is dead' })
+          return member.apply(disk, parameters)
+        }
+      },
+    })
+    const never = new Promise<never>(() => {})
+    this.network = {
+      listen: (address, accept) => (this.isAlive ? world.network.listen(address, (one) => accept(this.#adopt(one))) : never),
+      connect: (address) => (this.isAlive ? world.network.connect(address).then((one) => this.#adopt(one)) : never),
+    }
+  }
+
+  now(): number {
+    return this.#world.clock.now() + this.wallOffsetMs
+  }
+
+  monotonic(): number {
+    return this.#world.clock.monotonic() * this.#world.clockRate
+  }
+
+  after(delayMs: number, run: () => void): Timer {
+    let isCancelled = false
+    const fire = (): void => {
+      if (isCancelled || !this.isAlive) return
+      if (this.#held === undefined) run()
+      else this.#held.push(fire)
+    }
+    const timer = this.#world.clock.after(delayMs / this.#world.clockRate, fire)
+    return {
+      cancel: () => {
+        isCancelled = true
+        timer.cancel()
+      },
+    }
+  }
+
+  turn(): Promise<void> {
+    return this.sleep(0.01)
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.after(ms, resolve))
+  }
+
+  pause(): void {
+    this.#held ??= []
+    this.updateConnections()
+  }
+
+  resume(): void {
+    for (const fire of this.#held ?? []) this.#world.clock.after(0, fire)
+    this.#held = undefined
+    // Timers run first, as they do in an event loop that wakes up.
+    this.#world.clock.after(1, () => this.updateConnections())
+  }
+
+  /** Call when the answer of `hears` changes. */
+  updateConnections(): void {
+    for (const connection of this.#connections) this.#gate(connection)
+  }
+
+  #adopt(connection: Connection): Connection {
+    this.#connections.push(connection)
+    this.#gate(connection)
+    return connection
+  }
+
+  #gate(connection: Connection): void {
+    if (this.isAlive && this.#held === undefined && this.#world.hears(connection.remote.host)) connection.resume()
+    else connection.pause()
+  }
+}

@@ -1,0 +1,35 @@
+/**
+ * Runs simulated seeds and stops at the first failure.
+ *
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE]
+ */
+
+import { parseArgs } from 'node:util'
+import { breakRule } from './broken-rules.ts'
+
+const { values } = parseArgs({
+  options: {
+    first: { type: 'string', default: '1' },
+    seeds: { type: 'string', default: '5000' },
+    trace: { type: 'boolean' },
+    break: { type: 'string' },
+  },
+})
+if (values.break !== undefined) breakRule(values.break)
+const { randomRun } = await import('@orbitkv/simulation')
+
+const first = Number(values.first)
+const last = first + Number(values.seeds) - 1
+const events = { faults: 'FAULT', leaders: ': leading', snapshots: 'sending a snapshot', moves: 'has moved', rebuilds: 'is damaged' }
+const totals: Record<string, number> = { operations: 0 }
+for (let seed = first; seed <= last; seed++) {
+  const { trace, answered, failure } = await randomRun(seed)
+  if (values.trace) console.log(trace.join('\n'))
+  if (failure !== undefined) {
+    console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)
+    process.exit(1)
+  }
+  totals.operations += answered
+  for (const [name, text] of Object.entries(events)) totals[name] = (totals[name] ?? 0) + trace.filter((line) => line.includes(text)).length
+}
+console.log(`seeds ${first} to ${last} passed: ${JSON.stringify(totals)}`)
