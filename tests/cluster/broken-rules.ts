@@ -15,7 +15,9 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
   ],
   '2-fence-admits-old-epochs': [['core/epochs.ts', 'offered.epoch > current.epoch', 'true']],
   '3-leader-by-preference': [['core/epochs.ts', 'byProgress(a, b) || ', '']],
-  '4-cut-by-length': [['core/epochs.ts', 'end(leader), end(follower)', 'shared === leader.length ? head : leader.at(-1).start - 1']],
+  '4-cut-by-length': [
+    ['core/epochs.ts', 'end(leader), end(follower)', 'shared === leader.length ? head : leader.at(-1).start - 1'],
+  ],
   '5-commit-on-a-minority': [['core/progress.ts', 'Math.min(onQuorum, ', 'Math.min(']],
   '5-acknowledge-before-sync': [
     ['replication/src/replica.ts', 'await following.sync()', 'following.sync().catch(() => {})'],

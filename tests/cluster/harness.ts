@@ -14,7 +14,8 @@ import { connectEtcd } from '@orbitkv/coordination'
 import { realClock, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
 import { cleanEnvironment, type Finished, orbit, root } from '../cli/orbit.ts'
 
-export const missingEtcd: string | false = spawnSync('etcd', ['--version']).status !== 0 && 'etcd is not installed (Debian: etcd-server)'
+export const missingEtcd: string | false =
+  spawnSync('etcd', ['--version']).status !== 0 && 'etcd is not installed (Debian: etcd-server)'
 
 type Env = Readonly<Record<string, string>>
 
@@ -119,9 +120,13 @@ export interface EtcdOptions {
   readonly args?: readonly string[]
 }
 
-export async function startEtcd(directory: string, options: EtcdOptions = {}): Promise<{ members: Daemon[]; urls: string[] }> {
+export async function startEtcd(
+  directory: string,
+  options: EtcdOptions = {},
+): Promise<{ members: Daemon[]; urls: string[] }> {
   const { members: length = 1, host = '127.0.0.1', scheme = 'http', args = [] } = options
-  const urlsAt = (base: string): Promise<string[]> => Promise.all(Array.from({ length }, async () => `${base}:${await freePort()}`))
+  const urlsAt = (base: string): Promise<string[]> =>
+    Promise.all(Array.from({ length }, async () => `${base}:${await freePort()}`))
   const [urls, peerUrls] = [await urlsAt(`${scheme}://${host}`), await urlsAt('http://127.0.0.1')]
   const members = urls.map((url, index) => {
     const data = join(directory, `etcd-${index}`)
@@ -212,7 +217,11 @@ export class TestCluster {
     const main = [process.execPath, '--conditions=orbit-source', join(root, 'apps/node/src/main.ts')]
     const command = [...wrapper, ...main, 'serve', '--json', ...flagsOf(flags), ...(this.#options.args ?? []), ...args]
     const env = { NODE_COMPILE_CACHE: join(root, 'node_modules/.cache/compiled'), ...this.#env, ...options.env }
-    const node = Object.assign(new Daemon(command, { data, env, ready: /"pid":/ }), { id, ports, url: `http://${host}:${ports.http}` })
+    const node = Object.assign(new Daemon(command, { data, env, ready: /"pid":/ }), {
+      id,
+      ports,
+      url: `http://${host}:${ports.http}`,
+    })
     this.nodes.push(node)
     return node
   }
@@ -224,7 +233,14 @@ export class TestCluster {
 
   async admin(): Promise<ClusterClient> {
     const coordinator = await connectEtcd({ endpoints: this.etcd.urls, name: 'default', clock: realClock })
-    this.#admin ??= new ClusterClient({ coordinator, secret, clock: realClock, network: realNetwork, randomUint32: realRandomUint32, electionTimeoutMs: 2000 })
+    this.#admin ??= new ClusterClient({
+      coordinator,
+      secret,
+      clock: realClock,
+      network: realNetwork,
+      randomUint32: realRandomUint32,
+      electionTimeoutMs: 2000,
+    })
     return this.#admin
   }
 

@@ -20,7 +20,13 @@ const { randomRun } = await import('@orbitkv/simulation')
 
 const first = Number(values.first)
 const last = first + Number(values.seeds) - 1
-const events = { faults: 'FAULT', leaders: ': leading', snapshots: 'sending a snapshot', moves: 'has moved', rebuilds: 'is damaged' }
+const events = {
+  faults: 'FAULT',
+  leaders: ': leading',
+  snapshots: 'sending a snapshot',
+  moves: 'has moved',
+  rebuilds: 'is damaged',
+}
 const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const { trace, answered, failure } = await randomRun(seed)
@@ -30,6 +36,7 @@ for (let seed = first; seed <= last; seed++) {
     process.exit(1)
   }
   totals.operations += answered
-  for (const [name, text] of Object.entries(events)) totals[name] = (totals[name] ?? 0) + trace.filter((line) => line.includes(text)).length
+  for (const [name, text] of Object.entries(events))
+    totals[name] = (totals[name] ?? 0) + trace.filter((line) => line.includes(text)).length
 }
 console.log(`seeds ${first} to ${last} passed: ${JSON.stringify(totals)}`)

@@ -105,12 +105,15 @@ export class ClusterNode implements Locator {
   }
 
   /** Opens the local replicas and registers with the coordinator. Call `stop` even if it fails. */
-  async join(): Promise<void> {
+  async join(signal?: AbortSignal): Promise<void> {
     const { storage, path, listen, advertisedHost, host } = this.#options
     const names = storage.disk.exists(`${path}/replicas`) ? storage.disk.list(`${path}/replicas`) : []
     for (const name of names) if (/^\d+$/.test(name)) await this.#supervisor(Number(name)).open()
     const { port } = await this.client.peers.listen(listen)
-    await this.#membership.join({ host: advertisedHost, port }, (error) => this.#warn(error))
+    await this.#membership.join({ host: advertisedHost, port }, (error) => {
+      if (signal?.aborted) throw error
+      this.#warn(error)
+    })
     this.onChange(() => void this.#membership.save().catch((error: unknown) => this.#warn(error)))
     host.router.locator = this
   }
@@ -156,6 +159,13 @@ export class ClusterNode implements Locator {
       return { id, epoch: record?.epoch ?? 0, leader: this.#leaderOf(id), replicas: record ? voterNodes(record) : [] }
     })
     return { id: config.id, self: this.nodeId, slots: config.slots, nodes, shards }
+  }
+
+  /** Shards that have no known leader, or whose local replica does not hear it. */
+  leaderlessShards(): number[] {
+    const { replicas } = this
+    const isCutOff = (shard: number): boolean => replicas.get(shard)?.status().hasLeader === false
+    return [...this.client.plan.keys()].filter((shard) => this.#leaderOf(shard) === undefined || isCutOff(shard))
   }
 
   describe(): NodeDescription {

@@ -47,7 +47,13 @@ export class SimulatedCluster implements World {
     this.services = services
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)
-    this.admin = new ClusterClient({ ...clientSettings, clock, network: this.network, coordinator, randomUint32: () => this.random.uint32() })
+    this.admin = new ClusterClient({
+      ...clientSettings,
+      clock,
+      network: this.network,
+      coordinator,
+      randomUint32: () => this.random.uint32(),
+    })
     for (let index = 0; index < nodes; index++) this.addMachine()
   }
 
@@ -139,7 +145,11 @@ export class SimulatedCluster implements World {
     try {
       assert.notEqual(fields.code, 'internal', event)
       if (!this.checksInvariants) return
-      assert.doesNotMatch(String(fields.reason), /^it has (committed|lost) entries/, `a replica diverged: ${fields.reason}`)
+      assert.doesNotMatch(
+        String(fields.reason),
+        /^it has (committed|lost) entries/,
+        `a replica diverged: ${fields.reason}`,
+      )
       if (event === 'leading' || event === 'process ends') this.#observeLogs()
       if (event !== 'leading') return
       const shard = Number(fields.shard)
@@ -151,7 +161,8 @@ export class SimulatedCluster implements World {
 
   #observeLogs(): void {
     for (const { running } of this.machines) {
-      for (const [shard, replica] of running?.node.replicas ?? []) this.#invariantsOf(shard).observe(replica.store.log, replica.epoch)
+      for (const [shard, replica] of running?.node.replicas ?? [])
+        this.#invariantsOf(shard).observe(replica.store.log, replica.epoch)
     }
   }
 

@@ -48,12 +48,14 @@ const faults: Readonly<Record<string, Fault>> = {
   'slow disks': ({ machines, random }, victim) => {
     for (const machine of machines) if (machine !== victim) machine.diskDelayMsMax = random.between(20, 300)
   },
-  compact: ({ machines }) => Promise.all(machines.flatMap(({ running }) => running?.host.shards.map(({ store }) => store.compact()))),
+  compact: ({ machines }) =>
+    Promise.all(machines.flatMap(({ running }) => running?.host.shards.map(({ store }) => store.compact()))),
   'add nodes': (cluster) => {
     const count = Math.min(machinesMax, cluster.machines.length + cluster.random.between(1, 3))
     while (cluster.machines.length < count) cluster.addMachine()
   },
-  drain: ({ admin, machines, random }, victim) => Promise.all([undrainNode(admin, random.pick(machines).name), drainNode(admin, victim.name)]),
+  drain: ({ admin, machines, random }, victim) =>
+    Promise.all([undrainNode(admin, random.pick(machines).name), drainNode(admin, victim.name)]),
   wipe: (_, victim) => {
     victim.wipe()
     victim.start()
@@ -89,6 +91,7 @@ async function pause({ clock, random, trace }: SimulatedCluster): Promise<void> 
   if (random.chance(2)) return clock.sleep(random.between(1, random.pick([300, 4000])))
   const seen = trace.length
   const endMs = clock.monotonic() + 3000
-  while (clock.monotonic() < endMs && !trace.slice(seen).some((line) => line.includes('electing'))) await clock.sleep(10)
+  while (clock.monotonic() < endMs && !trace.slice(seen).some((line) => line.includes('electing')))
+    await clock.sleep(10)
   await clock.sleep(random.below(40))
 }

@@ -22,7 +22,9 @@ export class Invariants {
     assert.ok(!this.#leaders.has(leaderEpoch), `two leaders in epoch ${leaderEpoch}`)
     this.#leaders.add(leaderEpoch)
     const entries = entryEpochs(log, log.head)
-    const missing = this.#committed.findIndex(({ epoch, seenIn }, index) => seenIn < leaderEpoch && entries[index] !== epoch)
+    const missing = this.#committed.findIndex(
+      ({ epoch, seenIn }, index) => seenIn < leaderEpoch && entries[index] !== epoch,
+    )
     assert.ok(missing < 0, `the leader of epoch ${leaderEpoch} lacks committed position ${missing + 1}`)
   }
 }

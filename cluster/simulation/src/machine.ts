@@ -15,7 +15,13 @@ export const peerPort = 7390
 export const clientSettings = { secret: 'simulation', electionTimeoutMs: 2000 }
 
 /** Small files, so that a short run compacts its log and needs snapshots. */
-const engineSettings = { segmentBytes: 32 * KiB, zeroAheadBytes: 8 * KiB, reserveBytes: 0, scrubBytesPerSecond: 0, hugePages: false }
+const engineSettings = {
+  segmentBytes: 32 * KiB,
+  zeroAheadBytes: 8 * KiB,
+  reserveBytes: 0,
+  scrubBytesPerSecond: 0,
+  hugePages: false,
+}
 
 export interface World {
   readonly clock: Clock
@@ -148,7 +154,8 @@ export class Machine {
 
   #newDisk(): SimulatedDisk {
     const { random } = this.#world
-    const schedule = (run: () => void): void => void this.running?.process.after((random.between(1, 100) * this.diskDelayMsMax) / 100, run)
+    const schedule = (run: () => void): void =>
+      void this.running?.process.after((random.between(1, 100) * this.diskDelayMsMax) / 100, run)
     return new SimulatedDisk({ seed: random.uint32(), schedule })
   }
 }
@@ -158,7 +165,14 @@ function simulatedStorage(clock: SimulatedProcess, randomUint32: () => number): 
   return {
     disk,
     async open(_shard, path, createIfMissing) {
-      const engine = await openLogEngine(path, { disk, clock, randomUint32, createIfMissing, replica: true, config: engineSettings })
+      const engine = await openLogEngine(path, {
+        disk,
+        clock,
+        randomUint32,
+        createIfMissing,
+        replica: true,
+        config: engineSettings,
+      })
       return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
     },
     install: (path, chunks) => installSnapshot(disk, path, chunks, randomUint32),

@@ -34,14 +34,16 @@ export class SimulatedProcess implements Clock {
         const member: unknown = Reflect.get(disk, name)
         if (typeof member !== 'function') return member
         return (...parameters: unknown[]) => {
-          if (!this.isAlive) throw diskErrors.failed({ operation: String(name), path: '', reason: 'the process is dead' })
+          if (!this.isAlive)
+            throw diskErrors.failed({ operation: String(name), path: '', reason: 'the process is dead' })
           return member.apply(disk, parameters)
         }
       },
     })
     const never = new Promise<never>(() => {})
     this.network = {
-      listen: (address, accept) => (this.isAlive ? world.network.listen(address, (one) => accept(this.#adopt(one))) : never),
+      listen: (address, accept) =>
+        this.isAlive ? world.network.listen(address, (one) => accept(this.#adopt(one))) : never,
       connect: (address) => (this.isAlive ? world.network.connect(address).then((one) => this.#adopt(one)) : never),
     }
   }

@@ -18,7 +18,13 @@ export async function randomRun(seed: number): Promise<RunResult> {
   const random = new Random(~seed)
   const nodes = random.pick([3, 3, 4, 5])
   const replicas = nodes === 5 ? random.pick([3, 5]) : 3
-  const cluster = new SimulatedCluster({ seed, services: [registerService], nodes, replicas, shards: random.pick([1, 1, 1, 2]) })
+  const cluster = new SimulatedCluster({
+    seed,
+    services: [registerService],
+    nodes,
+    replicas,
+    shards: random.pick([1, 1, 1, 2]),
+  })
   const workload = new RegisterWorkload(cluster)
   const scenario = async (): Promise<undefined> => {
     await cluster.untilHealthy()

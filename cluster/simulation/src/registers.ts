@@ -26,8 +26,11 @@ export const registerService: ServiceDefinition = {
       if (consistency !== 'strong') return Buffer.from(store.get(key) ?? []).toString()
       const name = Buffer.from(key)
       const record = store.owner.get(0, name, 0, name.length)
-      const previous = Buffer.from(record?.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes) ?? []).toString()
-      if (value !== undefined && (expected ?? previous) === previous) store.owner.write([putChange(0, name, Buffer.from(value))])
+      const previous = Buffer.from(
+        record?.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes) ?? [],
+      ).toString()
+      if (value !== undefined && (expected ?? previous) === previous)
+        store.owner.write([putChange(0, name, Buffer.from(value))])
       return previous
     },
   }),
@@ -37,7 +40,9 @@ export const registerService: ServiceDefinition = {
 export function assertLinearizable(history: readonly RegisterOperation[]): void {
   const seen = new Set(history.map(({ call }) => call.result))
   // An unanswered operation that nobody observed can be taken as never run, which keeps the search small.
-  const relevant = history.filter(({ call }) => call.result !== undefined || (call.value !== undefined && seen.has(call.value)))
+  const relevant = history.filter(
+    ({ call }) => call.result !== undefined || (call.value !== undefined && seen.has(call.value)),
+  )
   const step = (state: string, { value = state, expected = state, result = state }: RegisterOperation['call']) =>
     result === state ? { state: expected === state ? value : state } : undefined
   for (const key of new Set(relevant.map(({ call }) => call.key))) {
@@ -96,11 +101,16 @@ export class RegisterWorkload {
     const { random, initial } = this.#cluster
     const shard = random.below(initial.shards)
     const key = `${shard}/${random.below(keysPerShard)}`
-    if (random.chance(10)) return this.#send(shard, { key }, { consistency: 'session', minRevision: this.#revisions.get(shard) })
+    if (random.chance(10))
+      return this.#send(shard, { key }, { consistency: 'session', minRevision: this.#revisions.get(shard) })
     if (random.chance(2)) return this.#send(shard, { key }, {})
     const value = String(++this.#values).padEnd(random.below(500))
     if (random.chance(3)) return this.#send(shard, { key, value, expected: this.#lastSeen.get(key) ?? '' }, {})
-    return this.#send(shard, { key, value }, { acknowledgement: random.chance(5) ? random.pick(['one', 'all']) : 'quorum' })
+    return this.#send(
+      shard,
+      { key, value },
+      { acknowledgement: random.chance(5) ? random.pick(['one', 'all']) : 'quorum' },
+    )
   }
 
   /** False if the request failed. */
@@ -109,7 +119,9 @@ export class RegisterWorkload {
     const startedAt = clock.monotonic()
     const unanswered = { call: request, startedAt, endedAt: Number.POSITIVE_INFINITY }
     try {
-      const { value, revision } = await random.pick(machines).call<string>(shard, registerService.name, request, { ...options, timeoutMs: 500 })
+      const { value, revision } = await random
+        .pick(machines)
+        .call<string>(shard, registerService.name, request, { ...options, timeoutMs: 500 })
       assert.ok(revision >= (options.minRevision ?? 0), 'a session read went back in time')
       // A write at level `one` may still be lost.
       if (options.acknowledgement === 'one') this.history.push(unanswered)

@@ -157,7 +157,7 @@ export class Peers {
   #openChannel(link: Link): Session['channel'] {
     const channel = new Channel<Request, unknown>({
       // Callers batch by turn already; waiting for another one would add it to every commit.
-      clock: { ...this.#options.clock, turn: () => Promise.resolve() },
+      clock: { turn: () => Promise.resolve() },
       send: (batch) => link.send(batch),
       serve: (request) => this.#serve(request),
     })

@@ -5,7 +5,7 @@ import type { Family, Sample } from '@orbitkv/metrics'
 
 export function clusterMetrics(node: ClusterNode): Family[] {
   const { replicas, elections, hasCoordinator } = node.describe()
-  const { nodes, shards } = node.topology()
+  const { nodes } = node.topology()
   const local = Array.from(replicas, ([id, status]) => ({ id, status, labels: { shard: String(id) } }))
   const followers = local.flatMap(({ status, labels }) =>
     (status.followers ?? []).map((follower) => ({ ...follower, labels: { ...labels, follower: follower.node } })),
@@ -13,7 +13,7 @@ export function clusterMetrics(node: ClusterNode): Family[] {
   const underReplicated = local.filter(
     ({ id, status }) => shardStatus(node.client, id, status).health === 'under-replicated',
   )
-  const leaderless = shards.filter(({ id, leader }) => leader === undefined || replicas.get(id)?.hasLeader === false)
+  const leaderless = node.leaderlessShards()
   const up = nodes.filter(({ live }) => live).length
   return [
     gauge('cluster_nodes', 'Nodes of the cluster by state.', [

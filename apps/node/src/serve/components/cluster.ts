@@ -13,6 +13,7 @@ import { clusterMetrics } from '../../cluster/metrics.ts'
 import { findSeed } from '../../cluster/seed.ts'
 import { storeOptions } from '../../targets/open-target.ts'
 import type { Component, WorkerContext } from '../component.ts'
+import { httpExtensions } from '../http-extensions.ts'
 import { shareOfMachine } from './shards.ts'
 
 export async function start(worker: WorkerContext): Promise<Component> {
@@ -24,7 +25,8 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const node = new ClusterNode(options)
   worker.onStop(() => node.stop())
   worker.shared(clusterHandle).node = node
-  await node.join()
+  await node.join(worker.signal)
+  extendHttp(worker, node)
   const { size, replicas } = node.client.config
   worker.logger.tell('info', 'joined the cluster', {
     cluster: node.id,
@@ -41,6 +43,18 @@ export async function start(worker: WorkerContext): Promise<Component> {
     leave: (deadlineMs) => node.leave(deadlineMs),
     metrics: () => clusterMetrics(node),
   }
+}
+
+function extendHttp(worker: WorkerContext, node: ClusterNode): void {
+  const http = worker.shared(httpExtensions)
+  http.nodes = () =>
+    node.topology().nodes.flatMap(({ id, endpoints }) => (endpoints.http ? { id, ...endpoints.http } : []))
+  // It stays ready from then on: one shard without a leader must not take every node out of a load balancer.
+  let isReady = false
+  http.readinessChecks.push(() => {
+    isReady ||= node.leaderlessShards().length === 0
+    return isReady ? undefined : 'waiting for every shard to have a leader'
+  })
 }
 
 async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
