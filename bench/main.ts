@@ -8,6 +8,7 @@
 
 import { parseArgs } from 'node:util'
 import { aged } from './aged/main.ts'
+import { http } from './http/main.ts'
 import { engines } from './engines/main.ts'
 import { first } from './first/main.ts'
 import type { Bench, BenchOptions } from './harness/bench.ts'
@@ -17,7 +18,7 @@ import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
 
-const benches: readonly Bench[] = [first, engines, store, redis, aged, soak]
+const benches: readonly Bench[] = [first, engines, store, redis, aged, http, soak]
 
 const usage = `usage: npm run bench -- NAME [options]
 
