@@ -135,6 +135,16 @@ export const redisConfig = config(
       max: 1024 * GiB,
       why: 'which clients have read which keys, for CLIENT TRACKING: past it clients are told of the keys that stood there longest as if they had changed',
     }),
+    clusterRedirects: flag({
+      default: false,
+      why: 'reply MOVED for keys that another node or worker leads, instead of forwarding the command',
+    }),
+    clusterTimeoutMs: duration({
+      default: 10 * second,
+      min: second,
+      max: 60 * minute,
+      why: "how long a forwarded command waits for its shard's leader",
+    }),
     protectedMode: flag({
       default: true,
       why: 'while the default user needs no password, only this machine may connect',

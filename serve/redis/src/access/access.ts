@@ -30,7 +30,7 @@ import type { DenialCounts } from '../core/services.ts'
 import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { Uses, usesChannels, usesOf } from './key-uses.ts'
-import { ourselves, stranger } from './people.ts'
+import { stranger } from './people.ts'
 import {
   changedRules,
   denialText,
@@ -135,7 +135,7 @@ export class Access {
       const denial = this.#denial(command, call, session.transaction === undefined ? 'toplevel' : 'multi')
       if (denial !== undefined) return denialText(denial, command)
     }
-    return this.users.isCounted ? this.#overRate(session) : undefined
+    return this.users.isCounted && !session.isLane ? this.#overRate(session) : undefined
   }
 
   /** As `refusal`, for a command that was queued and let in then. */
@@ -162,8 +162,8 @@ export class Access {
   }
 
   /** Bytes that came from a session, or went to it. */
-  countBytes({ user, remote }: Session, bytes: number): void {
-    if (!this.users.isCounted || user === ourselves) return
+  countBytes({ user, remote, isLane }: Session, bytes: number): void {
+    if (!this.users.isCounted || isLane) return
     this.#rates.count(countedName(user), remote.host, bytes, this.#clock.now())
   }
 

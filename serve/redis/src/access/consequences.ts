@@ -20,7 +20,7 @@ export interface Consequences {
  */
 export function closeOnChange(users: Users, { sessions, running, followsInVain, endWait }: Consequences): void {
   const close = (session: Session): void => {
-    if (session === running()) session.closeAfterReply()
+    if (session === running() || session.isChangingUsers) session.closeAfterReply()
     else session.cut()
   }
   users.onRemove = (user) => {

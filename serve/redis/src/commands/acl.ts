@@ -10,6 +10,7 @@ import type { AccessControl } from '../core/services.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import type { Reply } from '../protocol/reply.ts'
+import { changeUsers } from './change-users.ts'
 import { type CommandTable, commandAt } from './table.ts'
 
 const anybody = { group: 'server', categories: [], flags: ['noscript', 'loading', 'stale'] } as const
@@ -191,13 +192,15 @@ function listClasses({ arguments: found, reply, server }: Call): void {
   replyTexts(reply, names)
 }
 
-function deleteUsers({ arguments: found, reply, server }: Call): void {
-  let removed = 0
-  for (let place = 2; place < found.count; place++) {
-    if (found.text(place) === 'default') throw new CommandError("ERR The 'default' user cannot be removed")
-    if (server.access.users.remove(textOf(found.copy(place)))) removed++
-  }
-  reply.integer(removed)
+function deleteUsers(call: Call): void {
+  const names = textsOf(call.arguments)
+  if (names.includes('default')) throw new CommandError("ERR The 'default' user cannot be removed")
+  changeUsers(call, (users) => names.filter((name) => users.remove(name)).length)
+}
+
+/** The arguments after the subcommand. */
+function textsOf(found: Arguments): string[] {
+  return Array.from({ length: found.count - 2 }, (_, i) => textOf(found.copy(i + 2)))
 }
 
 function dryRun(call: Call, table: CommandTable): void {
@@ -267,18 +270,14 @@ function replySelector(reply: Reply, { commands, keysText, channelsText }: User[
   replyText(reply, channelsText)
 }
 
-function setUser({ arguments: found, reply, server }: Call): void {
-  const rules: string[] = []
-  for (let place = 3; place < found.count; place++) rules.push(textOf(found.copy(place)))
-  refusingAs(() => server.access.users.set(textOf(found.copy(2)), rules))
-  reply.ok()
+function setUser(call: Call): void {
+  const [name, ...rules] = textsOf(call.arguments)
+  changeUsers(call, (users) => users.set(name!, rules))
 }
 
-function load({ reply, server }: Call): void {
-  const { access } = server
-  const file = fileOf(access)
-  refusingAs(() => access.users.load(file.read()))
-  reply.ok()
+function load(call: Call): void {
+  const file = fileOf(call.server.access)
+  changeUsers(call, (users) => users.load(file.read()))
 }
 
 function save({ reply, server }: Call): void {
@@ -297,15 +296,6 @@ function save({ reply, server }: Call): void {
 function fileOf({ file }: AccessControl): UsersFile {
   if (file === undefined) throw new CommandError(noFile)
   return file
-}
-
-/** Runs a change of users; what is wrong with it becomes the reply. */
-function refusingAs(change: () => void): void {
-  try {
-    change()
-  } catch (error) {
-    throw new CommandError(`ERR ${(error as Error).message}`)
-  }
 }
 
 /** Of ACL LOG, which may have a word instead. */

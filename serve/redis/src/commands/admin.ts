@@ -1,10 +1,12 @@
 /** CONFIG and TIME. */
 
+import { textOf } from '@orbitkv/access'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { nameMatcher } from '../core/read-arguments.ts'
 import { immutable } from '../core/setting.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import { changeUsers } from './change-users.ts'
 
 const admins = { group: 'server', categories: [], complexity: 'O(N) for N settings' } as const
 const adminFlags = ['admin', 'noscript', 'loading', 'stale'] as const
@@ -137,6 +139,10 @@ function configSet(call: Call): void {
     if (typeof change === 'string') throw new CommandError(failed + change)
     changes.set(name, change)
   }
+  // The password belongs to the shared users, unlike other settings.
+  const password = server.access.registry.shared === undefined ? undefined : together.get('requirepass')
+  if (password !== undefined) changes.delete('requirepass')
   for (const change of changes.values()) change()
-  reply.ok()
+  if (password === undefined) reply.ok()
+  else changeUsers(call, (users) => users.setDefaultPassword(textOf(Buffer.from(password))))
 }

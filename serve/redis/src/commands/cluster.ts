@@ -1,15 +1,13 @@
-/**
- * CLUSTER, read only: one node that has all slots. Where several workers share the slots, their router answers what concerns
- * nodes (workers/router.ts).
- */
+/** CLUSTER, which only reports: the coordinator places shards. Also READONLY and READWRITE. */
 
+import { slotCount, slotOf } from '@orbitkv/routing'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Call, CommandSpec } from '../core/command.ts'
 import { helpCommand } from '../core/help.ts'
 import { numberAt } from '../core/read-arguments.ts'
-import { slotCount, slotOf } from '../core/slots.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { answerCluster } from './cluster-answers.ts'
+import { setConsistency } from './orbit/consistency.ts'
 
 const cluster = { group: 'cluster', categories: [], complexity: 'O(1)', flags: ['stale'], since: '3.0.0' } as const
 
@@ -21,7 +19,7 @@ const aboutNodes: readonly CommandSpec[] = [
     tips: ['nondeterministic_output'],
     summary: 'The state of the cluster.',
     syntax: '',
-    run: answer,
+    run: answerCluster,
   },
   {
     ...cluster,
@@ -29,7 +27,7 @@ const aboutNodes: readonly CommandSpec[] = [
     arity: 2,
     summary: 'The id of this node.',
     syntax: '',
-    run: answer,
+    run: answerCluster,
   },
   {
     ...cluster,
@@ -39,7 +37,7 @@ const aboutNodes: readonly CommandSpec[] = [
     complexity: 'O(N) for N nodes',
     summary: 'Every node and its slots, one in a line.',
     syntax: '',
-    run: answer,
+    run: answerCluster,
   },
   {
     ...cluster,
@@ -50,7 +48,7 @@ const aboutNodes: readonly CommandSpec[] = [
     complexity: 'O(N) for N nodes',
     summary: 'Slots, and the nodes that have them.',
     syntax: '',
-    run: answer,
+    run: answerCluster,
   },
   {
     ...cluster,
@@ -62,7 +60,7 @@ const aboutNodes: readonly CommandSpec[] = [
     replacedBy: '`CLUSTER SHARDS`',
     summary: 'Slots, and the nodes that have them.',
     syntax: '',
-    run: answer,
+    run: answerCluster,
   },
 ]
 
@@ -192,7 +190,7 @@ export const clusterCommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Commands on the cluster and its slots.',
     syntax: 'subcommand [argument ...]',
-    difference: 'Read only: this server is one node that has all slots, and INFO says that the cluster mode is off.',
+    difference: 'Reports only; `orbit cluster` manages nodes. A standalone server appears as one node with all slots.',
     subcommands: [...subcommands, helpCommand('cluster', 'cluster', subcommands)],
   },
   ...(['readonly', 'readwrite'] as const).map(
@@ -202,19 +200,16 @@ export const clusterCommands: readonly CommandSpec[] = [
       arity: 1,
       categories: ['connection'],
       flags: ['loading', 'stale', 'fast'],
-      summary: 'Accepted: it is about replicas of a cluster, of which there are none.',
+      summary: `The same as ORBIT.CONSISTENCY READ ${name === 'readonly' ? 'EVENTUAL' : 'STRONG'}.`,
       syntax: '',
-      run: ({ reply }) => reply.ok(),
+      run: ({ reply, server, session }) => {
+        // A script must not change the level of its connection.
+        if (!server.scripts.isRunning) setConsistency(session, name === 'readonly' ? 'eventual' : 'strong')
+        reply.ok()
+      },
     }),
   ),
 ]
-
-function answer(call: Call): void {
-  const { server, session } = call
-  const self = { shards: [0], address: server.address, id: server.runId }
-  const command = session.lastCommand
-  if (command !== undefined) answerCluster(call, command, { shardCount: 1, workers: [self] }, self)
-}
 
 function slotAt(call: Call): number {
   const slot = numberAt(call, 2, 'ERR Invalid slot')

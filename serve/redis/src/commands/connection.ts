@@ -7,6 +7,7 @@ import { integerAt } from '../core/read-arguments.ts'
 import { redisVersion } from '../core/version.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { logIn } from './auth.ts'
+import { setConsistency } from './orbit/consistency.ts'
 
 const connection = { group: 'connection', categories: ['connection'], complexity: 'O(1)' } as const
 
@@ -89,6 +90,8 @@ export const connectionCommands: readonly CommandSpec[] = [
       session.protocol = 2
       session.connectionName = ''
       session.replyMode = 'on'
+      session.acknowledgement = 'quorum'
+      setConsistency(session, 'strong')
       session.isEvictionExempt = false
       session.transaction = undefined
       session.watched = undefined
@@ -138,7 +141,7 @@ function hello(call: Call): void {
   reply.bulkText('id')
   reply.integer(session.id)
   reply.bulkText('mode')
-  reply.bulkText('standalone')
+  reply.bulkText(server.isCluster ? 'cluster' : 'standalone')
   reply.bulkText('role')
   reply.bulkText('master')
   reply.bulkText('modules')

@@ -20,6 +20,7 @@ import { moduleCommands } from './module.ts'
 import { monitorCommands } from './monitor.ts'
 import { objectCommands } from './object.ts'
 import { orbitCommands } from './orbit/commands.ts'
+import { consistencyCommands } from './orbit/consistency.ts'
 import { orbitWatchCommands } from './orbit/watch-commands.ts'
 import { pubsubCommands } from './pubsub.ts'
 import { renameCommands } from './rename.ts'
@@ -89,6 +90,7 @@ export function allCommands(): CommandTable {
     ...lolwutCommands,
     ...orbitCommands((name) => find(name)),
     ...orbitWatchCommands,
+    ...consistencyCommands,
     ...introspectionCommands(() => table),
   ]
   const table = commandTable(rows)

@@ -42,7 +42,7 @@ const sections: Readonly<Record<string, Section>> = {
   commandstats,
   errorstats,
   latencystats,
-  cluster: () => ({ cluster_enabled: 0 }),
+  cluster: ({ server }) => ({ cluster_enabled: Number(server.isCluster) }),
   limits,
   keyspace,
 }
@@ -76,11 +76,11 @@ function server({ server }: Call): Lines {
   return {
     redis_version: redisVersion,
     orbitkv_version: facts.version,
-    orbitkv_shards: 1,
+    orbitkv_shards: server.ledShards.length,
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,
     redis_build_id: 0,
-    redis_mode: 'standalone',
+    redis_mode: server.isCluster ? 'cluster' : 'standalone',
     os: `${process.platform} ${process.arch}`,
     arch_bits: 64,
     node_version: process.versions.node,
@@ -118,10 +118,10 @@ function clients({ server, limits }: Call): Lines {
     maxclients: limits.clientsMax,
     client_recent_max_input_buffer: requestBytes,
     client_recent_max_output_buffer: replyBytes,
-    blocked_clients: server.blocking.count + server.pauses.count,
+    blocked_clients: server.blockedClients + server.pauses.count,
     pubsub_clients: pubsubClients,
     tracking_clients: server.tracking.counts.clients,
-    clients_in_timeout_table: server.blocking.count,
+    clients_in_timeout_table: server.blockedClients,
   }
 }
 
@@ -227,7 +227,7 @@ function stats({ server }: Call): Lines {
     expired_keys: store.keysExpired,
     expired_stale_perc: '0.00',
     expired_time_cap_reached_count: 0,
-    evicted_keys: store.cache?.evictions ?? 0,
+    evicted_keys: store.evictions,
     evicted_clients: 0,
     keyspace_hits: stats.keyspaceHits,
     keyspace_misses: stats.keyspaceMisses,
@@ -294,13 +294,24 @@ function cpu(): Lines {
   }
 }
 
-function keyspace({ databases }: Call): Lines {
+function keyspace({ server }: Call): Lines {
   const lines: Lines = {}
   for (let database = 0; database < databaseCount; database++) {
-    const owner = databases.ownerOf(database)
-    const keys = owner.count(redisKeyspace)
+    let keys = 0
+    let expires = 0
+    let ttlMs = 0
+    for (const { databases } of server.ledShards) {
+      const owner = databases.ownerOf(database)
+      const count = owner.count(redisKeyspace)
+      if (count === 0) continue
+      if (databases !== server.shard.databases) owner.beginTurn()
+      const expiries = expiriesOf(owner, count)
+      keys += count
+      expires += expiries.expires
+      ttlMs += expiries.expires * expiries.meanTtlMs
+    }
     if (keys === 0) continue
-    const { expires, meanTtlMs } = expiriesOf(owner, keys)
+    const meanTtlMs = Math.round(ttlMs / Math.max(1, expires))
     lines[`db${database}`] = `keys=${keys},expires=${expires},avg_ttl=${meanTtlMs}`
   }
   return lines

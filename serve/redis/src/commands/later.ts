@@ -5,13 +5,13 @@ import { keepArguments } from '../core/transaction.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 
 /**
- * Lets the client of the command at hand wait. What it returns is to be called once, from anywhere, and answers OK or with an error;
+ * Lets the client of the command at hand wait. What it returns is to be called once, from anywhere, and answers OK, a number or an error;
  * until then CLIENT UNBLOCK ends the wait with `unfinished`.
  */
-export function answerLater(call: Call, unfinished: string): (problem?: string) => void {
+export function answerLater(call: Call, unfinished: string): (outcome?: string | number) => void {
   const { arguments: found, server, session } = call
   if (call.isInTransaction) throw new CommandError(notInTransaction)
-  let problem: string | undefined = unfinished
+  let problem: string | number | undefined = unfinished
   const end = server.blocking.add({
     command: session.lastCommand as Command,
     arguments: keepArguments(found),
@@ -21,6 +21,7 @@ export function answerLater(call: Call, unfinished: string): (problem?: string) 
     take: () => false,
     giveUp: ({ reply }) => {
       if (problem === undefined) reply.ok()
+      else if (typeof problem === 'number') reply.integer(problem)
       else reply.error(problem)
     },
   })

@@ -1,7 +1,4 @@
-/**
- * ROLE, REPLICAOF, WAIT and WAITAOF, with what they mean on one node: there are no replicas, and what a reply tells is as durable as the store
- * was told to make it; WAITAOF makes it durable where it is not.
- */
+/** ROLE, REPLICAOF, WAIT and WAITAOF. Every node accepts writes, so each reports itself as a master. */
 
 import type { Call, Command, CommandSpec } from '../core/command.ts'
 import { integerAt } from '../core/read-arguments.ts'
@@ -16,7 +13,7 @@ const alone = {
   complexity: 'O(1)',
   summary: "NO ONE is accepted: this server is nobody's replica. Anything else is refused.",
   syntax: 'host port | NO ONE',
-  difference: 'Only `NO ONE` is accepted: there is no replication.',
+  difference: 'Only `NO ONE` is accepted: replicas are managed by `orbit cluster`.',
   run: ({ arguments: found, reply }: Call) => {
     if (!found.is(1, 'NO') || !found.is(2, 'ONE'))
       throw new CommandError('ERR replication is not offered by this server')
@@ -53,13 +50,14 @@ export const replicationCommands: readonly CommandSpec[] = [
     flags: ['noscript'],
     tips: ['request_policy:all_shards', 'response_policy:agg_min'],
     since: '3.0.0',
-    summary: 'How many replicas have what this client wrote: none, since there are none.',
+    summary: "How many followers the connection's write level guarantees.",
     syntax: 'numreplicas timeout',
-    difference: 'Answers 0 at once: no replica can come to be while it waits.',
+    difference:
+      'Never waits: writes wait for their replicas themselves (`ORBIT.CONSISTENCY`). Returns 0 outside a cluster.',
     run: (call) => {
       integerAt(call, 1)
       timeoutAt(call, 2)
-      call.reply.integer(0)
+      call.reply.integer(followersGuaranteed(call))
     },
   },
   {
@@ -79,6 +77,11 @@ export const replicationCommands: readonly CommandSpec[] = [
     run: waitForDisk,
   },
 ]
+
+function followersGuaranteed({ server, session }: Call): number {
+  const replicas = Math.max(1, Math.min(...server.clusterMap().shards.map((shard) => shard.replicas.length)))
+  return { one: 0, quorum: Math.floor(replicas / 2), all: replicas - 1 }[session.acknowledgement]
+}
 
 function timeoutAt(call: Call, place: number): number {
   const timeoutMs = Number(integerAt(call, place, 'ERR timeout is not an integer or out of range'))

@@ -2,6 +2,7 @@
 
 import { assert } from '@orbitkv/base'
 import type { Command, CommandSpec } from '../core/command.ts'
+import { mayChange } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 
 export type CommandTable = ReadonlyMap<string, Command>
@@ -19,6 +20,8 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     fullName,
     byName: byName === undefined ? undefined : new Map(byName),
     isWrite: spec.flags.includes('write'),
+    mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
+    mayBlock: spec.flags.includes('blocking'),
     spread: undefined,
     right: -1,
     calls: 0,

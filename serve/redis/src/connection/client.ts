@@ -6,13 +6,18 @@
  */
 
 import type { User } from '@orbitkv/access'
+import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
 import { ourselves, stranger } from '../access/people.ts'
 import type { RedisLimits } from '../config.ts'
 import type { Subscriptions } from '../core/channels.ts'
 import type { Command } from '../core/command.ts'
 import type { ReplyMode, Session, TrackingState } from '../core/session.ts'
+import type { LocalShard } from '../core/shard.ts'
 import type { Transaction, Watched } from '../core/transaction.ts'
+import { keepArguments } from '../core/transaction.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import type { SliceSource } from '../protocol/output.ts'
 import type { ParserLimits, RequestParser } from '../protocol/parser.ts'
 import type { ProtocolVersion } from '../protocol/reply.ts'
@@ -26,6 +31,8 @@ export interface ClientHost {
   readonly strangerLimits: ParserLimits
   /** So much is on its way to other shards that clients wait with their commands. */
   readonly isCongested: boolean
+  readonly isCluster: boolean
+  readonly gate: { readonly turn: number }
   /** Runs what the client has to run; called with bytes in, and again later for a client that had to wait. */
   received(client: Client, bytes: Uint8Array, start: number, end: number): void
   /** The client waits with commands left; it is to be run again in the next turn. */
@@ -61,6 +68,16 @@ export class Client implements Session, GateClient, HoleClient {
   libraryVersion = ''
   replyMode: ReplyMode = 'on'
   isEvictionExempt = false
+  consistency: Consistency = 'strong'
+  acknowledgement: Acknowledgement = 'quorum'
+  revisions: Map<number, number> | undefined
+  isChangingUsers = false
+  deferred: Arguments | undefined
+  readonly held: GateClient['held'] = []
+  /** The shard that a lane is bound to. */
+  shard: LocalShard | undefined
+  /** Routed commands that may have had an effect. */
+  writesSent = 0
   lastCommand: Command | undefined
   transaction: Transaction | undefined
   watched: Watched | undefined
@@ -89,6 +106,8 @@ export class Client implements Session, GateClient, HoleClient {
   readonly #backlog: Waiting[] = []
   /** Given to the network, which still reads it. */
   #pinned: Waiting | undefined
+  #lastWriteTurn = 0
+  #hasFailed = false
   #isDraining = false
   #isReadPaused = false
 
@@ -121,7 +140,7 @@ export class Client implements Session, GateClient, HoleClient {
   /** Logging in also changes how much the client may send at once. */
   set user(user: User) {
     this.#user = user
-    this.parser.limits = user === stranger ? this.#host.strangerLimits : this.#host.limits
+    this.parser.limits = user === stranger && !this.isLane ? this.#host.strangerLimits : this.#host.limits
   }
 
   get remote(): Address {
@@ -145,9 +164,26 @@ export class Client implements Session, GateClient, HoleClient {
     return outputBytes + order.expectedBytes < limits.outputPauseBytes && !order.mayOvertake && !isCongested
   }
 
+  /** Whether forwarded commands are still unanswered. */
+  get hasForwarded(): boolean {
+    return this.order !== undefined && this.order.open > 0
+  }
+
+  noteWrite(): void {
+    this.writesSent++
+    this.#lastWriteTurn = this.#host.gate.turn
+  }
+
+  /** Suspends the current command until the client is released. */
+  defer(found: Arguments): void {
+    this.deferred = keepArguments(found)
+    this.isBlocked = true
+  }
+
   deliver(chunk: SliceSource, start: number, end: number): void {
-    if (this.order?.takes(chunk, start, end)) return
-    this.emit(chunk, start, end)
+    if (this.#hasFailed) this.#out(chunk, end - start)
+    else if (this.order?.takes(chunk, start, end)) return
+    else this.emit(chunk, start, end)
     if (this.isStalled || this.isEnding) this.goOn()
   }
 
@@ -157,8 +193,20 @@ export class Client implements Session, GateClient, HoleClient {
     else this.#send(chunk, start, end)
   }
 
-  fail(): void {
-    this.cut()
+  /**
+   * A closed connection says that the outcome is unknown, where an ordinary error would claim that nothing happened. In a
+   * cluster this is routine, so the first unanswered command is told the reason.
+   */
+  fail(error: Error, turn: number): void {
+    if (this.#hasFailed) return
+    const expectsReply = !this.isLane && !this.isMonitor && this.subscriptions === undefined && this.replyMode === 'on'
+    if (this.#host.isCluster && expectsReply) {
+      const bytes = this.#lastWriteTurn >= turn ? uncertainReply(error) : unavailableReply(error)
+      this.outputBytes += bytes.length
+      this.closeAfterReply()
+      this.deliver({ bytes, slices: 1, release: () => {} }, 0, bytes.length)
+    } else this.cut()
+    this.#hasFailed = true
   }
 
   closeAfterReply(): void {
@@ -170,7 +218,7 @@ export class Client implements Session, GateClient, HoleClient {
   leave(): void {
     this.isLeaving = true
     this.pauseReading()
-    if (!this.isStalled) this.closeAfterReply()
+    if (!this.isStalled && this.deferred === undefined) this.closeAfterReply()
     this.endIfAnswered()
   }
 
@@ -184,7 +232,7 @@ export class Client implements Session, GateClient, HoleClient {
 
   /** Ends the stream if nothing is owed any more. */
   endIfAnswered(): void {
-    if (!this.isEnding || this.isStalled || this.isClosed || this.outputBytes > 0) return
+    if (!this.isEnding || this.isStalled || this.isClosed || this.outputBytes > 0 || this.isChangingUsers) return
     if (this.order !== undefined && (this.order.open > 0 || this.order.owed > 0)) return
     this.isClosed = true
     this.#connection.end()
@@ -211,7 +259,7 @@ export class Client implements Session, GateClient, HoleClient {
 
   /** It waits for another shard, not for an element or the end of a pause here. */
   get #isHeldUpElsewhere(): boolean {
-    return this.isBlocked && this.order !== undefined && this.order.open > 0
+    return this.isBlocked && (this.hasForwarded || this.deferred !== undefined || this.isChangingUsers)
   }
 
   /** It sends no more. Its last writes may still be on their way to the disk; who waits for an element has gone. */

@@ -8,6 +8,7 @@
 import type { Clock, Connection } from '@orbitkv/runtime'
 import type { Access } from '../access/access.ts'
 import type { Log } from '../core/log.ts'
+import type { LocalShard } from '../core/shard.ts'
 import type { RedisStats } from '../core/view.ts'
 import type { RequestParser } from '../protocol/parser.ts'
 import { Client, type ClientHost } from './client.ts'
@@ -30,7 +31,7 @@ export interface ConnectionsOptions {
 
 export class Connections {
   readonly clients = new Map<number, Client>()
-  readonly #lanes = new Map<number, Client>()
+  readonly lanes = new Map<number, Client>()
   readonly #options: ConnectionsOptions
   readonly #sweeper: Sweeper
   #nextId: number
@@ -63,19 +64,20 @@ export class Connections {
     this.#options.clientCount.add(1)
   }
 
-  acceptLane(connection: Connection): void {
+  acceptLane(connection: Connection, shard: LocalShard | undefined): void {
     const lane = this.#newClient(connection, true)
-    this.#lanes.set(lane.id, lane)
+    lane.shard = shard
+    this.lanes.set(lane.id, lane)
   }
 
   /** A client or a lane. */
   find(id: number): Client | undefined {
-    return this.clients.get(id) ?? this.#lanes.get(id)
+    return this.clients.get(id) ?? this.lanes.get(id)
   }
 
   /** Its stream is closed. */
   forget(client: Client): void {
-    if (client.isLane) this.#lanes.delete(client.id)
+    if (client.isLane) this.lanes.delete(client.id)
     else if (this.clients.delete(client.id)) this.#options.clientCount.add(-1)
     if (this.clients.size === 0) this.#allClosed?.()
   }

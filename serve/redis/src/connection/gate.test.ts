@@ -152,10 +152,11 @@ describe(`the gate with durability always, ORBIT_SEED=${seed}`, () => {
 class Recorder implements GateClient {
   outputBytes = 0
   readonly delivered: number[] = []
+  readonly held: GateClient['held'] = []
   failures = 0
 
   deliver(chunk: Chunk, start: number, end: number): void {
-    this.delivered.push(chunk.bytes[start] as number)
+    if (this.failures === 0) this.delivered.push(chunk.bytes[start] as number)
     this.outputBytes -= end - start
     chunk.release()
   }
@@ -169,64 +170,56 @@ describe('the gate over a store that settles in an odd order', () => {
   type Done = (error?: Error) => void
 
   function setup(isSettled: () => boolean): {
-    gate: Gate<Recorder>
+    gate: Gate
     dones: Done[]
     failures: Error[]
-    turn: (mark: number) => Recorder
+    turn: (mark: number, client?: Recorder) => Recorder
   } {
     const dones: Done[] = []
     const failures: Error[] = []
     const owner = {
-      beginTurn: () => {},
-      now: () => 0,
-      get: () => undefined,
-      prefetch: () => {},
-      range: () => [],
-      count: () => 0,
-      random: () => undefined,
-      write: () => {},
-      revision: 0,
-      endBatch: () => {},
       get settled() {
         return isSettled()
       },
       settle: (done: Done) => void dones.push(done),
     }
-    const gate = new Gate<Recorder>(owner, (error) => failures.push(error))
+    const gate = new Gate((error) => failures.push(error))
     const pool = new BufferPool(10_000_000)
-    const turn = (mark: number): Recorder => {
-      const client = new Recorder()
+    const turn = (mark: number, client = new Recorder()): Recorder => {
+      gate.hold(client, owner, 'quorum')
       const chunk = new Chunk(pool, 0)
       chunk.bytes[0] = mark
       const slices = new Slices<Recorder>()
       slices.add(client, chunk, 0, 1)
-      gate.endTurn(slices)
+      gate.endTurn(slices, 0)
       return client
     }
     return { gate, dones, failures, turn }
   }
 
-  test('a turn that is settled before one ahead of it waits for that', () => {
+  test('a reply waits for the earlier replies of its own connection only', () => {
     const { gate, dones, turn } = setup(() => false)
-    const [first, second] = [turn(1), turn(2)]
+    const first = turn(2, turn(1))
+    const second = turn(3)
     dones[1]?.()
-    assert.deepEqual([first.delivered, second.delivered], [[], []])
+    dones[2]?.()
+    assert.deepEqual([first.delivered, second.delivered], [[], [3]])
     dones[0]?.()
-    assert.deepEqual([first.delivered, second.delivered], [[1], [2]])
-    assert.equal(gate.turnsWaiting, 0)
+    assert.deepEqual(first.delivered, [1, 2])
+    assert.equal(gate.oldestMs, undefined)
   })
 
-  test('a turn that saw only settled state goes out at once, unless others wait', () => {
+  test('a turn that saw only settled state goes out at once, unless earlier replies wait', () => {
     let isSettled = true
     const { dones, turn } = setup(() => isSettled)
-    assert.deepEqual(turn(1).delivered, [1])
+    const client = turn(1)
     isSettled = false
-    const waiting = turn(2)
+    turn(2, client)
     isSettled = true
-    const behind = turn(3)
-    assert.deepEqual([waiting.delivered, behind.delivered], [[], []])
+    turn(3, client)
+    assert.deepEqual(client.delivered, [1])
     for (const done of dones) done()
-    assert.deepEqual([waiting.delivered, behind.delivered], [[2], [3]])
+    assert.deepEqual(client.delivered, [1, 2, 3])
   })
 
   test('a failure withholds its own turn, tells its clients and lets the next go', () => {

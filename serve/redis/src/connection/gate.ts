@@ -1,124 +1,145 @@
 /**
- * The gate: no reply goes out before what it tells is durable at the store's level.
+ * The reply gate: no reply leaves before the state that it reveals has committed.
  *
- * Commands read the latest state, published or not, so that they need not wait for one another; in exchange every
- * reply, of reads too, waits until all that was appended up to the end of its turn is published. A turn is one turn of
- * the event loop: all commands that arrived together run, then the store is asked once.
+ * Commands see uncommitted writes, so that they need not wait for each other. In exchange their replies, those of reads too,
+ * wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked once per
+ * turn and acknowledgement level, and a slow shard delays only the connections that used it.
  *
- * What must hold: turns are released in their order, so the replies of a connection never overtake one another. If the
- * store fails, no reply of the turns that waited goes out; their connections are closed. An error reply would be
- * wrong: clients take one for "it did not happen", while the bytes may well be on the disk. A closed connection says
- * what is true: that the outcome is not known.
+ * Invariants: a connection's replies keep their order. After a failed commit, none of the replies behind it is sent.
  */
 
-import type { Durability, Owner } from '@orbitkv/store'
-import type { TurnFacts } from '../core/timings.ts'
-import type { SliceOwner, SliceSource } from '../protocol/output.ts'
-import { Slices } from '../protocol/output.ts'
+import type { AckLevel, Durability, Owner } from '@orbitkv/store'
+import type { SliceOwner, SliceSource, Slices } from '../protocol/output.ts'
 
 export interface GateClient extends SliceOwner {
-  /** Sends `chunk.bytes[start, end)` and releases the chunk when it is out. */
+  /** The commits that it waits for and the replies behind them, oldest first. Only the gate uses it. */
+  readonly held: (Commit | HeldReply)[]
+  /** Sends `chunk.bytes[start, end)` and releases the chunk. */
   deliver(chunk: SliceSource, start: number, end: number): void
-  /** The replies will not come: close. */
-  fail(error: Error): void
+  /** The commit of this turn failed. The client must close, and discard what is still delivered. */
+  fail(error: Error, turn: number): void
 }
 
-interface Turn<Client extends GateClient> {
-  slices: Slices<Client>
-  readonly facts: TurnFacts | undefined
-  /** When it began, in milliseconds since 1970. */
-  readonly atMs: number
-  isSettled: boolean
+interface HeldReply {
+  readonly chunk: SliceSource
+  readonly start: number
+  readonly end: number
+}
+
+type Committer = Pick<Owner, 'settle' | 'settled'>
+
+class Commit {
+  readonly owner: Committer
+  readonly level: AckLevel
+  readonly turn: number
+  readonly clients: GateClient[] = []
+  readonly callbacks: (() => void)[] = []
+  isDone = false
   error: Error | undefined
+
+  constructor(owner: Committer, level: AckLevel, turn: number) {
+    this.owner = owner
+    this.level = level
+    this.turn = turn
+  }
 }
 
-/** Collections that are kept for later turns. */
-const sparesMax = 64
-
-export class Gate<Client extends GateClient> {
-  readonly #owner: Owner
-  readonly #onFailure: (error: Error) => void
-  /** Oldest first. Each holds at least one reply, so their number is bounded by what connections may have waiting. */
-  readonly #waiting: Turn<Client>[] = []
-  readonly #spares: Slices<Client>[] = []
-  #isReleasing = false
-  /** What replies wait for; undefined: as the store was opened. */
+export class Gate {
+  /** Overrides the durability that the stores were opened with. */
   durability: Durability | undefined
-  /** Called when the replies of a turn go out that has facts. */
-  onReleased: (facts: TurnFacts) => void = () => {}
+  /** The number of the current turn. */
+  turn = 1
+  readonly #onFailure: (error: Error) => void
+  /** Needed by the current turn, and not yet requested. */
+  #open: Commit[] = []
+  /** When each unfinished commit was requested, oldest first. */
+  readonly #pending = new Map<Commit, number>()
 
-  constructor(owner: Owner, onFailure: (error: Error) => void) {
-    this.#owner = owner
+  constructor(onFailure: (error: Error) => void) {
     this.#onFailure = onFailure
   }
 
-  get turnsWaiting(): number {
-    return this.#waiting.length
-  }
-
-  /** When the oldest turn began whose replies wait, in milliseconds since 1970; undefined where none does. */
   get oldestMs(): number | undefined {
-    return this.#waiting[0]?.atMs
+    return this.#pending.values().next().value
   }
 
-  /** Ends a turn; returns the collection for the next, and whether the replies had to wait. */
-  endTurn(slices: Slices<Client>, atMs = 0, facts?: TurnFacts): Slices<Client> {
-    if (this.#waiting.length === 0 && this.#owner.settled) {
-      deliverAll(slices)
-      if (facts !== undefined) this.onReleased(facts)
-      return slices
+  /** Holds the client's replies of this turn until the shard has committed. */
+  hold(client: GateClient, owner: Committer, level: AckLevel): void {
+    const commit = this.#commitOf(owner, level)
+    if (commit.clients.at(-1) === client) return
+    commit.clients.push(client)
+    client.held.push(commit)
+  }
+
+  /** Calls back if and when the shard commits this turn. */
+  afterCommit(owner: Committer, callback: () => void): void {
+    this.#commitOf(owner, 'quorum').callbacks.push(callback)
+  }
+
+  /** Requests the commits needed so far. Must be called before a shard changes its role. */
+  requestCommits(nowMs: number, onCommitted?: () => void): void {
+    const commits = this.#open
+    this.#open = []
+    if (onCommitted !== undefined) commits.at(-1)?.callbacks.push(onCommitted)
+    for (const commit of commits) {
+      if (commit.owner.settled) this.#finish(commit, undefined)
+      else this.#request(commit, nowMs)
     }
-    const turn: Turn<Client> = { slices, facts, atMs, isSettled: false, error: undefined }
-    this.#waiting.push(turn)
-    this.#settle(turn)
-    return this.#spares.pop() ?? new Slices()
   }
 
-  #settle(turn: Turn<Client>): void {
+  /** Takes the replies of a turn and empties `slices`. Returns whether any has to wait. */
+  endTurn(slices: Slices<GateClient>, nowMs: number, onCommitted?: () => void): boolean {
+    this.turn++
+    this.requestCommits(nowMs, onCommitted)
+    let isAnyHeld = false
+    const { owners, chunks, starts, ends, count } = slices
+    for (let i = 0; i < count; i++) {
+      const client = owners[i]!
+      if (client.held.length === 0) client.deliver(chunks[i]!, starts[i]!, ends[i]!)
+      else {
+        client.held.push({ chunk: chunks[i]!, start: starts[i]!, end: ends[i]! })
+        isAnyHeld = true
+      }
+    }
+    slices.count = 0
+    return isAnyHeld
+  }
+
+  #commitOf(owner: Committer, level: AckLevel): Commit {
+    for (const commit of this.#open) if (commit.owner === owner && commit.level === level) return commit
+    const commit = new Commit(owner, level, this.turn)
+    this.#open.push(commit)
+    return commit
+  }
+
+  #request(commit: Commit, nowMs: number): void {
+    this.#pending.set(commit, nowMs)
     const done = (error?: Error): void => {
-      turn.isSettled = true
-      turn.error = error
-      this.#release()
+      if (this.#pending.delete(commit)) this.#finish(commit, error)
     }
     try {
-      this.#owner.settle(done, this.durability)
+      commit.owner.settle(done, this.durability, commit.level)
     } catch (error) {
       done(error instanceof Error ? error : new Error(String(error)))
     }
   }
 
-  #release(): void {
-    // A delivery may let the store settle more; the outer loop sees to it.
-    if (this.#isReleasing) return
-    this.#isReleasing = true
-    while (this.#waiting[0]?.isSettled) {
-      const { slices, facts, error } = this.#waiting.shift() as Turn<Client>
-      if (error !== undefined) this.#failAll(slices, error)
-      else {
-        deliverAll(slices)
-        if (facts !== undefined) this.onReleased(facts)
-      }
-      if (this.#spares.length < sparesMax) this.#spares.push(slices)
-    }
-    this.#isReleasing = false
-  }
-
-  #failAll(slices: Slices<Client>, error: Error): void {
-    this.#onFailure(error)
-    for (let i = 0; i < slices.count; i++) {
-      const client = slices.owners[i] as Client
-      client.outputBytes -= (slices.ends[i] as number) - (slices.starts[i] as number)
-      ;(slices.chunks[i] as SliceSource).release()
-      client.fail(error)
-    }
-    slices.count = 0
+  #finish(commit: Commit, error: Error | undefined): void {
+    commit.isDone = true
+    commit.error = error
+    if (error !== undefined) this.#onFailure(error)
+    for (const client of commit.clients) release(client)
+    if (error === undefined) for (const callback of commit.callbacks) callback()
   }
 }
 
-function deliverAll<Client extends GateClient>(slices: Slices<Client>): void {
-  const { owners, chunks, starts, ends, count } = slices
-  for (let i = 0; i < count; i++) {
-    ;(owners[i] as Client).deliver(chunks[i] as SliceSource, starts[i] as number, ends[i] as number)
+function release(client: GateClient): void {
+  const { held } = client
+  while (held.length > 0) {
+    const next = held[0]!
+    if (next instanceof Commit && !next.isDone) return
+    held.shift()
+    if (!(next instanceof Commit)) client.deliver(next.chunk, next.start, next.end)
+    else if (next.error !== undefined) client.fail(next.error, next.turn)
   }
-  slices.count = 0
 }

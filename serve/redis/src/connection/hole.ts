@@ -9,15 +9,26 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { databaseCount } from '../collections/keyspaces.ts'
 import type { Command } from '../core/command.ts'
+import type { Session } from '../core/session.ts'
 import type { SliceSource } from '../protocol/output.ts'
 import type { ReplyOwner } from '../protocol/reply.ts'
 import type { Inbox } from './inbox.ts'
 
+/** The connection state that a lane mirrors at its other end. */
+export type LaneMode = Pick<Session, 'protocol' | 'database' | 'acknowledgement'>
+
+export const laneModeCount = databaseCount * 2 * 3
+
+export function laneModeOf({ protocol, database, acknowledgement }: LaneMode): number {
+  const level = acknowledgement === 'quorum' ? 0 : acknowledgement === 'one' ? 1 : 2
+  return (database * 2 + protocol - 2) * 3 + level
+}
+
 /** What holes need of a client. */
-export interface HoleClient extends ReplyOwner {
+export interface HoleClient extends ReplyOwner, LaneMode {
   readonly isClosed: boolean
-  readonly database: number
   readonly lastCommand: Command | undefined
   /** Sends `chunk.bytes[start, end)`, behind what is being sent, and releases the chunk. */
   emit(chunk: SliceSource, start: number, end: number): void
@@ -90,8 +101,9 @@ export class ReplyOrder {
   /** The reply to one of them has told how large they may be. */
   #hasRead = false
   /** By which lanes the last command went. */
-  #protocol = 0
-  #database = 0
+  #mode = 0
+  /** Called once, when no hole is open any more. */
+  onIdle: (() => void) | undefined
   /** How large a reply is to be expected: the larger of the last, and three quarters of what was expected before. */
   #replyBytes = replyBytesAtFirst
 
@@ -108,18 +120,16 @@ export class ReplyOrder {
 
   /** The next command would go by other lanes than those that are under way, and might overtake them. */
   get mayOvertake(): boolean {
-    const { protocol, database } = this.#client
-    return this.open > 0 && (protocol !== this.#protocol || database !== this.#database)
+    return this.open > 0 && laneModeOf(this.#client) !== this.#mode
   }
 
   newHole(onFilled?: () => void): Hole {
-    const { database, lastCommand, protocol } = this.#client
+    const { lastCommand } = this.#client
     const isOfWrite = lastCommand?.isWrite === true
     this.open++
     this.owed++
     if (!isOfWrite) this.#openReads++
-    this.#protocol = protocol
-    this.#database = database
+    this.#mode = laneModeOf(this.#client)
     return new Hole(this, isOfWrite, onFilled)
   }
 
@@ -156,6 +166,9 @@ export class ReplyOrder {
     this.#replyBytes = Math.max(hole.bytesReceived, (this.#replyBytes * 3) >> 2, replyBytesMin)
     if (this.#parts[0] === hole) this.#drain()
     if (this.open === 0 || hole.isDropped) this.#inbox.wake(this.#client)
+    if (this.open > 0) return
+    this.onIdle?.()
+    this.onIdle = undefined
   }
 
   fail(error: Error): void {

@@ -35,7 +35,7 @@ export interface Wait {
 }
 
 /** How a wait ends other than by being served. */
-export type End = 'timeout' | 'unblocked'
+export type End = 'timeout' | 'unblocked' | 'role-change'
 
 interface Waiting extends Wait {
   readonly names: readonly string[]
@@ -108,6 +108,10 @@ export class Blocking {
     if (waiting === undefined) return false
     this.#host.end(waiting, how)
     return true
+  }
+
+  endAll(how: End): void {
+    for (const session of [...this.#bySession.keys()]) this.end(session, how)
   }
 
   /** The connection is gone. */

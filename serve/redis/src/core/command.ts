@@ -143,6 +143,9 @@ export interface Command extends CommandSpec {
   readonly fullName: string
   readonly byName: ReadonlyMap<string, Command> | undefined
   readonly isWrite: boolean
+  /** Also true for scripts and others that can have an effect: see `mayChange`. */
+  readonly mayWrite: boolean
+  readonly mayBlock: boolean
   calls: number
   failures: number
   /** Refused before they ran: for their arity, or the rights of their user. */
@@ -167,10 +170,10 @@ export interface Call {
   /** One change to fill anew, for commands that write one record. */
   readonly change: Change
   readonly scratch: Scratch
-  readonly scans: ScanPositions
+  scans: ScanPositions
   /** Of the database of the session, as `owner` is. */
   collections: Collections
-  readonly databases: Databases
+  databases: Databases
   readonly random: Random
   readonly executor: CommandRunner
   /** EXEC runs commands: none may block. */
@@ -258,7 +261,7 @@ export function replyValueOrNull(call: Call, record: RecordView | undefined): vo
 const changesBesides = new Set(['eval', 'evalsha', 'publish', 'spublish', 'pfcount'])
 
 /** Whether it has to wait while writes do, and is refused where nothing may be changed. */
-export function mayChange({ isWrite, name }: Command): boolean {
+export function mayChange({ isWrite, name }: Pick<Command, 'isWrite' | 'name'>): boolean {
   return isWrite || changesBesides.has(name)
 }
 

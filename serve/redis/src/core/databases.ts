@@ -13,7 +13,7 @@ import { type Change, copyValue, deleteRangeChange, putChange } from '@orbitkv/e
 import type { Clock } from '@orbitkv/runtime'
 import type { Owner } from '@orbitkv/store'
 import { Collections } from '../collections/collections.ts'
-import { CompactLimits } from '../collections/compact-limits.ts'
+import type { CompactLimits } from '../collections/compact-limits.ts'
 import {
   databaseCount,
   databasesKeyspace,
@@ -42,8 +42,8 @@ export class Databases {
   onReady: (database: number, key: Uint8Array, start: number, end: number) => void = () => {}
   /** Called, apart from any command, with a key of a collection whose time is over. */
   onOver: (database: number, key: Uint8Array) => void = () => {}
-  /** Of all of them. */
-  readonly compactLimits = new CompactLimits()
+  readonly #compactLimits: CompactLimits
+  readonly #isLeader: boolean
   readonly #store: Owner
   readonly #clock: Clock
   readonly #contents: (Contents | undefined)[] = []
@@ -55,7 +55,9 @@ export class Databases {
   #top: Owner
   #noting: ((base: Owner) => Owner) | undefined
 
-  constructor(owner: Owner, clock: Clock) {
+  constructor(owner: Owner, clock: Clock, compactLimits: CompactLimits, isLeader: boolean) {
+    this.#compactLimits = compactLimits
+    this.#isLeader = isLeader
     this.#store = owner
     this.#base = owner
     this.#top = owner
@@ -127,7 +129,7 @@ export class Databases {
     this.#places = places
   }
 
-  /** As they were before a transaction that was refused. */
+  /** Reloads the SWAPDB map: after a refused transaction, and on a follower. */
   reread(): void {
     this.#places = readPlaces(this.#base)
   }
@@ -166,9 +168,10 @@ export class Databases {
     // Generations are reserved, and elements reaped, apart from any transaction.
     const owner = place === 0 ? this.#store : new DatabaseDoor(this.#store, place)
     const door = place === 0 ? undefined : new DatabaseDoor(this.#top, place)
-    const collections = new Collections(owner, this.compactLimits)
+    const collections = new Collections(owner, this.#compactLimits)
     collections.pending.base = door ?? this.#top
     const reaper = new Reaper(owner, this.#clock)
+    if (!this.#isLeader) reaper.stop()
     collections.onGrave = (at) => reaper.note(at)
     reaper.onOver = (key) => this.onOver(this.databaseAt(place), key)
     collections.onReady = (key, start, end) => this.onReady(this.databaseAt(place), key, start, end)

@@ -1,7 +1,9 @@
 /** A connection as commands see it. */
 
 import type { User } from '@orbitkv/access'
+import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
+import type { Arguments } from '../protocol/arguments.ts'
 import type { ReplyOwner } from '../protocol/reply.ts'
 import type { Subscriptions } from './channels.ts'
 import type { Command } from './command.ts'
@@ -27,6 +29,14 @@ export interface Session extends ReplyOwner {
   replyMode: ReplyMode
   /** CLIENT NO-EVICT; kept to be shown, since clients are never evicted. */
   isEvictionExempt: boolean
+  consistency: Consistency
+  acknowledgement: Acknowledgement
+  /** With session consistency: the newest revision that it has seen of each shard. */
+  revisions: Map<number, number> | undefined
+  /** It waits for its own change of users, and gets the reply even if that removes its user. */
+  isChangingUsers: boolean
+  /** The arguments of `lastCommand`, if that was admitted and waits to run. */
+  deferred: Arguments | undefined
   lastCommand: Command | undefined
   /** Since MULTI. */
   transaction: Transaction | undefined

@@ -1,7 +1,5 @@
 /** Where a command runs when there are several shards, and how their replies are merged. */
 
-import type { KeySpec } from './command.ts'
-
 /** How replies become one; the names of Redis's response policies where it has one. */
 export type MergeKind =
   /** The first: all say the same. */
@@ -35,17 +33,18 @@ export type Spread =
   /** Where its one key is; the usual case, apart so that it is quick. */
   | { readonly kind: 'key'; readonly place: number }
   /** Where its keys are, which have to be of one slot. */
-  | { readonly kind: 'keys'; readonly keys: readonly KeySpec[] }
+  | { readonly kind: 'keys' }
   /** Each key where it is; the replies become one. */
   | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'by_place' }
-  /** To all shards, or to one shard of each worker; the replies become one. */
-  | { readonly kind: 'all'; readonly of: 'shards' | 'workers'; readonly merge: MergeKind }
+  /** To all shards, all workers of this node, all nodes, or all workers that have their own users; the replies become one. */
+  | { readonly kind: 'all'; readonly of: 'shards' | 'workers' | 'nodes' | 'registries'; readonly merge: MergeKind }
   /** To the shard that a cursor names. */
   | { readonly kind: 'cursor' }
   /** To the shard of a slot. */
   | { readonly kind: 'slot'; readonly place: number }
-  /** About the workers themselves. */
-  | { readonly kind: 'cluster' }
+  /** As `here`, once the connection's earlier commands have been answered. */
+  | { readonly kind: 'barrier' }
+  | { readonly kind: 'publish' }
   | { readonly kind: 'exec' }
   /** Ends what EXEC would run. */
   | { readonly kind: 'discard' }

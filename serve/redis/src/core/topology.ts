@@ -2,7 +2,6 @@
 
 import { assert } from '@orbitkv/base'
 import type { Address } from '@orbitkv/runtime'
-import { type SlotRange, slotsOfShard } from './slots.ts'
 
 export interface WorkerPlace {
   /** The first is the one whose server accepts the worker's connections. */
@@ -27,11 +26,4 @@ export function dealShards(shardCount: number, workerCount: number): number[][] 
     const next = Math.ceil(((worker + 1) * shardCount) / workerCount)
     return Array.from({ length: next - first }, (_, i) => first + i)
   })
-}
-
-/** The slots of a worker: one run, since its shards are side by side. */
-export function slotsOfWorker({ shardCount }: Topology, { shards }: WorkerPlace): SlotRange {
-  const first = slotsOfShard(shards[0] as number, shardCount)
-  const last = slotsOfShard(shards.at(-1) as number, shardCount)
-  return { first: first.first, last: last.last }
 }

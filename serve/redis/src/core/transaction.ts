@@ -27,10 +27,12 @@ export class Transaction {
   bytes = 0
   /** A command was refused, so that EXEC will refuse all. */
   isBroken = false
+  mayWrite = false
 
   queue(command: Command, found: Arguments): void {
     const kept = keepArguments(found)
     this.bytes += kept.bytes.length + queuedBytes
+    this.mayWrite ||= command.mayWrite
     this.commands.push({ command, arguments: kept })
   }
 }
@@ -39,7 +41,7 @@ export class Transaction {
 export function keepArguments(found: Arguments): Arguments {
   const kept = new Arguments()
   const first = found.start(0)
-  kept.bytes = found.bytes.slice(first, found.end(found.count - 1))
+  kept.bytes = new Uint8Array(found.bytes.subarray(first, found.end(found.count - 1)))
   kept.takeFrom(found, -first)
   return kept
 }

@@ -6,6 +6,7 @@ import type { CompactLimits } from '../collections/compact-limits.ts'
 import type { Reply } from '../protocol/reply.ts'
 import type { Blocking } from './blocking.ts'
 import type { Channels } from './channels.ts'
+import type { ClusterMap } from './cluster-map.ts'
 import type { Command } from './command.ts'
 import type { Conditions } from './conditions.ts'
 import type { Log } from './log.ts'
@@ -25,6 +26,7 @@ import type {
 } from './services.ts'
 import type { Session } from './session.ts'
 import type { Settings } from './setting.ts'
+import type { LocalShard, StoreTotals } from './shard.ts'
 import type { Timings } from './timings.ts'
 
 /** What the front cannot know by itself. */
@@ -79,7 +81,15 @@ export interface ServerView {
   readonly bufferBytes: number
   /** How long the oldest reply that waits for the disk has waited; 0 where none does. */
   readonly repliesWaitMs: number
-  facts(): ServerFacts
+  facts(): { readonly version: string; readonly store: StoreTotals }
+  /** The shard of the running command. `blocking`, `notifications` and the other per-shard services are this shard's. */
+  readonly shard: LocalShard
+  /** Whether the running command's reply waits for that shard's commit. */
+  readonly isGated: boolean
+  readonly ledShards: readonly LocalShard[]
+  readonly blockedClients: number
+  readonly isCluster: boolean
+  clusterMap(): ClusterMap
   /** Every command and subcommand. */
   commands(): Iterable<Command>
   resetStats(): void

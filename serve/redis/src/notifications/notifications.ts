@@ -34,6 +34,12 @@ export interface NotificationsOptions {
   readonly inTurn: (run: () => void) => void
 }
 
+/** A write to the default keyspace by another protocol. */
+export interface ExternalKeyEvent {
+  readonly name: 'set' | 'del' | 'expire'
+  readonly key: Uint8Array
+}
+
 interface Message {
   readonly database: number
   readonly kind: EventClass
@@ -87,6 +93,20 @@ export class Notifications {
 
   stop(): void {
     this.#watches.close()
+  }
+
+  announce(events: readonly ExternalKeyEvent[]): void {
+    if (!this.isOn) return
+    const { clock, databases, inTurn } = this.#options
+    const database = databases.databaseAt(0)
+    const tell = (): void => {
+      for (const { name, key } of events) {
+        const kind = name === 'set' ? '$' : 'g'
+        if (this.#classes.has(kind)) this.#tell({ database, kind, name, key })
+      }
+    }
+    // A commit may complete in the middle of a command.
+    clock.after(0, () => inTurn(tell))
   }
 
   // ---- what commands do

@@ -6,6 +6,7 @@
  */
 
 import type { Clock } from '@orbitkv/runtime'
+import type { AckLevel } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
 import type { BlockingHost, End, Wait } from '../core/blocking.ts'
@@ -23,6 +24,10 @@ export interface ExchangeHost {
   readonly reply: ReplyWriter<Client>
   readonly limits: RedisLimits
   openTurn(): void
+  /** Prepares to run commands of the client. */
+  enter(client: Client): void
+  /** Holds the client's replies of this turn until the current shard has committed, if the running command's are held. */
+  hold(client: Client, level: AckLevel): void
   /** Lets a client go on with its commands. */
   runLater(client: Client): void
   giveUp(client: Client, error: unknown): void
@@ -70,7 +75,7 @@ export class Exchange implements BlockingHost {
       if (client.isClosed || client.isEnding) continue
       client.isBlocked = false
       this.#encodeFor(client, () => {
-        call.databases.enter(call, client)
+        this.#host.enter(client)
         call.arguments = found
         executor.run(call)
       })
@@ -83,6 +88,7 @@ export class Exchange implements BlockingHost {
   message(session: Session, encode: (reply: Reply) => void): void {
     const client = session as Client
     if (client.isClosed) return
+    this.#host.hold(client, 'quorum')
     if (client.outputBytes > this.#host.limits.messageBytesMax) this.#host.giveUp(client, new OutputLimitReached())
     else this.#encodeFor(client, () => encode(this.#host.reply))
   }
@@ -90,7 +96,10 @@ export class Exchange implements BlockingHost {
   serve(wait: Wait, name: string): boolean {
     const client = wait.session as Client
     const { call, executor } = this.#host
+    const { mayWrite } = wait.command
     let isServed = true
+    this.#host.hold(client, mayWrite ? client.acknowledgement : 'quorum')
+    if (mayWrite) client.noteWrite()
     this.#encodeFor(client, () => {
       call.databases.enter(call, client)
       call.arguments = wait.arguments
@@ -104,6 +113,8 @@ export class Exchange implements BlockingHost {
     this.#host.openTurn()
     this.#encodeFor(wait.session as Client, () => {
       if (how === 'timeout') wait.giveUp(call)
+      else if (how === 'role-change')
+        reply.error("UNBLOCKED force unblock from blocking operation, the shard's leader changed")
       else reply.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
     })
     this.release(wait.session)
@@ -112,6 +123,7 @@ export class Exchange implements BlockingHost {
   release(session: Session): void {
     const client = session as Client
     client.isBlocked = false
+    client.isChangingUsers = false
     client.isStalled = true
     this.#host.runLater(client)
   }

@@ -63,7 +63,7 @@ export class Executor implements CommandRunner {
       this.#refuse(call, `ERR wrong number of arguments for '${command.fullName}' command`, command)
     } else if (!session.user.isFree && this.#isDenied(command, call)) {
       command.rejections++
-    } else if (server.conditions.isOn && this.#isUntimely(command, call)) {
+    } else if (session.transaction !== undefined && server.conditions.isOn && this.#isUntimely(command, call)) {
       command.rejections++
     } else if (session.subscriptions !== undefined && session.protocol === 2 && !listenersMay.has(command.name)) {
       this.#refuse(call, listenersMayNot(command), command)
@@ -71,10 +71,31 @@ export class Executor implements CommandRunner {
       this.#queue(command, call)
     } else {
       if (server.monitors.isOn) server.monitors.note(command, call)
-      if (this.router === undefined || session.isLane || !this.#route(this.router, command, call)) {
-        this.#call(command, call)
-      }
+      this.#dispatch(command, call)
     }
+    this.#finish(command, call)
+  }
+
+  /** Runs the session's deferred command, which has passed all checks. */
+  resume(call: Call): void {
+    const { session } = call
+    const command = session.lastCommand as Command
+    call.arguments = session.deferred as Arguments
+    session.deferred = undefined
+    this.#dispatch(command, call)
+    this.#finish(command, call)
+  }
+
+  #dispatch(command: Command, call: Call): void {
+    if (this.router !== undefined && this.#route(this.router, command, call)) return
+    if (call.server.conditions.isOn && this.#isUntimely(command, call)) command.rejections++
+    else this.#call(command, call)
+    if (call.session.revisions !== undefined) noteRevision(call)
+  }
+
+  #finish(command: Command | undefined, call: Call): void {
+    const { session } = call
+    if (session.deferred !== undefined) return
     if (session.replyMode !== 'on') this.#suppress(call, command)
     if (session.tracking?.isCachingGiven === true) endCaching(session, command)
   }
@@ -193,6 +214,7 @@ export class Executor implements CommandRunner {
       const isServed = take(call, name)
       call.collections.pending.commit(true)
       if (call.server.notifications.isOn) call.server.notifications.ended(command, call)
+      noteRevision(call)
       return isServed
     } catch (error) {
       this.#answer(error, command, call)
@@ -286,6 +308,11 @@ export class Executor implements CommandRunner {
     if (session.replyMode === 'skip-next') session.replyMode = 'skip'
     else if (session.replyMode === 'skip') session.replyMode = 'on'
   }
+}
+
+/** For session consistency: later reads must be at least as new as this command. */
+function noteRevision({ server, session }: Call): void {
+  if (server.isGated) session.revisions?.set(server.shard.id, server.shard.owner.revision)
 }
 
 /** CLIENT CACHING is about the next command, or the next transaction. */

@@ -116,7 +116,7 @@ function storeFamilies(server: ServerView): Family[] {
   return [
     gauge('orbit_keys', 'Keys in the store, those of its own included.', store.keysLive),
     gauge('orbit_index_bytes', 'Memory of the indexes.', store.indexBytes),
-    ofAll(gauge('orbit_revision', 'The newest revision.', store.revision)),
+    ofAll(gauge('orbit_revision', 'The newest revision.', store.revisionMax)),
     gauge(
       'orbit_durable_lag_batches',
       'Batches that are not on the disk yet.',
@@ -143,10 +143,10 @@ function storeFamilies(server: ServerView): Family[] {
   ]
 }
 
-function clientFamilies({ stats, sessions, blocking, bufferBytes }: ServerView): Family[] {
+function clientFamilies({ stats, sessions, blockedClients, bufferBytes }: ServerView): Family[] {
   return [
     gauge('orbit_connections', 'Connections of clients.', sessions.size),
-    gauge('orbit_connections_blocked', 'Clients that wait for an element.', blocking.count),
+    gauge('orbit_connections_blocked', 'Clients that wait for an element.', blockedClients),
     gauge('orbit_buffer_bytes', 'Memory for requests and replies.', bufferBytes),
     counter('orbit_connections_received_total', 'Connections accepted.', stats.connectionsReceived),
     counter(

@@ -6,17 +6,39 @@ import type { Address, Clock, Connection, Network } from '@orbitkv/runtime'
 import type { Owner, Snapshot } from '@orbitkv/store'
 import type { Access } from '../access/access.ts'
 import type { RedisLimits } from '../config.ts'
-import type { ClientCount } from '../connection/client-count.ts'
 import type { Log } from '../core/log.ts'
 import type { CachedStore } from '../core/memory-limit.ts'
 import type { DebugStore, TlsDoor } from '../core/services.ts'
-import type { Topology } from '../core/topology.ts'
 import type { RedisStats, ServerFacts } from '../core/view.ts'
 import type { OpenWatcher } from '../notifications/database-watches.ts'
+import type { RedisCluster } from '../workers/cluster-placement.ts'
+import type { WorkerOptions } from '../workers/placement.ts'
 import type { MachineFacts } from './families.ts'
 
-export interface RedisOptions {
+export interface RedisOptions extends ServerOptions, StoreOptions {}
+
+export interface HostedRedisOptions extends ServerOptions {
+  /** Of OrbitKV, for INFO. */
+  readonly version: string
+  /** For a cluster node; takes the place of `worker`. */
+  readonly cluster?: RedisCluster
+}
+
+export interface StoreOptions {
   readonly owner: Owner
+  /** What INFO tells about the store. */
+  readonly info: () => ServerFacts
+  /** `Store.snapshot`, for ORBIT.AT; without it that is refused. */
+  readonly snapshot?: (at: number | Date) => Snapshot
+  /** `Store.watcher`, by which keys whose time is over are told to who listens; without it they are not. */
+  readonly watch?: OpenWatcher
+  /** The store, for `maxmemory`; without it that is not changed. */
+  readonly cache?: CachedStore
+  /** What DEBUG does to the store; without it that is refused. */
+  readonly debugStore?: DebugStore
+}
+
+export interface ServerOptions {
   readonly network: Network
   readonly clock: Clock
   /** `127.0.0.1` if absent; one beyond this machine is refused without a password (`redis.not_loopback`). */
@@ -29,18 +51,8 @@ export interface RedisOptions {
   readonly access?: AccessSettings
   /** Users shared with other protocols; takes the place of `access`. */
   readonly registry?: AccessRegistry
-  /** What INFO tells about the store. */
-  readonly info: () => ServerFacts
-  /** `Store.snapshot`, for ORBIT.AT; without it that is refused. */
-  readonly snapshot?: (at: number | Date) => Snapshot
-  /** `Store.watcher`, by which keys whose time is over are told to who listens; without it they are not. */
-  readonly watch?: OpenWatcher
-  /** The store, for `maxmemory`; without it that is not changed. */
-  readonly cache?: CachedStore
   /** Asks for an orderly stop, for SHUTDOWN; without it that is refused. */
   readonly shutdown?: () => void
-  /** What DEBUG does to the store; without it that is refused. */
-  readonly debugStore?: DebugStore
   readonly log?: Log
   /** Runs `run` at the end of the running turn: the network's `afterDelivery` if absent, or `setImmediate`; for simulation. */
   readonly endOfTurn?: (run: () => void) => void
@@ -48,17 +60,6 @@ export interface RedisOptions {
   readonly runId?: string
   /** Where keys are dealt out over several shards. */
   readonly worker?: WorkerOptions
-}
-
-/** One shard of several, and how its worker reaches the others (workers/router.ts). */
-export interface WorkerOptions {
-  readonly shard: number
-  /** Its addresses are known once all listen. */
-  readonly topology: () => Topology
-  /** A connection to a shard. */
-  readonly connect: (shard: number) => Connection
-  /** Of all workers together, for the limit of connections; each has its own if absent. */
-  readonly clientCount?: ClientCount
 }
 
 export interface RedisServer {
@@ -75,7 +76,7 @@ export interface RedisServer {
   /** What the page of metrics tells of this front and its store. */
   families(machine: MachineFacts): Family[]
   /** Serves commands that another worker sends, or this one to itself. */
-  acceptLane(connection: Connection): void
+  acceptLane(connection: Connection, shard?: number): void
   /** Ends what goes to other shards; to be called once the workers have closed. */
   closeLanes(): void
   /**

@@ -14,7 +14,7 @@ import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
 import type { LogLevel } from '../core/log.ts'
 import type { RedisServer } from './options.ts'
-import { startRedis } from './server.ts'
+import { startRedis } from './start.ts'
 
 export interface TestOptions {
   readonly seed?: number

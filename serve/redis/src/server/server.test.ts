@@ -6,8 +6,8 @@ import { hasCode, Random } from '@orbitkv/base'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { allCommands } from '../commands/index.ts'
 import { isLoopback } from '../config.ts'
-import { startRedis } from './server.ts'
 import { encode, startTestServer, type TestOptions, type TestServer } from './server-suite.ts'
+import { startRedis } from './start.ts'
 
 const seed = Number(process.env.ORBIT_SEED ?? 14)
 

@@ -15,9 +15,10 @@ import type { RedisLimits } from '../config.ts'
 import { fixed, integer, type Setting, type Settings } from '../core/setting.ts'
 import type { ServerView } from '../core/view.ts'
 import { limitSettings } from './limit-settings.ts'
+import type { Shards } from './shards.ts'
 
 /** What a server and its limits have as settings, by name. */
-export function settingsOf(server: ServerView, limits: RedisLimits): Settings {
+export function settingsOf(server: ServerView, limits: RedisLimits, shards: Shards): Settings {
   const { timings } = server
   const { monitor, slowLog } = timings
   const settings = new Map<string, Setting>(Object.entries(keptSettings()))
@@ -48,7 +49,7 @@ export function settingsOf(server: ServerView, limits: RedisLimits): Settings {
   })
   settings.set('notify-keyspace-events', {
     get: () => server.notifications.classes,
-    change: (classes) => server.notifications.change(classes),
+    change: (classes) => shards.configure('events', (shard) => shard.notifications.change(classes)),
   })
   settings.set('stream-node-max-entries', {
     get: () => server.streamNodeEntries,
@@ -58,16 +59,16 @@ export function settingsOf(server: ServerView, limits: RedisLimits): Settings {
   })
   settings.set('maxmemory', {
     get: () => server.memoryLimit.bytesMax,
-    change: (text) => server.memoryLimit.changeBytes(text),
+    change: (text) => shards.configure('bytes', (shard) => shard.memoryLimit.changeBytes(text)),
   })
   settings.set('maxmemory-policy', {
     get: () => server.memoryLimit.policy,
-    change: (text) => server.memoryLimit.changePolicy(text),
+    change: (text) => shards.configure('policy', (shard) => shard.memoryLimit.changePolicy(text)),
   })
   settings.set('min-replicas-to-write', {
     get: () => server.conditions.replicasMin,
-    change: integer(0, replicasMax, (replicas) => {
-      server.conditions.replicasMin = replicas
+    change: integer(0, server.isCluster ? 0 : replicasMax, (replicas) => {
+      for (const { conditions } of shards.all) conditions.replicasMin = replicas
     }),
   })
   settings.set('latency-monitor-threshold', {
@@ -113,7 +114,7 @@ function fixedSettings(server: ServerView): Record<string, () => string | number
   return {
     appendonly: () => (server.facts().store.durability === 'none' ? 'no' : 'yes'),
     bind: () => server.address.host,
-    'cluster-enabled': () => 'no',
+    'cluster-enabled': () => (server.isCluster ? 'yes' : 'no'),
     daemonize: () => 'no',
     databases: () => databaseCount,
     'hll-sparse-max-bytes': () => sparseBytesMax,

@@ -2,7 +2,7 @@
  * A lane: a stream of commands to one shard, and of its replies back, as of a client that pipelines.
  *
  * What must hold: replies come in the order of the commands, so each belongs to the oldest sink that waits. Commands of a
- * turn go out together. A lane that fails fails all its sinks: the outcome of their commands is not known. It takes no more then.
+ * turn go out together. A lane that fails fails all its sinks: unless with `NotRun`, their outcome is unknown. It takes no more then.
  */
 
 import { assert } from '@orbitkv/base'
@@ -15,6 +15,19 @@ import { ReplyScanner } from './reply-scanner.ts'
 
 /** For replies that nobody waits for. */
 export const nobodyWaits: Sink = { feed: () => {}, fail: () => {} }
+
+export interface LaneConnection extends Pick<Connection, 'onData' | 'onDrain' | 'onClose' | 'send' | 'destroy'> {
+  /** It leads to another node. */
+  readonly isRemote?: boolean
+}
+
+/** A lane failed, and none of its unanswered commands has run. */
+export class NotRun extends Error {
+  override readonly message = 'the shard has no reachable leader'
+}
+
+/** Sent in place of a reply by a leader that has stepped down: it runs no further command of the lane. */
+export const steppedDownByte = 0
 
 export interface LaneHost {
   /** Replies were handed out. */
@@ -33,7 +46,7 @@ export const laneBytesMax = 4 * 1024 * 1024
 const headerBytes = 16
 
 export class Lane {
-  readonly #connection: Connection
+  readonly #connection: LaneConnection
   readonly #host: LaneHost
   readonly #scanner = new ReplyScanner()
   #sinks: Sink[] = []
@@ -45,20 +58,32 @@ export class Lane {
   #hasAnnounced = false
   /** Its shard has cut it, as it does with who waited when its store failed: the next command needs another lane. */
   isClosed = false
-  /** It sends nothing before another lane has its answers. */
-  #isBehind = false
+  /** Its current command may wait indefinitely. */
+  mayBlock = false
+  /** How long it has waited for a reply, as counted by lanes.ts. */
+  silentMs = 0
+  #isInReply = false
 
-  constructor(connection: Connection, host: LaneHost) {
+  constructor(connection: LaneConnection, host: LaneHost) {
     this.#connection = connection
     this.#host = host
     connection.onData = (bytes, start, end) => this.#received(bytes, start, end)
     connection.onDrain = () => this.#drained()
-    connection.onClose = (error) => this.#closed(error ?? new Error('the lane was closed'))
+    connection.onClose = (error) => this.#closed(error ?? new Error('the connection to the leader was closed'))
   }
 
-  /** The other side has not taken all that was given to the connection. */
-  get isSending(): boolean {
-    return this.#isSending
+  /** Whether any command is unanswered. */
+  get isBusy(): boolean {
+    return this.#first < this.#sinks.length
+  }
+
+  /** Whether a command run directly on the shard could run before one on this lane. */
+  get mayBeOvertaken(): boolean {
+    return this.#used > 0 || this.#isSending || (this.#connection.isRemote === true && this.isBusy)
+  }
+
+  get unsentBytes(): number {
+    return this.#used
   }
 
   get isFull(): boolean {
@@ -90,21 +115,10 @@ export class Lane {
     this.#end(sink)
   }
 
-  /** Sends nothing until the other lane has answered all that it was given, or is cut, so that none of it is overtaken. */
-  waitFor(other: Lane): void {
-    const goOn = (): void => {
-      this.#isBehind = false
-      // Not now: a shard of this thread may be in the middle of handing out replies.
-      this.#host.hasCommands(this)
-    }
-    this.#isBehind = true
-    other.say(['PING'], { feed: (_bytes, _start, _end, isLast) => isLast && goOn(), fail: goOn })
-  }
-
   /** Sends what has gathered. */
   flush(): void {
     this.#hasAnnounced = false
-    if (this.#used === 0 || this.#isSending || this.#isBehind) return
+    if (this.#used === 0 || this.#isSending) return
     const bytes = this.#buffer
     const used = this.#used
     this.#used = 0
@@ -115,7 +129,8 @@ export class Lane {
     if (isOut && this.#buffer === noBuffer && bytes.length <= bufferBytesKept) this.#buffer = bytes
   }
 
-  close(): void {
+  close(error: Error = new Error('the lane was closed')): void {
+    this.#closed(error)
     this.#connection.destroy()
   }
 
@@ -158,11 +173,17 @@ export class Lane {
 
   #received(bytes: Uint8Array, start: number, end: number): void {
     let at = start
-    while (at < end) {
+    this.silentMs = 0
+    while (at < end && !this.isClosed) {
+      if (!this.#isInReply && bytes[at] === steppedDownByte) {
+        this.close(new NotRun())
+        break
+      }
       const until = this.#scanner.scan(bytes, at, end)
       const { isDone } = this.#scanner
       const sink = this.#sinks[this.#first]
       assert(sink !== undefined, 'a reply is to a command')
+      this.#isInReply = !isDone
       if (isDone) this.#next()
       sink.feed(bytes, at, until, isDone)
       at = until
@@ -197,6 +218,7 @@ export class Lane {
     this.#used = 0
     this.#isSending = false
     for (const sink of sinks) sink.fail(error)
+    this.#host.received()
     if (wasFull) this.#host.drained()
   }
 }

@@ -84,7 +84,7 @@ export function isError(reply: Uint8Array): boolean {
   return reply[0] === 0x2d
 }
 
-function integerOf(reply: Uint8Array): number {
+export function integerOf(reply: Uint8Array): number {
   assert(reply[0] === 0x3a, 'the reply is a number')
   return Number(decodeText(reply.subarray(1, reply.length - 2)))
 }

@@ -4,13 +4,13 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
-import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../core/slots.ts'
+import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '@orbitkv/routing'
+import { newRing, RingReader, RingWriter } from '@orbitkv/routing/streams'
 import type { MergeKind } from '../core/spread.ts'
 import { dealShards } from '../core/topology.ts'
 import { mergeReplies } from './merge.ts'
 import { mergeInfo } from './merge-info.ts'
 import { ReplyScanner } from './reply-scanner.ts'
-import { newRing, RingReader, RingWriter } from './ring.ts'
 
 function slot(key: string): number {
   const bytes = Buffer.from(`..${key}..`)

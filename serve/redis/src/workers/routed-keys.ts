@@ -1,9 +1,23 @@
 /** Which arguments of a command are keys, for who decides where it runs. */
 
+import { slotOf } from '@orbitkv/routing'
 import type { Command, KeySpec } from '../core/command.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { parseInteger } from '../protocol/numbers.ts'
+
+export const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
+
+/** The slot that all keys share, or undefined without keys. Throws CROSSSLOT. */
+export function slotOfKeys(command: Command, found: Arguments): number | undefined {
+  let slot: number | undefined
+  for (const place of placesOfKeys(command, command.keys ?? [], found) ?? []) {
+    const its = slotOf(found.bytes, found.start(place), found.end(place))
+    if (slot !== undefined && its !== slot) throw new CommandError(crossSlot)
+    slot = its
+  }
+  return slot
+}
 
 /** Places of the keys; undefined where the arguments are wrong, which the command itself will say. */
 export function placesOfKeys(command: Command, keys: readonly KeySpec[], found: Arguments): number[] | undefined {

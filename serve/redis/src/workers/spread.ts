@@ -9,7 +9,8 @@ import type { MergeKind, Spread } from '../core/spread.ts'
 const here: Spread = { kind: 'here' }
 const shards = (merge: MergeKind): Spread => ({ kind: 'all', of: 'shards', merge })
 const workers = (merge: MergeKind): Spread => ({ kind: 'all', of: 'workers', merge })
-const cluster: Spread = { kind: 'cluster' }
+const nodes: Spread = { kind: 'all', of: 'nodes', merge: 'all_succeeded' }
+const registries: Spread = { kind: 'all', of: 'registries', merge: 'all_succeeded' }
 const refused = (name: string, reason: string): Spread => ({
   kind: 'refused',
   error: `ERR ${name} is not possible with several shards: ${reason}`,
@@ -20,9 +21,13 @@ const exceptions: Readonly<Record<string, Spread>> = {
   ping: here,
   scan: { kind: 'cursor' },
   randomkey: shards('any'),
-  info: shards('info'),
+  info: workers('info'),
+  wait: here,
+  'script|load': nodes,
+  'script|flush': nodes,
+  'orbit.consistency': { kind: 'barrier' },
   'config|get': here,
-  'config|resetstat': shards('all_succeeded'),
+  'config|resetstat': workers('all_succeeded'),
   // It tells two numbers.
   waitaof: shards('agg_logical_and'),
   save: shards('all_succeeded'),
@@ -33,37 +38,32 @@ const exceptions: Readonly<Record<string, Spread>> = {
   'client|unblock': workers('agg_sum'),
   'client|pause': workers('all_succeeded'),
   'client|unpause': workers('all_succeeded'),
-  publish: workers('agg_sum'),
+  publish: { kind: 'publish' },
   'pubsub|channels': workers('union'),
   'pubsub|numsub': workers('sum_of_names'),
   'pubsub|numpat': workers('agg_sum'),
   'pubsub|shardchannels': workers('union'),
   'pubsub|shardnumsub': workers('sum_of_names'),
-  spublish: workers('agg_sum'),
+  spublish: { kind: 'publish' },
   ssubscribe: here,
   sunsubscribe: here,
   exec: { kind: 'exec' },
   discard: { kind: 'discard' },
   unwatch: { kind: 'discard' },
   reset: { kind: 'discard' },
-  'cluster|slots': cluster,
-  'cluster|shards': cluster,
-  'cluster|nodes': cluster,
-  'cluster|info': cluster,
-  'cluster|myid': cluster,
   'cluster|countkeysinslot': { kind: 'slot', place: 2 },
   'cluster|getkeysinslot': { kind: 'slot', place: 2 },
   swapdb: refused('SWAPDB', 'it could not be one step on all of them'),
-  'acl|setuser': shards('all_succeeded'),
-  'acl|deluser': shards('all_succeeded'),
-  'acl|load': shards('all_succeeded'),
+  'acl|setuser': registries,
+  'acl|deluser': registries,
+  'acl|load': registries,
   'acl|log': workers('youngest'),
   // All have the same users.
   'acl|save': here,
   'orbit.at': refused('ORBIT.AT', 'each has revisions of its own'),
   'orbit.range': refused('ORBIT.RANGE', 'a range has keys of all of them'),
   'orbit.watch': refused('ORBIT.WATCH', 'each has revisions of its own'),
-  'slowlog|get': shards('newest'),
+  'slowlog|get': workers('newest'),
 }
 
 /** Keys that each may be elsewhere, since the command does with one what it does with any other. */
@@ -86,19 +86,22 @@ export function spreadOf(command: Command): Spread {
   const [key] = keys
   if (key !== undefined) {
     const isOne = keys.length === 1 && 'first' in key && key.first === key.last
-    return isOne ? { kind: 'key', place: key.first } : { kind: 'keys', keys }
+    return isOne ? { kind: 'key', place: key.first } : { kind: 'keys' }
   }
   const policy = tips.find((tip) => tip === 'request_policy:all_shards' || tip === 'request_policy:all_nodes')
   if (policy === undefined) return here
   const merge = tips.find((tip) => tip.startsWith('response_policy:'))?.slice('response_policy:'.length)
-  if (merge === undefined) return shards('concatenate')
-  return merges.has(merge) ? shards(merge as MergeKind) : here
+  const all = command.isWrite || command.flags.includes('readonly') ? shards : workers
+  if (merge === undefined) return all('concatenate')
+  return merges.has(merge) ? all(merge as MergeKind) : here
 }
 
 /** What has no place in a transaction that may run on another worker: it is about the connection itself. */
 export const notInTransactions: ReadonlySet<string> = new Set([
   'select',
   'hello',
+  'readonly',
+  'readwrite',
   'auth',
   'client',
   'subscribe',
@@ -108,3 +111,11 @@ export const notInTransactions: ReadonlySet<string> = new Set([
   'punsubscribe',
   'sunsubscribe',
 ])
+
+export function runsOtherCommands({ group, name }: Command): boolean {
+  return group === 'scripting' || name === 'orbit.txn'
+}
+
+export function aboutAllShards({ name }: Command): string {
+  return `CROSSSLOT ${name.toUpperCase()} is about all shards, and this is about one slot`
+}

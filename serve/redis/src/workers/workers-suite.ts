@@ -5,17 +5,18 @@
 
 import assert from 'node:assert/strict'
 import { openLogEngine } from '@orbitkv/engine-log'
+import { Router, SlotMap, shardOfSlot, slotOf } from '@orbitkv/routing'
+import type { Doorbell } from '@orbitkv/routing/streams'
+import { Crossing, newRings } from '@orbitkv/routing/streams'
 import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { ShardHost } from '@orbitkv/shard'
 import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
 import { ClientCount } from '../connection/client-count.ts'
-import { shardOfSlot, slotOf } from '../core/slots.ts'
 import { dealShards, type Topology } from '../core/topology.ts'
-import type { RedisServer } from '../server/options.ts'
-import { startRedis } from '../server/server.ts'
+import type { RedisServer, ServerOptions } from '../server/options.ts'
 import { TestClient } from '../server/server-suite.ts'
-import { Crossing, newRings } from './crossing.ts'
-import type { Doorbell } from './link.ts'
+import { hostRedis, startRedis } from '../server/start.ts'
 
 export interface TestWorkersOptions {
   readonly seed?: number
@@ -24,6 +25,8 @@ export interface TestWorkersOptions {
   readonly limits?: Partial<RedisLimits>
   readonly durability?: Durability
   readonly ringBytes?: number
+  /** Uses `startRedis` for each shard instead of `hostRedis` for each worker. */
+  readonly isServerPerShard?: boolean
   /** One for each shard. */
   readonly disks?: readonly SimulatedDisk[]
 }
@@ -78,6 +81,22 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
   for (const [worker, owned] of dealt.entries()) {
     const doorbell = (other: number): Doorbell => bells[worker]?.[other] as Doorbell
     const crossing = new Crossing({ worker, shards: dealt, rings, doorbell, later })
+    const router = new Router({ slots: SlotMap.even(shards), locate: () => undefined }, clock)
+    const host = new ShardHost({ clock, router, onError: assert.ifError })
+    const own: RedisServer[] = []
+    const optionsOf = (shard: number): ServerOptions => ({
+      network: network.host(`worker-${worker}`),
+      clock,
+      host: '127.0.0.1',
+      port: 0,
+      limits,
+      log: (level, message, error) => {
+        if (level !== 'debug') log.push(`${level} ${message} ${error}`)
+      },
+      endOfTurn: later,
+      runId: '0'.repeat(40),
+      worker: { shard, topology: () => topology.current, connect: (to) => crossing.connect(to), clientCount },
+    })
     for (const shard of owned) {
       const engine = await openLogEngine('/data', {
         disk: disks[shard] as SimulatedDisk,
@@ -86,33 +105,16 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
       })
       const store = new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({ durability }) })
       stores.push(store)
-      const isFront = shard === owned[0]
-      const server = await startRedis({
-        owner: store.owner,
-        cache: store,
-        network: network.host(`worker-${worker}`),
-        clock,
-        host: '127.0.0.1',
-        port: 0,
-        limits,
-        info: () => ({ version: '0.0.0', store: store.stats() }),
-        log: (level, message, error) => {
-          if (level !== 'debug') log.push(`${level} ${message} ${error}`)
-        },
-        endOfTurn: later,
-        runId: '0'.repeat(40),
-        worker: {
-          shard,
-          topology: () => topology.current,
-          connect: (to) => crossing.connect(to),
-          clientCount,
-        },
-      })
-      crossing.addServer(shard, server)
-      if (isFront) await server.listen()
-      servers.push(server)
-      if (isFront) fronts.push(server)
+      host.attach(shard, store)
+      if (options.isServerPerShard !== true) continue
+      const info = () => ({ version: '0.0.0', store: store.stats() })
+      own.push(await startRedis({ ...optionsOf(shard), owner: store.owner, cache: store, info }))
     }
+    if (own.length === 0) own.push(await hostRedis(host, { ...optionsOf(owned[0]!), version: '0.0.0' }))
+    for (const [i, shard] of owned.entries()) crossing.addServer(shard, own[i] ?? own[0]!)
+    await own[0]!.listen()
+    servers.push(...own)
+    fronts.push(own[0]!)
   }
   describe()
   const pass = (ms: number): Promise<void> => clock.advanceAwaiting(ms)

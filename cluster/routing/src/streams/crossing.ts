@@ -24,7 +24,7 @@ export function newRings(workerCount: number, bytes: number = ringBytes): Rings 
 
 /** What accepts lanes: a server of a shard. */
 interface LaneServer {
-  acceptLane(connection: Connection): void
+  acceptLane(connection: Connection, shard: number): void
 }
 
 export interface CrossingOptions {
@@ -58,7 +58,7 @@ export class Crossing {
         outgoing,
         doorbell: doorbell(other),
         isFirst: worker < other,
-        onConnection: (shard, connection) => this.#server(shard).acceptLane(connection),
+        onConnection: (shard, connection) => this.#server(shard).acceptLane(connection, shard),
         later,
       })
     })
@@ -72,7 +72,7 @@ export class Crossing {
     const worker = this.#workerOf[shard]
     if (worker === this.#worker) {
       const [ours, theirs] = loopback()
-      this.#server(shard).acceptLane(theirs)
+      this.#server(shard).acceptLane(theirs, shard)
       return ours
     }
     const link = this.#links[worker as number]

@@ -1,0 +1,51 @@
+/** A shard as commands and routing see it. server/redis-shard.ts builds one for each role and epoch. */
+
+import type { Owner, StoreStats } from '@orbitkv/store'
+import type { Databases } from './databases.ts'
+
+export interface LocalShard {
+  readonly id: number
+  readonly epoch: number
+  readonly isLeader: boolean
+  /** Its role has ended. */
+  readonly isStopped: boolean
+  readonly owner: Owner
+  readonly databases: Databases
+  readonly publishedRevision: number
+}
+
+const summed = [
+  'appendedPosition',
+  'diskBytes',
+  'durablePosition',
+  'indexBytes',
+  'keysExpired',
+  'keysLive',
+  'logBytes',
+  'publishedPosition',
+  'revision',
+  'segments',
+  'syncs',
+] as const
+
+/** The store metrics that INFO shows, over all shards of a worker. */
+export interface StoreTotals
+  extends Pick<StoreStats, (typeof summed)[number] | 'path' | 'backend' | 'durability' | 'writeFailure'> {
+  readonly evictions: number
+  readonly revisionMax: number
+}
+
+export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
+  const sum = (of: (stats: StoreStats) => number): number => stores.reduce((total, stats) => total + of(stats), 0)
+  const sums = Object.fromEntries(summed.map((name) => [name, sum((stats) => stats[name])]))
+  const { path = '', backend = '', durability = 'always' } = stores[0] ?? {}
+  return {
+    ...(sums as Record<(typeof summed)[number], number>),
+    path,
+    backend,
+    durability,
+    writeFailure: stores.find(({ writeFailure }) => writeFailure !== '')?.writeFailure ?? '',
+    evictions: sum(({ cache }) => cache?.evictions ?? 0),
+    revisionMax: Math.max(0, ...stores.map(({ revision }) => revision)),
+  }
+}

@@ -1,0 +1,118 @@
+/** The Redis state of one shard in one role: built from the store when the role begins, discarded when it ends. */
+
+import type { Owner, StoreStats } from '@orbitkv/store'
+import type { RedisLimits } from '../config.ts'
+import { Blocking } from '../core/blocking.ts'
+import { Conditions } from '../core/conditions.ts'
+import { Databases } from '../core/databases.ts'
+import { MemoryLimit } from '../core/memory-limit.ts'
+import { ScanPositions } from '../core/scan-positions.ts'
+import type { Session } from '../core/session.ts'
+import type { LocalShard } from '../core/shard.ts'
+import type { ServerView } from '../core/view.ts'
+import { ChangeStreams } from '../notifications/change-streams.ts'
+import { type ExternalKeyEvent, Notifications } from '../notifications/notifications.ts'
+import { Tracking } from '../notifications/tracking.ts'
+import type { Exchange } from './exchange.ts'
+import type { StoreOptions } from './options.ts'
+
+export interface ShardSource extends Omit<StoreOptions, 'info'> {
+  readonly id: number
+  readonly epoch: number
+  readonly isLeader: boolean
+  readonly stats: () => StoreStats | undefined
+  readonly publishedRevision: () => number
+}
+
+export interface ShardEnvironment {
+  readonly server: ServerView
+  readonly limits: RedisLimits
+  readonly exchange: Exchange
+  /** Undefined for a server without routing. */
+  readonly shardCount: number | undefined
+  /** Makes the shard current, for work outside a command. */
+  readonly enter: (shard: RedisShard) => void
+}
+
+export class RedisShard implements LocalShard {
+  readonly id: number
+  readonly epoch: number
+  readonly isLeader: boolean
+  readonly source: ShardSource
+  readonly owner: Owner
+  readonly databases: Databases
+  readonly scans: ScanPositions
+  readonly blocking: Blocking
+  readonly memoryLimit: MemoryLimit
+  readonly conditions: Conditions
+  readonly notifications: Notifications
+  readonly tracking: Tracking
+  readonly changes: ChangeStreams
+  isStopped = false
+  /** The last turn in which it was used. */
+  turn = 0
+
+  constructor(source: ShardSource, { server, limits, exchange, shardCount, enter }: ShardEnvironment) {
+    const { id, owner, isLeader } = source
+    const { clock, log } = server
+    const inTurn = (run: () => void): void => {
+      if (this.isStopped) return
+      enter(this)
+      run()
+    }
+    const databases = new Databases(owner, clock, server.compactLimits, isLeader)
+    const blocking = new Blocking(exchange)
+    databases.onReady = (database, key, start, end) => {
+      if (blocking.note(database, key, start, end)) server.later(() => blocking.serveReady())
+    }
+    databases.onOver = (database, key) => {
+      if (blocking.note(database, key, 0, key.length)) inTurn(() => blocking.serveReady())
+    }
+    // Only the leader announces expired keys, or subscribers would hear of them once per replica.
+    const watch = isLeader ? source.watch : undefined
+    this.id = id
+    this.epoch = source.epoch
+    this.isLeader = isLeader
+    this.source = source
+    this.owner = owner
+    this.databases = databases
+    this.blocking = blocking
+    this.scans = new ScanPositions(clock.now(), id, shardCount)
+    this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount ?? 1)
+    this.conditions = new Conditions(this.memoryLimit)
+    this.notifications = new Notifications({ server, databases, clock, log, watch, inTurn })
+    this.tracking = new Tracking({
+      server,
+      databases,
+      owner,
+      clock,
+      limits,
+      watch,
+      inTurn,
+      isSharded: shardCount !== undefined,
+    })
+    this.changes = new ChangeStreams({ server, clock, watch, inTurn })
+  }
+
+  get publishedRevision(): number {
+    return this.source.publishedRevision()
+  }
+
+  notify(events: readonly ExternalKeyEvent[]): void {
+    this.notifications.announce(events)
+  }
+
+  forget(session: Session): void {
+    this.blocking.forget(session)
+    this.tracking.forget(session)
+    this.changes.forget(session)
+  }
+
+  /** Ends timers and watches. */
+  stopBackgroundWork(): void {
+    this.databases.stop()
+    this.notifications.stop()
+    this.tracking.stop()
+    this.changes.stop()
+  }
+}

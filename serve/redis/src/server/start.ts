@@ -1,0 +1,81 @@
+/** The two ways to start a Redis server: on one store, or on the shards of a shard host. */
+
+import type { ServiceDefinition, Shard, ShardHost } from '@orbitkv/shard'
+import type { ExternalKeyEvent } from '../notifications/notifications.ts'
+import { luaModule } from '../scripts/lua-module.ts'
+import { ClusterPlacement } from '../workers/cluster-placement.ts'
+import { type Placement, workerPlacement } from '../workers/placement.ts'
+import type { HostedRedisOptions, RedisOptions, RedisServer } from './options.ts'
+import type { ShardSource } from './redis-shard.ts'
+import { Server } from './server.ts'
+
+/**
+ * Serves one store, and listens unless `worker` is given. Fails with `redis.not_loopback`, `config.invalid`,
+ * `access.bad_file`, `network.address_in_use` or `network.address_refused`.
+ */
+export async function startRedis(options: RedisOptions): Promise<RedisServer> {
+  const { worker, owner, info } = options
+  const placement = worker && workerPlacement(worker, 'server-per-shard')
+  const server = new Server(options, info().version, await luaModule(), placement)
+  const stats = () => info().store
+  server.attach({
+    ...options,
+    id: worker?.shard ?? 0,
+    epoch: 0,
+    isLeader: true,
+    stats,
+    publishedRevision: () => owner.revision,
+  })
+  if (worker === undefined) await server.listen()
+  return server
+}
+
+interface RedisService {
+  notify(events: readonly ExternalKeyEvent[]): void
+  stop(): void
+}
+
+const services = new WeakMap<ShardHost, ServiceDefinition<RedisService>>()
+
+/** Serves the shards of a host through their role changes. The caller calls `listen`. */
+export async function hostRedis(host: ShardHost, options: HostedRedisOptions): Promise<RedisServer> {
+  const { worker, cluster, clock } = options
+  const lua = await luaModule()
+  const placement: Placement | undefined =
+    cluster === undefined
+      ? worker && workerPlacement(worker, 'server-per-worker', host.router.slots)
+      : new ClusterPlacement(cluster, clock, () => server)
+  const server: Server = new Server(options, options.version, lua, placement)
+  const service: ServiceDefinition<RedisService> = {
+    name: 'redis',
+    onFollowers: true,
+    start(hosted) {
+      const shard = server.attach(sourceOf(hosted))
+      return { notify: (events) => shard.notify(events), stop: () => server.detach(shard) }
+    },
+  }
+  services.set(host, service)
+  host.register(service)
+  return server
+}
+
+/** Sends keyspace notifications for committed writes that another protocol made to the default keyspace. */
+export function notifyKeyEvents(host: ShardHost, shard: number, events: readonly ExternalKeyEvent[]): void {
+  const service = services.get(host)
+  if (service !== undefined) host.service(shard, service)?.notify(events)
+}
+
+function sourceOf({ id, epoch, role, store }: Shard): ShardSource {
+  return {
+    id,
+    epoch,
+    isLeader: role === 'leader',
+    owner: store.owner,
+    cache: store,
+    debugStore: store,
+    stats: () => store.stats(),
+    publishedRevision: () => store.publishedRevision,
+    snapshot: (at) => store.snapshot({ at }),
+    watch: (keyspace, options, ready) => store.watcher(keyspace, options, ready),
+  }
+}

@@ -1,0 +1,357 @@
+/**
+ * Runs the commands of a worker's connections, one at a time, and tracks which shard the running command uses.
+ *
+ * A turn covers all commands that arrive in one turn of the event loop. At its end, forwarded commands are sent and the
+ * replies go to the gate. No connection runs more than `commandsPerTurnMax` commands in a turn.
+ */
+
+import { Random } from '@orbitkv/base'
+import { encodeText } from '@orbitkv/bytes'
+import { Change } from '@orbitkv/engine'
+import type { Clock } from '@orbitkv/runtime'
+import type { AckLevel } from '@orbitkv/store'
+import type { Access } from '../access/access.ts'
+import { redisKeyspace } from '../collections/keyspaces.ts'
+import { ElementsAhead } from '../commands/types/elements-ahead.ts'
+import { type RedisLimits, strangerLimitsOf } from '../config.ts'
+import type { Client, ClientHost } from '../connection/client.ts'
+import { Gate } from '../connection/gate.ts'
+import { Inbox } from '../connection/inbox.ts'
+import { type Call, keysAheadMax } from '../core/command.ts'
+import type { ServerView } from '../core/view.ts'
+import { Arguments } from '../protocol/arguments.ts'
+import { BufferPool, BuffersExhausted } from '../protocol/buffers.ts'
+import { type ParserLimits, RequestParser } from '../protocol/parser.ts'
+import { OutputLimitReached, ReplyWriter } from '../protocol/reply.ts'
+import { Scratch } from '../protocol/scratch.ts'
+import { laneCommand, runLaneCommand } from '../workers/lane-command.ts'
+import type { Placement } from '../workers/placement.ts'
+import { Router } from '../workers/router.ts'
+import { Exchange, type ExchangeHost } from './exchange.ts'
+import type { Executor } from './executor.ts'
+import { nobody } from './nobody.ts'
+import type { RedisShard } from './redis-shard.ts'
+import { Shards } from './shards.ts'
+
+export interface TurnsOptions {
+  readonly server: ServerView & { readonly access: Access }
+  readonly limits: RedisLimits
+  readonly executor: Executor
+  readonly placement: Placement | undefined
+  readonly endOfTurn: (run: () => void) => void
+  readonly closed: (client: Client) => void
+}
+
+export class Turns implements ClientHost, ExchangeHost {
+  readonly limits: RedisLimits
+  readonly strangerLimits: ParserLimits
+  readonly isCluster: boolean
+  readonly clock: Clock
+  readonly pool: BufferPool
+  readonly reply: ReplyWriter<Client>
+  readonly gate: Gate
+  readonly executor: Executor
+  readonly exchange: Exchange
+  readonly shards: Shards
+  readonly router: Router | undefined
+  readonly call: Call
+  /** The shard of the running command. */
+  shard: RedisShard
+  /** Whether the running command's reply waits for that shard's commit. */
+  isGated = false
+  readonly #options: TurnsOptions
+  readonly #server: TurnsOptions['server']
+  readonly #arguments = new Arguments()
+  readonly #keySpans = new Uint32Array(2 * keysAheadMax)
+  readonly #elementsAhead = new ElementsAhead(keysAheadMax)
+  readonly #stalled = new Set<Client>()
+  readonly #finishTurn = (): void => this.#endTurn()
+  #isTurnOpen = false
+  #turnMs = 0
+  #turnStartedMs = 0
+
+  constructor(options: TurnsOptions) {
+    const { server, limits, executor, placement } = options
+    this.#options = options
+    this.#server = server
+    this.limits = limits
+    this.strangerLimits = strangerLimitsOf(limits)
+    this.isCluster = server.isCluster
+    this.clock = server.clock
+    this.executor = executor
+    this.pool = new BufferPool(limits.buffersBytesMax)
+    this.reply = new ReplyWriter(this.pool, limits, server.stats)
+    this.gate = new Gate((error) => {
+      server.log(
+        this.isCluster ? 'warn' : 'error',
+        'writes could not be made durable; closing the connections that waited',
+        error,
+      )
+    })
+    this.exchange = new Exchange(this)
+    this.shards = new Shards({
+      server,
+      limits,
+      exchange: this.exchange,
+      shardCount: placement?.slots.shards.length,
+      enter: (shard) => {
+        this.openTurn()
+        this.#select(shard)
+        this.isGated = true
+      },
+    })
+    this.shard = this.shards.home
+    const { owner, scans, databases } = this.shard
+    this.call = {
+      owner,
+      reply: this.reply,
+      arguments: this.#arguments,
+      session: nobody,
+      server,
+      limits,
+      change: new Change(),
+      scratch: new Scratch(),
+      scans,
+      collections: databases.collectionsOf(0),
+      databases,
+      random: new Random(server.startedMs),
+      executor,
+      isInTransaction: false,
+    }
+    this.router = placement && this.#newRouter(placement)
+    executor.router = this.router
+  }
+
+  #newRouter(placement: Placement): Router {
+    const server = this.#server
+    const inbox = new Inbox(this.pool, this.limits, server.stats, (client, error) =>
+      this.giveUp(client as Client, error),
+    )
+    return new Router({
+      placement,
+      inbox,
+      clock: this.clock,
+      limits: this.limits,
+      shards: this.shards,
+      commands: server.commands(),
+      use: (client, shard, level) => this.#use(client, shard as RedisShard, level),
+      place: (hole) => this.reply.place(hole),
+      release: (client) => this.exchange.release(client),
+      received: () => inbox.flush(),
+      openTurn: () => this.openTurn(),
+      drained: () => {
+        for (const client of server.sessions.values()) (client as Client).goOn()
+      },
+    })
+  }
+
+  newParser(): RequestParser {
+    return new RequestParser(this.limits, this.pool, this.#arguments)
+  }
+
+  get isCongested(): boolean {
+    return this.router?.lanes.isFull ?? false
+  }
+
+  closed(client: Client, error: Error | undefined): void {
+    if (error !== undefined) this.#server.log('debug', `connection ${client.id} was lost`, error)
+    this.#stalled.delete(client)
+    this.router?.forget(client)
+    this.#options.closed(client)
+  }
+
+  sent(client: Client, bytes: number): void {
+    this.#server.stats.outputBytes += bytes
+    if (this.#server.access.users.isCounted) this.#server.access.countBytes(client, bytes)
+  }
+
+  received(client: Client, bytes: Uint8Array, start: number, end: number): void {
+    if (client.isClosed || client.isEnding) return
+    this.#server.stats.inputBytes += end - start
+    if (this.#server.access.users.isCounted) this.#server.access.countBytes(client, end - start)
+    this.openTurn()
+    this.#run(client, bytes, start, end)
+  }
+
+  runLater(client: Client): void {
+    this.#stalled.add(client)
+    this.openTurn()
+  }
+
+  enter(client: Client): void {
+    this.#select((client.shard as RedisShard | undefined) ?? this.shards.home)
+    this.call.databases.enter(this.call, client)
+    // With a router, each command is gated on the shard that it turns out to use.
+    this.isGated = this.router === undefined
+    this.hold(client, 'quorum')
+  }
+
+  hold(client: Client, level: AckLevel): void {
+    if (this.isGated) this.gate.hold(client, this.shard.owner, level)
+  }
+
+  #use(client: Client, shard: RedisShard, level: AckLevel | undefined): void {
+    if (shard !== this.shard) {
+      this.#select(shard)
+      shard.databases.enter(this.call, client)
+    }
+    this.isGated = level !== undefined
+    if (level !== undefined) this.gate.hold(client, shard.owner, level)
+  }
+
+  #select(shard: RedisShard): void {
+    this.shard = shard
+    this.call.databases = shard.databases
+    this.call.scans = shard.scans
+    if (shard.turn === this.gate.turn) return
+    shard.turn = this.gate.turn
+    try {
+      shard.owner.beginTurn()
+      if (!shard.isLeader) shard.databases.reread()
+    } catch (error) {
+      // A closed store: each command of the turn will say so.
+      this.#server.log('error', 'the store cannot be used', error)
+    }
+  }
+
+  openTurn(): void {
+    if (this.#isTurnOpen) return
+    this.#isTurnOpen = true
+    this.#options.endOfTurn(this.#finishTurn)
+    this.#turnMs = this.clock.now()
+    this.#turnStartedMs = this.#server.timings.startOfTurn(this.#turnMs)
+  }
+
+  #endTurn(): void {
+    if (this.#stalled.size > 0) {
+      const stalled = [...this.#stalled]
+      this.#stalled.clear()
+      for (const client of stalled) if (client.isStalled && !client.isClosed) this.#run(client, noBytes, 0, 0)
+    }
+    // Own lanes run in this turn, while it is open.
+    this.router?.lanes.flush()
+    this.#isTurnOpen = false
+    this.call.scratch.trim()
+    const { stats, timings } = this.#server
+    stats.turns++
+    const facts = timings.endOfTurn(this.#turnStartedMs, stats.writes)
+    if (this.gate.endTurn(this.reply.slices, this.#turnMs, facts && (() => timings.released(facts))))
+      stats.turnsWithheld++
+    // Clients that had to wait for their turn, not for their reader.
+    if (this.#stalled.size > 0) this.openTurn()
+  }
+
+  /** Runs what a client has sent, as far as it may in this turn. */
+  #run(client: Client, bytes: Uint8Array, start: number, end: number): void {
+    const { parser } = client
+    const reply = this.reply
+    client.lastActiveMs = this.#turnMs
+    client.isStalled = false
+    reply.begin(client)
+    try {
+      parser.begin(bytes, start, end)
+      this.#runCommands(client)
+      reply.end()
+      if (!client.isClosed && !client.isEnding) parser.finish()
+    } catch (error) {
+      reply.end()
+      this.giveUp(client, error)
+    }
+    client.leaveIfDone()
+    if (client.isClosed || client.isEnding) parser.release()
+    // What a client sends while it waits is kept, up to a bound; only who reads notices that the other side is gone.
+    else if (client.isBlocked && (client.deferred !== undefined || parser.heldBytes > this.limits.outputPauseBytes))
+      client.pauseReading()
+    else if (!client.isStalled) client.resumeReading()
+    client.endIfAnswered()
+  }
+
+  #runCommands(client: Client): void {
+    const { parser } = client
+    const call = this.call
+    if (client.isBlocked || client.isEnding) return
+    this.enter(client)
+    // Not before the first: most clients send one command and wait.
+    let untilPeek = 1
+    for (let left = this.limits.commandsPerTurnMax; !client.isEnding && !client.isClosed; left--) {
+      if (client.isBlocked) return
+      if ((left <= 0 && !client.isLane) || !client.hasRoom) {
+        this.#stall(client)
+        return
+      }
+      if (client.deferred === undefined) {
+        if (untilPeek-- === 0) untilPeek = this.#prefetch(parser) - 1
+        const result = parser.next()
+        if (result === 'error') this.#rejectStream(client)
+        if (result !== 'command') return
+        call.arguments = parser.arguments
+      }
+      if (client.isLane) this.#runForOthers(call)
+      else if (client.deferred === undefined) this.executor.run(call)
+      else this.executor.resume(call)
+      // Counts what was encoded, so that `hasRoom` knows of it.
+      this.reply.mark()
+      if (!this.exchange.isEmpty) this.exchange.run(client)
+    }
+  }
+
+  #rejectStream(client: Client): void {
+    const { error } = client.parser
+    this.reply.error(`ERR ${error}`)
+    this.#server.log('debug', `connection ${client.id} sent an invalid request: ${error}`)
+    client.closeAfterReply()
+  }
+
+  /** A command of a lane whose reply is over the limits is answered so: the lane has others' commands, too. */
+  #runForOthers(call: Call): void {
+    try {
+      if (call.session.deferred !== undefined) this.executor.resume(call)
+      else if (call.arguments.is(0, laneCommand)) runLaneCommand(call)
+      else this.executor.run(call)
+    } catch (error) {
+      if (!(error instanceof OutputLimitReached || error instanceof BuffersExhausted)) throw error
+      this.reply.rewind()
+      this.#server.stats.errorReplies++
+      this.reply.place(tooLarge)
+    }
+  }
+
+  /** Tells the store which keys come next; returns for how many commands that holds. */
+  #prefetch(parser: RequestParser): number {
+    const spans = this.#keySpans
+    const count = parser.peek(1, spans)
+    // One key alone has nothing to wait together with.
+    if (count > 1) {
+      const call = this.call
+      call.owner.prefetch(redisKeyspace, parser.bytes, spans, count)
+      if (call.collections.any) this.#elementsAhead.prefetch(call, parser, spans[0] as number, spans[1] as number)
+    }
+    return keysAheadMax
+  }
+
+  /** The rest waits: for the other clients, or until replies are out. */
+  #stall(client: Client): void {
+    client.isStalled = true
+    client.pauseReading()
+    if (client.hasRoom) this.#stalled.add(client)
+  }
+
+  /** A limit was reached in the middle of a reply, or something unforeseen happened: nothing sensible can follow. */
+  giveUp(client: Client, error: unknown): void {
+    const isLimit = error instanceof OutputLimitReached || error instanceof BuffersExhausted
+    this.#server.stats.connectionsCut++
+    if (isLimit)
+      this.#server.log('warn', `connection ${client.id} wanted more memory than the limits allow: cut`, error)
+    else this.#server.log('error', `connection ${client.id} made the server fail: cut`, error)
+    client.cut()
+  }
+}
+
+const noBytes = new Uint8Array(0)
+
+/** Lies ready, since there may be no memory for it when it is needed. */
+const tooLarge = {
+  bytes: encodeText('-ERR the reply takes more than the limit (outputBytesMax)\r\n'),
+  slices: 0,
+  release: () => {},
+}

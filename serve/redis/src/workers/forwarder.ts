@@ -1,0 +1,125 @@
+/**
+ * Sends a client's commands over lanes and reserves the places of their replies. In a cluster it follows leader changes.
+ *
+ * Invariant: a write is sent again only if it is known not to have run. A failed lane reports its commands in order, so
+ * retries keep their order.
+ */
+
+import type { Clock } from '@orbitkv/runtime'
+import type { RedisLimits } from '../config.ts'
+import type { Client } from '../connection/client.ts'
+import { type Hole, ReplyOrder, type Sink } from '../connection/hole.ts'
+import type { Inbox } from '../connection/inbox.ts'
+import { keepArguments } from '../core/transaction.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
+import { Gather } from './gather.ts'
+import { type Lane, NotRun, nobodyWaits } from './lane.ts'
+import { laneCommand } from './lane-command.ts'
+import type { Lanes } from './lanes.ts'
+import { integerOf } from './merge.ts'
+import type { Placement } from './placement.ts'
+
+export interface ForwarderOptions {
+  readonly placement: Placement
+  readonly clock: Clock
+  readonly limits: RedisLimits
+  readonly inbox: Inbox
+  /** Reserves a place among the replies of the running command's client. */
+  readonly place: (hole: Hole) => void
+  /** Lets a blocked client continue. */
+  readonly release: (client: Client) => void
+}
+
+export interface Request {
+  readonly shard: number
+  readonly isWrite: boolean
+  /** It runs further commands, whose permissions can only be checked where they run. */
+  readonly needsUser: boolean
+  /** A private lane. Such a request is not retried. */
+  readonly lane?: Lane | undefined
+  /** Writes the request; `sink` takes the reply that counts. */
+  readonly write: (lane: Lane, sink: Sink) => void
+}
+
+export class Forwarder {
+  readonly #options: ForwarderOptions
+  readonly #lanes: Lanes
+
+  constructor(options: ForwarderOptions, lanes: Lanes) {
+    this.#options = options
+    this.#lanes = lanes
+  }
+
+  reserve(client: Client, onFilled?: () => void): Sink {
+    client.order ??= new ReplyOrder(client, this.#options.inbox)
+    const hole = client.order.newHole(onFilled)
+    this.#options.place(hole)
+    return hole
+  }
+
+  /** As `reserve`, and the client runs nothing else until the reply has arrived. */
+  reserveAndBlock(client: Client): Sink {
+    client.isBlocked = true
+    return this.reserve(client, () => this.#options.release(client))
+  }
+
+  /** If the client has commands under way, runs the current one after their replies and returns true. */
+  defersUntilIdle(client: Client, found: Arguments): boolean {
+    if (client.order === undefined || client.order.open === 0) return false
+    client.defer(found)
+    client.order.onIdle = () => this.#options.release(client)
+    return true
+  }
+
+  /** Arguments that stay valid for as long as a request may be retried. */
+  retain(found: Arguments): Arguments {
+    return this.#options.placement.isCluster ? keepArguments(found) : found
+  }
+
+  send(client: Client, request: Request, sink: Sink): void {
+    const { placement, clock, limits } = this.#options
+    const { protocol, database, acknowledgement, writesSent, user, revisions } = client
+    const mode = { protocol, database, acknowledgement }
+    const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
+    const attempt = (to: Sink): void => {
+      const lane = request.lane ?? this.#lanes.shared(request.shard, mode)
+      const isRestricted = request.needsUser && !user.allowsAll
+      if (isRestricted) lane.say([laneCommand, 'USER', user.name], nobodyWaits)
+      if (revisions === undefined) request.write(lane, to)
+      else writeWithRevision(lane, request, to, revisions)
+      if (isRestricted) lane.say([laneCommand, 'USER'], nobodyWaits)
+    }
+    let hasReplyBegun = false
+    const retrying: Sink = {
+      feed: (bytes, start, end, isLast) => {
+        hasReplyBegun = true
+        sink.feed(bytes, start, end, isLast)
+      },
+      fail: (error) => {
+        const wasNotRun = error instanceof NotRun
+        // A repeated read must not see a write that the client sent after it.
+        const isRepeatable = wasNotRun || (!request.isWrite && client.writesSent === writesSent)
+        if (hasReplyBegun || client.isClosed || this.#lanes.isClosed) sink.fail(error)
+        else if (isRepeatable && request.lane === undefined && clock.monotonic() < deadlineMs) attempt(retrying)
+        else {
+          const reply = request.isWrite && !wasNotRun ? uncertainReply(error) : unavailableReply(error)
+          sink.feed(reply, 0, reply.length, true)
+        }
+      },
+    }
+    attempt(placement.isCluster ? retrying : sink)
+  }
+}
+
+/** Asks for the shard's revision after the request, and records it before the client gets its reply. */
+function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, revisions: Map<number, number>): void {
+  const both = new Gather(2, sink, ([reply, revision]) => {
+    revisions.set(shard, integerOf(revision!))
+    return reply!
+  })
+  write(lane, both.part(0))
+  const second = both.part(1)
+  // If only this part fails, the request itself has run.
+  lane.say([laneCommand, 'REVISION'], { ...second, fail: (error) => second.fail(new Error(error.message)) })
+}

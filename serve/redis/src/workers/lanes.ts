@@ -1,0 +1,173 @@
+/**
+ * The lanes of one server. Connections with the same protocol version, database and acknowledgement level share a lane to
+ * each target. WATCH and blocking commands need state at the other end, so they use a private lane.
+ */
+
+import type { Clock, Timer } from '@orbitkv/runtime'
+import type { RedisLimits } from '../config.ts'
+import type { Client } from '../connection/client.ts'
+import { type LaneMode, laneModeCount, laneModeOf } from '../connection/hole.ts'
+import { Gather } from './gather.ts'
+import { Lane, type LaneHost, nobodyWaits } from './lane.ts'
+import { integerOf } from './merge.ts'
+import type { Placement } from './placement.ts'
+
+export interface LanesOptions {
+  readonly placement: Placement
+  readonly clock: Clock
+  readonly limits: RedisLimits
+  /** Replies have been handed to their sinks. */
+  readonly received: () => void
+  /** There is something to send at the end of the turn. */
+  readonly openTurn: () => void
+  /** No lane is full any more. */
+  readonly drained: () => void
+}
+
+interface PrivateLane {
+  readonly lane: Lane
+  /** Its client id at the other end. */
+  remoteId: string
+}
+
+const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quorum' }
+/** Commands on a shared lane retry on a new one until their own deadline. */
+const openMsMax = 1000
+const stallCheckMs = 1000
+
+export class Lanes implements LaneHost {
+  /** Whether clients have to wait with further commands. */
+  isFull = false
+  readonly #options: LanesOptions
+  readonly #shared = new Map<number, Lane>()
+  readonly #private = new Map<Client, Map<number, PrivateLane>>()
+  readonly #withCommands = new Set<Lane>()
+  #stallCheck: Timer | undefined
+  #isClosed = false
+
+  constructor(options: LanesOptions) {
+    this.#options = options
+    if (options.placement.isCluster) this.#closeStalled()
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  find(target: number, mode: LaneMode): Lane | undefined {
+    return this.#shared.get(target * laneModeCount + laneModeOf(mode))
+  }
+
+  shared(target: number, mode: LaneMode = defaultMode): Lane {
+    const known = this.find(target, mode)
+    if (known !== undefined && !known.isClosed) return known
+    const lane = new Lane(this.#options.placement.connect(target, openMsMax), this)
+    switchMode(lane, defaultMode, mode)
+    this.#shared.set(target * laneModeCount + laneModeOf(mode), lane)
+    return lane
+  }
+
+  /** The client must have no command under way, which this lane could overtake. */
+  private(client: Client, shard: number, mayBlock = false): Lane {
+    const lanes = this.#private.get(client) ?? new Map<number, PrivateLane>()
+    this.#private.set(client, lanes)
+    const known = lanes.get(shard)?.lane
+    if (known !== undefined && !known.isClosed) {
+      known.mayBlock = mayBlock
+      switchMode(known, {}, client)
+      return known
+    }
+    const { placement, limits } = this.#options
+    const own = { lane: new Lane(placement.connect(shard, limits.clusterTimeoutMs), this), remoteId: '0' }
+    own.lane.mayBlock = mayBlock
+    lanes.set(shard, own)
+    switchMode(own.lane, defaultMode, client)
+    const id = new Gather(1, nobodyWaits, ([reply]) => {
+      own.remoteId = String(integerOf(reply!))
+      return reply!
+    })
+    own.lane.say(['CLIENT', 'ID'], id.part(0))
+    return own.lane
+  }
+
+  /** Ends a wait on another server, with an error or as a timeout. False if the client has none. */
+  unblock(client: Client, isError: boolean): boolean {
+    const waiting = [...(this.#private.get(client) ?? [])].filter(([, { lane }]) => lane.isBusy)
+    if (!client.isBlocked) return false
+    for (const [shard, { remoteId }] of waiting) {
+      this.shared(shard).say(['CLIENT', 'UNBLOCK', remoteId, isError ? 'ERROR' : 'TIMEOUT'], nobodyWaits)
+    }
+    return waiting.length > 0
+  }
+
+  /** Sends to every other server without waiting. A node that does not keep up misses messages. */
+  broadcast(send: (lane: Lane) => void): void {
+    const { placement } = this.#options
+    if (this.#isClosed) return
+    for (const peer of placement.peers()) {
+      const lane = this.shared(peer)
+      if (!placement.isCluster || lane.unsentBytes < this.#options.limits.messageBytesMax) send(lane)
+    }
+  }
+
+  /** Sends the commands of this turn. */
+  flush(): void {
+    if (this.#withCommands.size === 0) return
+    // A command that runs in this thread may send further ones.
+    while (this.#withCommands.size > 0) {
+      const lanes = [...this.#withCommands]
+      this.#withCommands.clear()
+      for (const lane of lanes) lane.flush()
+    }
+    this.isFull = this.#isAnyFull()
+  }
+
+  forget(client: Client): void {
+    for (const { lane } of this.#private.get(client)?.values() ?? []) lane.close()
+    this.#private.delete(client)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    this.#stallCheck?.cancel()
+    for (const lane of this.#shared.values()) lane.close()
+  }
+
+  hasCommands(lane: Lane): void {
+    this.#withCommands.add(lane)
+    this.#options.openTurn()
+  }
+
+  received(): void {
+    this.#options.received()
+  }
+
+  drained(): void {
+    this.isFull = this.#isAnyFull()
+    if (!this.isFull) this.#options.drained()
+  }
+
+  /** Private lanes hold one command, and lanes to whole nodes are bounded by `broadcast`. */
+  #isAnyFull(): boolean {
+    for (const [key, lane] of this.#shared) if (key >= 0 && lane.isFull) return true
+    return false
+  }
+
+  /** Detects a partition between this node and a leader that the coordinator still reaches. */
+  #closeStalled(): void {
+    const { clock, limits } = this.#options
+    this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())
+    const privates = [...this.#private.values()].flatMap((lanes) => [...lanes.values()].map(({ lane }) => lane))
+    for (const lane of [...this.#shared.values(), ...privates]) {
+      lane.silentMs = lane.isBusy && !lane.mayBlock ? lane.silentMs + stallCheckMs : 0
+      if (lane.silentMs > limits.clusterTimeoutMs + stallCheckMs)
+        lane.close(new Error('the leader did not reply in time'))
+    }
+  }
+}
+
+function switchMode(lane: Lane, from: Partial<LaneMode>, { protocol, database, acknowledgement }: LaneMode): void {
+  if (protocol !== from.protocol) lane.say(['HELLO', String(protocol)], nobodyWaits)
+  if (database !== from.database) lane.say(['SELECT', String(database)], nobodyWaits)
+  if (acknowledgement !== from.acknowledgement) lane.say(['ORBIT.CONSISTENCY', 'WRITE', acknowledgement], nobodyWaits)
+}

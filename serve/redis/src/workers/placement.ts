@@ -1,0 +1,64 @@
+/** Where shards and other servers are, and how to reach them. A target is a shard id, or a number that stands for a server. */
+
+import { SlotMap } from '@orbitkv/routing'
+import type { Connection } from '@orbitkv/runtime'
+import type { ClientCount } from '../connection/client-count.ts'
+import type { ClusterMap } from '../core/cluster-map.ts'
+import type { Topology } from '../core/topology.ts'
+import type { LaneConnection } from './lane.ts'
+
+export interface Placement {
+  /** Whether shards have replicas and change leaders. */
+  readonly isCluster: boolean
+  readonly slots: SlotMap
+  /** This server. */
+  readonly self: number
+  /** The servers of this process. */
+  readonly workers: readonly number[]
+  /** All other servers, in this process or the cluster. */
+  peers(): readonly number[]
+  /** The connection may be used at once. It closes with `NotRun` if the target is unreachable for `waitMs`. */
+  connect(target: number, waitMs: number): LaneConnection
+  map(): ClusterMap
+}
+
+/** One worker of several. */
+export interface WorkerOptions {
+  /** The server's first shard. */
+  readonly shard: number
+  /** Its addresses are known once all workers listen. */
+  readonly topology: () => Topology
+  readonly connect: (shard: number) => Connection
+  /** Shared by all workers, for the connection limit. */
+  readonly clientCount?: ClientCount
+}
+
+/** Within a process, a server is reached through its first shard. */
+export function workerPlacement(
+  { shard, topology, connect }: WorkerOptions,
+  layout: 'server-per-shard' | 'server-per-worker',
+  slots: SlotMap = SlotMap.even(topology().shardCount),
+): Placement {
+  const workers = layout === 'server-per-shard' ? slots.shards : topology().workers.map(({ shards }) => shards[0]!)
+  const peers = workers.filter((other) => other !== shard)
+  return {
+    isCluster: false,
+    slots,
+    self: shard,
+    workers,
+    peers: () => peers,
+    connect,
+    map: () => mapOf(topology(), slots, shard),
+  }
+}
+
+export function mapOf({ workers }: Topology, slots: SlotMap, ownShard: number): ClusterMap {
+  return {
+    self: workers.find(({ shards }) => shards.includes(ownShard))!.id,
+    slots,
+    nodes: workers.map(({ id, address }) => ({ id, address, isLive: true })),
+    shards: workers.flatMap(({ id: leader, shards }) =>
+      shards.map((id) => ({ id, epoch: 0, leader, replicas: [leader] })),
+    ),
+  }
+}
