@@ -4,7 +4,7 @@ import type { MetricsPage } from '@orbitkv/metrics'
 import type { RedisServer } from '@orbitkv/redis'
 import type { Store } from 'orbitkv'
 import type { Listeners, NodeOptions } from './component.ts'
-import { redisServers } from './components/redis.ts'
+import { redisHandle } from './components/redis.ts'
 import { singleStore } from './data-directory.ts'
 import { startServer } from './server.ts'
 import type { LocalWorker } from './workers/worker.ts'
@@ -25,5 +25,5 @@ export async function startNode(options: NodeOptions): Promise<Node> {
   const { workers, listenersByWorker, metrics, close } = await startServer(options, singleStore)
   const { context } = workers[0] as LocalWorker
   const store = context.host.shard(0)!.store as Store
-  return { store, redis: context.shared(redisServers)[0]!, listeners: listenersByWorker[0]!, metrics, close }
+  return { store, redis: context.shared(redisHandle).server!, listeners: listenersByWorker[0]!, metrics, close }
 }

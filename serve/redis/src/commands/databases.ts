@@ -48,7 +48,7 @@ export const databaseCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N elements',
     summary: 'Moves a key to another database, unless it is there.',
     syntax: 'key db',
-    difference: 'Costs as much as COPY. A collection of more than half a million elements is refused.',
+    difference: 'Costs as much as COPY.',
     run: move,
   },
   {

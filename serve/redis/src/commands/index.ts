@@ -19,6 +19,7 @@ import { memoryCommands } from './memory.ts'
 import { moduleCommands } from './module.ts'
 import { monitorCommands } from './monitor.ts'
 import { objectCommands } from './object.ts'
+import { backupCommand } from './orbit/backup.ts'
 import { orbitCommands } from './orbit/commands.ts'
 import { consistencyCommands } from './orbit/consistency.ts'
 import { orbitWatchCommands } from './orbit/watch-commands.ts'
@@ -91,6 +92,7 @@ export function allCommands(): CommandTable {
     ...orbitCommands((name) => find(name)),
     ...orbitWatchCommands,
     ...consistencyCommands,
+    backupCommand,
     ...introspectionCommands(() => table),
   ]
   const table = commandTable(rows)

@@ -22,6 +22,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     isWrite: spec.flags.includes('write'),
     mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
     mayBlock: spec.flags.includes('blocking'),
+    keyRange: spec.keys?.find((keys) => 'first' in keys),
     spread: undefined,
     right: -1,
     calls: 0,

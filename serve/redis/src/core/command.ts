@@ -146,6 +146,8 @@ export interface Command extends CommandSpec {
   /** Also true for scripts and others that can have an effect: see `mayChange`. */
   readonly mayWrite: boolean
   readonly mayBlock: boolean
+  /** The first of `keys` that has fixed positions. */
+  readonly keyRange: KeyRange | undefined
   calls: number
   failures: number
   /** Refused before they ran: for their arity, or the rights of their user. */

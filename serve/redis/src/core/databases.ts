@@ -158,6 +158,11 @@ export class Databases {
     for (const contents of this.#contents) contents?.collections.pending.drop()
   }
 
+  /** A collection at this place was evicted. */
+  noteGarbage(place: number): void {
+    this.#at(place).reaper.note(0)
+  }
+
   stop(): void {
     for (const contents of this.#contents) contents?.reaper.stop()
   }

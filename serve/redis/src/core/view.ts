@@ -7,7 +7,7 @@ import type { Reply } from '../protocol/reply.ts'
 import type { Blocking } from './blocking.ts'
 import type { Channels } from './channels.ts'
 import type { ClusterMap } from './cluster-map.ts'
-import type { Command } from './command.ts'
+import type { Call, Command } from './command.ts'
 import type { Conditions } from './conditions.ts'
 import type { Log } from './log.ts'
 import type { MemoryLimit } from './memory-limit.ts'
@@ -96,6 +96,7 @@ export interface ServerView {
   /** Of the store, for ORBIT.AT and ORBIT.WATCH: see RedisOptions. */
   readonly snapshot: ((at: number | Date) => Snapshot) | undefined
   readonly shutdown: (() => void) | undefined
+  readonly backup: ((args: readonly string[]) => string) | undefined
   readonly changes: ChangeFeeds
   readonly timings: Timings
   readonly notifications: KeyEvents
@@ -115,6 +116,8 @@ export interface ServerView {
   tellOtherWorkers(message: Message): void
   /** Ends the wait of the connection with this number, by an error or as if its time were over; false if it does not wait. */
   unblock(id: number, isError: boolean): boolean
+  /** Suspends the command, and its connection, until the promise resolves. */
+  defer(command: Command, call: Call, until: Promise<unknown>): void
   /** Runs once the command at hand has its reply, before any other command. */
   later(run: () => void): void
   /** Encodes a message for a client, behind the replies that it has; a client with too many of them is cut. */

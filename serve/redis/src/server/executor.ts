@@ -17,6 +17,7 @@ import type { Arguments } from '../protocol/arguments.ts'
 import { BuffersExhausted } from '../protocol/buffers.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
+import { warmKeys } from './cold-keys.ts'
 
 /** What a transaction does not queue. */
 const runsAtOnce = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
@@ -71,7 +72,7 @@ export class Executor implements CommandRunner {
       this.#queue(command, call)
     } else {
       if (server.monitors.isOn) server.monitors.note(command, call)
-      this.#dispatch(command, call)
+      this.#dispatch(command, call, true)
     }
     this.#finish(command, call)
   }
@@ -82,13 +83,15 @@ export class Executor implements CommandRunner {
     const command = session.lastCommand as Command
     call.arguments = session.deferred as Arguments
     session.deferred = undefined
-    this.#dispatch(command, call)
+    this.#dispatch(command, call, false)
     this.#finish(command, call)
   }
 
-  #dispatch(command: Command, call: Call): void {
+  #dispatch(command: Command, call: Call, mayWarm: boolean): void {
     if (this.router !== undefined && this.#route(this.router, command, call)) return
-    if (call.server.conditions.isOn && this.#isUntimely(command, call)) command.rejections++
+    const warming = mayWarm ? warmKeys(command, call) : undefined
+    if (warming !== undefined) call.server.defer(command, call, warming)
+    else if (call.server.conditions.isOn && this.#isUntimely(command, call)) command.rejections++
     else this.#call(command, call)
     if (call.session.revisions !== undefined) noteRevision(call)
   }

@@ -53,6 +53,8 @@ export interface ServerOptions {
   readonly registry?: AccessRegistry
   /** Asks for an orderly stop, for SHUTDOWN; without it that is refused. */
   readonly shutdown?: () => void
+  /** Answers ORBIT.BACKUP; without it the command is refused. */
+  readonly backup?: (args: readonly string[]) => string
   readonly log?: Log
   /** Runs `run` at the end of the running turn: the network's `afterDelivery` if absent, or `setImmediate`; for simulation. */
   readonly endOfTurn?: (run: () => void) => void

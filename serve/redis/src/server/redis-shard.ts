@@ -79,6 +79,7 @@ export class RedisShard implements LocalShard {
     this.blocking = blocking
     this.scans = new ScanPositions(clock.now(), id, shardCount)
     this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount ?? 1)
+    this.memoryLimit.onGarbage = (place) => databases.noteGarbage(place)
     this.conditions = new Conditions(this.memoryLimit)
     this.notifications = new Notifications({ server, databases, clock, log, watch, inTurn })
     this.tracking = new Tracking({

@@ -23,7 +23,7 @@ import { Doors } from '../connection/listeners.ts'
 import type { Blocking } from '../core/blocking.ts'
 import { Channels } from '../core/channels.ts'
 import type { ClusterMap } from '../core/cluster-map.ts'
-import type { Command } from '../core/command.ts'
+import type { Call, Command } from '../core/command.ts'
 import type { Conditions } from '../core/conditions.ts'
 import type { Log } from '../core/log.ts'
 import type { MemoryLimit } from '../core/memory-limit.ts'
@@ -76,6 +76,7 @@ export class Server implements RedisServer, ServerView {
   readonly gate: Gate
   readonly tls: TlsDoor | undefined
   readonly shutdown: ServerOptions['shutdown']
+  readonly backup: ServerOptions['backup']
   streamNodeEntries = 100
   readonly #version: string
   readonly #placement: Placement | undefined
@@ -94,6 +95,7 @@ export class Server implements RedisServer, ServerView {
     this.clock = clock
     this.log = log
     this.tls = tls
+    this.backup = options.backup
     this.shutdown = options.shutdown
     this.startedMs = clock.now()
     this.runId = options.runId ?? runIdOf(this.startedMs)
@@ -293,6 +295,13 @@ export class Server implements RedisServer, ServerView {
 
   families(machine: MachineFacts): Family[] {
     return redisFamilies(this, machine)
+  }
+
+  defer(command: Command, call: Call, until: Promise<unknown>): void {
+    const client = call.session as Client
+    client.lastCommand = command
+    client.defer(call.arguments)
+    void until.then(() => this.#turns.exchange.release(client))
   }
 
   later(run: () => void): void {

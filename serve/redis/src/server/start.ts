@@ -32,6 +32,7 @@ export async function startRedis(options: RedisOptions): Promise<RedisServer> {
 
 interface RedisService {
   notify(events: readonly ExternalKeyEvent[]): void
+  drain(): Promise<void>
   stop(): void
 }
 
@@ -51,7 +52,15 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
     onFollowers: true,
     start(hosted) {
       const shard = server.attach(sourceOf(hosted))
-      return { notify: (events) => shard.notify(events), stop: () => server.detach(shard) }
+      return {
+        notify: (events) => shard.notify(events),
+        drain() {
+          server.detach(shard)
+          // Replies under way were requested before this commit, and report their own failure.
+          return hosted.commit().catch(() => {})
+        },
+        stop: () => server.detach(shard),
+      }
     },
   }
   services.set(host, service)

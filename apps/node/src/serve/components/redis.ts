@@ -1,25 +1,26 @@
 /** The Redis protocol on this worker's shards. */
 
 import type { MessagePort } from 'node:worker_threads'
-import { mergeFamilies } from '@orbitkv/metrics'
 import {
   ClientCount,
   Crossing,
   type Doorbell,
+  type HostedRedisOptions,
+  hostRedis,
   newRings,
-  type RedisOptions,
   type RedisServer,
   type Rings,
   redisConfig,
-  startRedis,
   type Topology,
 } from '@orbitkv/redis'
-import type { Store } from '@orbitkv/store'
+import { supportsSharedPorts } from '@orbitkv/runtime'
+import { backupRequests } from '../../backup/requests.ts'
 import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
-import { accessOf, accessRegistry } from '../access.ts'
+import { accessRegistry } from '../access.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { listenerAt } from '../listener.ts'
+import { shareAmongWorkers } from '../shared-users.ts'
 import { openTlsPort } from '../tls.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
 
@@ -27,91 +28,99 @@ interface RedisShare {
   readonly rings: Rings
   readonly clientCount: SharedArrayBuffer
   readonly doorbells: PeerPorts
+  readonly userPorts: PeerPorts
 }
 
 export function share(workerCount: number): WorkerShare<RedisShare>[] {
   const rings = newRings(workerCount)
   const clientCount = new ClientCount().memory
-  return portMesh(workerCount).map((doorbells) => ({
-    data: { rings, clientCount, doorbells },
-    transfer: doorbells.filter((port) => port !== undefined),
+  const userPorts = portMesh(workerCount)
+  return portMesh(workerCount).map((doorbells, i) => ({
+    data: { rings, clientCount, doorbells, userPorts: userPorts[i]! },
+    transfer: [...doorbells, ...userPorts[i]!].filter((port) => port !== undefined),
   }))
 }
 
-/** The worker's servers; the first accepts its connections. Use through `worker.shared`. */
-export function redisServers(): RedisServer[] {
-  return []
+/** Holds the worker's server once it has started. Use through `worker.shared`. */
+export function redisHandle(): { server?: RedisServer } {
+  return {}
 }
 
 export async function start(worker: WorkerContext, data: RedisShare): Promise<Component> {
-  const { config, layout } = worker
-  const servers = worker.shared(redisServers)
-  const tls = openTlsPort(config, worker.clock, worker.logger)
-  worker.onStop(() => tls?.stop())
-  const crossing = new Crossing({
-    worker: worker.index,
-    shards: layout.shardsByWorker,
-    rings: data.rings,
-    doorbell: (other) => doorbellOf(data.doorbells[other]!),
-    later: setImmediate,
-  })
-  const clientCount = new ClientCount(data.clientCount)
+  const { config, layout, index } = worker
+  const registry = worker.shared(accessRegistry)
+  if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
   let topology = topologyOf(worker, [])
-  for (const shard of layout.shardsByWorker[worker.index]!) {
-    const routing = { shard, topology: () => topology, connect: (to: number) => crossing.connect(to), clientCount }
-    const server = await startRedis({
-      ...redisOptions(worker, worker.host.shard(shard)!.store),
-      ...(servers.length === 0 ? { registry: worker.shared(accessRegistry) } : {}),
-      ...(tls === undefined ? {} : { tls: tls.door }),
-      ...(layout.kind === 'single' ? {} : { port: ownPort(worker), worker: routing }),
-    })
-    worker.onStop(() => server.close(0))
-    servers.push(server)
-    crossing.addServer(shard, server)
-  }
-  const main = servers[0]!
-  worker.onStop(() => main.closeLanes())
+  const isSharded = layout.kind === 'sharded'
+  const server = isSharded
+    ? await startSharded(worker, data, () => topology)
+    : await hostRedis(worker.host, redisOptions(worker))
+  worker.shared(redisHandle).server = server
+  worker.onStop(() => server.close(0))
+  worker.onStop(() => server.closeLanes())
   return {
     async listen(first) {
-      if (layout.kind !== 'single') await main.listen(first?.redis?.port ?? config.number('redis.port'))
+      const sharedPort = first?.redis?.port ?? config.number('redis.port')
+      await server.listen(isSharded && usesSharedPorts(worker) ? sharedPort : undefined)
       const scheme = config.get('redis.tls_only') === true ? 'rediss' : 'redis'
       return {
-        redis: listenerAt(scheme, main.sharedAddress ?? main.address),
-        redisWorker: main.address,
-        ...(main.tlsAddress === undefined ? {} : { redisTls: main.tlsAddress }),
+        redis: listenerAt(scheme, server.sharedAddress ?? server.address),
+        redisWorker: server.address,
+        ...(server.tlsAddress === undefined ? {} : { redisTls: server.tlsAddress }),
       }
     },
     joined(listeners) {
       topology = topologyOf(worker, listeners)
     },
-    drain: (deadlineMs) => main.close(deadlineMs),
-    connections: () => main.connections,
-    metrics(machine) {
-      // All shards share the free disk space, so only one reports it.
-      const others = { ...machine, storageFreeBytes: 0 }
-      return mergeFamilies(servers.map((server, i) => server.families(worker.index + i === 0 ? machine : others)))
-    },
+    drain: (deadlineMs) => server.close(deadlineMs),
+    connections: () => server.connections,
+    // All workers share the free disk space, so only one reports it.
+    metrics: (machine) => server.families(index === 0 ? machine : { ...machine, storageFreeBytes: 0 }),
   }
 }
 
-function redisOptions({ config, network, clock, logger }: WorkerContext, store: Store): RedisOptions {
+async function startSharded(worker: WorkerContext, data: RedisShare, topology: () => Topology): Promise<RedisServer> {
+  const { shardsByWorker } = worker.layout
+  const shards = shardsByWorker[worker.index]!
+  const crossing = new Crossing({
+    worker: worker.index,
+    shards: shardsByWorker,
+    rings: data.rings,
+    doorbell: (other) => doorbellOf(data.doorbells[other]!),
+    later: setImmediate,
+  })
+  const clientCount = new ClientCount(data.clientCount)
+  const server = await hostRedis(worker.host, {
+    ...redisOptions(worker),
+    port: ownPort(worker),
+    worker: { shard: shards[0]!, topology, connect: (to) => crossing.connect(to), clientCount },
+  })
+  for (const shard of shards) crossing.addServer(shard, server)
+  return server
+}
+
+function redisOptions(worker: WorkerContext): HostedRedisOptions {
+  const { config, network, clock, logger } = worker
+  const tls = openTlsPort(config, clock, logger)
+  worker.onStop(() => tls?.stop())
   return {
-    owner: store.owner,
-    cache: store,
+    version,
     network,
     clock,
     host: config.text('redis.host'),
     port: config.number('redis.port'),
     limits: redisConfig.parse(redisSettings((path) => config.get(path))),
-    access: accessOf(config),
-    info: () => ({ version, store: store.stats() }),
-    snapshot: (at) => store.snapshot({ at }),
-    watch: (keyspace, watched, ready) => store.watcher(keyspace, watched, ready),
+    registry: worker.shared(accessRegistry),
+    ...(tls === undefined ? {} : { tls: usesSharedPorts(worker) ? tls.door : { ...tls.door, port: 0 } }),
     log: logger.log,
-    debugStore: store,
+    backup: (args) => worker.shared(backupRequests).command(args),
     // Signals reach the process from a worker thread too.
     shutdown: () => void process.kill(process.pid, 'SIGTERM'),
   }
+}
+
+function usesSharedPorts({ index }: WorkerContext): boolean {
+  return supportsSharedPorts || index === 0
 }
 
 function ownPort({ config, index }: WorkerContext): number {

@@ -2,6 +2,7 @@
 
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
+import { elementKeyspace } from '../../collections/keyspaces.ts'
 import { CommandError } from '../../protocol/command-error.ts'
 
 export class PastOwner implements Owner {
@@ -38,6 +39,8 @@ export class PastOwner implements Owner {
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {
+    // Elements never expire, so the index can count them.
+    if (keyspace === elementKeyspace) return this.#base.count(keyspace, { ...range, at: this.#revision })
     let count = 0
     for (const _ of this.range(keyspace, range)) count++
     return count

@@ -1,0 +1,21 @@
+/** Reads a command's keys from disk before it runs, so that a page fault does not stall the worker's other clients. */
+
+import type { Call, Command } from '../core/command.ts'
+
+/** Bounds the disk reads that one command starts. */
+const coldKeysMax = 128
+
+/** Undefined if the keys are in memory. Covers the records of the first keys, not the elements of collections. */
+export function warmKeys({ keyRange }: Command, call: Call): Promise<unknown> | undefined {
+  if (keyRange === undefined) return undefined
+  const { arguments: found, databases, session } = call
+  const { first, last, step } = keyRange
+  const end = Math.min(last < 0 ? found.count + last : last, found.count - 1, first + (coldKeysMax - 1) * step)
+  const keyspace = databases.keyspaceOf(session.database)
+  let reads: Promise<void>[] | undefined
+  for (let i = first; i <= end; i += step) {
+    const read = databases.base.warm?.(keyspace, found.bytes, found.start(i), found.end(i))
+    if (read !== undefined) reads = [...(reads ?? []), read]
+  }
+  return reads && Promise.all(reads)
+}
