@@ -212,6 +212,7 @@ const table: readonly (readonly [command: string, answer: Answer])[] = [
   ['ORBIT.CONSISTENCY READ STRONG WRITE ALL', '+OK\r\n'],
   ['ORBIT.CONSISTENCY WRITE TWO', '-ERR the level must be one of: one, quorum, all\r\n'],
   ['ORBIT.CONSISTENCY', /read.*strong.*write.*all/s],
+  ['ORBIT.TOKEN', '-ERR ORBIT.TOKEN needs ORBIT.CONSISTENCY READ SESSION\r\n'],
   ['ORBIT.UNWATCH 1', /^:[01]\r\n$/],
   ['DEL orbit', ':1\r\n'],
   ['LOLWUT', /OrbitKV ver\. 0\.0\.0\n\r\n$/],

@@ -18,7 +18,7 @@ import type { Placement } from './placement.ts'
 
 /** What Redis needs from cluster membership. */
 export interface RedisCluster {
-  /** Called for every command, so it must be cached. */
+  readonly slots: SlotMap
   map(): ClusterMap
   /** Opens an authenticated stream to a node. Its commands run without further access checks. */
   openStream(node: string): Promise<Connection>
@@ -55,7 +55,7 @@ export class ClusterPlacement implements Placement {
   }
 
   get slots(): SlotMap {
-    return this.#cluster.map().slots
+    return this.#cluster.slots
   }
 
   map(): ClusterMap {

@@ -5,6 +5,7 @@
  * retries keep their order.
  */
 
+import { encodeText } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
@@ -120,6 +121,10 @@ function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, re
   })
   write(lane, both.part(0))
   const second = both.part(1)
-  // If only this part fails, the request itself has run.
-  lane.say([laneCommand, 'REVISION'], { ...second, fail: (error) => second.fail(new Error(error.message)) })
+  // If only this part fails, the request's own reply stands.
+  const fail = (): void => both.part(1).feed(unknownRevision, 0, unknownRevision.length, true)
+  lane.say([laneCommand, 'REVISION'], { ...second, fail })
 }
+
+/** No replica has reached it, so the session's next read goes to the leader, which corrects it. */
+const unknownRevision = encodeText(':999999999999999\r\n')

@@ -59,7 +59,10 @@ export class Router implements CommandRouter {
     const client = call.session as Client
     const isWrite = command.mayWrite || (command.name === 'exec' && client.transaction?.mayWrite === true)
     if (client.isLane) {
-      if (client.shard !== undefined) this.#options.use(client, client.shard, levelOf(client, isWrite))
+      // MULTI and the commands that set up a lane reveal nothing, and must not raise the level of the writes beside them.
+      const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
+      if (client.shard !== undefined)
+        this.#options.use(client, client.shard, isSetup ? undefined : levelOf(client, isWrite))
       return false
     }
     client.lastCommand = command

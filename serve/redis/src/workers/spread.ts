@@ -25,6 +25,7 @@ const exceptions: Readonly<Record<string, Spread>> = {
   wait: here,
   'script|load': nodes,
   'script|flush': nodes,
+  'orbit.token': { kind: 'barrier' },
   'orbit.consistency': { kind: 'barrier' },
   'config|get': here,
   'config|resetstat': workers('all_succeeded'),

@@ -15,13 +15,15 @@ import {
 } from '@orbitkv/redis'
 import { supportsSharedPorts } from '@orbitkv/runtime'
 import { backupRequests } from '../../backup/requests.ts'
+import { clusterOf } from '../../cluster/handle.ts'
 import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import type { Component, Listeners, WorkerContext, WorkerShare } from '../component.ts'
 import { listenerAt } from '../listener.ts'
+import { redisCluster, shareInCluster } from '../redis-cluster.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
-import { openTlsPort } from '../tls.ts'
+import { sharedTls } from '../tls.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
 
 interface RedisShare {
@@ -49,7 +51,9 @@ export function redisHandle(): { server?: RedisServer } {
 export async function start(worker: WorkerContext, data: RedisShare): Promise<Component> {
   const { config, layout, index } = worker
   const registry = worker.shared(accessRegistry)
-  if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
+  const node = clusterOf(worker)
+  if (node !== undefined) registry.shared = shareInCluster(registry, node, worker)
+  else if (worker.workerCount > 1) registry.shared = shareAmongWorkers(registry, data.userPorts)
   let topology = topologyOf(worker, [])
   const isSharded = layout.kind === 'sharded'
   const server = isSharded
@@ -101,8 +105,8 @@ async function startSharded(worker: WorkerContext, data: RedisShare, topology: (
 
 function redisOptions(worker: WorkerContext): HostedRedisOptions {
   const { config, network, clock, logger } = worker
-  const tls = openTlsPort(config, clock, logger)
-  worker.onStop(() => tls?.stop())
+  const tls = config.number('redis.tls_port') === 0 ? undefined : worker.shared(sharedTls)
+  const node = clusterOf(worker)
   return {
     version,
     network,
@@ -111,7 +115,8 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
     port: config.number('redis.port'),
     limits: redisConfig.parse(redisSettings((path) => config.get(path))),
     registry: worker.shared(accessRegistry),
-    ...(tls === undefined ? {} : { tls: usesSharedPorts(worker) ? tls.door : { ...tls.door, port: 0 } }),
+    ...(tls === undefined ? {} : { tls: usesSharedPorts(worker) ? tls : { ...tls, port: 0 } }),
+    ...(node === undefined ? {} : { cluster: redisCluster(node) }),
     log: logger.log,
     backup: (args) => worker.shared(backupRequests).command(args),
     // Signals reach the process from a worker thread too.

@@ -1,5 +1,6 @@
-/** ORBIT.CONSISTENCY: the read and write levels of a connection. Outside a cluster all levels behave alike. */
+/** The read and write levels of a connection, and its session token. Outside a cluster all levels behave alike. */
 
+import { formatPosition, type Position, parsePosition, revisionOfShard } from '@orbitkv/kv'
 import type { Consistency } from '@orbitkv/routing'
 import type { Call, CommandSpec } from '../../core/command.ts'
 import type { Session } from '../../core/session.ts'
@@ -21,6 +22,14 @@ export const consistencyCommands: readonly CommandSpec[] = [
     summary: "Sets the connection's read consistency and write acknowledgement level. Without arguments, returns them.",
     syntax: '[READ STRONG | SESSION | EVENTUAL] [WRITE ONE | QUORUM | ALL]',
     run: setLevels,
+  },
+  {
+    ...connection,
+    name: 'orbit.token',
+    summary:
+      "Returns the connection's session token, or merges one from another connection or from HTTP. Needs READ SESSION.",
+    syntax: '[token]',
+    run: token,
   },
 ]
 
@@ -52,4 +61,32 @@ function levelAt<Level extends string>({ arguments: found }: Call, index: number
   const level = levels.find((name) => found.is(index, name.toUpperCase()))
   if (level === undefined) throw new CommandError(`ERR the level must be one of: ${levels.join(', ')}`)
   return level
+}
+
+const tokenBytesMax = 16 * 1024
+
+function token({ arguments: found, reply, server, session }: Call): void {
+  const { revisions } = session
+  if (found.count > 2) throw new CommandError(syntaxError)
+  if (revisions === undefined) throw new CommandError('ERR ORBIT.TOKEN needs ORBIT.CONSISTENCY READ SESSION')
+  const { slots } = server.clusterMap()
+  if (found.count === 1) {
+    reply.bulkText(formatPosition(slots, revisions))
+    return
+  }
+  if (found.length(1) > tokenBytesMax) throw new CommandError(`ERR a session token has at most ${tokenBytesMax} bytes`)
+  const position = positionOf(found.text(1))
+  for (const shard of slots.shards) {
+    const revision = revisionOfShard(position, slots, shard)
+    if (revision !== undefined) revisions.set(shard, Math.max(revision, revisions.get(shard) ?? 0))
+  }
+  reply.ok()
+}
+
+function positionOf(text: string): Position {
+  try {
+    return text === '' ? [] : parsePosition(text, 'session token')
+  } catch {
+    throw new CommandError('ERR invalid session token')
+  }
 }

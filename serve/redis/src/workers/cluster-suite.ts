@@ -1,0 +1,169 @@
+/**
+ * Redis servers over real replica stores on a simulated clock, network and disk. The test plays the replication protocol:
+ * it elects leaders, and decides when logs are shipped and committed. The last node holds no replica.
+ */
+
+import assert from 'node:assert/strict'
+import type { TestContext } from 'node:test'
+import { KiB, MiB } from '@orbitkv/base'
+import { openLogEngine } from '@orbitkv/engine-log'
+import { Router, SlotMap } from '@orbitkv/routing'
+import type { Address, Connection } from '@orbitkv/runtime'
+import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
+import { ShardHost } from '@orbitkv/shard'
+import { type AckLevel, EngineStore, storeConfig } from '@orbitkv/store'
+import type { RedisServer } from '../server/options.ts'
+import { TestClient } from '../server/server-suite.ts'
+import { hostRedis } from '../server/start.ts'
+
+const replicas = ['a', 'b']
+
+interface TestNode {
+  readonly host: ShardHost
+  readonly server: RedisServer
+  readonly disk: SimulatedDisk
+  readonly stores: EngineStore[]
+  readonly peer: Address
+}
+
+/** Nodes a, b and c. At first a leads shard 0, which has the key `s`; b leads shard 1, which has `t`. */
+export class TestCluster {
+  readonly clock = new SimulatedClock()
+  readonly network: SimulatedNetwork
+  readonly nodes: Record<string, TestNode> = {}
+  readonly shards = [0, 1].map((id) => ({
+    id,
+    epoch: 0,
+    leader: undefined as string | undefined,
+    replicas,
+    hasQuorum: true,
+  }))
+  /** The levels that leaders were asked for. */
+  readonly levels: AckLevel[] = []
+  readonly #slots = SlotMap.even(2)
+  readonly #errors: unknown[] = []
+
+  static async start(context: TestContext, seed = 1): Promise<TestCluster> {
+    const cluster = new TestCluster(seed)
+    for (const name of [...replicas, 'c']) await cluster.#addNode(name)
+    cluster.elect(0, 'a')
+    cluster.elect(1, 'b')
+    context.after(() => cluster.#close())
+    return cluster
+  }
+
+  constructor(seed: number) {
+    this.network = new SimulatedNetwork({ clock: this.clock, seed })
+  }
+
+  readonly pass = (ms: number): Promise<void> => this.clock.advanceAwaiting(ms)
+
+  store(name: string, shard: number): EngineStore {
+    return this.nodes[name].stores[shard]
+  }
+
+  async connect(name: string): Promise<TestClient> {
+    const connecting = this.network.host('client').connect(this.nodes[name].server.address)
+    const client = connecting.then((connection) => new TestClient(connection, this.pass))
+    await this.pass(100)
+    return client
+  }
+
+  elect(id: number, name: string): void {
+    const shard = this.shards[id]
+    const store = this.store(name, id)
+    Object.assign(shard, { leader: name, epoch: shard.epoch + 1, hasQuorum: true })
+    const settle = (position: number, level: AckLevel, done: () => void): void => {
+      this.levels.push(level)
+      this.clock.after(1, () => {
+        if (store.role !== 'leader') return
+        if (shard.hasQuorum && position > store.log.committed) store.log.commit(position)
+        if (shard.hasQuorum || level === 'one') done()
+      })
+    }
+    store.lead(shard.epoch, { settle })
+    this.nodes[name].host.attach(id, store, { role: 'leader', epoch: shard.epoch })
+  }
+
+  depose(id: number): void {
+    const { leader, epoch } = this.shards[id]
+    this.nodes[leader!].host.attach(id, this.store(leader!, id), { role: 'follower', epoch })
+    this.store(leader!, id).follow()
+    this.shards[id].leader = undefined
+  }
+
+  async ship(id: number, from: string, to: string): Promise<void> {
+    const [source, target] = [this.store(from, id).log, this.store(to, id).log]
+    for (let part = source.read(target.head, MiB); part; part = source.read(part.last, MiB)) target.append(part.bytes)
+    await target.sync()
+    target.commit(source.committed)
+  }
+
+  /** A planned change of leader. */
+  async handOver(id: number): Promise<void> {
+    const from = this.shards[id].leader!
+    const to = from === 'a' ? 'b' : 'a'
+    await Promise.all([this.nodes[from].host.drain(id), this.clock.turn().then(() => this.pass(5))])
+    this.depose(id)
+    await this.ship(id, from, to)
+    this.elect(id, to)
+  }
+
+  /** Opens a replica as a follower, or restarts it. */
+  async open(name: string, id: number): Promise<void> {
+    const { clock } = this
+    const { disk, host, stores } = this.nodes[name]
+    host.detach(id)
+    await stores[id]?.close()
+    const path = `/${id}`
+    const config = { segmentBytes: 4 * MiB, zeroAheadBytes: 64 * KiB, reserveBytes: 0 }
+    const engine = await openLogEngine(path, { disk, clock, config, replica: true })
+    stores[id] = new EngineStore(engine, { path, clock, config: storeConfig.parse({}) })
+    host.attach(id, stores[id], { role: 'follower', epoch: 0 })
+  }
+
+  async #addNode(name: string): Promise<void> {
+    const { clock, shards } = this
+    const slots = this.#slots
+    const network = this.network.host(name)
+    const router = new Router({ slots, locate: () => undefined }, clock)
+    const host = new ShardHost({ clock, router, onError: (error) => this.#errors.push(error) })
+    let accept: (connection: Connection) => void
+    const peer = await network.listen({ host: name, port: 7390 }, (connection) => accept(connection))
+    const nodes = () =>
+      Object.entries(this.nodes).map(([id, { server }]) => ({ id, address: server.address, isLive: true }))
+    const server = await hostRedis(host, {
+      version: '0.0.0',
+      network,
+      clock,
+      host: name,
+      port: 7379,
+      limits: { protectedMode: false, clusterTimeoutMs: 2000 },
+      log: (level, _message, error) => level === 'error' && this.#errors.push(error),
+      endOfTurn: (run) => void clock.after(0.01, run),
+      cluster: {
+        slots,
+        map: () => ({ self: name, slots, nodes: nodes(), shards }),
+        openStream: (node) => network.connect(this.nodes[node].peer),
+        onStream: (handler) => {
+          accept = handler
+        },
+      },
+    })
+    await server.listen()
+    this.nodes[name] = { host, server, disk: new SimulatedDisk(), stores: [], peer: peer.address }
+    if (replicas.includes(name)) for (const { id } of shards) await this.open(name, id)
+  }
+
+  async #close(): Promise<void> {
+    const nodes = Object.values(this.nodes)
+    await Promise.all([...nodes.map(({ server }) => server.close(100)), this.pass(500)])
+    for (const { server, host, stores } of nodes) {
+      server.closeLanes()
+      host.stop()
+      for (const store of stores) store.follow()
+      for (const store of stores) await store.close()
+    }
+    assert.deepEqual(this.#errors, [])
+  }
+}
