@@ -34,8 +34,8 @@ export const http: Bench = {
 }
 
 async function compare(options: BenchOptions, cleanups: Cleanups): Promise<Comparison[]> {
-  const { quick, note, keys: keyCount = quick ? 1000 : 100_000, rounds = quick ? 1 : 5 } = options
-  const durationMs = quick ? 300 : 1500
+  const { quick, note, keys: keyCount = quick ? 1000 : 100_000, rounds = quick ? 1 : 9 } = options
+  const durationMs = quick ? 300 : 600
   const folder = temporaryFolder('orbit-http-')
   cleanups.push(folder.remove)
   const flags = ['--data', folder.path, '--json', '--http-port=0', '--redis-port=0', '--metrics-port=0']
@@ -85,8 +85,8 @@ async function compare(options: BenchOptions, cleanups: Cleanups): Promise<Compa
   for (const contest of contests.filter(({ part }) => isAsked(options, part))) {
     note(contest.name)
     const samples = new Samples()
-    // Round 0 warms both sides up.
-    for (let round = 0; round <= rounds; round++) {
+    // The first two rounds warm both sides up.
+    for (let round = -1; round <= rounds; round++) {
       for (const side of ['ours', 'theirs'] as const) {
         const rate = await contest[side]()
         if (round > 0) samples.add(side, rate)

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { defineErrors } from '@orbitkv/base'
 import { copyKey, copyValue, putChange } from '@orbitkv/engine'
 import { route } from '@orbitkv/http'
@@ -150,4 +151,15 @@ test('the OpenAPI document is valid, and every operation replies as it says', as
   }
   const { schema } = document.components.responses.Error.content['application/json']
   assert.ok(ajv.validate(schema, (await send('GET /v1/kv/none')).json))
+})
+
+test('expired receipts leave nothing behind', async (t) => {
+  const shards = await openShards(t)
+  const { send } = await serve(t, shards)
+  const operations = Array(5000).fill({ op: 'put', key: 'a', value: '' })
+  const { json } = await send('POST /v1/batch?idempotencyTtl=1', { operations }, { 'idempotency-key': 'k' })
+  assert.deepEqual(json.results.at(-1), { revision: 5000 })
+  const store = shards.stores[0]!
+  while (store.owner.count(288) > 0) await sleep(20)
+  assert.equal(store.stats().keysLive, 1)
 })

@@ -165,3 +165,14 @@ test('connect names a bad URL, a wrong password and a stopped server', async (t)
   await api.close()
   await assert.rejects(connect(url), { code: 'client.unreachable' })
 })
+
+test('a full store refuses new keys at once, and still takes deletes', async (t) => {
+  const shards = await openShards(t, 1, { cacheBytesMax: MiB, cachePolicy: 'none' })
+  const db = await clientOf(t, (await serve(t, shards)).url)
+  const fill = async (): Promise<void> => {
+    for (let i = 0; i < 100; i++) await db.put(String(i), 'x'.repeat(50_000))
+  }
+  await assert.rejects(fill, { code: 'store.cache_full', status: 507 })
+  assert.equal(await db.delete('0'), true)
+  await db.put('0', 'fits')
+})

@@ -48,7 +48,7 @@ export class Caller {
   }
 
   /** Throws `http.forbidden` unless the user may run a command of the ACL catalogue, on this key if one is given. */
-  require(name: string, key?: Uint8Array, use: 'read' | 'write' = 'read'): void {
+  authorize(name: string, key?: Uint8Array, use: 'read' | 'write' = 'read'): void {
     const command = this.#commandNumber(name)
     if (this.user.allowsAlways(command)) return
     const isRead = use === 'read'
@@ -67,9 +67,9 @@ export class Caller {
     this.#deny('key', textOf(denial.object), `${name} on this key`)
   }
 
-  /** As `require`, for reading every key that starts with the prefix. */
-  requirePrefix(name: string, prefix: Uint8Array): void {
-    this.require(name)
+  /** As `authorize`, for reading every key that starts with the prefix. */
+  authorizePrefix(name: string, prefix: Uint8Array): void {
+    this.authorize(name)
     if (this.user.allowsPrefix(this.#commandNumber(name), prefix)) return
     this.#deny('key', `${textOf(prefix)}*`, 'some keys of this range; use a prefix that its key patterns cover')
   }

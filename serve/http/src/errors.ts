@@ -45,7 +45,7 @@ const commonStatuses: Statuses = {
   429: ['http.rate_limited'],
   431: ['http.headers_too_large'],
   503: ['store.closed', 'store.not_leader'],
-  504: ['routing.timeout', 'routing.outcome_unknown', 'store.leadership_lost'],
+  504: ['routing.timeout', 'routing.outcome_unknown', 'store.leadership_lost', 'replication.not_acknowledged'],
   507: ['engine.full', 'engine.store_full', 'engine.index_full', 'engine.log_too_large', 'store.cache_full'],
 }
 

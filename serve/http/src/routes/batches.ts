@@ -10,12 +10,12 @@ import { errorBody, httpErrors } from '../errors.ts'
 import { bytes, error, idempotencyKey, integer, ttlMsMax, writeQuery } from '../fields.ts'
 import { type Route, route } from '../route.ts'
 import {
+  authorizeRange,
   boundFields,
   type CallRequest,
   entrySchema,
   idempotencyHeader,
   idempotencyOf,
-  requireRange,
   revisionOfEtag,
   sessionHeader,
   snapshotQuery,
@@ -103,10 +103,10 @@ function admit(request: CallRequest, operation: Operation, index: number): Get |
   // The request itself counted as one operation.
   if (index > 0) caller.admit()
   if (operation.op === 'get') {
-    caller.require('get', key)
+    caller.authorize('get', key)
     return { kind: 'get', key }
   }
-  requireMutation(caller, operation)
+  authorizeMutation(caller, operation)
   const batchKey = headers['idempotency-key']
   return {
     kind: 'write',
@@ -147,7 +147,7 @@ function transactionRoute(router: Router): Route {
       if (conditions.reduce((sum, one) => sum + ('count' in one ? one.count : 0), 0) > rangeKeysMax) {
         throw httpErrors.body_too_large({ max: rangeKeysMax, unit: 'keys in range conditions' })
       }
-      for (const mutation of body.operations) requireMutation(caller, mutation)
+      for (const mutation of body.operations) authorizeMutation(caller, mutation)
       const { revision, deleted, failedCondition } = await withSession(router, request, (session) =>
         session.write({ kind: 'write', conditions, mutations: body.operations, idempotency: idempotencyOf(request) }),
       )
@@ -157,19 +157,19 @@ function transactionRoute(router: Router): Route {
   })
 }
 
-function requireMutation(caller: Caller, { op, key }: Mutation): void {
-  caller.require(op === 'put' ? 'set' : 'del', key, 'write')
+function authorizeMutation(caller: Caller, { op, key }: Mutation): void {
+  caller.authorize(op === 'put' ? 'set' : 'del', key, 'write')
 }
 
 /** A condition reveals data, so it needs the right to read. */
 function admitCondition(caller: Caller, condition: v.InferOutput<typeof conditionSchema>): Condition {
   if ('range' in condition) {
     const range = toKeyRange(condition.range)
-    requireRange(caller, 'orbit.range', range)
+    authorizeRange(caller, 'orbit.range', range)
     return { ...condition, range }
   }
   const { key } = condition
-  caller.require('get', key)
+  caller.authorize('get', key)
   if ('value' in condition) return condition
   if ('exists' in condition) return condition.exists ? { key, revisionNotIn: [0] } : { key, revisionIn: [0] }
   return { key, revisionIn: ['etag' in condition ? revisionOfEtag(condition.etag) : condition.revision] }

@@ -64,7 +64,7 @@ export async function withSession<Result>(
   request: CallRequest,
   run: (session: KvSession) => Promise<Result>,
 ): Promise<Result> {
-  if (request.query.snapshot !== undefined) request.caller.require('orbit.at')
+  if (request.query.snapshot !== undefined) request.caller.authorize('orbit.at')
   const session = new KvSession(router, sessionOptionsOf(request))
   const result = await run(session)
   request.replyHeaders['orbit-session'] = session.token
@@ -83,9 +83,9 @@ export function idempotencyOf(
   }
 }
 
-export function requireRange(caller: Caller, command: string, range: KeyRange): void {
-  if (isSingleKey(range)) caller.require(command, range.gte)
-  else caller.requirePrefix(command, commonPrefix(range))
+export function authorizeRange(caller: Caller, command: string, range: KeyRange): void {
+  if (isSingleKey(range)) caller.authorize(command, range.gte)
+  else caller.authorizePrefix(command, commonPrefix(range))
 }
 
 export function etagOf(revision: number): string {

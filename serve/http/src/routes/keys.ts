@@ -41,7 +41,7 @@ function getRoute(router: Router): Route {
     async handle(request) {
       const { caller, replyHeaders } = request
       const key = request.param('key')
-      caller.require('get', key)
+      caller.authorize('get', key)
       const entry = await withSession(router, request, (session) => session.get(key))
       if (entry === undefined) throw kvErrors.not_found()
       const { value, revision, expiresAt } = entry
@@ -75,7 +75,7 @@ function putRoute(router: Router): Route {
     async handle(request) {
       const key = request.param('key')
       const { ttl, lease } = request.query
-      request.caller.require('set', key, 'write')
+      request.caller.authorize('set', key, 'write')
       const { revision } = await write(router, request, { op: 'put', key, value: request.body, ttl, lease })
       request.replyHeaders.etag = etagOf(revision)
       return { json: { revision } }
@@ -94,7 +94,7 @@ function deleteRoute(router: Router): Route {
     reply: v.object({ deleted: v.boolean() }),
     async handle(request) {
       const key = request.param('key')
-      request.caller.require('del', key, 'write')
+      request.caller.authorize('del', key, 'write')
       const { deleted } = await write(router, request, { op: 'delete', key })
       return { json: { deleted: deleted > 0 } }
     },

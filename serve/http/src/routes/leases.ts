@@ -19,12 +19,12 @@ export function leaseRoutes(router: Router): Route[] {
     withSession(router, request, (session) => session.lease<Value>(lease))
 
   /** Renewing or revoking a lease changes its keys, so it needs the right to write each of them. */
-  async function requireKeys(request: CallRequest, command: string): Promise<void> {
+  async function authorizeKeys(request: CallRequest, command: string): Promise<void> {
     const { caller } = request
-    caller.require(command)
+    caller.authorize(command)
     if (caller.user.allowsAll) return
     const keys = await send<Uint8Array[]>(request, { kind: 'lease', action: 'keys', id: idOf(request) })
-    for (const key of keys.flat()) caller.require(command, key, 'write')
+    for (const key of keys.flat()) caller.authorize(command, key, 'write')
   }
 
   return [
@@ -37,7 +37,7 @@ export function leaseRoutes(router: Router): Route[] {
       reply: v.object({ ttl: integer() }),
       async handle(request) {
         const { ttl } = request.query
-        request.caller.require('set')
+        request.caller.authorize('set')
         await send(request, { kind: 'lease', action: 'grant', id: idOf(request), ttl })
         return { json: { ttl } }
       },
@@ -51,7 +51,7 @@ export function leaseRoutes(router: Router): Route[] {
       reply: v.object({ timeLeft: v.number() }),
       async handle(request) {
         const id = idOf(request)
-        request.caller.require('get')
+        request.caller.authorize('get')
         const times = await send<number | undefined>(request, { kind: 'lease', action: 'timeLeft', id })
         if (!times.every((time) => time !== undefined)) throw storeErrors.no_such_lease({ id })
         return { json: { timeLeft: Math.min(...times) } }
@@ -65,7 +65,7 @@ export function leaseRoutes(router: Router): Route[] {
       query,
       reply: v.object({ ttl: integer() }),
       async handle(request) {
-        await requireKeys(request, 'set')
+        await authorizeKeys(request, 'set')
         const ttls = await send<number>(request, { kind: 'lease', action: 'keepAlive', id: idOf(request) })
         return { json: { ttl: Math.min(...ttls) } }
       },
@@ -78,7 +78,7 @@ export function leaseRoutes(router: Router): Route[] {
       query,
       reply: v.object({}),
       async handle(request) {
-        await requireKeys(request, 'del')
+        await authorizeKeys(request, 'del')
         await send(request, { kind: 'lease', action: 'revoke', id: idOf(request) })
         return { json: {} }
       },

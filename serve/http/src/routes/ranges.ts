@@ -6,9 +6,9 @@ import * as v from 'valibot'
 import { callQuery, integer, queryFlag, queryInteger, readQuery } from '../fields.ts'
 import { type Route, route } from '../route.ts'
 import {
+  authorizeRange,
   boundFields,
   entrySchema,
-  requireRange,
   sessionHeader,
   snapshotQuery,
   toJsonEntry,
@@ -36,7 +36,7 @@ function rangeRoute(router: Router): Route {
     async handle(request) {
       const { cursor, limit, reverse, keysOnly } = request.query
       const whole = toKeyRange(request.query)
-      requireRange(request.caller, 'orbit.range', whole)
+      authorizeRange(request.caller, 'orbit.range', whole)
       const range = cursor === undefined ? whole : rangeAfter(whole, keyOfCursor(cursor), reverse)
       const page = await withSession(router, request, (session) => session.scan({ range, limit, reverse, keysOnly }))
       const last = page.hasMore ? page.entries.at(-1) : undefined
@@ -69,8 +69,8 @@ function historyRoute(router: Router): Route {
     async handle(request) {
       const { cursor, limit } = request.query
       const key = request.param('key')
-      request.caller.require('get', key)
-      request.caller.require('orbit.at', key)
+      request.caller.authorize('get', key)
+      request.caller.authorize('orbit.at', key)
       if (cursor !== undefined && !/^h\.\d{1,15}$/.test(cursor)) throw kvErrors.bad_token({ name: 'cursor' })
       const at = cursor === undefined ? undefined : Number(cursor.slice(2))
       const page = await withSession(router, request, (session) => session.history(key, limit, at))
@@ -91,7 +91,7 @@ function snapshotRoute(router: Router): Route {
     reply: v.object({ snapshot: v.string() }),
     async handle(request) {
       const { caller, query } = request
-      caller.require('orbit.at')
+      caller.authorize('orbit.at')
       const snapshot = await withSession(router, request, (session) => session.snapshot(toKeyRange(query), query.time))
       return { json: { snapshot } }
     },

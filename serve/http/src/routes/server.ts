@@ -97,7 +97,7 @@ function statsRoute(router: Router, info: ServerInfo): Route {
       metrics: v.array(v.object({ name: v.string() })),
     }),
     async handle({ caller, query }) {
-      caller.require('info')
+      caller.authorize('info')
       const session = new KvSession(router, { consistency: 'eventual', timeoutMs: statsTimeoutMs })
       const { shards } = router.slots
       const results = await Promise.allSettled(shards.map((shard) => session.stats(shard)))

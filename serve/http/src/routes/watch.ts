@@ -7,7 +7,7 @@ import * as v from 'valibot'
 import type { Caller } from '../access.ts'
 import { toJsonBytes } from '../fields.ts'
 import { type Route, route, type ServerEvent } from '../route.ts'
-import { boundFields, requireRange } from './common.ts'
+import { authorizeRange, boundFields } from './common.ts'
 
 export function watchRoute(router: Router): Route {
   return route({
@@ -20,7 +20,7 @@ export function watchRoute(router: Router): Route {
     reply: 'events',
     handle({ caller, query, headers }) {
       const range = toKeyRange(query)
-      requireRange(caller, 'orbit.watch', range)
+      authorizeRange(caller, 'orbit.watch', range)
       const cursor = headers['last-event-id'] || query.cursor
       const after = cursor === undefined ? undefined : parsePosition(String(cursor), 'cursor')
       const id = Array.from({ length: 4 }, realRandomUint32).join('-')
@@ -32,7 +32,7 @@ export function watchRoute(router: Router): Route {
 async function* toEvents(steps: AsyncIterable<WatchStep>, caller: Caller, range: KeyRange): AsyncIterable<ServerEvent> {
   for await (const { change, cursor } of steps) {
     // Rights can be withdrawn while the stream is open.
-    requireRange(caller, 'orbit.watch', range)
+    authorizeRange(caller, 'orbit.watch', range)
     if (change === undefined) yield { event: 'progress', id: cursor, data: {} }
     else {
       const value = change.type === 'string' && change.value !== undefined ? toJsonBytes(change.value) : undefined
