@@ -14,6 +14,7 @@ import {
   type Fault,
   type FilesHold,
   type Health,
+  type Space,
   type LogReplication,
   type StatePlace,
   type VerifyReport,
@@ -204,7 +205,7 @@ export class LogEngine extends LogState implements Engine {
 
   get health(): Health {
     if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
-    const fault = this.#faults[0] ?? this.#laterFault
+    const fault = this.#faults[0] ?? this.#laterFault ?? this.#upkeep.scrubFaults[0]
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
   }
 
@@ -223,6 +224,10 @@ export class LogEngine extends LogState implements Engine {
 
   get reclaimableBytes(): number {
     return this.#upkeep.reclaimableBytes
+  }
+
+  space(): Space {
+    return this.#upkeep.space()
   }
 
   async compact(scope: 'garbage' | 'all' = 'garbage', pause?: () => Promise<void>): Promise<number> {

@@ -184,6 +184,13 @@ export interface Capabilities {
   readonly follows?: boolean
 }
 
+export interface Space {
+  /** What puts may still take. */
+  readonly freeBytes: number
+  /** Overwritten and deleted records, whether history retains them or not. */
+  readonly deadBytes: number
+}
+
 export interface Health {
   /** `damaged`: stored data is corrupt or missing. `failed`: a write or sync failed, and the engine must be reopened. */
   readonly status: 'ok' | 'damaged' | 'failed'
@@ -303,6 +310,8 @@ export interface Engine extends Log, State {
   readonly storedBytes: number
   /** Bytes that `compact` would give back, about; it is worth calling when they are a good part of the store. */
   readonly reclaimableBytes: number
+  /** Asks the file system, so it is not for every write. Absent if the engine has no disk to manage. */
+  space?(): Space
   /** Checks every byte on the disk, reading past the mappings. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
   stats(): EngineStats

@@ -7,7 +7,7 @@
  * never lets the event loop turn would outrun the timer.
  */
 
-import { isError, OrbitError } from '@orbitkv/base'
+import { hasCode, isError, OrbitError } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
 import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
 import { atEase, paceOf } from './compaction-pace.ts'
@@ -139,15 +139,38 @@ export class Compactor {
     return !this.#isPausing && this.#options.clock.monotonic() - this.#resumedMs > sliceMsMax
   }
 
-  /** Rewrites all there is, for somebody who waits for that. Its slices count for writers like the others. */
-  compactAll(): Promise<number> {
+  /** Rewrites everything or, without the space for that, one part after another that holds garbage. */
+  async compactAll(): Promise<number> {
+    try {
+      return await this.#compactNow('all')
+    } catch (error) {
+      if (!hasCode(error, 'engine.full')) throw error
+      let totalBytes = 0
+      for (let bytes = await this.compactOnce(); bytes > 0; bytes = await this.compactOnce()) totalBytes += bytes
+      if (totalBytes === 0) throw error
+      return totalBytes
+    }
+  }
+
+  /** One pass over garbage at full speed. Resolves to the bytes freed, 0 if there is no space to work in. */
+  async compactOnce(): Promise<number> {
+    try {
+      return await this.#compactNow('garbage')
+    } catch (error) {
+      if (hasCode(error, 'engine.full')) return 0
+      throw error
+    }
+  }
+
+  /** Its slices count for waiting writers like the paced ones. */
+  #compactNow(scope: 'garbage' | 'all'): Promise<number> {
     const { engine, clock } = this.#options
     const pause = async (): Promise<void> => {
       this.#slicesDone++
       this.#writers.wake()
       await clock.turn()
     }
-    return this.hurry(() => engine.compact('all', pause))
+    return this.hurry(() => engine.compact(scope, pause))
   }
 
   /** Does what begins only once compaction has ended, for somebody who waits: slices that are under way follow each other. */

@@ -45,6 +45,10 @@ export const storeConfig = config({
     max: 1024 ** 5,
     why: 'bytes of log that are kept for history at most: they hold what was overwritten',
   }),
+  historyYields: flag({
+    default: true,
+    why: 'drop unpinned history early when the disk runs short; false refuses writes instead',
+  }),
   pinMsMax: duration({
     default: 0,
     min: 0,

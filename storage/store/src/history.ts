@@ -145,6 +145,11 @@ export class History {
   /** From here on no state before a revision can be asked for; they go as soon as nobody holds them any more. */
   async compactTo(revision: number): Promise<void> {
     this.#compactedTo = Math.max(this.#compactedTo, revision)
+    await this.dropExpired()
+  }
+
+  /** Drops all that the retention settings allow. */
+  async dropExpired(): Promise<void> {
     while (!this.#stopped && !this.tick()) await this.#clock.turn()
   }
 
@@ -173,6 +178,18 @@ export class History {
   async giveUp(): Promise<void> {
     const target = this.#heldFrom(this.#engine.publishedRevision)
     while (!this.#stopped && !this.#engine.retain(target)) await this.#clock.turn()
+  }
+
+  get hasUnpinned(): boolean {
+    return this.#heldFrom(this.#engine.publishedRevision) > this.#engine.oldestRevision
+  }
+
+  /** Drops the older half of the history, as far as pins allow. Resolves to the number of revisions dropped. */
+  async dropOlderHalf(): Promise<number> {
+    const { oldestRevision, publishedRevision } = this.#engine
+    const target = this.#heldFrom(Math.ceil((oldestRevision + publishedRevision) / 2))
+    while (!this.#stopped && !this.#engine.retain(target)) await this.#clock.turn()
+    return target - oldestRevision
   }
 
   /** The oldest state to keep, where keeping from a revision on would be enough but for the pins. */

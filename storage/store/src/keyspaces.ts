@@ -7,7 +7,7 @@ export const dueKeyspace = 1
 /** Leases, and which keys they carry (leases/lease-records.ts). */
 export const leaseKeyspace = 2
 export const leasedKeyspace = 3
-/** The revision that was compacted to, under the empty key (history.ts). */
+/** The revision that was compacted to, under the empty key (history.ts), and the clock skew (clock-skew.ts). */
 export const historyKeyspace = 4
 // 5 holds the epoch history (`epochKeyspace` of @orbitkv/engine).
 /** The directory of named keyspaces and indexes (keyspaces/directory.ts). */

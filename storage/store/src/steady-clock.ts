@@ -6,6 +6,8 @@
 import type { Clock, Timer } from '@orbitkv/runtime'
 
 export class SteadyClock implements Clock {
+  /** How far this clock was ahead of the wall clock at the last reading. */
+  skewMs = 0
   readonly #clock: Clock
   #newest = 0
   /** What the store's time shows beyond the monotonic clock; known only while the wall clock is behind. */
@@ -25,9 +27,12 @@ export class SteadyClock implements Clock {
     if (wall >= this.#newest && wall >= time) {
       this.#offsetMs = undefined
       this.#newest = wall
+      this.skewMs = 0
       return wall
     }
-    return this.#goOn(time)
+    const now = this.#goOn(time)
+    this.skewMs = now - wall
+    return now
   }
 
   #goOn(time: number): number {

@@ -40,6 +40,7 @@ import { contentHash } from './replication/content-hash.ts'
 import { StoreReplicaLog } from './replication/replica-log.ts'
 import type { CommitPolicy, Role } from './replication/types.ts'
 import { StoreSnapshot } from './snapshot.ts'
+import { SpaceGuard } from './space-guard.ts'
 import { SteadyClock } from './steady-clock.ts'
 import { expectedRevision } from './transactions/condition.ts'
 import type { Transaction, TransactOptions } from './transactions/types.ts'
@@ -79,6 +80,7 @@ export class EngineStore extends StoreReader implements Store {
   readonly #gate: CommitGate
   readonly #history: History
   readonly #compactor: Compactor
+  readonly #space: SpaceGuard
   readonly #watches: WatchHub
   readonly #writes: WritePath
   readonly #log: StoreReplicaLog | undefined
@@ -93,15 +95,17 @@ export class EngineStore extends StoreReader implements Store {
     const gate = new CommitGate(engine, committer, path)
     const history = new History(engine, clock, config)
     const compactor = new Compactor({ engine, clock, config, history })
+    const space = new SpaceGuard({ engine, clock, config, history, compactor })
     const watches = new WatchHub({ engine, clock, bufferBytes: config.watchBufferBytes, history, committer })
     const assertOpen = (): void => this.assertReadable()
-    const parts = { engine, clock, config, committer, gate, history, compactor, watches, assertOpen }
+    const parts = { engine, clock, config, committer, gate, history, compactor, space, watches, assertOpen }
     this.path = path
     this.#config = config
     this.#committer = committer
     this.#gate = gate
     this.#history = history
     this.#compactor = compactor
+    this.#space = space
     this.#watches = watches
     this.#log = engine.replication && new StoreReplicaLog(engine.replication, parts)
     this.#cacheSettings = { bytesMax: config.cacheBytesMax, policy: config.cachePolicy, keys: config.cacheKeys }
@@ -111,6 +115,7 @@ export class EngineStore extends StoreReader implements Store {
     } catch (error) {
       history.stop()
       compactor.stop()
+      space.stop()
       throw error
     }
     this.owner = new StoreOwner(this.#writes)
@@ -352,13 +357,15 @@ export class EngineStore extends StoreReader implements Store {
       watchesOpen: this.#watches.watchersOpen,
       leasesHeld: this.#writes.leases.size,
       oldestRevision: this.#history.oldestRevision,
+      historyRevisionsYielded: this.#space.revisionsYielded,
+      clockSkewMs: this.#writes.clock.skewMs,
       pins: this.#history.pins(),
       transactionsOpen: this.#writes.transactions.open,
       transactionConflicts: this.#writes.transactions.conflicts,
       writesWaiting: this.#gate.waiting,
       keysExpired: this.#writes.keysExpired,
       syncs: Number(stats.details.syncs ?? 0),
-      compactionFailure: this.#compactor.failure?.message ?? '',
+      compactionFailure: (this.#compactor.failure ?? this.#space.failure)?.message ?? '',
       writeFailure: this.health.status === 'failed' ? this.health.reason : '',
       ...(this.#writes.evictor === undefined ? {} : { cache: this.#writes.evictor.stats() }),
     }
@@ -387,12 +394,13 @@ export class EngineStore extends StoreReader implements Store {
   }
 
   async #close(): Promise<void> {
-    if (this.#gate.isLocal) this.#writes.leases.saveTimeLeft()
+    if (this.#gate.isLocal) this.#writes.saveTimes()
     else this.follow()
     this.#writes.stop()
     this.#history.stop()
     this.#writes.keyspaces.stop()
     this.#compactor.stop()
+    this.#space.stop()
     try {
       if (this.#committer.waiting > 0) await this.#committer.flush()
     } finally {

@@ -146,6 +146,10 @@ export interface StoreStats extends EngineStats {
   readonly leasesHeld: number
   /** The oldest that can be asked for. */
   readonly oldestRevision: number
+  /** Revisions of history dropped early for lack of disk space, since the store was opened. */
+  readonly historyRevisionsYielded: number
+  /** How far the store's time is ahead of the wall clock, after that clock was set back. */
+  readonly clockSkewMs: number
   /** Who holds old states, the oldest 16. */
   readonly pins: readonly PinStats[]
   readonly transactionsOpen: number
@@ -221,7 +225,8 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   /**
    * Gives up the history that no open snapshot needs, and rewrites everything in the order of keys, while reads and writes go
    * on; resolves to the bytes given back. The store compacts itself in the background: this is for scans that want
-   * neighbours side by side, and for a store that is to be as small as it can. Takes as much free space as there are live bytes.
+   * neighbours side by side, and for a store that is to be as small as it can. With less free space than live data it only
+   * reclaims garbage.
    */
   compact(options?: CompactOptions): Promise<number>
   /** Checks every byte on the disk. */

@@ -23,6 +23,8 @@ import { defaultKeyspace, isCollectionKeyspace, leasedKeyspace } from './keyspac
 import { StoreLeases } from './leases/leases.ts'
 import type { ReadMeter } from './read-meter.ts'
 import type { AckLevel } from './replication/types.ts'
+import { ClockSkew } from './clock-skew.ts'
+import type { SpaceGuard } from './space-guard.ts'
 import type { SteadyClock } from './steady-clock.ts'
 import { conflictAt } from './transactions/condition.ts'
 import { Transactions } from './transactions/transactions.ts'
@@ -32,6 +34,8 @@ import type { WatchHub } from './watch/hub.ts'
 const durabilities: readonly Durability[] = ['always', 'interval', 'none']
 /** A ttl above a hundred years is a mistake. */
 const ttlMsMax = 100 * 365 * 86_400_000
+/** About what the log adds to a key and value. */
+const recordOverheadBytes = 64
 
 /** Whether changes may become part of the previous batch, by the rules of `Log.extend` or `Log.join`. */
 export type Joining = 'alone' | 'extend' | 'join'
@@ -45,6 +49,7 @@ export interface WritePathOptions {
   readonly gate: CommitGate
   readonly committer: Committer
   readonly compactor: Compactor
+  readonly space: SpaceGuard
   readonly watches: WatchHub
   readonly assertOpen: () => void
   readonly unsoundTransactions?: 'keys' | 'ranges' | undefined
@@ -67,6 +72,7 @@ export class WritePath {
   keysExpired = 0
   readonly #options: WritePathOptions
   readonly #due: DueIndex
+  readonly #skew: ClockSkew
   #hasCollections: boolean
 
   constructor(options: WritePathOptions) {
@@ -78,6 +84,7 @@ export class WritePath {
     this.gate = options.gate
     this.assertOpen = options.assertOpen
     this.#hasCollections = this.#findCollections()
+    this.#skew = new ClockSkew(this.engine, this.clock)
     this.#due = new DueIndex(this.engine)
     this.keyspaces = new Keyspaces(this)
     this.leases = new StoreLeases(this)
@@ -99,6 +106,21 @@ export class WritePath {
     this.leases.stop()
     this.expirer.stop()
     this.evictor?.stop()
+  }
+
+  /** Before closing: records what the next opening needs to go on counting time. */
+  saveTimes(): void {
+    this.leases.saveTimeLeft()
+    this.#saveSkew()
+  }
+
+  #saveSkew(): void {
+    try {
+      this.#skew.save((change) => this.appendHousekeeping([change]))
+    } catch (error) {
+      // A full or read-only store does without: keys then expire late, never early.
+      if (!(error instanceof OrbitError)) throw error
+    }
   }
 
   get mayHoldCollections(): boolean {
@@ -172,6 +194,7 @@ export class WritePath {
     const revision = this.engine.appendedRevision
     if (firstDue !== Number.POSITIVE_INFINITY) this.expirer.note(firstDue)
     this.evictor?.run()
+    if (this.#skew.hasChanged) this.#saveSkew()
     return revision
   }
 
@@ -204,6 +227,12 @@ export class WritePath {
     this.#options.watches.noteAppended(changes, isWholeBatch)
     this.#options.compactor.noteWrites(changes.length)
     this.cache?.noteWritten(heard)
+    let bytes = 0
+    for (let i = 0; i < changes.length; i++) {
+      const { keyStart, keyEnd, valueStart, valueEnd } = changes[i] as Change
+      bytes += recordOverheadBytes + keyEnd - keyStart + valueEnd - valueStart
+    }
+    this.#options.space.noteWritten(bytes)
   }
 
   /** Returns the earliest expiry among the changes. */
@@ -303,24 +332,28 @@ export class WritePath {
 
   /** A server's clients all wait together, so it is delayed only when compaction is far behind. */
   settleReplies(done: Done, durability: Durability | undefined, level: AckLevel | undefined): void {
-    const { compactor, config } = this.#options
+    const { compactor, space, config } = this.#options
     const settled: Done = (error) => {
-      if (error !== undefined || !compactor.mustServerWait) done(error)
-      else void compactor.wait(true).then(() => done())
+      if (error !== undefined) return done(error)
+      const delay = space.stall(true) ?? (compactor.mustServerWait ? compactor.wait(true) : undefined)
+      if (delay === undefined) done()
+      else void delay.then(() => done())
     }
     this.gate.settle(durability ?? config.durability, settled, true, level)
   }
 
   get #mustWait(): boolean {
-    const { committer, compactor, watches } = this.#options
+    const { committer, compactor, space, watches } = this.#options
+    if (space.stall(false) !== undefined) return true
     return committer.mustWait || compactor.mustWait || watches.mustWait || this.evictor?.mustWait === true
   }
 
   async #wait(): Promise<void> {
-    const { committer, compactor, watches } = this.#options
+    const { committer, compactor, space, watches } = this.#options
     if (committer.mustWait) await committer.wait()
     if (watches.mustWait) await watches.wait()
     if (compactor.mustWait) await compactor.wait()
+    await space.stall(false)
     await this.evictor?.wait()
   }
 }

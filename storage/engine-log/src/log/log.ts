@@ -7,7 +7,7 @@
  * 3. After a failed write or sync nothing is written any more (`poisoned`): the kernel may have dropped the bytes.
  */
 
-import { assert, hasCode, KiB, MiB, messageOf } from '@orbitkv/base'
+import { assert, hasCode, KiB, MiB, messageOf, OrbitError } from '@orbitkv/base'
 import { align8, takePages } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, type Disk, diskErrors, writeZeros } from '@orbitkv/runtime'
@@ -16,6 +16,7 @@ import { PageTables } from '../memory/page-tables.ts'
 import type { Teller } from '../readers/teller.ts'
 import { Blocks } from '../sorted/blocks.ts'
 import { type Contents, noContents } from '../sorted/contents.ts'
+import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { retractDurableLine, writeDurableLine } from './durable-line.ts'
 import { segmentFileName, segmentHeaderBytes } from './format.ts'
 import { Images } from './images.ts'
@@ -220,10 +221,22 @@ export class Log {
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
     this.#isRoomFound = false
-    if (!deletesOnly) this.#assertRoom(bytes)
-    if (segment.end + bytes > segment.capacity) this.#startSegment(bytes, deletesOnly)
+    const { diskFreeBytes, segmentBytes } = this.budget()
+    if (!deletesOnly) this.#assertRoom(bytes, diskFreeBytes)
+    if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes) this.#startSegment(bytes, deletesOnly)
     this.#zeroAhead(this.active, this.active.end + bytes, deletesOnly)
     this.#isRoomFound = true
+  }
+
+  budget(): DiskBudget {
+    let availableBytes = Number.POSITIVE_INFINITY
+    try {
+      availableBytes = this.#options.disk.freeBytes(this.directory)
+    } catch (error) {
+      // Unknown: the allocation itself will report a full disk.
+      if (!(error instanceof OrbitError)) throw error
+    }
+    return diskBudget(availableBytes, this.inOrder(), this.#options.config)
   }
 
   /** Whether the log could take no more of the disk when it last wanted to, or has given up its reserve. */
@@ -232,7 +245,8 @@ export class Log {
   }
 
   /** Looked at where the log takes more of the disk: what was taken ahead is the log's. */
-  #assertRoom(bytes: number): void {
+  #assertRoom(bytes: number, diskFreeBytes: number): void {
+    if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.directory })
     const { storedBytesMax } = this.#options.config
     if (storedBytesMax === 0) return
     const { storedBytes } = this

@@ -32,6 +32,8 @@ const deadShareMin = 0.15
 const gainShareMin = 0.1
 /** … unless garbage is this part of the store. */
 const coldShareMin = 0.2
+/** The same while the disk is short of space. */
+const coldShareMinWhenShort = 0.04
 /** Segments are rewritten for the deletes in them, or in others, once these are this part of them all. */
 const deletesShareMin = 0.2
 
@@ -109,6 +111,7 @@ export function reclaimableBytes(log: Log, relocation: Relocation, behind: Behin
 
 export interface Room {
   readonly freeBytes: number
+  readonly isShort: boolean
   readonly packs: boolean
   readonly segmentBytes: number
 }
@@ -122,7 +125,7 @@ export function pickInputs(
   relocation: Relocation,
   behind: Behind,
   scope: 'garbage' | 'all',
-  { freeBytes, packs, segmentBytes }: Room,
+  { freeBytes, packs, segmentBytes, isShort }: Room,
 ): Segment[] {
   const found = candidates(log, behind)
   if (scope === 'all') return found
@@ -152,7 +155,8 @@ export function pickInputs(
       const isThin = writtenBytes + needed <= (bytes + worth.bytes) / thinTimes
       const bytesMax = isThin ? Math.min(inputBytesMost, thinTimes * inputBytesMax) : inputBytesMax
       const isWithin = inputs.length === 0 || bytes + worth.bytes <= bytesMax
-      const hasRoom = writtenBytes + needed <= freeBytes
+      // Writers go on meanwhile, so further inputs leave them half of what is free.
+      const hasRoom = writtenBytes + needed <= (isShort && inputs.length > 0 ? freeBytes / 2 : freeBytes)
       lacksRoom ||= !hasRoom
       // Of the log nothing may go before what stands in front of it.
       if (isLog) logGoesOn &&= isWithin && hasRoom
@@ -166,5 +170,5 @@ export function pickInputs(
   if (inputs.length === 0 && lacksRoom) throw engineErrors.full({ path: log.directory })
   if (garbageBytes >= bytes * gainShareMin) return inputs
   // The oldest of the log is cold, with the garbage behind it: it is moved once, to get there.
-  return reclaimableBytes(log, relocation, behind) >= storeBytes * coldShareMin ? inputs : []
+  return reclaimableBytes(log, relocation, behind) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin) ? inputs : []
 }

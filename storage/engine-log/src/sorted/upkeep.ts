@@ -4,7 +4,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import { engineErrors, type Fault, type VerifyReport } from '@orbitkv/engine'
+import { engineErrors, type Fault, type Space, type VerifyReport } from '@orbitkv/engine'
 import { type Clock, type Disk, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
 import type { LogConfig } from '../config.ts'
@@ -109,6 +109,22 @@ export class Upkeep {
     return garbageBytes + Math.min(this.#checkpoints.garbageBytes, checkpointShareMax * garbageBytes)
   }
 
+  get scrubFaults(): readonly Fault[] {
+    return this.#scrub.faults
+  }
+
+  space(): Space {
+    const { log } = this.#options
+    let deadBytes = 0
+    for (const { number } of log.inOrder()) deadBytes += log.deadBytesOf(number)
+    return { freeBytes: log.budget().freeBytes, deadBytes }
+  }
+
+  get #isShortOfSpace(): boolean {
+    const { freeBytes, deadBytes } = this.space()
+    return deadBytes > freeBytes
+  }
+
   /** So many bytes of batches are complete. */
   wroteLog(bytes: number): void {
     this.#checkpoints.wroteLog(bytes)
@@ -136,6 +152,10 @@ export class Upkeep {
     const compactAlone = async (): Promise<number> => {
       const { path, disk, clock, log, retain, behind } = this.#options
       if (scope === 'all') await this.#sealActive()
+      else if (!this.#isStopping && log.deadBytesOf(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)) {
+        // On a disk that others have filled, the garbage may all be in the active segment.
+        await this.#sealActive()
+      }
       // Last: more states may have been given up while others were waited for, and no input may have a note.
       while (!retain()) await clock.turn()
       if (scope === 'garbage' && this.#sparesCheckpoint()) return 0
@@ -150,6 +170,7 @@ export class Upkeep {
       const { freedBytes, writtenBytes, files } = await compactSegments(
         {
           ...this.#options,
+          config: { ...this.#options.config, segmentBytes: log.budget().segmentBytes },
           directory,
           order: scope === 'all' ? 'keys' : 'records',
           oldestRevision,
@@ -177,7 +198,7 @@ export class Upkeep {
   #sparesCheckpoint(): boolean {
     const { path, disk, config, log } = this.#options
     const { sparedBytes } = this.#checkpoints
-    if (sparedBytes === 0 || log.lacksRoom) return false
+    if (sparedBytes === 0 || log.lacksRoom || this.#isShortOfSpace) return false
     const leftBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - log.storedBytes
     return Math.min(leftBytes, disk.freeBytes(path)) >= roomTimes * sparedBytes
   }
@@ -196,7 +217,7 @@ export class Upkeep {
     // What is written stands beside the inputs until they go: on the disk, and among the open files.
     const outputs = Math.max(1, disk.openFilesLeft() - otherFiles)
     const freeBytes = Math.min(disk.freeBytes(path), outputs * config.segmentBytes)
-    const room = { freeBytes, packs: config.compression === 'zstd', segmentBytes: config.segmentBytes }
+    const room = { freeBytes, packs: config.compression === 'zstd', segmentBytes: config.segmentBytes, isShort: this.#isShortOfSpace }
     return pickInputs(log, index.relocation, behind(), scope, room)
   }
 

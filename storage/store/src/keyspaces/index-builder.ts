@@ -20,6 +20,7 @@ import type { StoreIndex } from './store-index.ts'
 const keysPerSlice = 256
 /** What waits for space on the disk tries again this often. */
 const retryMs = 1000
+const keepAliveMs = 100
 
 export class IndexBuilder {
   readonly #host: KeyspaceHost
@@ -52,7 +53,8 @@ export class IndexBuilder {
   /** Resolves once the index is built; goes on with one that failed. */
   async ready(keyspace: NamedKeyspace, index: StoreIndex): Promise<void> {
     if (index.record.builtAt === undefined) this.start(keyspace, index)
-    await index.building
+    // A build that waits for space sleeps on a timer, which alone would let the process exit.
+    while (index.building !== undefined) await Promise.race([index.building, this.#host.clock.sleep(keepAliveMs)])
     if (index.failure !== undefined) throw index.failure
     this.#host.assertOpen()
     if (index.record.builtAt === undefined) {

@@ -6,6 +6,7 @@ import type { CommitGate } from '../commit-gate.ts'
 import type { Committer } from '../committer.ts'
 import type { Compactor } from '../compactor.ts'
 import type { History } from '../history.ts'
+import type { SpaceGuard } from '../space-guard.ts'
 import type { ReplicaLog } from './types.ts'
 
 export interface ReplicaLogOptions {
@@ -13,6 +14,7 @@ export interface ReplicaLogOptions {
   readonly gate: CommitGate
   readonly committer: Committer
   readonly compactor: Compactor
+  readonly space: SpaceGuard
   readonly history: History
   readonly assertOpen: () => void
 }
@@ -52,11 +54,12 @@ export class StoreReplicaLog implements ReplicaLog {
   }
 
   append(bytes: Uint8Array): void {
-    const { gate, compactor, assertOpen } = this.#options
+    const { gate, compactor, space, assertOpen } = this.#options
     assertOpen()
     assert(gate.role === 'follower', 'only a follower appends batches of another log')
     try {
       compactor.noteWrites(this.#replication.append(bytes))
+      space.noteWritten(bytes.length)
     } catch (error) {
       if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.noteFull()
       throw error

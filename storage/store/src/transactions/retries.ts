@@ -4,7 +4,7 @@
  * they wait some turns of the loop as well, at random, so that others come through.
  */
 
-import type { Clock, RandomUint32, Timer } from '@orbitkv/runtime'
+import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 
 /** The one ahead may never end, or wait for the one behind it: after this, a transaction goes on regardless. */
 const laneWaitMsMax = 100
@@ -29,20 +29,11 @@ export class Retries {
       open = resolve
     })
     this.#lanes.set(lane, mine)
-    if (before !== undefined) await this.#within(before)
+    if (before !== undefined) await Promise.race([before, this.#clock.sleep(laneWaitMsMax)])
     return () => {
       open()
       if (this.#lanes.get(lane) === mine) this.#lanes.delete(lane)
     }
-  }
-
-  async #within(before: Promise<void>): Promise<void> {
-    let timer: Timer | undefined
-    const late = new Promise<void>((resolve) => {
-      timer = this.#clock.after(laneWaitMsMax, resolve)
-    })
-    await Promise.race([before, late])
-    timer?.cancel()
   }
 
   /** What comes before an attempt, the first being 1. */

@@ -1,0 +1,110 @@
+/** Disk space with default settings: history yields, a full disk recovers, and short-lived processes reclaim. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { hasCode, hour, MiB } from '@orbitkv/base'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type OpenOptions, open, type Store } from './index.ts'
+import { turn } from './store-suite.ts'
+
+const value = new Uint8Array(100_000).fill(1)
+
+async function smallStore(t: TestContext, settings: OpenOptions = {}, capacityBytes = 32 * MiB) {
+  const disk = new SimulatedDisk({ capacityBytes })
+  const clock = new SimulatedClock()
+  const store = await open('/store', { ...settings, disk, clock })
+  t.after(() => store.close())
+  return { store, disk, clock }
+}
+
+/** Returns how many of the puts fit. */
+async function fill(store: Store, keyOf: (i: number) => string, count = 1000): Promise<number> {
+  for (let i = 0; i < count; i++) {
+    try {
+      await store.put(keyOf(i), value)
+    } catch (error) {
+      if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) return i
+      throw error
+    }
+  }
+  return count
+}
+
+for (const [limit, settings, capacityBytes] of [
+  ['the disk', {}, 32 * MiB],
+  ['storedBytesMax', { storedBytesMax: 24 * MiB }, 2 ** 40],
+] as const) {
+  test(`old history yields before ${limit} refuses overwrites, and recent history stays`, async (t) => {
+    const { store } = await smallStore(t, settings, capacityBytes)
+    assert.equal(await fill(store, (i) => `doc${i % 10}`), 1000)
+    assert.ok(store.stats().historyRevisionsYielded > 700)
+    assert.equal(store.get('doc0', { at: 990 })?.length, value.length)
+  })
+}
+
+test('history stays while there is space', async (t) => {
+  const { store } = await smallStore(t)
+  await fill(store, () => 'doc', 60)
+  assert.equal(store.stats().oldestRevision, 0)
+})
+
+test('pinned history never yields', async (t) => {
+  const { store } = await smallStore(t)
+  await store.put('doc', 'first')
+  const snapshot = store.snapshot()
+  assert.ok((await fill(store, () => 'doc')) < 1000)
+  assert.equal(snapshot.get('doc')?.length, 5)
+})
+
+test('with historyYields off, writes are refused instead', async (t) => {
+  const { store } = await smallStore(t, { historyYields: false })
+  assert.ok((await fill(store, () => 'doc')) < 1000)
+  assert.equal(store.stats().oldestRevision, 0)
+})
+
+const deletions: Record<string, (i: number, count: number) => boolean> = {
+  'every other key': (i) => i % 2 === 0,
+  'the newest sixth': (i, count) => i > (count * 5) / 6,
+}
+for (const [which, isDeleted] of Object.entries(deletions)) {
+  for (const how of ['with compact()', 'unaided']) {
+    test(`a full disk recovers ${how} after deleting ${which}`, async (t) => {
+      const { store, clock } = await smallStore(t)
+      const count = await fill(store, (i) => `old${i}`)
+      assert.ok(count > 240 && count < 1000, `${count} fit`)
+      const batch = store.batch()
+      for (let i = 0; i < count; i++) if (isDeleted(i, count)) batch.delete(`old${i}`)
+      await batch.commit()
+      if (how === 'unaided') await clock.advanceAwaiting(3000)
+      else await store.compact()
+      await turn()
+      const wanted = Math.floor(batch.size / 2)
+      assert.equal(await fill(store, (i) => `new${i}`, wanted), wanted)
+      assert.equal(store.owner.count(0), count - batch.size + wanted)
+    })
+  }
+}
+
+test('a store of one segment recovers on a disk that something else filled', async (t) => {
+  const { store, disk, clock } = await smallStore(t, {}, 1024 * MiB)
+  await fill(store, (i) => `old${i}`, 200)
+  const freeBytes = disk.freeBytes.bind(disk)
+  const takenBytes = freeBytes('/store')
+  t.mock.method(disk, 'freeBytes', (path: string) => Math.max(0, freeBytes(path) - takenBytes))
+  assert.ok((await fill(store, (i) => `old${i}`, 50)) < 50)
+  for (let i = 0; i < 200; i++) await store.delete(`old${i}`)
+  await clock.advanceAwaiting(3000)
+  assert.equal(await fill(store, (i) => `new${i}`, 50), 50)
+})
+
+test('processes that exit before any timer fires still reclaim expired history', async () => {
+  const disk = new SimulatedDisk()
+  const clock = new SimulatedClock()
+  for (let run = 0; run < 20; run++) {
+    const store = await open('/store', { disk, clock, segmentBytes: MiB, garbageBytesMin: 2 * MiB })
+    await fill(store, () => 'doc', 10)
+    assert.ok(store.stats().logBytes < 6 * MiB, `run ${run}`)
+    await store.close()
+    clock.advance(2 * hour)
+  }
+})

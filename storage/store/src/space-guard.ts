@@ -1,0 +1,154 @@
+/**
+ * Reclaims disk space where paced compaction (compactor.ts) would come too late.
+ *
+ * 1. When overwritten data outgrows the free space, unpinned history is dropped, oldest first, and compacted away.
+ * 2. A process's first write catches up on overdue compaction, since the process may exit before any timer fires.
+ *
+ * Reasons: docs/decisions/disk-space.md
+ */
+
+import { isError, MiB } from '@orbitkv/base'
+import type { Engine, Space } from '@orbitkv/engine'
+import type { Clock, Timer } from '@orbitkv/runtime'
+import { paceOf } from './compaction-pace.ts'
+import type { Compactor } from './compactor.ts'
+import type { StoreConfig } from './config.ts'
+import type { History } from './history.ts'
+
+const tickMs = 1000
+/** Space is checked again once this share of what is free has been written, or `checkBytesMax`. */
+const checkShare = 1 / 16
+const checkBytesMax = 16 * MiB
+/** History is not given up for less than this share of the store. */
+const deadShareMin = 0.05
+/** Writers wait once overwritten data is this many times the free space. */
+const stallFactor = 3
+/** How long to leave it after a pass that freed nothing, unless more history can go. */
+const retryMs = 30_000
+/** Catching up starts no further pass after this long. */
+const catchUpMsMax = 1000
+
+export interface SpaceGuardOptions {
+  readonly engine: Engine
+  readonly clock: Clock
+  readonly config: StoreConfig
+  readonly history: History
+  readonly compactor: Compactor
+}
+
+export class SpaceGuard {
+  /** Revisions of history that were dropped early. */
+  revisionsYielded = 0
+  failure: Error | undefined
+  readonly #options: SpaceGuardOptions
+  #running: Promise<void> | undefined
+  /** Whose acknowledgements wait for what is running. */
+  #stalls: 'nobody' | 'embedded' | 'everybody' = 'nobody'
+  #bytesUntilCheck = 0
+  #hasWritten = false
+  #retryAtMs = 0
+  #timer: Timer | undefined
+  #isOn: boolean
+
+  constructor(options: SpaceGuardOptions) {
+    const { engine, config } = options
+    this.#options = options
+    this.#isOn = config.compaction && engine.capabilities.compaction && engine.space !== undefined
+    if (this.#isOn) this.#schedule()
+  }
+
+  noteWritten(bytes: number): void {
+    this.#bytesUntilCheck -= bytes
+    if (this.#bytesUntilCheck > 0 || !this.#isOn) return
+    const { deadBytes } = this.#check()
+    if (this.#hasWritten) return
+    this.#hasWritten = true
+    if (this.#running !== undefined || !this.#isOverdue(deadBytes)) return
+    this.#stalls = 'embedded'
+    this.#start(() => this.#catchUp())
+  }
+
+  /** What a writer must await before it is acknowledged, if anything. */
+  stall(isServer: boolean): Promise<void> | undefined {
+    return this.#stalls === 'everybody' || (this.#stalls === 'embedded' && !isServer) ? this.#running : undefined
+  }
+
+  stop(): void {
+    this.#isOn = false
+    this.#timer?.cancel()
+  }
+
+  #schedule(): void {
+    this.#timer = this.#options.clock.after(tickMs, () => {
+      this.#check()
+      this.#schedule()
+    })
+  }
+
+  #check(): Space {
+    const space = this.#space()
+    this.#bytesUntilCheck = Math.min(space.freeBytes * checkShare, checkBytesMax)
+    if (!this.#isShort(space)) return space
+    const mayHelp = this.#canYield || this.#options.clock.monotonic() >= this.#retryAtMs
+    if (this.#running === undefined && mayHelp) this.#start(() => this.#relieve())
+    if (this.#running !== undefined && space.deadBytes > stallFactor * space.freeBytes) this.#stalls = 'everybody'
+    return space
+  }
+
+  #start(work: () => Promise<void>): void {
+    const { clock } = this.#options
+    this.failure = undefined
+    // In a later turn: the caller is in the middle of a write.
+    this.#running = clock
+      .turn()
+      .then(work)
+      .catch((error: unknown) => {
+        this.failure = isError(error) ? error : new Error(String(error))
+        this.#retryAtMs = clock.monotonic() + retryMs
+      })
+      .finally(() => {
+        this.#running = undefined
+        this.#stalls = 'nobody'
+      })
+  }
+
+  async #relieve(): Promise<void> {
+    const { engine, clock, history, compactor } = this.#options
+    let hasFreed = true
+    for (let space = this.#space(); this.#isOn && this.#isShort(space); space = this.#space()) {
+      if (this.#canYield && (!hasFreed || engine.reclaimableBytes < space.deadBytes / 4)) {
+        this.revisionsYielded += await history.dropOlderHalf()
+      } else if (!hasFreed) {
+        this.#retryAtMs = clock.monotonic() + retryMs
+        return
+      }
+      hasFreed = (await compactor.compactOnce()) > 0
+    }
+  }
+
+  async #catchUp(): Promise<void> {
+    const { engine, clock, history, compactor } = this.#options
+    await history.dropExpired()
+    const endMs = clock.monotonic() + catchUpMsMax
+    while (this.#isOn && this.#isOverdue(engine.reclaimableBytes)) {
+      if ((await compactor.compactOnce()) === 0 || clock.monotonic() > endMs) return
+    }
+  }
+
+  get #canYield(): boolean {
+    return this.#options.config.historyYields && this.#options.history.hasUnpinned
+  }
+
+  #isShort({ deadBytes, freeBytes }: Space): boolean {
+    return deadBytes > freeBytes && deadBytes >= this.#options.engine.storedBytes * deadShareMin
+  }
+
+  #isOverdue(garbageBytes: number): boolean {
+    const { engine, config } = this.#options
+    return paceOf({ garbageBytes, storedBytes: engine.storedBytes }, config).isDue
+  }
+
+  #space(): Space {
+    return this.#options.engine.space?.() ?? { deadBytes: 0, freeBytes: Number.POSITIVE_INFINITY }
+  }
+}
