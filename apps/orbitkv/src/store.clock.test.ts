@@ -29,12 +29,15 @@ for (const end of ['close', 'crash']) {
 }
 
 for (const remainingMs of [0, hour]) {
-  storeTest(`correcting a clock that was years behind to within ${remainingMs} ms expires nothing early`, async (setup) => {
-    await setup.store.put('any', 'write')
-    setup.clock.stepWall(-10 * year)
-    await setup.store.put('token', 'x', { ttl: hour })
-    await setup.store.close()
-    setup.clock.stepWall(10 * year - remainingMs)
-    assert.equal((await setup.open()).has('token'), true)
-  })
+  storeTest(
+    `correcting a clock that was years behind to within ${remainingMs} ms expires nothing early`,
+    async (setup) => {
+      await setup.store.put('any', 'write')
+      setup.clock.stepWall(-10 * year)
+      await setup.store.put('token', 'x', { ttl: hour })
+      await setup.store.close()
+      setup.clock.stepWall(10 * year - remainingMs)
+      assert.equal((await setup.open()).has('token'), true)
+    },
+  )
 }

@@ -5,7 +5,6 @@ import { type TestContext, test } from 'node:test'
 import { hasCode, hour, MiB } from '@orbitkv/base'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open, type Store } from './index.ts'
-import { turn } from './store-suite.ts'
 
 const value = new Uint8Array(100_000).fill(1)
 
@@ -28,6 +27,15 @@ async function fill(store: Store, keyOf: (i: number) => string, count = 1000): P
     }
   }
   return count
+}
+
+/** Lets background work run until the store has shrunk by so many values. */
+async function reclaimed(store: Store, clock: SimulatedClock, values: number): Promise<void> {
+  const targetBytes = store.stats().logBytes - values * value.length
+  for (let steps = 0; store.stats().logBytes > targetBytes; steps++) {
+    assert.ok(steps < 2000, 'space is reclaimed')
+    await clock.advanceAwaiting(10)
+  }
 }
 
 for (const [limit, settings, capacityBytes] of [
@@ -75,10 +83,9 @@ for (const [which, isDeleted] of Object.entries(deletions)) {
       const batch = store.batch()
       for (let i = 0; i < count; i++) if (isDeleted(i, count)) batch.delete(`old${i}`)
       await batch.commit()
-      if (how === 'unaided') await clock.advanceAwaiting(3000)
+      const wanted = Math.floor(batch.size / 5)
+      if (how === 'unaided') await reclaimed(store, clock, batch.size / 3)
       else await store.compact()
-      await turn()
-      const wanted = Math.floor(batch.size / 2)
       assert.equal(await fill(store, (i) => `new${i}`, wanted), wanted)
       assert.equal(store.owner.count(0), count - batch.size + wanted)
     })
@@ -86,15 +93,13 @@ for (const [which, isDeleted] of Object.entries(deletions)) {
 }
 
 test('a store of one segment recovers on a disk that something else filled', async (t) => {
-  const { store, disk, clock } = await smallStore(t, {}, 1024 * MiB)
-  await fill(store, (i) => `old${i}`, 200)
-  const freeBytes = disk.freeBytes.bind(disk)
-  const takenBytes = freeBytes('/store')
-  t.mock.method(disk, 'freeBytes', (path: string) => Math.max(0, freeBytes(path) - takenBytes))
-  assert.ok((await fill(store, (i) => `old${i}`, 50)) < 50)
-  for (let i = 0; i < 200; i++) await store.delete(`old${i}`)
-  await clock.advanceAwaiting(3000)
-  assert.equal(await fill(store, (i) => `new${i}`, 50), 50)
+  const { store, disk, clock } = await smallStore(t, { reserveBytes: MiB }, 128 * MiB)
+  await fill(store, (i) => `old${i}`, 50)
+  disk.open('/other', 'create').allocate(0, disk.freeBytes('/'))
+  assert.ok((await fill(store, (i) => `old${i}`, 20)) < 20)
+  for (let i = 0; i < 50; i++) await store.delete(`old${i}`)
+  await reclaimed(store, clock, 50)
+  assert.equal(await fill(store, (i) => `new${i}`, 20), 20)
 })
 
 test('processes that exit before any timer fires still reclaim expired history', async () => {

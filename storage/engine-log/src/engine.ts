@@ -14,8 +14,8 @@ import {
   type Fault,
   type FilesHold,
   type Health,
-  type Space,
   type LogReplication,
+  type Space,
   type StatePlace,
   type VerifyReport,
 } from '@orbitkv/engine'
@@ -114,6 +114,7 @@ export class LogEngine extends LogState implements Engine {
   start(faults: readonly Fault[], opening: Opening): void {
     const batches = this.#batches
     this.#faults = faults
+    this.refuseDamaged(faults)
     if (faults.length > 0) this.#readOnly = describeFaults(faults)
     batches.isDamaged = faults.length > 0
     batches.durablePosition = this.appendedPosition
@@ -205,7 +206,7 @@ export class LogEngine extends LogState implements Engine {
 
   get health(): Health {
     if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
-    const fault = this.#faults[0] ?? this.#laterFault ?? this.#upkeep.scrubFaults[0]
+    const fault = this.#faults[0] ?? this.#laterFault ?? this.damage[0] ?? this.#upkeep.scrubFaults[0]
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
   }
 

@@ -278,8 +278,9 @@ export interface State {
   range(keyspace: Keyspace, range: Range): Iterable<RecordView>
   /** As `range`, without ever stalling the loop on a cold page; it lets the loop turn, and its records are the caller's own. */
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView>
+  /** The number of records that `range` returns. O(log n) in the log engine, plus the changes since `at`. */
   count(keyspace: Keyspace, range: Range): number
-  /** The latest record near a fraction (0 to 1) of the way through a keyspace, for random picks; undefined where a delete stands. */
+  /** The live record at a fraction (0 to 1) of the latest keys, for uniform picks. Undefined in an empty keyspace. */
   sample(keyspace: Keyspace, fraction: number): RecordView | undefined
   /** Keyspaces that hold at least one key or tombstone, ascending. */
   keyspaces(): Keyspace[]

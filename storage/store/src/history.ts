@@ -3,7 +3,7 @@
  * keeps states by age, number and bytes, none before the one that was compacted to, and tells the engine what may go.
  */
 
-import type { OrbitError } from '@orbitkv/base'
+import { hasCode, type OrbitError } from '@orbitkv/base'
 import { type Change, copyValue, type Engine, engineErrors, putChange } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
@@ -165,6 +165,16 @@ export class History {
 
   /** Lets go of what need not be kept; true when nothing more can go now. */
   tick(): boolean {
+    try {
+      return this.#tick()
+    } catch (error) {
+      // Timers and writes call this. Damage in the log shows in `health` and must not fail them.
+      if (!hasCode(error, 'engine.corrupt')) throw error
+      return true
+    }
+  }
+
+  #tick(): boolean {
     const engine = this.#engine
     if (engine.capabilities.follows === true) this.reload()
     this.#breakPins()
@@ -203,7 +213,13 @@ export class History {
     const engine = this.#engine
     const { historyMs, historyVersionsMax, historyRevisionsMax, historyBytesMax } = this.#config
     const { publishedRevision } = engine
-    let oldest = historyMs === 0 ? publishedRevision : this.#lastBefore(this.#clock.now() - historyMs)
+    let oldest = 0
+    try {
+      oldest = historyMs === 0 ? publishedRevision : this.#lastBefore(this.#clock.now() - historyMs)
+    } catch (error) {
+      // A damaged batch hides its time. The other limits still bound the history.
+      if (!hasCode(error, 'engine.corrupt')) throw error
+    }
     oldest = Math.max(oldest, this.oldestRevision, publishedRevision - historyRevisionsMax)
     if (engine.storedBytes > historyBytesMax && engine.placeAt(oldest).bytesAfter > historyBytesMax) {
       oldest = this.#newestWhere((revision) => engine.placeAt(revision).bytesAfter > historyBytesMax) + 1

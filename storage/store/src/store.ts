@@ -186,7 +186,10 @@ export class EngineStore extends StoreReader implements Store {
     const { clock, randomUint32 } = this.#writes
     const settings = this.#cacheSettings
     const options = { clock, randomUint32, config: cacheConfig(settings) }
-    this.cache = this.role === 'leader' ? newCache(options, this.cache?.totals, settings.keyspaces) : undefined
+    this.cache =
+      this.role === 'leader'
+        ? newCache(options, this.cache?.totals, settings.keyspaces, settings.composites)
+        : undefined
     this.#writes.useCache(this.cache)
   }
 

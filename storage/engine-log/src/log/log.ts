@@ -223,9 +223,15 @@ export class Log {
     this.#isRoomFound = false
     const { diskFreeBytes, segmentBytes } = this.budget()
     if (!deletesOnly) this.#assertRoom(bytes, diskFreeBytes)
-    if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes) this.#startSegment(bytes, deletesOnly)
+    if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes)
+      this.#startSegment(bytes, deletesOnly)
     this.#zeroAhead(this.active, this.active.end + bytes, deletesOnly)
     this.#isRoomFound = true
+  }
+
+  /** What deletes and compaction can still get by giving up the reserve file. */
+  get reservedBytes(): number {
+    return this.#reserveHeld ? this.#options.config.reserveBytes : 0
   }
 
   budget(): DiskBudget {
@@ -236,6 +242,8 @@ export class Log {
       // Unknown: the allocation itself will report a full disk.
       if (!(error instanceof OrbitError)) throw error
     }
+    // Puts resume only once the reserve is held again.
+    if (!this.#reserveHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
     return diskBudget(availableBytes, this.inOrder(), this.#options.config)
   }
 
@@ -353,10 +361,12 @@ export class Log {
       // Not released: a range that was begun may hold a view of what is kept. It goes with the last view.
       segment.mapping = undefined
       segment.moveTo(image)
+      segment.unverifiedEnd = address.bytes
       this.#publishImage(segment)
     }
     this.images.forget(segment)
     segment.end = address.bytes
+    segment.unverifiedEnd = Math.min(segment.unverifiedEnd, address.bytes)
     this.#active = segment
     if (this.#poison !== undefined) return
     segment.writtenEnd = Math.min(segment.writtenEnd, address.bytes)

@@ -2,6 +2,7 @@
 
 import { engineErrors } from '@orbitkv/engine'
 import type { BatchDirectory } from './batch-directory.ts'
+import { verifyBatch } from './check-record.ts'
 import { batchHeaderBytes, batchMagic, segmentHeaderBytes } from './format.ts'
 import type { Log } from './log.ts'
 import { type BatchHead, findBatch, loadBatchHead, newBatchHead } from './scan.ts'
@@ -43,6 +44,7 @@ export function* walkBatches(
  * checkpoint covers it: throws `engine.corrupt` where there is no batch any more, so that no walk goes astray.
  */
 export function loadKnownHead(segment: Segment, offset: number, into: BatchHead): void {
+  verifyBatch(segment, offset)
   loadBatchHead(segment.words, offset, into)
   const { batchBytes } = into
   const isBatch = segment.words[offset >>> 2] === batchMagic && batchBytes >= batchHeaderBytes

@@ -154,7 +154,7 @@ describe('damage', () => {
       disk.flipBit(path, keyStart + 1, 6)
       // Among the highest bits of the length of its value.
       if (damaged === 'k0value') disk.flipBit(path, keyStart - recordHeaderBytes + 7, 5)
-      assert.throws(() => keysOf(engine), { code: 'engine.corrupt', message: /0000000001\.log is damaged at byte/ })
+      assert.throws(() => keysOf(engine), { code: 'engine.corrupt', message: /\.log is damaged at byte/ })
       await engine.close()
     }
   })

@@ -84,7 +84,6 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   index.prefetch.beforeRecords = undefined
   index.newKeys?.enter()
   index.newKeys = undefined
-  index.parts.point.takeRestored()
   faults.push(...recovered.faults)
   const { committedPosition = 0 } = options
   if (faults.length === 0 && engine.appendedPosition < committedPosition) {

@@ -108,6 +108,7 @@ function recoverSegments(
     if (segment !== undefined && number === tail?.segment) {
       at = segment.end = tail.bytes
       Object.assign(segment.lastBatch, tail.lastBatch)
+      adoptOnce(log, segment)
     }
     for (;;) {
       if (position >= positionMax) {

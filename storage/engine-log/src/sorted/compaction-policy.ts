@@ -170,5 +170,7 @@ export function pickInputs(
   if (inputs.length === 0 && lacksRoom) throw engineErrors.full({ path: log.directory })
   if (garbageBytes >= bytes * gainShareMin) return inputs
   // The oldest of the log is cold, with the garbage behind it: it is moved once, to get there.
-  return reclaimableBytes(log, relocation, behind) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin) ? inputs : []
+  return reclaimableBytes(log, relocation, behind) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin)
+    ? inputs
+    : []
 }

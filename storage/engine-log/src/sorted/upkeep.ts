@@ -3,7 +3,7 @@
  * another's feet; `stop` ends what runs, as if it had never begun.
  */
 
-import { OrbitError } from '@orbitkv/base'
+import { hasCode, OrbitError } from '@orbitkv/base'
 import { engineErrors, type Fault, type Space, type VerifyReport } from '@orbitkv/engine'
 import { type Clock, type Disk, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
@@ -73,7 +73,6 @@ export class Upkeep {
     this.#options = options
     this.held = new HeldFiles(options)
     const { log, index, clock, config, behind } = options
-    log.deadBytesOf = (segment) => index.relocation.deadBytes(segment)
     log.onStart = ({ number, capacity }) => index.parts.ledTo.begin(number, capacity)
     const publishedPosition = (): number => behind().position
     // Not through `#alone`: that would have it give way to itself.
@@ -114,9 +113,9 @@ export class Upkeep {
   }
 
   space(): Space {
-    const { log } = this.#options
+    const { log, index } = this.#options
     let deadBytes = 0
-    for (const { number } of log.inOrder()) deadBytes += log.deadBytesOf(number)
+    for (const { number } of log.inOrder()) deadBytes += index.relocation.deadBytes(number)
     return { freeBytes: log.budget().freeBytes, deadBytes }
   }
 
@@ -150,9 +149,12 @@ export class Upkeep {
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
     const compactAlone = async (): Promise<number> => {
-      const { path, disk, clock, log, retain, behind } = this.#options
+      const { path, disk, clock, log, index, retain, behind } = this.#options
       if (scope === 'all') await this.#sealActive()
-      else if (!this.#isStopping && log.deadBytesOf(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)) {
+      else if (
+        !this.#isStopping &&
+        index.relocation.deadBytes(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)
+      ) {
         // On a disk that others have filled, the garbage may all be in the active segment.
         await this.#sealActive()
       }
@@ -213,11 +215,25 @@ export class Upkeep {
   }
 
   #pick(scope: 'garbage' | 'all'): Segment[] {
+    try {
+      return this.#pickWith(scope, 0)
+    } catch (error) {
+      if (!hasCode(error, 'engine.full')) throw error
+      return this.#pickWith(scope, this.#options.log.reservedBytes)
+    }
+  }
+
+  #pickWith(scope: 'garbage' | 'all', reservedBytes: number): Segment[] {
     const { path, disk, config, log, index, behind } = this.#options
     // What is written stands beside the inputs until they go: on the disk, and among the open files.
     const outputs = Math.max(1, disk.openFilesLeft() - otherFiles)
-    const freeBytes = Math.min(disk.freeBytes(path), outputs * config.segmentBytes)
-    const room = { freeBytes, packs: config.compression === 'zstd', segmentBytes: config.segmentBytes, isShort: this.#isShortOfSpace }
+    const freeBytes = Math.min(disk.freeBytes(path) + reservedBytes, outputs * config.segmentBytes)
+    const room = {
+      freeBytes,
+      packs: config.compression === 'zstd',
+      segmentBytes: config.segmentBytes,
+      isShort: this.#isShortOfSpace,
+    }
     return pickInputs(log, index.relocation, behind(), scope, room)
   }
 

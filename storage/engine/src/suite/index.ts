@@ -1,6 +1,8 @@
 /** The suite that every engine passes: see engine-suite.ts and model.ts. */
 
-export { type EngineHarness, engineSuite } from './engine-suite.ts'
+export { engineSuite } from './engine-suite.ts'
+export type { EngineHarness } from './harness.ts'
 export { compareEngines, type ModelOptions, runModel } from './model.ts'
+export { type ReplicaEngine, type ReplicaHarness, replicaSuite, ship, snapshotOf } from './replica-suite.ts'
 export { Twin, type TwinRecord } from './twin.ts'
 export { repeating } from './values.ts'
