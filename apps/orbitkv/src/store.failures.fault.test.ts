@@ -294,7 +294,8 @@ describe('a full disk', () => {
       await batch.commit()
       takeSpace(setup, 200 * KiB)
       const keys = await fill(store)
-      // Deletes until the reserve is gone too.
+      // Deletes until the reserve is gone too. The snapshot keeps them from being reclaimed.
+      store.snapshot()
       let code: unknown
       for (let i = 0; code === undefined && i < 10_000; i++) {
         const ghost = store.batch()

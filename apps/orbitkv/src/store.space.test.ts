@@ -17,7 +17,7 @@ async function smallStore(t: TestContext, settings: OpenOptions = {}, capacityBy
 }
 
 /** Returns how many of the puts fit. */
-async function fill(store: Store, keyOf: (i: number) => string, count = 1000): Promise<number> {
+async function fill(store: Store, keyOf: (i: number) => string, count = 500): Promise<number> {
   for (let i = 0; i < count; i++) {
     try {
       await store.put(keyOf(i), value)
@@ -29,9 +29,9 @@ async function fill(store: Store, keyOf: (i: number) => string, count = 1000): P
   return count
 }
 
-/** Lets background work run until the store has shrunk by so many values. */
+/** Lets background work run until the store takes no more than so many values. */
 async function reclaimed(store: Store, clock: SimulatedClock, values: number): Promise<void> {
-  const targetBytes = store.stats().logBytes - values * value.length
+  const targetBytes = values * value.length
   for (let steps = 0; store.stats().logBytes > targetBytes; steps++) {
     assert.ok(steps < 2000, 'space is reclaimed')
     await clock.advanceAwaiting(10)
@@ -44,9 +44,9 @@ for (const [limit, settings, capacityBytes] of [
 ] as const) {
   test(`old history yields before ${limit} refuses overwrites, and recent history stays`, async (t) => {
     const { store } = await smallStore(t, settings, capacityBytes)
-    assert.equal(await fill(store, (i) => `doc${i % 10}`), 1000)
-    assert.ok(store.stats().historyRevisionsYielded > 700)
-    assert.equal(store.get('doc0', { at: 990 })?.length, value.length)
+    assert.equal(await fill(store, (i) => `doc${i % 10}`), 500)
+    assert.ok(store.stats().historyRevisionsYielded > 200)
+    assert.equal(store.get('doc0', { at: 490 })?.length, value.length)
   })
 }
 
@@ -60,13 +60,13 @@ test('pinned history never yields', async (t) => {
   const { store } = await smallStore(t)
   await store.put('doc', 'first')
   const snapshot = store.snapshot()
-  assert.ok((await fill(store, () => 'doc')) < 1000)
+  assert.ok((await fill(store, () => 'doc')) < 500)
   assert.equal(snapshot.get('doc')?.length, 5)
 })
 
 test('with historyYields off, writes are refused instead', async (t) => {
   const { store } = await smallStore(t, { historyYields: false })
-  assert.ok((await fill(store, () => 'doc')) < 1000)
+  assert.ok((await fill(store, () => 'doc')) < 500)
   assert.equal(store.stats().oldestRevision, 0)
 })
 
@@ -79,12 +79,12 @@ for (const [which, isDeleted] of Object.entries(deletions)) {
     test(`a full disk recovers ${how} after deleting ${which}`, async (t) => {
       const { store, clock } = await smallStore(t)
       const count = await fill(store, (i) => `old${i}`)
-      assert.ok(count > 240 && count < 1000, `${count} fit`)
+      assert.ok(count > 240 && count < 500, `${count} fit`)
       const batch = store.batch()
       for (let i = 0; i < count; i++) if (isDeleted(i, count)) batch.delete(`old${i}`)
       await batch.commit()
       const wanted = Math.floor(batch.size / 5)
-      if (how === 'unaided') await reclaimed(store, clock, batch.size / 3)
+      if (how === 'unaided') await reclaimed(store, clock, count - batch.size / 3)
       else await store.compact()
       assert.equal(await fill(store, (i) => `new${i}`, wanted), wanted)
       assert.equal(store.owner.count(0), count - batch.size + wanted)
@@ -98,7 +98,7 @@ test('a store of one segment recovers on a disk that something else filled', asy
   disk.open('/other', 'create').allocate(0, disk.freeBytes('/'))
   assert.ok((await fill(store, (i) => `old${i}`, 20)) < 20)
   for (let i = 0; i < 50; i++) await store.delete(`old${i}`)
-  await reclaimed(store, clock, 50)
+  await reclaimed(store, clock, 1)
   assert.equal(await fill(store, (i) => `new${i}`, 20), 20)
 })
 

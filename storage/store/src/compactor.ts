@@ -145,11 +145,10 @@ export class Compactor {
       return await this.#compactNow('all')
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
-      let totalBytes = 0
-      for (let bytes = await this.compactOnce(); bytes > 0; bytes = await this.compactOnce()) totalBytes += bytes
-      if (totalBytes === 0) throw error
-      return totalBytes
     }
+    let totalBytes = 0
+    for (let bytes = await this.#compactNow('garbage'); bytes > 0; bytes = await this.compactOnce()) totalBytes += bytes
+    return totalBytes
   }
 
   /** One pass over garbage at full speed. Resolves to the bytes freed, 0 if there is no space to work in. */

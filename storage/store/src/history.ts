@@ -194,10 +194,10 @@ export class History {
     return this.#heldFrom(this.#engine.publishedRevision) > this.#engine.oldestRevision
   }
 
-  /** Drops the older half of the history, as far as pins allow. Resolves to the number of revisions dropped. */
-  async dropOlderHalf(): Promise<number> {
+  /** Drops the oldest share (0 to 1) of the history, as far as pins allow. Resolves to the number of revisions dropped. */
+  async dropOldest(share: number): Promise<number> {
     const { oldestRevision, publishedRevision } = this.#engine
-    const target = this.#heldFrom(Math.ceil((oldestRevision + publishedRevision) / 2))
+    const target = this.#heldFrom(oldestRevision + Math.ceil((publishedRevision - oldestRevision) * share))
     while (!this.#stopped && !this.#engine.retain(target)) await this.#clock.turn()
     return target - oldestRevision
   }

@@ -9,7 +9,7 @@
 
 import { isError, MiB } from '@orbitkv/base'
 import type { Engine, Space } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, Sleeper, type Timer } from '@orbitkv/runtime'
 import { paceOf } from './compaction-pace.ts'
 import type { Compactor } from './compactor.ts'
 import type { StoreConfig } from './config.ts'
@@ -23,6 +23,9 @@ const checkBytesMax = 16 * MiB
 const deadShareMin = 0.05
 /** Writers wait once overwritten data is this many times the free space. */
 const stallFactor = 3
+const stallMsMax = 250
+/** From this many times on all unpinned history goes at once: there is no space to copy what it retains. */
+const fullFactor = 8
 /** How long to leave it after a pass that freed nothing, unless more history can go. */
 const retryMs = 30_000
 /** Catching up starts no further pass after this long. */
@@ -41,6 +44,7 @@ export class SpaceGuard {
   revisionsYielded = 0
   failure: Error | undefined
   readonly #options: SpaceGuardOptions
+  readonly #writers: Sleeper
   #running: Promise<void> | undefined
   /** Whose acknowledgements wait for what is running. */
   #stalls: 'nobody' | 'embedded' | 'everybody' = 'nobody'
@@ -53,6 +57,7 @@ export class SpaceGuard {
   constructor(options: SpaceGuardOptions) {
     const { engine, config } = options
     this.#options = options
+    this.#writers = new Sleeper(options.clock)
     this.#isOn = config.compaction && engine.capabilities.compaction && engine.space !== undefined
     if (this.#isOn) this.#schedule()
   }
@@ -70,7 +75,8 @@ export class SpaceGuard {
 
   /** What a writer must await before it is acknowledged, if anything. */
   stall(isServer: boolean): Promise<void> | undefined {
-    return this.#stalls === 'everybody' || (this.#stalls === 'embedded' && !isServer) ? this.#running : undefined
+    if (this.#stalls === 'everybody') return this.#writers.sleep(stallMsMax)
+    return this.#stalls === 'embedded' && !isServer ? this.#running : undefined
   }
 
   stop(): void {
@@ -109,6 +115,7 @@ export class SpaceGuard {
       .finally(() => {
         this.#running = undefined
         this.#stalls = 'nobody'
+        this.#writers.wake()
       })
   }
 
@@ -116,8 +123,9 @@ export class SpaceGuard {
     const { engine, clock, history, compactor } = this.#options
     let hasFreed = true
     for (let space = this.#space(); this.#isOn && this.#isShort(space); space = this.#space()) {
-      if (this.#canYield && (!hasFreed || engine.reclaimableBytes < space.deadBytes / 4)) {
-        this.revisionsYielded += await history.dropOlderHalf()
+      const isFull = space.deadBytes > fullFactor * space.freeBytes
+      if (this.#canYield && (isFull || !hasFreed || engine.reclaimableBytes < space.deadBytes / 4)) {
+        this.revisionsYielded += await history.dropOldest(isFull ? 1 : 1 / 2)
       } else if (!hasFreed) {
         this.#retryAtMs = clock.monotonic() + retryMs
         return

@@ -189,7 +189,9 @@ export class Upkeep {
       this.#restFromCheckpoints()
       this.#checkpointIfDue()
       for (const file of files) await this.held.discard(file)
-      return freedBytes
+      // The log is compacted oldest first, so a pass may have moved only live data on its way to the garbage.
+      const isOnItsWay = freedBytes === 0 && files.length > 0 && inputs.some(({ kind }) => kind === 'log')
+      return scope === 'garbage' && isOnItsWay && this.#isShortOfSpace ? compactAlone() : freedBytes
     }
     return this.#alone(compactAlone, () => {
       if (this.#isWorthwhile(scope)) this.#checkpoints.giveWay()
