@@ -83,3 +83,17 @@ test('a store with more segments than open files are left is told of once', () =
     'warn: few file descriptors are left: writes will be refused when none is left: each segment of the store is an open file (ulimit -n)',
   ])
 })
+
+test('dropped history and a clock that was set back are logged once', () => {
+  const clock = new SimulatedClock()
+  const reasons: unknown[] = []
+  const stats = { details: {}, historyRevisionsYielded: 40, oldestRevision: 41, clockSkewMs: 60_000 }
+  const store = { stats: () => stats as never }
+  new StoreWarnings({
+    store,
+    clock,
+    logger: { tell: (_level, _message, fields) => reasons.push(fields?.reason) },
+  }).start()
+  clock.advance(120_000)
+  assert.deepEqual(reasons, ['dropped history before revision 41', 'the clock was set back'])
+})

@@ -1,12 +1,13 @@
 /** What the log says of a store that does not do everything: as it begins, and once of each problem that it meets later. */
 
-import { minute } from '@orbitkv/base'
+import { second } from '@orbitkv/base'
 import { type Clock, openFilesLeft, type Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import type { Logger } from './log.ts'
 
 /** The store goes on without what these are about, so nobody else would hear of them. */
-const checkMs = 1 * minute
+const checkMs = 10 * second
+const clockSkewMsMax = 10 * second
 
 interface Warned {
   readonly store: Pick<Store, 'stats'>
@@ -20,6 +21,7 @@ export class StoreWarnings {
   readonly #warned: Warned
   /** The problem of each kind that was told last; empty while there is none. */
   readonly #told = new Map<string, string>()
+  #revisionsYielded = 0
   #timer: Timer | undefined
 
   constructor(warned: Warned) {
@@ -49,7 +51,11 @@ export class StoreWarnings {
 
   #check(): void {
     const { store, clock, openFilesLeft: left = openFilesLeft } = this.#warned
-    const { compactionFailure, details, segments } = store.stats()
+    const { compactionFailure, details, segments, historyRevisionsYielded, oldestRevision, clockSkewMs } = store.stats()
+    const hasYielded = historyRevisionsYielded > this.#revisionsYielded
+    this.#revisionsYielded = historyRevisionsYielded
+    this.#tell('disk space is low', hasYielded ? `dropped history before revision ${oldestRevision}` : '')
+    this.#tell('store time is ahead of the system clock', clockSkewMs > clockSkewMsMax ? 'the clock was set back' : '')
     this.#tell('cannot write a checkpoint: opening will take longer', details.checkpointProblem)
     this.#tell('compaction is stalled', compactionFailure)
     // A store that has as many as are left can only double once more.
