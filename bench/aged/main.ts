@@ -1,6 +1,6 @@
 /**
  * Whether a store stays fast and small under long-running work, beside lmdb-js and Valkey. `--keys` sets the number of
- * operations. The part `get` compares with lmdb-js, or with the OrbitKV entry module that ORBIT_BASELINE names.
+ * operations. The part `get` compares with lmdb-js, or with the OrbitKV entry module that BENCH_BASELINE names.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -37,7 +37,7 @@ const parts: Record<string, Part> = {
     return { comparisons: [compare(rounds, 'entryNs', { part: 'scan', name, other: 'lmdb-js', bar: 3 })] }
   },
   async get(options, size) {
-    const baseline = process.env.ORBIT_BASELINE
+    const baseline = process.env.BENCH_BASELINE
     const rounds = await inTurns(options, (isOurs) =>
       runChild<{ writtenNs: number; reopenedNs: number }>(isOurs ? 'orbitkv' : (baseline ?? 'lmdb'), 'get', size),
     )
