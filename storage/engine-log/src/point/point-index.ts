@@ -312,9 +312,6 @@ export class PointIndex {
     this.#size++
   }
 
-  /** The log is whole: what needed it can be taken in. */
-  takeRestored(): void {}
-
   /** Throws where an invariant does not hold; visits every slot. */
   validate(): void {
     let used = 0

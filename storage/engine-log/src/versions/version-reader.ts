@@ -119,6 +119,7 @@ export class VersionReader {
     const isOwnKey = records.isIntact(segment, offset8) || records.isInOrder(space.index, leaf, slot)
     const { bytes, keyStart, valueStart } = records.keyAt(segment, offset8)
     if (!isOwnKey || !point.find(space.id, bytes, keyStart, valueStart) || point.segment >= deadBit) {
+      this.#verifyMiss(space.id, bytes, keyStart, valueStart)
       refuseLost(this.#log.segment(segment), offset8)
     }
     this.newestSegment = point.segment
