@@ -16,7 +16,7 @@ const settings = {
   backend: choice({
     default: 'mmap',
     choices: backends,
-    why: 'mmap: the log engine, durable; memory: the same engine on a disk in memory, gone with the process',
+    why: 'storage engine: mmap is durable, memory is lost on exit',
   }),
   ...storeConfig.settings,
   ...logConfig.settings,

@@ -125,7 +125,7 @@ describe('a unique index', () => {
     const users = await filled(store)
     await assert.rejects(users.put('e', { email: 'a@x', age: 0 }), {
       code: 'store.not_unique',
-      message: '"e" in users has the same in the unique index byEmail as "a"',
+      message: '"e" in users conflicts with "a" in the unique index byEmail',
     })
     await assert.rejects(users.batch().put('e', { email: 'e@x', age: 1 }).put('f', { email: 'e@x', age: 1 }).commit(), {
       code: 'store.not_unique',
@@ -266,7 +266,7 @@ describe('building an index', () => {
       },
     }
     const users = store.keyspace('users', { ...codecs, indexes: { byAge: strict } })
-    await assert.rejects(users.index('byAge').ready(), /cannot take in "a": no age/)
+    await assert.rejects(users.index('byAge').ready(), /cannot add "a" to index byAge of users: no age/)
     await assert.rejects(users.put('b', { age: null as never }), { code: 'store.index_failed' })
     await assert.rejects(users.put('b', { age: Number.NaN }), { code: 'store.index_failed' })
     await users.put('a', { age: 1 })

@@ -250,7 +250,7 @@ describe('a schema', () => {
     const wrong = { name: 'Ada', age: -1 }
     await assert.rejects(people.put('b', wrong), (error: { code?: string; message: string }) => {
       assert.equal(error.code, 'store.invalid_value')
-      assert.match(error.message, /"b" in people is refused: age: Invalid value/)
+      assert.match(error.message, /"b" in people: age: Invalid value/)
       return true
     })
     assert.throws(() => people.batch().put('b', wrong), { code: 'store.invalid_value' })
@@ -274,14 +274,14 @@ describe('a schema', () => {
 describe('a keyspace refuses by name', () => {
   storeTest('what its codecs do not take, and what they cannot read', async ({ store }) => {
     const people = store.keyspace('people', users)
-    await assert.rejects(people.put('a', undefined as never), /the value for "a" in people is refused: the codec json/)
+    await assert.rejects(people.put('a', undefined as never), /invalid value for "a" in people: the codec json/)
     await assert.rejects(people.put('\ud800', ada), { code: 'codecs.cannot_encode' })
     assert.throws(() => people.get(1 as never), { code: 'codecs.cannot_encode' })
     assert.throws(() => [...store.keyspace('counters', { key: u64, value: u64 }).range({ prefix: 1 })], {
       code: 'store.bad_range',
     })
     await store.keyspace('people', { key: utf8, value: utf8 }).put('a', '{')
-    assert.throws(() => people.get('a'), /what is stored at "a" in people cannot be read: the codec json/)
+    assert.throws(() => people.get('a'), /cannot decode the record at "a" in people: the codec json/)
     assert.throws(() => [...people.range()], { code: 'store.bad_record' })
     await assert.rejects(people.put('x'.repeat(9 * KiB), ada), { code: 'engine.key_too_large' })
   })

@@ -1,6 +1,7 @@
 /** A store as leader and follower. The tests play the replication protocol: they ship, commit and truncate. */
 
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
@@ -261,4 +262,22 @@ test('the owner reads history, and writes housekeeping without a revision', asyn
     Array.from(owner.changes(1), ({ revision }) => revision),
     [2, 3],
   )
+})
+
+test('the golden snapshot, batches and commit mark of format 1 are read', async (t) => {
+  const golden = (name: string): Uint8Array =>
+    readFileSync(new URL(`../../../fixtures/replica-v1/${name}`, import.meta.url))
+  const { disk, openAt } = machine(t)
+  await installSnapshot(disk, '/a', [golden('snapshot')])
+  const installed = await openAt('/a')
+  installed.log.append(golden('batches'))
+  await installed.close()
+  disk.open('/a/log-00/committed', 'write').write(golden('committed'), 0, 16, 0)
+  const store = await openAt('/a')
+  assert.deepEqual([keysOf(store), store.log.committed, store.log.head], [['a', 'b', 'c'], 5, 7])
+  assert.deepEqual(
+    store.log.epochs().map(({ epoch, start }) => `${epoch}@${start}`),
+    ['1@1', '4@3', '6@6'],
+  )
+  assert.equal(await store.contentHash(3), '357591d25c7eb5d9abb3a815fcbb003c6c3fd40e0ca2423ed49238491a8f098a')
 })

@@ -256,7 +256,7 @@ export class EngineStore extends StoreReader implements Store {
   get leases(): Leases {
     // How much of a lease is left nobody knows but who writes the store.
     if (this.engine.capabilities.follows === true) {
-      throw engineErrors.read_only({ path: this.path, reason: 'leases are held by who writes it' })
+      throw engineErrors.read_only({ path: this.path, reason: 'only the writer can use leases' })
     }
     return this.#writes.leases
   }

@@ -1,5 +1,5 @@
 /**
- * What the store offers: the public interface of an embedded OrbitKV, and the owner's door beneath the servers.
+ * What the store offers: the public interface of an embedded OrbitKV, and the owner interface beneath the servers.
  * store.ts implements both.
  */
 
@@ -251,12 +251,12 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   readonly isCacheFull: boolean
   /** Whether a server keeps, or once kept, collections here: keys with a tag, under which more lies than their value. */
   readonly mayHoldCollections: boolean
-  /** The owner's door, for servers: see `Owner`. */
+  /** The owner interface, for servers: see `Owner`. */
   readonly owner: ShardOwner
 }
 
 /**
- * The owner's door: what a server does its commands with. It reads the latest state, published or not, expired keys
+ * The owner interface: what a server does its commands with. It reads the latest state, published or not, expired keys
  * left out, and withholds every reply until `settle` says that all it saw is published. Everything here is synchronous,
  * so a command that reads and then writes is atomic.
  */

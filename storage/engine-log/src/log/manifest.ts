@@ -86,7 +86,7 @@ export function readManifest(disk: Disk, path: string): Manifest {
   }
   const manifest = parse(decodeText(bytes.subarray(0, length)))
   if (manifest === undefined) {
-    throw engineErrors.corrupt({ file: path, offset: 0, problem: 'it is no manifest of a store' })
+    throw engineErrors.corrupt({ file: path, offset: 0, problem: 'invalid store manifest' })
   }
   if (manifest.format > formatVersion) {
     throw engineErrors.newer_format({ path, found: manifest.format, known: formatVersion })

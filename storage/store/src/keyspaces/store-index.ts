@@ -60,7 +60,7 @@ export class StoreIndex {
     const entry = new Uint8Array(stem.length + 1 + key.length)
     const { keyBytesMax } = defaultLimits
     if (entry.length > keyBytesMax) {
-      throw this.#failed(key, `what it is found by and the key have ${entry.length} bytes, the most is ${keyBytesMax}`)
+      throw this.#failed(key, `the indexed value and the key have ${entry.length} bytes; the limit is ${keyBytesMax}`)
     }
     entry.set(stem)
     entry.set(key, stem.length + 1)
