@@ -149,7 +149,7 @@ test('under a commit policy, replies that append nothing wait for it too', async
     store.leases.keepAlive(lease),
     store.transact((tx) => tx.get('a')),
     store.transact(async (tx) => tx.get('a')),
-    assert.rejects(store.put('a', 'b', { ifRevision: 9 }), { code: 'store.conflict' }),
+    store.put('a', 'b', { ifRevision: 9 }).catch((error) => error.code),
   ]
   assert.equal(await stateOf(Promise.race(replies)), 'pending')
   assert.deepEqual(
@@ -157,7 +157,7 @@ test('under a commit policy, replies that append nothing wait for it too', async
     ['all', 'quorum'],
   )
   quorum.answer(store)
-  await Promise.all(replies)
+  assert.equal((await Promise.all(replies)).at(-1), 'store.conflict')
 })
 
 test('stepping down fails a pending write once, and a later epoch can still commit it', async (t) => {
