@@ -8,12 +8,10 @@
 import { statSync } from 'node:fs'
 import { second } from '@orbitkv/base'
 import type { TlsDoor } from '@orbitkv/redis'
-import { type ClientCertificates, type Clock, createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
-import type { Configuration } from '../config/load.ts'
+import { type ClientCertificates, createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 import { readPem } from '../targets/credentials.ts'
 import type { WorkerContext } from './component.ts'
-import type { Logger } from './log.ts'
 
 /** How often the files are looked at. */
 const lookMs = 2 * second
@@ -26,25 +24,12 @@ const certificatesByWord: Readonly<Record<string, ClientCertificates>> = {
 
 type Settings = Readonly<Record<'tls-cert-file' | 'tls-key-file' | 'tls-ca-cert-file' | 'tls-auth-clients', string>>
 
-export interface TlsPort {
-  readonly door: TlsDoor
-  /** Looks at the files no more. */
-  stop(): void
-}
-
-/** Undefined where none is configured. Errors: `cli.tls_file`, `network.tls_unusable`. */
-export function openTlsPort(config: Configuration, clock: Clock, logger: Logger): TlsPort | undefined {
-  return config.number('redis.tls_port') === 0 ? undefined : loadCertificates(config, clock, logger)
-}
-
-/** The worker's TLS network, which Redis and HTTP share so that new certificates reach both. Use through `worker.shared`. */
+/**
+ * The worker's TLS network, which Redis and HTTP share so that new certificates reach both. Use through `worker.shared`.
+ * Errors: `cli.tls_file`, `network.tls_unusable`.
+ */
 export function sharedTls(worker: WorkerContext): TlsDoor {
-  const { door, stop } = loadCertificates(worker.config, worker.clock, worker.logger)
-  worker.onStop(stop)
-  return door
-}
-
-function loadCertificates(config: Configuration, clock: Clock, logger: Logger): TlsPort {
+  const { config, clock, logger } = worker
   const port = config.number('redis.tls_port')
   let settings: Settings = {
     'tls-cert-file': config.text('redis.tls_cert_file'),
@@ -81,10 +66,8 @@ function loadCertificates(config: Configuration, clock: Clock, logger: Logger): 
     timer = clock.after(lookMs, look)
   }
   let timer: Timer = clock.after(lookMs, look)
-  return {
-    door: { network, port, isOnly: config.get('redis.tls_only') === true, settings: () => settings, prepare },
-    stop: () => timer.cancel(),
-  }
+  worker.onStop(() => timer.cancel())
+  return { network, port, isOnly: config.get('redis.tls_only') === true, settings: () => settings, prepare }
 }
 
 function optionsOf(settings: Settings): TlsOptions {
