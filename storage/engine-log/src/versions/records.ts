@@ -34,6 +34,8 @@ export class Records implements KeySource, PointKeys {
   verifiesKeys = false
   /** Set by a comparison that may have failed because the stored key is damaged. */
   mismatched = false
+  /** `equalsAt` loads the verified bit early, so that its cache miss overlaps with the record's. */
+  touched = false
 
   constructor(log: Log, aliases: Aliases) {
     this.#segments = log.segments
@@ -131,6 +133,7 @@ export class Records implements KeySource, PointKeys {
       offset8 = this.#aliases.olderOffset8(entryOffset8)
     }
     this.#beforeKey(segment, offset8)
+    this.touched = this.#segments[segment]?.isVerified(offset8) === true
     const words = this.#wordsOf[segment] as Uint32Array
     const lengths = words[(offset8 << 1) + 2] as number
     if ((lengths & 0xffff) !== end - start || words[(offset8 << 1) + 3] !== keyspace) return this.#mismatch()
