@@ -9,7 +9,7 @@ function perSecond(why: string) {
     default: 0,
     min: 0,
     max: perSecondMax,
-    why: `${why}; more is refused, with when to try again; 0: no limit`,
+    why: `${why}; 0: no limit`,
   })
 }
 
@@ -18,30 +18,30 @@ export const accessConfig = config({
     default: 10,
     min: 0,
     max: 1_000_000,
-    why: 'wrong passwords in a row from an address (ten times as many for a user) before it has to wait; 0: never',
+    why: 'consecutive failed logins before an address must wait (ten times as many for a user); 0: off',
   }),
   loginDelayMs: duration({
     default: 1000,
     min: 1,
     max: hour,
-    why: 'the first such wait; each further failure doubles it',
+    why: 'first wait after failed logins; doubles with each failure',
   }),
   loginLockoutMs: duration({
     default: 900_000,
     min: 1,
     max: 24 * hour,
-    why: 'the longest such wait; after as long without a failure all is forgotten',
+    why: 'longest wait, and the time after which failures are forgotten',
   }),
   deniedEntriesMax: count({
     default: 128,
     min: 0,
     max: 100_000,
-    why: 'entries of ACL LOG, which tells what was denied to whom',
+    why: 'entries kept in ACL LOG',
   }),
-  userCommandsPerSecondMax: perSecond('commands that all connections of one user may run in a second'),
-  userBytesPerSecondMax: perSecond('bytes of requests and replies of one user in a second'),
-  addressCommandsPerSecondMax: perSecond('commands that all connections from one address may run in a second'),
-  addressBytesPerSecondMax: perSecond('bytes of requests and replies of one address in a second'),
+  userCommandsPerSecondMax: perSecond('commands per second for one user'),
+  userBytesPerSecondMax: perSecond('request and reply bytes per second for one user'),
+  addressCommandsPerSecondMax: perSecond('commands per second from one address'),
+  addressBytesPerSecondMax: perSecond('request and reply bytes per second for one address'),
 })
 
 export type AccessLimits = Values<typeof accessConfig.settings>

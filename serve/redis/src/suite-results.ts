@@ -13,16 +13,15 @@ export const suiteResults: SuiteResults = {
     passed: 73,
     failures: [
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: ['GETDEL propagate as DEL command to replica', 'GETEX without argument does not propagate to replica'],
       },
       {
-        reason:
-          '`OBJECT ENCODING` tells what a value is like: a number that was changed in place is `int`, in Redis `raw`.',
+        reason: 'A number modified in place has the encoding `int`, not `raw`.',
         tests: ['SETRANGE against integer-encoded key'],
       },
       {
-        reason: 'Only for a server with the allocator jemalloc. Not run.',
+        reason: 'Needs jemalloc. Not run.',
         tests: ['trim on SET with big value'],
       },
     ],
@@ -32,8 +31,7 @@ export const suiteResults: SuiteResults = {
     passed: 23,
     failures: [
       {
-        reason:
-          'Compares the address of a value in memory before and after (`DEBUG OBJECT`): values are records of a log, and each write makes one.',
+        reason: 'Compares memory addresses of values.',
         tests: ['INCR can modify objects in-place'],
       },
       {
@@ -47,7 +45,7 @@ export const suiteResults: SuiteResults = {
     passed: 236,
     failures: [
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: [
           'BLMPOP propagate as pop with count command to replica',
           'LMPOP propagate as pop with count command to replica',
@@ -56,7 +54,7 @@ export const suiteResults: SuiteResults = {
         ],
       },
       {
-        reason: 'Values of gigabytes: one has at most 16 MiB. Not run.',
+        reason: 'Needs values over 16 MiB. Not run.',
         tests: [
           'Test LINDEX and LINSERT on plain nodes over 4GB',
           'Test LMOVE on plain nodes over 4GB',
@@ -83,12 +81,11 @@ export const suiteResults: SuiteResults = {
     passed: 98,
     failures: [
       {
-        reason: 'Values of gigabytes: one has at most 16 MiB. Not run.',
+        reason: 'Needs values over 16 MiB. Not run.',
         tests: ['SADD, SCARD, SISMEMBER - large data'],
       },
       {
-        reason:
-          'Looks at the hash table of a set (`DEBUG HTSTATS-KEY`), of which there is none. Not run, since it would leave settings changed.',
+        reason: 'Inspects hash table internals. Not run.',
         tests: ['SRANDMEMBER with a dict containing long chain'],
       },
     ],
@@ -98,7 +95,7 @@ export const suiteResults: SuiteResults = {
     passed: 310,
     failures: [
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: [
           'BZMPOP propagate as pop with count command to replica',
           'ZMPOP propagate as pop with count command to replica',
@@ -111,7 +108,7 @@ export const suiteResults: SuiteResults = {
     passed: 71,
     failures: [
       {
-        reason: 'Fields come in the order of their bytes, not in that of their adding.',
+        reason: 'Fields are in byte order, not insertion order.',
         tests: ['Hash ziplist of various encodings', 'Hash ziplist of various encodings - sanitize dump'],
       },
     ],
@@ -126,7 +123,7 @@ export const suiteResults: SuiteResults = {
     passed: 50,
     failures: [
       {
-        reason: '`RESTORE` takes what our own `DUMP` gave: this is a payload of Redis.',
+        reason: 'Restores a Redis `DUMP` payload.',
         tests: ['Loading from legacy (Redis <= v6.2.x, rdb_ver < 10) persistence'],
       },
     ],
@@ -136,7 +133,7 @@ export const suiteResults: SuiteResults = {
     passed: 61,
     failures: [
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: [
           'All TTL in commands are propagated as absolute timestamp in replication stream',
           'GETEX propagate as to replica as PERSIST, DEL, or nothing',
@@ -145,8 +142,7 @@ export const suiteResults: SuiteResults = {
         ],
       },
       {
-        reason:
-          'Reads delete nothing: keys whose time is over count in `DBSIZE` until they are deleted by themselves, which this test has switched off.',
+        reason: 'Reads do not delete expired keys, and the test disables active expiry.',
         tests: ['Redis should lazy expire keys'],
       },
     ],
@@ -166,8 +162,7 @@ export const suiteResults: SuiteResults = {
     passed: 43,
     failures: [
       {
-        reason:
-          'A script holds up all other clients until it ends, at the latest after `script-ms`: nobody can be told `BUSY`, or end it.',
+        reason: 'A script blocks its worker for up to `script-ms`, without `BUSY` or `SCRIPT KILL`.',
         tests: [
           'EXEC and script timeout',
           'MULTI and script timeout',
@@ -176,7 +171,7 @@ export const suiteResults: SuiteResults = {
         ],
       },
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: [
           'MULTI / EXEC is not propagated (single write command)',
           'MULTI / EXEC is propagated correctly (empty transaction)',
@@ -193,8 +188,7 @@ export const suiteResults: SuiteResults = {
         ],
       },
       {
-        reason:
-          'Makes the server a replica. Not run, since it would leave its connection in a transaction, in which all tests behind it would fail.',
+        reason: 'Needs `REPLICAOF`. Not run.',
         tests: ['exec with read commands and stale replica state change'],
       },
     ],
@@ -209,11 +203,11 @@ export const suiteResults: SuiteResults = {
     passed: 144,
     failures: [
       {
-        reason: 'In `INFO commandstats` an `EVAL` whose script ends with an error is no failed call.',
+        reason: '`INFO commandstats` does not count a script error as a failed call.',
         tests: ['Consistent eval error reporting'],
       },
       {
-        reason: 'There is no replication: no replica gets a stream of commands (`SYNC`), which this test reads.',
+        reason: 'Reads the Redis replication stream (`SYNC`).',
         tests: [
           'EXPIRE: We can call scripts rewriting client->argv from Lua',
           "MGET: mget shouldn't be propagated in Lua",
@@ -221,8 +215,7 @@ export const suiteResults: SuiteResults = {
         ],
       },
       {
-        reason:
-          'A script holds up all other clients until it ends, at the latest after `script-ms`: nobody can be told `BUSY`, or end it.',
+        reason: 'A script blocks its worker for up to `script-ms`, without `BUSY` or `SCRIPT KILL`.',
         tests: [
           'Timedout read-only scripts can be killed by SCRIPT KILL',
           'Timedout read-only scripts can be killed by SCRIPT KILL even when use pcall',
@@ -236,15 +229,14 @@ export const suiteResults: SuiteResults = {
     passed: 44,
     failures: [
       {
-        reason: 'Values of gigabytes: one has at most 16 MiB. Not run.',
+        reason: 'Needs values over 16 MiB. Not run.',
         tests: [
           'BIT pos larger than UINT_MAX',
           'SETBIT values larger than UINT32_MAX and lzf_compress/lzf_decompress correctly',
         ],
       },
       {
-        reason:
-          '`rdb_changes_since_last_save` is what the disk has not synced yet: it may become 0 in the middle of the test.',
+        reason: '`rdb_changes_since_last_save` counts unsynced batches, so it can drop to 0.',
         tests: ['SETBIT/BITFIELD only increase dirty when the value changed'],
       },
     ],
@@ -259,7 +251,7 @@ export const suiteResults: SuiteResults = {
     passed: 19,
     failures: [
       {
-        reason: '`PFCOUNT` keeps no count in the value, of which this test looks at a byte.',
+        reason: '`PFCOUNT` does not cache its result in the value.',
         tests: ['PFADD / PFCOUNT cache invalidation works'],
       },
     ],
@@ -274,8 +266,7 @@ export const suiteResults: SuiteResults = {
     passed: 10,
     failures: [
       {
-        reason:
-          'Neither the time of the last access nor the number of accesses is kept (`OBJECT IDLETIME`, `OBJECT FREQ`).',
+        reason: 'Access time and frequency are not stored.',
         tests: ['RESTORE can set LFU', 'RESTORE can set LRU'],
       },
     ],
@@ -285,15 +276,15 @@ export const suiteResults: SuiteResults = {
     passed: 25,
     failures: [
       {
-        reason: 'The port is given at the start.',
+        reason: 'The port is fixed at startup.',
         tests: ['CONFIG SET rollback on apply error'],
       },
       {
-        reason: 'Functions are not offered.',
+        reason: 'Functions are not supported.',
         tests: ['MONITOR can log commands issued by functions'],
       },
       {
-        reason: '`MIGRATE` is not offered.',
+        reason: '`MIGRATE` is not supported.',
         tests: ['MONITOR supports redacting command arguments'],
       },
     ],
@@ -303,7 +294,7 @@ export const suiteResults: SuiteResults = {
     passed: 41,
     failures: [
       {
-        reason: '`MIGRATE` is not offered.',
+        reason: '`MIGRATE` is not supported.',
         tests: ['MIGRATE command is marked with movablekeys'],
       },
       {
@@ -317,7 +308,7 @@ export const suiteResults: SuiteResults = {
     passed: 21,
     failures: [
       {
-        reason: 'There is no running without a log: `CONFIG SET appendonly no` is refused.',
+        reason: 'The log cannot be turned off.',
         tests: ['EXPIRES after AOF reload (without rewrite)'],
       },
     ],

@@ -18,9 +18,9 @@ const configSubcommands: readonly CommandSpec[] = [
     arity: -3,
     flags: adminFlags,
     since: '2.0.0',
-    summary: 'Settings whose names match, with what they are here.',
+    summary: 'Returns matching settings.',
     syntax: 'parameter [parameter ...]',
-    difference: 'Of the settings of Redis those that mean something here; ours are shown by `orbit config check`.',
+    difference: 'Only the Redis settings that apply; see also `orbit config check`.',
     run: configGet,
   },
   {
@@ -44,9 +44,9 @@ const configSubcommands: readonly CommandSpec[] = [
     flags: adminFlags,
     since: '2.8.0',
     complexity: 'O(1)',
-    summary: 'Refused: the file of settings belongs to its owner.',
+    summary: 'Not supported.',
     syntax: '',
-    difference: 'Refused: what is to last is written into orbit.toml by who runs the server.',
+    difference: 'Refused: edit orbit.toml instead.',
     run: () => {
       throw new CommandError('ERR The server is running without a config file')
     },
@@ -63,7 +63,7 @@ const configSubcommands: readonly CommandSpec[] = [
     summary: 'Changes settings while the server runs.',
     syntax: 'parameter value [parameter value ...]',
     difference:
-      'Until the server stops. Settings of Redis that mean nothing here are kept and told again; those that are given at the start are refused.',
+      'Lasts until a restart. Irrelevant Redis settings are stored and ignored; startup settings are refused.',
     run: configSet,
   },
 ]

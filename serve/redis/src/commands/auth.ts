@@ -16,7 +16,7 @@ export const authCommands: readonly CommandSpec[] = [
     complexity: 'O(N) for N passwords of the user',
     summary: 'Logs the connection in.',
     syntax: '[username] password',
-    difference: 'After some wrong passwords in a row an address has to wait, and is told how long.',
+    difference: 'Repeated failures lock the address out for a time.',
     secretsFrom: 1,
     run: (call) => {
       const { arguments: found, reply, server } = call

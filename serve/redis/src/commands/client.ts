@@ -37,7 +37,7 @@ const subcommands: readonly CommandSpec[] = [
     name: 'id',
     arity: 2,
     since: '5.0.0',
-    summary: 'The number of this connection; later ones have larger numbers.',
+    summary: 'Returns the connection id.',
     syntax: '',
     run: ({ session, reply }) => reply.integer(session.id),
   },
@@ -66,7 +66,7 @@ const subcommands: readonly CommandSpec[] = [
     arity: -2,
     tips: ['nondeterministic_output'],
     since: '2.4.0',
-    summary: 'Every connection, one in a line.',
+    summary: 'Lists connections.',
     syntax: '[TYPE NORMAL | MASTER | REPLICA | PUBSUB] [ID id [id ...]]',
     run: list,
   },
@@ -101,10 +101,9 @@ const subcommands: readonly CommandSpec[] = [
     arity: -3,
     complexity: 'O(1)',
     since: '3.0.0',
-    summary: 'Lets commands of clients wait for so many milliseconds: all, or those that write.',
+    summary: 'Suspends all commands, or only writes.',
     syntax: 'timeout [WRITE | ALL]',
-    difference:
-      'CLIENT UNPAUSE is never kept waiting. Keys whose time is over go on being deleted. Every EVAL and EVALSHA counts as one that writes.',
+    difference: 'CLIENT UNPAUSE always runs. Keys continue to expire. Every EVAL and EVALSHA counts as a write.',
     run: pause,
   },
   {
@@ -152,7 +151,7 @@ const subcommands: readonly CommandSpec[] = [
     arity: -3,
     since: '5.0.0',
     complexity: 'O(1)',
-    summary: 'Ends the wait of a connection, as if its time were over or with an error.',
+    summary: 'Unblocks a client with a timeout or an error.',
     syntax: 'client-id [TIMEOUT | ERROR]',
     run: (call) => {
       const { arguments: found, reply, server } = call
@@ -170,7 +169,7 @@ const subcommands: readonly CommandSpec[] = [
     arity: 2,
     complexity: 'O(N) for N commands that wait',
     since: '6.2.0',
-    summary: 'Ends CLIENT PAUSE: what waits is run.',
+    summary: 'Resumes paused clients.',
     syntax: '',
     run: ({ reply, server }) => {
       server.later(() => server.pauses.end())

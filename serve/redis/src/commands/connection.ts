@@ -66,7 +66,7 @@ export const connectionCommands: readonly CommandSpec[] = [
     arity: -1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'no_auth', 'allow_busy'],
     since: '6.0.0',
-    summary: 'Chooses the version of the protocol, 2 or 3, and tells about the server.',
+    summary: 'Selects the protocol version and describes the server.',
     syntax: '[protover [AUTH username password] [SETNAME clientname]]',
     secretsFrom: 2,
     run: hello,
@@ -77,7 +77,7 @@ export const connectionCommands: readonly CommandSpec[] = [
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'no_auth', 'allow_busy'],
     since: '6.2.0',
-    summary: 'Makes the connection as it was at its start.',
+    summary: 'Resets the connection.',
     syntax: '',
     run: (call) => {
       const { databases, session, reply, server } = call

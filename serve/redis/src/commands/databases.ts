@@ -61,7 +61,7 @@ export const databaseCommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Exchanges the contents of two databases for all clients.',
     syntax: 'index1 index2',
-    difference: 'The embedded API goes on reading the keys that it read before, whatever number they have now.',
+    difference: 'Does not change which keys the embedded API sees.',
     run: swap,
   },
   {

@@ -47,7 +47,7 @@ export const debugStoreCommands: readonly CommandSpec[] = [
     ...debugged,
     name: 'object',
     arity: 3,
-    summary: 'How a value is kept; also of a key whose time is over and that is still in the store.',
+    summary: 'Describes how a value is stored, even an expired one.',
     syntax: 'key',
     run: describe,
   },
@@ -71,7 +71,7 @@ export const debugStoreCommands: readonly CommandSpec[] = [
     ...debugged,
     name: 'set-active-expire',
     arity: 3,
-    summary: 'Whether keys are deleted by themselves when their time is over, or stay until they are written.',
+    summary: 'Turns background expiry on or off.',
     syntax: '0 | 1',
     run: (call) => {
       storeOf(call).removesExpired = call.arguments.is(2, '1')

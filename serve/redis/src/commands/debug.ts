@@ -56,7 +56,7 @@ const subcommands: readonly CommandSpec[] = [
     ...debugged,
     name: 'sleep',
     arity: 3,
-    summary: 'Holds the whole server up for so long.',
+    summary: 'Blocks the worker.',
     syntax: 'seconds',
     run: sleep,
   },

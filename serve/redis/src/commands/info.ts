@@ -19,10 +19,10 @@ export const infoCommands: readonly CommandSpec[] = [
     tips: ['nondeterministic_output', 'request_policy:all_shards', 'response_policy:special'],
     since: '1.0.0',
     complexity: 'O(1)',
-    summary: 'What the server is and does, in sections.',
+    summary: 'Returns server information and statistics.',
     syntax: '[section [section ...]]',
     difference:
-      'Only what applies: the log stands where Redis has its append-only file, and `expires` and `avg_ttl` of a database of more than 1,000 keys are estimated from 100 of them. Of quick commands one call in 64 is timed and stands for the others.',
+      'AOF fields describe the log. Above 1,000 keys, `expires` and `avg_ttl` are estimated from 100. Fast commands are timed 1 in 64.',
     run: info,
   },
 ]

@@ -22,7 +22,7 @@ export function latencyCommands(find: (name: string) => Command | undefined): re
       name: 'doctor',
       arity: 2,
       tips: perNode,
-      summary: 'What was noted, in words.',
+      summary: 'Returns a latency report.',
       syntax: '',
       run: doctor,
     },
@@ -31,7 +31,7 @@ export function latencyCommands(find: (name: string) => Command | undefined): re
       name: 'graph',
       arity: 3,
       tips: perNode,
-      summary: 'The samples of an event as a drawing.',
+      summary: 'Plots the samples of an event.',
       syntax: 'event',
       run: graph,
     },
@@ -42,9 +42,9 @@ export function latencyCommands(find: (name: string) => Command | undefined): re
       tips: perNode,
       since: '7.0.0',
       complexity: 'O(N) for N commands',
-      summary: 'How many calls of each command took at most so many microseconds.',
+      summary: 'Returns latency histograms by command.',
       syntax: '[command [command ...]]',
-      difference: 'Of quick commands one call in 64 is timed and stands for the others.',
+      difference: 'Fast commands are timed 1 in 64.',
       run: (call) => histogram(call, find),
     },
     {
@@ -89,7 +89,7 @@ export function latencyCommands(find: (name: string) => Command | undefined): re
       name: 'reset',
       arity: -2,
       tips: ['request_policy:all_nodes', 'response_policy:all_succeeded'],
-      summary: 'Forgets some events, or all.',
+      summary: 'Clears latency events.',
       syntax: '[event [event ...]]',
       run: ({ arguments: found, reply, server }) => {
         const names = Array.from({ length: found.count - 2 }, (_, i) => found.text(i + 2))
@@ -106,10 +106,9 @@ export function latencyCommands(find: (name: string) => Command | undefined): re
       categories: [],
       since: '2.8.13',
       complexity: 'O(1)',
-      summary: 'Commands on what held the server up.',
+      summary: 'Latency monitoring.',
       syntax: 'subcommand [argument ...]',
-      difference:
-        'Events are `command`, `fast-command` and `event-loop`: whatever held the loop up. Nothing is noted until latency-monitor-threshold is set.',
+      difference: 'The events are `command`, `fast-command` and `event-loop`.',
       subcommands: [...subcommands, helpCommand('latency', 'server', subcommands)],
     },
   ]

@@ -12,7 +12,7 @@ export const lolwutCommands: readonly CommandSpec[] = [
     categories: [],
     since: '5.0.0',
     complexity: 'O(1)',
-    summary: 'Draws an orbit, and tells the version.',
+    summary: 'Draws an orbit and shows the version.',
     syntax: '[VERSION version]',
     difference: 'One drawing, whatever the version asked for.',
     run: lolwut,

@@ -12,10 +12,10 @@ export const monitorCommands: readonly CommandSpec[] = [
     categories: [],
     since: '1.0.0',
     complexity: 'O(1)',
-    summary: 'Shows this connection every command that others run, until it closes or sends RESET.',
+    summary: 'Streams the commands of other clients.',
     syntax: '',
     difference:
-      'To the millisecond, and of a large command the first 64 KiB. With several workers it shows what comes over the connections of its own worker, without what their scripts and transactions do on others.',
+      'Millisecond timestamps and the first 64 KiB of a command. Shows only the connections of its own worker.',
     run: (call) => {
       if (call.isInTransaction) throw new CommandError("ERR MONITOR isn't allowed for DENY BLOCKING client")
       call.server.monitors.add(call.session)

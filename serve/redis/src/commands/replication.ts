@@ -11,7 +11,7 @@ const alone = {
   arity: 3,
   flags: ['admin', 'noscript', 'stale', 'no_async_loading'],
   complexity: 'O(1)',
-  summary: "NO ONE is accepted: this server is nobody's replica. Anything else is refused.",
+  summary: 'Accepts only NO ONE.',
   syntax: 'host port | NO ONE',
   difference: 'Only `NO ONE` is accepted: replicas are managed by `orbit cluster`.',
   run: ({ arguments: found, reply }: Call) => {
@@ -32,7 +32,7 @@ export const replicationCommands: readonly CommandSpec[] = [
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'fast'],
     since: '2.8.12',
-    summary: 'master, without replicas.',
+    summary: 'Always master.',
     syntax: '',
     run: ({ reply }) => {
       reply.array(3)
@@ -69,11 +69,9 @@ export const replicationCommands: readonly CommandSpec[] = [
     flags: ['noscript', 'blocking'],
     tips: ['request_policy:all_shards', 'response_policy:agg_min'],
     since: '7.2.0',
-    summary:
-      'Waits until what this client wrote is on the disk; tells on how many disks it is, and of how many replicas: none.',
+    summary: 'Waits until earlier writes are on disk.',
     syntax: 'numlocal numreplicas timeout',
-    difference:
-      'Syncs the disk by itself, whatever the durability of the store. For replicas it does not wait: there are none.',
+    difference: 'Forces a sync at any durability. Reports 0 replicas.',
     run: waitForDisk,
   },
 ]

@@ -30,7 +30,7 @@ export const savingCommands: readonly CommandSpec[] = [
     arity: -1,
     flags: ['admin', 'noscript', 'no_async_loading'],
     since: '1.0.0',
-    summary: 'Has all that was written synced to the disk, and does not wait.',
+    summary: 'Starts a sync in the background.',
     syntax: '[SCHEDULE]',
     difference,
     run: (call) => {
@@ -46,7 +46,7 @@ export const savingCommands: readonly CommandSpec[] = [
     arity: 1,
     flags: ['admin', 'noscript', 'no_async_loading'],
     since: '1.0.0',
-    summary: 'Has all that was written synced to the disk, and does not wait.',
+    summary: 'Starts a sync in the background.',
     syntax: '',
     difference: `${difference} The log is compacted by itself.`,
     run: (call) => {
@@ -63,10 +63,9 @@ export const savingCommands: readonly CommandSpec[] = [
     tips: ['nondeterministic_output'],
     since: '1.0.0',
     complexity: 'O(1)',
-    summary: 'When SAVE, BGSAVE or BGREWRITEAOF last ended well, in seconds since 1970.',
+    summary: 'Returns the Unix time of the last successful SAVE, BGSAVE or BGREWRITEAOF.',
     syntax: '',
-    difference:
-      'At first the time of the start. With durability `always` everything that was answered is on the disk without them.',
+    difference: 'Initially the start time.',
     run: ({ reply, server }) => reply.integer(Math.floor(server.saves.lastMs / 1000)),
   },
 ]

@@ -12,9 +12,9 @@ export const shutdownCommands: readonly CommandSpec[] = [
     categories: [],
     since: '1.0.0',
     complexity: 'O(1)',
-    summary: 'Stops the server: what was received is answered, all that was written is kept.',
+    summary: 'Stops the server gracefully.',
     syntax: '[NOSAVE | SAVE] [NOW] [FORCE] [ABORT]',
-    difference: 'Options change nothing: what was answered is never given up, and there are no replicas to wait for.',
+    difference: 'Options are ignored.',
     run: shutdown,
   },
 ]

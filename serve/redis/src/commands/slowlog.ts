@@ -15,10 +15,9 @@ const subcommands: readonly CommandSpec[] = [
     tips: ['request_policy:all_nodes', 'nondeterministic_output'],
     since: '2.2.12',
     complexity: 'O(N) for N entries',
-    summary: 'The newest entries, 10 unless told otherwise; -1 for all.',
+    summary: 'Returns the newest entries: 10 by default, -1 for all.',
     syntax: '[count]',
-    difference:
-      'A command that is quick is timed once in 64 calls, unless slowlog-log-slower-than is below a millisecond.',
+    difference: 'Fast commands are timed 1 in 64 unless slowlog-log-slower-than is below 1000.',
     run: get,
   },
   {
@@ -38,7 +37,7 @@ const subcommands: readonly CommandSpec[] = [
     tips: ['request_policy:all_nodes', 'response_policy:all_succeeded'],
     since: '2.2.12',
     complexity: 'O(N) for N entries',
-    summary: 'Forgets all entries.',
+    summary: 'Clears the slow log.',
     syntax: '',
     run: ({ reply, server }) => {
       server.timings.slowLog.reset()

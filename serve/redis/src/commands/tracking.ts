@@ -27,8 +27,7 @@ export const trackingSubcommands: readonly CommandSpec[] = [
     name: 'getredir',
     arity: 2,
     since: '6.0.0',
-    summary:
-      'Which connection is told of changed keys in the place of this one: 0 for none, -1 where it does not track.',
+    summary: 'Returns the client that receives invalidations: 0 for none, -1 if tracking is off.',
     syntax: '',
     run: ({ session, reply }) => reply.integer(session.tracking?.redirect ?? -1),
   },
@@ -37,10 +36,10 @@ export const trackingSubcommands: readonly CommandSpec[] = [
     name: 'tracking',
     arity: -3,
     since: '6.0.0',
-    summary: 'Tells this connection which of the keys that it has read change, or which keys with a prefix.',
+    summary: 'Turns invalidation messages on or off.',
     syntax: 'ON | OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
     difference:
-      'Refused with several shards. A change is told a moment after it is published. BCAST is for users who may read every key, since it names them. SWAPDB counts as FLUSHALL. `redis.tracking_bytes_max` has the place of `tracking-table-max-keys`.',
+      'Refused with several shards. Invalidations follow the commit. BCAST needs read access to all keys. SWAPDB counts as FLUSHALL. `redis.tracking_bytes_max` replaces `tracking-table-max-keys`.',
     run: track,
   },
   {

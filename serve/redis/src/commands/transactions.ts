@@ -32,10 +32,9 @@ export const transactionCommands: readonly CommandSpec[] = [
     flags: ['noscript', 'loading', 'stale', 'skip_slowlog'],
     since: '1.2.0',
     complexity: 'Depends on the commands',
-    summary: 'Runs the commands of a transaction, and writes what they change as one.',
+    summary: 'Runs the queued commands atomically.',
     syntax: '',
-    difference:
-      'All its changes are one batch: after a crash all of them are there, or none. If the batch cannot be written, the whole transaction is answered with that error.',
+    difference: 'Atomic across a crash. If its batch cannot be written, the whole transaction fails.',
     run: exec,
   },
   {
@@ -62,9 +61,9 @@ export const transactionCommands: readonly CommandSpec[] = [
     keys: [{ first: 1, last: -1, step: 1, flags: ['RO'] }],
     since: '2.2.0',
     complexity: 'O(N) for N keys',
-    summary: 'Lets the next transaction happen only if these keys do not change until then.',
+    summary: 'Aborts the next transaction if these keys change.',
     syntax: 'key [key ...]',
-    difference: 'A key that was not there, was made and is gone again counts as unchanged.',
+    difference: 'A key that is created and deleted again counts as unchanged.',
     run: (call) => {
       if (call.session.transaction !== undefined) throw new CommandError('ERR WATCH inside MULTI is not allowed')
       for (let place = 1; place < call.arguments.count; place++) watchKey(call, place)
@@ -78,7 +77,7 @@ export const transactionCommands: readonly CommandSpec[] = [
     flags: ['noscript', 'loading', 'stale', 'fast', 'allow_busy'],
     since: '2.2.0',
     complexity: 'O(1)',
-    summary: 'Watches no key any more.',
+    summary: 'Forgets all watched keys.',
     syntax: '',
     run: ({ session, reply }) => {
       session.watched = undefined

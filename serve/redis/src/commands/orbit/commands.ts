@@ -28,7 +28,7 @@ export function orbitCommands(find: (name: string) => Command | undefined): read
       flags: ['readonly', 'fast'],
       keys: oneKey('RO', 'access'),
       complexity: 'O(1)',
-      summary: 'The revision that last wrote a key, and its value: null where that is a collection.',
+      summary: 'Returns the revision and value of a key; the value is null for a collection.',
       syntax: 'key',
       run: getRevision,
     },
@@ -39,8 +39,7 @@ export function orbitCommands(find: (name: string) => Command | undefined): read
       flags: ['write', 'denyoom', 'fast'],
       keys: oneKey('RW', 'access', 'update'),
       complexity: 'O(1)',
-      summary:
-        'Sets a key if its revision is this one, 0 for none; answers the new revision, or null where it is another.',
+      summary: 'Sets a key if its revision matches (0: absent). Returns the new revision or null.',
       syntax: 'key revision value [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]',
       run: setIfRevision,
     },
@@ -51,8 +50,7 @@ export function orbitCommands(find: (name: string) => Command | undefined): read
       flags: ['write', 'denyoom', 'noscript'],
       keys: [{ unknown: true, flags: ['RO', 'access'], find: (found, offset) => checkedPlaces(found, offset) }],
       complexity: 'Depends on the commands',
-      summary:
-        'Runs commands as one batch if every key has the revision given for it, 0 for none; answers their replies, or null where one has another. Each command has the number of its arguments ahead of it.',
+      summary: 'Runs commands atomically if all revisions match (0: absent). Returns their replies or null.',
       syntax: 'numkeys [key revision ...] numargs command [arg ...] [numargs command [arg ...] ...]',
       run: (call) => transact(call, find),
     },
@@ -63,8 +61,7 @@ export function orbitCommands(find: (name: string) => Command | undefined): read
       flags: ['readonly'],
       keys: [{ unknown: true, flags: ['RO', 'access'] }],
       complexity: 'O(N) for N keys',
-      summary:
-        'Keys from one on and before another, in the order of their bytes, each with its value and revision; an empty end is the end of the database. 1,000 unless told otherwise.',
+      summary: 'Returns keys in [start, end) with values and revisions, 1,000 by default. An empty end is unbounded.',
       syntax: 'start end [LIMIT count] [REVERSE]',
       run: range,
     },
@@ -74,8 +71,7 @@ export function orbitCommands(find: (name: string) => Command | undefined): read
       arity: -3,
       flags: ['readonly', 'noscript'],
       complexity: 'Depends on the command',
-      summary:
-        'Runs a command that only reads in the state of a revision, or of a moment: @ and milliseconds since 1970. States are kept for an hour by default.',
+      summary: 'Runs a read at a past revision or Unix time. History is kept for an hour by default.',
       syntax: 'revision | @milliseconds command [arg ...]',
       run: (call) => readAt(call, find),
     },

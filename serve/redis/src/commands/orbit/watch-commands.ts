@@ -15,7 +15,7 @@ export const orbitWatchCommands: readonly CommandSpec[] = [
     flags: ['readonly', 'noscript'],
     keys: [{ unknown: true, flags: ['RO', 'access'] }],
     summary:
-      'Follows the changes of a key, or of all keys with a prefix, from now on or from a revision that is still kept; answers the number of the stream. Each change is a push: orbit.change, number, one of put, delete, expire and evict, key, revision, value. Changes may share a revision: to go on after a cut connection, say FROM the last one seen. It needs RESP3.',
+      'Streams changes as RESP3 pushes: orbit.change, stream id, put, delete, expire or evict, key, revision, value. Returns the stream id. Changes may share a revision, so resume FROM the last one seen.',
     syntax: 'KEY key | PREFIX prefix [FROM revision]',
     run: watch,
   },
@@ -24,7 +24,7 @@ export const orbitWatchCommands: readonly CommandSpec[] = [
     name: 'orbit.unwatch',
     arity: 2,
     flags: ['readonly', 'noscript', 'fast'],
-    summary: 'Ends a stream of changes; answers 1, or 0 where there is none.',
+    summary: 'Ends a change stream. Returns 1 if it existed.',
     syntax: 'number',
     run: (call) => call.reply.integer(call.server.changes.close(call.session, numberAt(call, 1)) ? 1 : 0),
   },
