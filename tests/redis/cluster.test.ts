@@ -3,50 +3,14 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { join } from 'node:path'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { Cluster, Redis } from 'ioredis'
-import { Run, temporaryFolder } from '../cli/orbit.ts'
+import { eventually, missingEtcd, TestCluster } from '../cluster/harness.ts'
 import { missing } from './servers.ts'
 
-/** Retries for two minutes: elections take long on a loaded machine. */
-async function eventually<Value>(attempt: () => Promise<Value>): Promise<Value> {
-  for (const deadlineMs = Date.now() + 120_000; Date.now() < deadlineMs; await sleep(100)) {
-    try {
-      return await attempt()
-    } catch {
-      // The last attempt reports its error.
-    }
-  }
-  return attempt()
-}
-
-test('a cluster of three nodes', { skip: missing('redis-cli') }, async (t) => {
-  const runs: Run[] = []
+test('a cluster of three nodes', { skip: missing('redis-cli') || missingEtcd }, async (t) => {
   const clients: (Redis | Cluster)[] = []
-  t.after(async () => {
-    for (const client of clients) client.disconnect()
-    for (const { child } of runs) child.kill('SIGKILL')
-    await Promise.all(runs.map(({ finished }) => finished))
-  })
-  const { path } = temporaryFolder(t)
-  const serve = async (name: string, ...args: string[]) => {
-    const run = new Run([
-      'serve',
-      '--json',
-      '--data',
-      join(path, name),
-      '--redis-port',
-      '0',
-      '--metrics-port',
-      '0',
-      ...args,
-    ])
-    runs.push(run)
-    const { redis, etcd } = JSON.parse((await run.says(/^.*\n/))[0])
-    return { run, port: redis.port as number, etcd: etcd?.url as string }
-  }
+  t.after(() => clients.map((client) => client.disconnect()))
   const track = <Client extends Redis | Cluster>(client: Client): Client => {
     client.on('error', () => {})
     clients.push(client)
@@ -56,10 +20,7 @@ test('a cluster of three nodes', { skip: missing('redis-cli') }, async (t) => {
   const cli = (port: number, ...args: string[]): string =>
     execFileSync('redis-cli', ['-p', String(port), ...args], { encoding: 'utf8' }).trim()
 
-  const { etcd } = await serve('coordinator', '--etcd-port', '0')
-  const nodes = await Promise.all(
-    ['a', 'b', 'c'].map((id) => serve(id, '--coordinator', etcd, '--node-id', id, '--cluster-port', '0')),
-  )
+  const nodes = (await new TestCluster(t).start()).nodes.map((run) => ({ run, port: run.ports.redis }))
   const plain = nodes.map(({ port }) => connect(port))
   const keys = Array.from({ length: 30 }, (_, i) => `key:${i}`)
 
@@ -71,9 +32,7 @@ test('a cluster of three nodes', { skip: missing('redis-cli') }, async (t) => {
   await t.test('users and messages reach every node', async () => {
     await Promise.all(plain.map((client, i) => client.acl('SETUSER', `user${i}`, 'on', '>secret', '~key:1', '+get')))
     for (const [i, { port }] of nodes.entries()) {
-      await eventually(async () =>
-        assert.deepEqual(await plain[i].acl('USERS'), ['default', 'user0', 'user1', 'user2']),
-      )
+      await eventually(async () => (await plain[i].acl('USERS')).join() === 'default,user0,user1,user2')
       const login = ['--user', 'user0', '--pass', 'secret', '--no-auth-warning']
       assert.equal(cli(port, ...login, 'get', 'key:1'), 'key:1')
       assert.match(cli(port, ...login, 'get', 'key:2'), /^NOPERM/)
@@ -92,22 +51,20 @@ test('a cluster of three nodes', { skip: missing('redis-cli') }, async (t) => {
       nodes.findIndex(({ port }) => port === leaderPort),
       1,
     )
-    victim.run.child.kill('SIGKILL')
-    await victim.run.finished
+    await victim.run.kill()
     await Promise.all(keys.map((key) => cluster.sadd(`{${key}}set`, 'after')))
     for (const key of keys) assert.deepEqual(await cluster.smembers(`{${key}}set`), ['after', 'before'])
     for (const { port } of nodes) cli(port, 'config', 'set', 'cluster-redirects', 'yes')
     await eventually(async () => {
       assert.match(nodes.map(({ port }) => cli(port, 'get', 'key:0')).join(), /MOVED \d+ 127\.0\.0\.1:\d+/)
-      for (const { port } of nodes) assert.equal(cli(port, '-c', 'get', 'key:0'), 'key:0')
+      return nodes.every(({ port }) => cli(port, '-c', 'get', 'key:0') === 'key:0')
     })
   })
 
   await t.test('without a quorum writes fail by name and eventual reads go on', async () => {
     const [{ port }, { run }] = nodes
     cli(port, 'config', 'set', 'cluster-redirects', 'no', 'cluster-timeout-ms', '1000')
-    run.child.kill('SIGKILL')
-    await run.finished
+    await run.kill()
     assert.match(cli(port, 'set', 'key:0', 'lost'), /^(CLUSTERDOWN|UNCERTAIN) /)
     const reader = connect(port)
     await reader.readonly()

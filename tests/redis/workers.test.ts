@@ -67,6 +67,23 @@ describe('two workers', () => {
     for (const client of clients) client.disconnect()
   })
 
+  test('concurrent changes of users end the same on all workers', async (t) => {
+    const clients = server.ports.map((port) => new Redis(port, '127.0.0.1', { retryStrategy: () => null }))
+    t.after(() => clients.map((client) => client.disconnect()))
+    await Promise.all(
+      Array.from({ length: 20 }, (_, i) => clients[i % 2].acl('SETUSER', 'app', 'on', '>pw', '+acl', `~${i}`)),
+    )
+    await clients[1].config('SET', 'requirepass', 'secret')
+    const [first, second] = await Promise.all(clients.map((client) => client.acl('LIST')))
+    assert.deepEqual(first, second)
+    assert.match(first.join('\n'), /( ~\d+){20} .*\nuser default on #/)
+    await clients[0].config('SET', 'requirepass', '')
+    await clients[1].auth('app', 'pw')
+    assert.equal(await clients[1].acl('DELUSER', 'app'), 1)
+    await assert.rejects(clients[1].acl('WHOAMI'), /Connection is closed/)
+    assert.deepEqual(await clients[0].acl('USERS'), ['default'])
+  })
+
   test('the page of metrics adds what all workers count', async () => {
     const clients = server.ports.map((port) => new Redis(port, '127.0.0.1'))
     for (const client of clients) for (let i = 0; i < 40; i++) await client.setex(`measured:${i}`, 1000, 'x')

@@ -21,8 +21,10 @@ import { unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import type { SliceSource } from '../protocol/output.ts'
 import type { ParserLimits, RequestParser } from '../protocol/parser.ts'
 import type { ProtocolVersion } from '../protocol/reply.ts'
+import { ReplyScanner } from '../protocol/reply-scanner.ts'
 import type { GateClient } from './gate.ts'
 import type { HoleClient, ReplyOrder } from './hole.ts'
+import { Hole } from './hole.ts'
 
 /** What a client needs of its server. */
 export interface ClientHost {
@@ -107,7 +109,9 @@ export class Client implements Session, GateClient, HoleClient {
   /** Given to the network, which still reads it. */
   #pinned: Waiting | undefined
   #lastWriteTurn = 0
-  #hasFailed = false
+  #lastSetupTurn = 0
+  /** The error that replaces each local reply of a turn. */
+  #failure: (SliceSource & { readonly turn: number; readonly scanner: ReplyScanner }) | undefined
   #isDraining = false
   #isReadPaused = false
 
@@ -174,17 +178,33 @@ export class Client implements Session, GateClient, HoleClient {
     this.#lastWriteTurn = this.#host.gate.turn
   }
 
+  /** It runs a command that changes the connection, such as SELECT. */
+  noteSetup(): void {
+    this.#lastSetupTurn = this.#host.gate.turn
+  }
+
   /** Suspends the current command until the client is released. */
   defer(found: Arguments): void {
     this.deferred = keepArguments(found)
     this.isBlocked = true
   }
 
-  deliver(chunk: SliceSource, start: number, end: number): void {
-    if (this.#hasFailed) this.#out(chunk, end - start)
-    else if (this.order?.takes(chunk, start, end)) return
-    else this.emit(chunk, start, end)
+  deliver(chunk: SliceSource, start: number, end: number, turn: number): void {
+    const failure = this.#failure
+    if (failure?.turn === turn && !(chunk instanceof Hole)) {
+      for (let at = start; at < end; ) {
+        at = failure.scanner.scan(chunk.bytes, at, end)
+        if (!failure.scanner.isDone) break
+        this.outputBytes += failure.bytes.length
+        this.#sendInOrder(failure, 0, failure.bytes.length)
+      }
+      this.#out(chunk, end - start)
+    } else this.#sendInOrder(chunk, start, end)
     if (this.isStalled || this.isEnding) this.goOn()
+  }
+
+  #sendInOrder(chunk: SliceSource, start: number, end: number): void {
+    if (this.isClosed || this.order?.takes(chunk, start, end) !== true) this.emit(chunk, start, end)
   }
 
   emit(chunk: SliceSource, start: number, end: number): void {
@@ -195,18 +215,15 @@ export class Client implements Session, GateClient, HoleClient {
 
   /**
    * A closed connection says that the outcome is unknown, where an ordinary error would claim that nothing happened. In a
-   * cluster this is routine, so the first unanswered command is told the reason.
+   * cluster failures are routine, and a client that reconnects resends its writes at the default level. So there the turn's
+   * replies become errors that name the outcome, unless that would hide a change of the connection's own state.
    */
   fail(error: Error, turn: number): void {
-    if (this.#hasFailed) return
-    const expectsReply = !this.isLane && !this.isMonitor && this.subscriptions === undefined && this.replyMode === 'on'
-    if (this.#host.isCluster && expectsReply) {
+    const isPlain = !this.isLane && !this.isMonitor && this.subscriptions === undefined && this.#lastSetupTurn < turn
+    if (this.#host.isCluster && isPlain) {
       const bytes = this.#lastWriteTurn >= turn ? uncertainReply(error) : unavailableReply(error)
-      this.outputBytes += bytes.length
-      this.closeAfterReply()
-      this.deliver({ bytes, slices: 1, release: () => {} }, 0, bytes.length)
+      this.#failure = { turn, scanner: new ReplyScanner(), bytes, slices: 0, release: () => {} }
     } else this.cut()
-    this.#hasFailed = true
   }
 
   closeAfterReply(): void {

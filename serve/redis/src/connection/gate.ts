@@ -5,7 +5,7 @@
  * wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked once per
  * turn and acknowledgement level, and a slow shard delays only the connections that used it.
  *
- * Invariants: a connection's replies keep their order. After a failed commit, none of the replies behind it is sent.
+ * Invariants: a connection's replies keep their order. A reply whose commit failed is never sent.
  */
 
 import type { AckLevel, Durability, Owner } from '@orbitkv/store'
@@ -15,8 +15,8 @@ export interface GateClient extends SliceOwner {
   /** The commits that it waits for and the replies behind them, oldest first. Only the gate uses it. */
   readonly held: (Commit | HeldReply)[]
   /** Sends `chunk.bytes[start, end)` and releases the chunk. */
-  deliver(chunk: SliceSource, start: number, end: number): void
-  /** The commit of this turn failed. The client must close, and discard what is still delivered. */
+  deliver(chunk: SliceSource, start: number, end: number, turn: number): void
+  /** The commit of this turn failed. Its replies are still delivered, and the client must not send them. */
   fail(error: Error, turn: number): void
 }
 
@@ -24,6 +24,7 @@ interface HeldReply {
   readonly chunk: SliceSource
   readonly start: number
   readonly end: number
+  readonly turn: number
 }
 
 type Committer = Pick<Owner, 'settle' | 'settled'>
@@ -89,15 +90,15 @@ export class Gate {
 
   /** Takes the replies of a turn and empties `slices`. Returns whether any has to wait. */
   endTurn(slices: Slices<GateClient>, nowMs: number, onCommitted?: () => void): boolean {
-    this.turn++
+    const turn = this.turn++
     this.requestCommits(nowMs, onCommitted)
     let isAnyHeld = false
     const { owners, chunks, starts, ends, count } = slices
     for (let i = 0; i < count; i++) {
       const client = owners[i]!
-      if (client.held.length === 0) client.deliver(chunks[i]!, starts[i]!, ends[i]!)
+      if (client.held.length === 0) client.deliver(chunks[i]!, starts[i]!, ends[i]!, turn)
       else {
-        client.held.push({ chunk: chunks[i]!, start: starts[i]!, end: ends[i]! })
+        client.held.push({ chunk: chunks[i]!, start: starts[i]!, end: ends[i]!, turn })
         isAnyHeld = true
       }
     }
@@ -139,7 +140,7 @@ function release(client: GateClient): void {
     const next = held[0]!
     if (next instanceof Commit && !next.isDone) return
     held.shift()
-    if (!(next instanceof Commit)) client.deliver(next.chunk, next.start, next.end)
+    if (!(next instanceof Commit)) client.deliver(next.chunk, next.start, next.end, next.turn)
     else if (next.error !== undefined) client.fail(next.error, next.turn)
   }
 }

@@ -4,7 +4,7 @@
  * A hole lies among the slices of its turn like a reply (protocol/output.ts), so the gate lets it go in its place. What
  * the gate lets go behind a hole that is still open waits here.
  *
- * What must hold: replies leave in the order of their commands, whichever worker makes them. `parts` begins with an open
+ * What must hold: replies leave in the order of their commands, whichever worker makes them. The queue begins with an open
  * hole, or is empty; the inbox is emptied before anybody else may send to a client.
  */
 
@@ -46,7 +46,8 @@ export class Hole implements Sink, SliceSource {
   /** Its command changes something, so its reply is hardly ever large. */
   readonly isOfWrite: boolean
   /** What came while replies before it were open; it counts as output of the client. */
-  readonly pieces: Uint8Array[] = []
+  pieces: Uint8Array[] | undefined
+  next: Part | undefined
   isFilled = false
   /** The client does not want it: CLIENT REPLY, or it is gone. */
   isDropped = false
@@ -78,7 +79,7 @@ export class Hole implements Sink, SliceSource {
   }
 }
 
-type Part = Hole | { readonly chunk: SliceSource; readonly start: number; readonly end: number }
+type Part = Hole | { readonly chunk: SliceSource; readonly start: number; readonly end: number; next: Part | undefined }
 
 /**
  * What a reply that is still to come is reckoned to take, before any came. For a command that only reads, `readReserveBytes` are added however
@@ -95,7 +96,9 @@ export class ReplyOrder {
   owed = 0
   readonly #client: HoleClient
   readonly #inbox: Inbox
-  readonly #parts: Part[] = []
+  /** The queue of replies that have passed the gate. */
+  #first: Part | undefined
+  #last: Part | undefined
   /** Open holes of commands that may read much. */
   #openReads = 0
   /** The reply to one of them has told how large they may be. */
@@ -137,21 +140,23 @@ export class ReplyOrder {
   takes(chunk: SliceSource, start: number, end: number): boolean {
     if (chunk instanceof Hole) {
       chunk.slices--
-      this.#parts.push(chunk)
+      this.#append(chunk)
+      if (this.#first !== chunk) return true
       this.#drain()
       this.#inbox.flush()
       return true
     }
-    if (this.#parts.length === 0) return false
-    this.#parts.push({ chunk, start, end })
+    if (this.#first === undefined) return false
+    this.#append({ chunk, start, end, next: undefined })
     return true
   }
 
   feed(hole: Hole, bytes: Uint8Array, start: number, end: number): void {
     if (this.#client.isClosed) return
-    if (this.#parts[0] === hole) this.#inbox.add(this.#client, bytes, start, end)
+    if (this.#first === hole) this.#inbox.add(this.#client, bytes, start, end, 'lane')
     else {
-      hole.pieces.push(bytes.slice(start, end))
+      hole.pieces ??= []
+      hole.pieces.push(Buffer.from(bytes.subarray(start, end)))
       this.#inbox.keep(this.#client, end - start)
     }
   }
@@ -164,7 +169,7 @@ export class ReplyOrder {
     }
     assert(this.open >= 0, 'a hole is filled once')
     this.#replyBytes = Math.max(hole.bytesReceived, (this.#replyBytes * 3) >> 2, replyBytesMin)
-    if (this.#parts[0] === hole) this.#drain()
+    if (this.#first === hole) this.#drain()
     if (this.open === 0 || hole.isDropped) this.#inbox.wake(this.#client)
     if (this.open > 0) return
     this.onIdle?.()
@@ -177,38 +182,47 @@ export class ReplyOrder {
 
   /** The client is gone. */
   drop(): void {
-    for (const part of this.#parts.splice(0)) {
+    for (let part = this.#first; part !== undefined; part = part.next) {
       if (part instanceof Hole) {
-        this.#takePieces(part)
         part.isDropped = true
+        this.#sendPieces(part)
       } else this.#release(part.chunk, part.end - part.start)
     }
+    this.#first = undefined
+  }
+
+  #append(part: Part): void {
+    if (this.#first === undefined) this.#first = part
+    else this.#last!.next = part
+    this.#last = part
   }
 
   /** Lets go what is not behind an open hole. */
   #drain(): void {
-    let gone = 0
-    for (const part of this.#parts) {
+    for (let part = this.#first; part !== undefined; part = this.#first) {
       if (part instanceof Hole) {
-        const { isDropped } = part
-        for (const piece of this.#takePieces(part)) {
-          if (!isDropped) this.#inbox.add(this.#client, piece, 0, piece.length)
-        }
-        if (!part.isFilled) break
+        this.#sendPieces(part)
+        if (!part.isFilled || this.#first !== part) return
+        this.#first = part.next
         this.owed--
       } else {
-        this.#inbox.add(this.#client, part.chunk.bytes, part.start, part.end)
+        this.#first = part.next
+        this.#inbox.add(this.#client, part.chunk.bytes, part.start, part.end, 'local')
         this.#release(part.chunk, part.end - part.start)
       }
-      gone++
+      // A stale reference to a part must not keep all later ones alive.
+      part.next = undefined
     }
-    this.#parts.splice(0, gone)
   }
 
-  #takePieces(hole: Hole): Uint8Array[] {
-    const pieces = hole.pieces.splice(0)
-    for (const piece of pieces) this.#client.outputBytes -= piece.length
-    return pieces
+  #sendPieces(hole: Hole): void {
+    const { pieces } = hole
+    if (pieces === undefined) return
+    hole.pieces = undefined
+    for (const piece of pieces) {
+      this.#client.outputBytes -= piece.length
+      if (!hole.isDropped) this.#inbox.add(this.#client, piece, 0, piece.length, 'lane')
+    }
   }
 
   #release(chunk: SliceSource, bytes: number): void {

@@ -6,6 +6,7 @@
  */
 
 import type { BufferPool } from '../protocol/buffers.ts'
+import { Copier } from '../protocol/copier.ts'
 import type { SliceSource } from '../protocol/output.ts'
 import { OutputLimitReached, type OutputLimits, ReplyWriter } from '../protocol/reply.ts'
 import type { HoleClient } from './hole.ts'
@@ -15,6 +16,10 @@ export class Inbox {
   readonly #limits: OutputLimits
   readonly #woken = new Set<HoleClient>()
   readonly #onFailure: (client: HoleClient, error: unknown) => void
+  readonly #fromLane = new Copier()
+  readonly #fromLocal = new Copier()
+  /** Whose replies are being appended. */
+  #current: HoleClient | undefined
   #isFlushing = false
 
   constructor(
@@ -28,15 +33,23 @@ export class Inbox {
     this.#onFailure = onFailure
   }
 
-  add(client: HoleClient, bytes: Uint8Array, start: number, end: number): void {
-    this.#writer.begin(client)
+  add(client: HoleClient, bytes: Uint8Array, start: number, end: number, origin: 'lane' | 'local'): void {
+    if (client !== this.#current) {
+      this.#endRun()
+      this.#writer.begin(client)
+      this.#current = client
+    }
     try {
-      this.#writer.copy(bytes, start, end)
-      this.#writer.end()
+      this.#writer.copy(bytes, start, end, origin === 'lane' ? this.#fromLane : this.#fromLocal)
     } catch (error) {
-      this.#writer.end()
+      this.#endRun()
       this.#onFailure(client, error)
     }
+  }
+
+  #endRun(): void {
+    if (this.#current !== undefined) this.#writer.end()
+    this.#current = undefined
   }
 
   /** So much came for the client, and waits for what is before it. */
@@ -55,7 +68,8 @@ export class Inbox {
   }
 
   flush(): void {
-    if (this.#isFlushing) return
+    this.#endRun()
+    if (this.#isFlushing || (this.#writer.slices.count === 0 && this.#woken.size === 0)) return
     this.#isFlushing = true
     const { slices } = this.#writer
     // What is sent may close a client, and that may bring nothing more here: the count stands.

@@ -10,6 +10,7 @@
 
 import { copyBytes, encodeText } from '@orbitkv/bytes'
 import type { BufferPool } from './buffers.ts'
+import type { Copier } from './copier.ts'
 import { formatDouble } from './doubles.ts'
 import { int64CharsMax, writeAscii, writeInteger } from './numbers.ts'
 import { Chunk, type SliceOwner, type SliceSource, Slices } from './output.ts'
@@ -264,12 +265,13 @@ export class ReplyWriter<Owner extends ReplyOwner> {
   }
 
   /** As `raw`, of `bytes[start, end)`. */
-  copy(bytes: Uint8Array, start: number, end: number): void {
+  copy(bytes: Uint8Array, start: number, end: number, copier?: Copier): void {
     if (end - start > this.#bytes.length - this.#position) {
       this.#pour(bytes, start, end)
       return
     }
-    copyBytes(this.#bytes, this.#position, bytes, start, end)
+    if (copier === undefined) copyBytes(this.#bytes, this.#position, bytes, start, end)
+    else copier.copy(this.#bytes, this.#position, bytes, start, end)
     this.#position += end - start
   }
 

@@ -42,6 +42,9 @@ export interface TurnsOptions {
   readonly closed: (client: Client) => void
 }
 
+/** A turn that another worker waits for ends early. With whole turns, two workers fall into taking turns and one always idles. */
+const sharedTurnCommandsMax = 200
+
 export class Turns implements ClientHost, ExchangeHost {
   readonly limits: RedisLimits
   readonly strangerLimits: ParserLimits
@@ -65,7 +68,15 @@ export class Turns implements ClientHost, ExchangeHost {
   readonly #keySpans = new Uint32Array(2 * keysAheadMax)
   readonly #elementsAhead = new ElementsAhead(keysAheadMax)
   readonly #stalled = new Set<Client>()
-  readonly #finishTurn = (): void => this.#endTurn()
+  readonly #finishTurn = (): void => {
+    if (!this.#isTurnOpen) return
+    this.#depth++
+    this.#endTurn()
+    this.#depth--
+  }
+  /** Above 0 while commands run or a turn ends. Lanes within this thread deliver their commands then. */
+  #depth = 0
+  #commandsBeforeTurn = 0
   #isTurnOpen = false
   #turnMs = 0
   #turnStartedMs = 0
@@ -84,7 +95,7 @@ export class Turns implements ClientHost, ExchangeHost {
     this.gate = new Gate((error) => {
       server.log(
         this.isCluster ? 'warn' : 'error',
-        'writes could not be made durable; closing the connections that waited',
+        'writes could not be made durable; the commands that waited have failed',
         error,
       )
     })
@@ -170,7 +181,11 @@ export class Turns implements ClientHost, ExchangeHost {
     this.#server.stats.inputBytes += end - start
     if (this.#server.access.users.isCounted) this.#server.access.countBytes(client, end - start)
     this.openTurn()
+    this.#depth++
     this.#run(client, bytes, start, end)
+    this.#depth--
+    const isLong = this.#server.stats.commandsProcessed - this.#commandsBeforeTurn >= sharedTurnCommandsMax
+    if (isLong && this.#depth === 0 && !this.isCluster && (client.isLane || client.hasForwarded)) this.#finishTurn()
   }
 
   runLater(client: Client): void {
@@ -218,6 +233,7 @@ export class Turns implements ClientHost, ExchangeHost {
     if (this.#isTurnOpen) return
     this.#isTurnOpen = true
     this.#options.endOfTurn(this.#finishTurn)
+    this.#commandsBeforeTurn = this.#server.stats.commandsProcessed
     this.#turnMs = this.clock.now()
     this.#turnStartedMs = this.#server.timings.startOfTurn(this.#turnMs)
   }
@@ -260,10 +276,15 @@ export class Turns implements ClientHost, ExchangeHost {
     client.leaveIfDone()
     if (client.isClosed || client.isEnding) parser.release()
     // What a client sends while it waits is kept, up to a bound; only who reads notices that the other side is gone.
-    else if (client.isBlocked && (client.deferred !== undefined || parser.heldBytes > this.limits.outputPauseBytes))
-      client.pauseReading()
+    else if (client.isBlocked && this.#holdsEnough(client)) client.pauseReading()
     else if (!client.isStalled) client.resumeReading()
     client.endIfAnswered()
+  }
+
+  /** Whether to stop reading from a blocked client. A paused lane tells its sender not to overtake the commands in it. */
+  #holdsEnough({ deferred, isLane, lastCommand, parser }: Client): boolean {
+    const isSharedLane = isLane && lastCommand?.spread?.kind === 'all'
+    return deferred !== undefined || isSharedLane || parser.heldBytes > this.limits.outputPauseBytes
   }
 
   #runCommands(client: Client): void {

@@ -4,7 +4,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { contentsOf } from '../collections/contents-suite.ts'
-import type { TestClient } from '../server/server-suite.ts'
+import { RandomCommands } from '../server/random-commands-suite.ts'
+import { encode, TestClient } from '../server/server-suite.ts'
 import { notifyKeyEvents } from '../server/start.ts'
 import { TestCluster } from './cluster-suite.ts'
 
@@ -64,8 +65,8 @@ test('a follower restarts, drops an uncommitted tail, and leads with its collect
   await promoted.log.truncateAfter(position)
   cluster.elect(0, 'b')
   assert.equal(await ask(reader, reads), committed)
-  assert.match(replies(writer), /^-UNCERTAIN/)
-  assert.ok(writer.isClosed)
+  assert.match(writer.received, /^(-UNCERTAIN .*\r\n){6}$/)
+  assert.equal(await ask(writer, reads), committed)
   // A reused generation would show the elements of an older collection.
   assert.equal(await ask(reader, 'HSET {s}new n 1; HGETALL {s}new; DEL {s}z', 7000), ':1 *2 n 1 :1')
   const { keys, orphans } = contentsOf(promoted.owner)
@@ -87,6 +88,20 @@ test('a shard without a quorum reveals nothing uncommitted and delays nobody els
   for (const read of reads) assert.match(await ask(await cluster.connect('a'), read), /^(\+OK)?$/, read)
   assert.equal(await ask(await cluster.connect('c'), 'GET s'), '')
   assert.equal(await ask(await cluster.connect('a'), 'PING; SET t 1; GET t'), '+PONG +OK 1')
+})
+
+test('a failed commit replaces each reply with an error, and the connection keeps its levels', async (t) => {
+  const cluster = await TestCluster.start(t)
+  const [client, selecting] = [await cluster.connect('a'), await cluster.connect('a')]
+  await ask(client, 'ORBIT.CONSISTENCY WRITE ALL; SETRANGE s 200000 x; SET t 1; GET t')
+  cluster.shards[0].hasQuorum = false
+  await ask(client, 'MGET s s; GET t; GET s')
+  await ask(selecting, 'GET s; SELECT 1')
+  cluster.depose(0)
+  await cluster.pass(200)
+  assert.match(client.received, /^-CLUSTERDOWN .*\r\n\$1\r\n1\r\n-CLUSTERDOWN .*\r\n$/)
+  assert.equal(await ask(client, 'ORBIT.CONSISTENCY'), '*4 read strong write all')
+  assert.deepEqual([selecting.received, selecting.isClosed], ['', true])
 })
 
 test('commands wait for an election, and fail by name without one', async (t) => {
@@ -148,6 +163,45 @@ test('eventual reads may be stale; session reads see their own writes and those 
   await cluster.ship(0, 'a', 'b')
   cluster.depose(0)
   assert.equal(await ask(session, 'GET s'), '1')
+})
+
+test('a follower answers every kind of read as its leader does', async (t) => {
+  const cluster = await TestCluster.start(t)
+  await cluster.handOver(1)
+  const [leader, follower] = [await cluster.connect('a'), await cluster.connect('b')]
+  await ask(follower, 'READONLY')
+  const varies = /rand|ttl|scan|xinfo|xpending|orbit|expire|etex/
+  const commandsWith = (flag: 'write' | 'readonly'): RandomCommands =>
+    new RandomCommands(
+      new Random(1),
+      ({ flags, keys, fullName, mayBlock }) =>
+        flags.includes(flag) && keys !== undefined && !mayBlock && !varies.test(fullName),
+    )
+  const [writes, reads] = [commandsWith('write'), commandsWith('readonly')]
+  const pipeline = (commands: RandomCommands): string =>
+    Array.from({ length: 300 }, () => encode(commands.next())).join('')
+  for (let round = 0; round < 3; round++) {
+    await leader.say(pipeline(writes), 1000)
+    for (const shard of [0, 1]) await cluster.ship(shard, 'a', 'b')
+    const commands = `${pipeline(reads)}PING\r\n`
+    assert.equal(await follower.say(commands, 500), await leader.say(commands, 500))
+    assert.match(follower.received, /PONG\r\n$/)
+  }
+})
+
+test('a lane opens only for a known version and a shard that the node leads', async (t) => {
+  const cluster = await TestCluster.start(t)
+  for (const line of ['lane 1 0\n', 'lane 1 1\n', 'lane 2 0\n', 'lane 1', 'x'.repeat(1000)]) {
+    const [stream] = await Promise.all([cluster.network.host('c').connect(cluster.nodes.a.peer), cluster.pass(100)])
+    const peer = new TestClient(stream, cluster.pass)
+    assert.deepEqual([await peer.say(line, 2500), peer.isClosed], line === 'lane 1 0\n' ? ['1\n', false] : ['', true])
+    if (peer.isClosed) continue
+    await peer.call('INCR', 's')
+    await cluster.handOver(0)
+    await cluster.handOver(0)
+    await cluster.pass(100)
+    assert.equal(peer.received, ':1\r\n\0')
+  }
 })
 
 test('the write level reaches the leader from any node', async (t) => {

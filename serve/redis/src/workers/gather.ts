@@ -21,7 +21,7 @@ export class Gather {
     const pieces: Uint8Array[] = []
     return {
       feed: (bytes, start, end, isLast) => {
-        pieces.push(bytes.slice(start, end))
+        pieces.push(new Uint8Array(bytes.subarray(start, end)))
         if (isLast) this.#came(place, pieces.length === 1 ? (pieces[0] as Uint8Array) : Buffer.concat(pieces))
       },
       fail: (error) => {

@@ -6,12 +6,12 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { copyBytes } from '@orbitkv/bytes'
 import type { Connection } from '@orbitkv/runtime'
 import type { Sink } from '../connection/hole.ts'
 import type { Arguments } from '../protocol/arguments.ts'
+import { Copier } from '../protocol/copier.ts'
 import { writeInteger } from '../protocol/numbers.ts'
-import { ReplyScanner } from './reply-scanner.ts'
+import { ReplyScanner } from '../protocol/reply-scanner.ts'
 
 /** For replies that nobody waits for. */
 export const nobodyWaits: Sink = { feed: () => {}, fail: () => {} }
@@ -49,6 +49,7 @@ export class Lane {
   readonly #connection: LaneConnection
   readonly #host: LaneHost
   readonly #scanner = new ReplyScanner()
+  readonly #copier = new Copier()
   #sinks: Sink[] = []
   /** The oldest sink that waits. */
   #first = 0
@@ -146,7 +147,7 @@ export class Lane {
 
   #argument(bytes: Uint8Array, start: number, end: number): void {
     this.#number(0x24, end - start)
-    copyBytes(this.#buffer, this.#used, bytes, start, end)
+    this.#copier.copy(this.#buffer, this.#used, bytes, start, end)
     this.#used += end - start
     this.#lineEnd()
   }

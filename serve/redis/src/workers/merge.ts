@@ -8,8 +8,8 @@
 import { assert } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import type { MergeKind } from '../core/spread.ts'
+import { ReplyScanner } from '../protocol/reply-scanner.ts'
 import { mergeInfo } from './merge-info.ts'
-import { ReplyScanner } from './reply-scanner.ts'
 
 /** `pick` gives a number below its argument, for `any`; `entriesMax` is of `newest` and `youngest`. */
 export function mergeReplies(

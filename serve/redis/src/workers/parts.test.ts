@@ -8,9 +8,9 @@ import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '@orbitkv/routing'
 import { newRing, RingReader, RingWriter } from '@orbitkv/routing/streams'
 import type { MergeKind } from '../core/spread.ts'
 import { dealShards } from '../core/topology.ts'
+import { ReplyScanner } from '../protocol/reply-scanner.ts'
 import { mergeReplies } from './merge.ts'
 import { mergeInfo } from './merge-info.ts'
-import { ReplyScanner } from './reply-scanner.ts'
 
 function slot(key: string): number {
   const bytes = Buffer.from(`..${key}..`)

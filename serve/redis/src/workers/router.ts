@@ -21,7 +21,7 @@ import type { Lane } from './lane.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
 import type { Placement } from './placement.ts'
 import { placesOfKeys, slotOfKeys } from './routed-keys.ts'
-import { aboutAllShards, runsOtherCommands, spreadOf } from './spread.ts'
+import { aboutAllShards, changesConnection, runsOtherCommands, spreadOf } from './spread.ts'
 import { RoutedTransactions } from './transactions.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
@@ -72,6 +72,7 @@ export class Router implements CommandRouter {
       const { bytes, starts, ends } = call.arguments
       return this.#toSlot(command, call, slotOf(bytes, starts[spread.place]!, ends[spread.place]!))
     }
+    if (changesConnection(command)) client.noteSetup()
     this.#options.use(client, this.#options.shards.home, this.#placement.isCluster ? undefined : 'quorum')
     return this.#spread(command, call, spread)
   }

@@ -113,6 +113,10 @@ export const notInTransactions: ReadonlySet<string> = new Set([
   'sunsubscribe',
 ])
 
+export function changesConnection({ name, fullName }: Command): boolean {
+  return notInTransactions.has(name) || name === 'reset' || name === 'orbit.consistency' || fullName === 'client|reply'
+}
+
 export function runsOtherCommands({ group, name }: Command): boolean {
   return group === 'scripting' || name === 'orbit.txn'
 }

@@ -11,9 +11,9 @@ const lineFeed = 0x0a
 const minus = 0x2d
 
 /** Types whose line says how many bytes follow, and a line's end behind them: strings, verbatim texts, long errors. */
-const counted = new Set([0x24, 0x3d, 0x21])
+const isCounted = (type: number): boolean => type === 0x24 || type === 0x3d || type === 0x21
 /** Types whose line says how many replies follow: arrays, sets, pushes. */
-const lists = new Set([0x2a, 0x7e, 0x3e])
+const isList = (type: number): boolean => type === 0x2a || type === 0x7e || type === 0x3e
 const map = 0x25
 
 export class ReplyScanner {
@@ -82,8 +82,8 @@ export class ReplyScanner {
     const type = this.#type
     const number = this.#isNegative ? -1 : this.#number
     this.#type = 0
-    if (counted.has(type) && number >= 0) this.#skip = number + 2
-    else if (lists.has(type) && number > 0) this.#missing += number - 1
+    if (isCounted(type) && number >= 0) this.#skip = number + 2
+    else if (isList(type) && number > 0) this.#missing += number - 1
     else if (type === map && number > 0) this.#missing += 2 * number - 1
     else {
       assert(type >= 0x21 && type <= 0x7e, 'a reply begins with its type')

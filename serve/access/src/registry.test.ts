@@ -1,0 +1,50 @@
+/** Changes through the registry, and permissions on prefixes. Sharing between workers is tested with a whole server. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { AccessRegistry, bytesOf, Catalogue } from './index.ts'
+
+const catalogue = new Catalogue([{ name: 'get', classes: ['read'], isOpen: false }])
+
+test('an update is atomic and reports only the users that changed', async () => {
+  const registry = new AccessRegistry(catalogue)
+  const changed: string[] = []
+  registry.users.onChange = ({ name }) => void changed.push(name)
+  await assert.rejects(
+    registry.update((users) => {
+      users.set('first', ['on'])
+      users.set('second', ['nonsense'])
+    }),
+    { code: 'access.bad_rule' },
+  )
+  await assert.rejects(
+    registry.update((users) => users.set('', ['on'])),
+    { code: 'access.bad_name' },
+  )
+  await registry.update((users) => users.set('third', ['on']))
+  assert.deepEqual([registry.users.names, changed], [['default', 'third'], ['third']])
+})
+
+test('an older version is ignored, and endless conflicts end with an error', async () => {
+  const registry = new AccessRegistry(catalogue)
+  registry.receive({ text: 'user new on', version: 2 })
+  registry.receive({ text: 'user old on', version: 1 })
+  registry.shared = { read: async () => registry.current, swap: async () => false }
+  await assert.rejects(
+    registry.update((users) => users.remove('new')),
+    { code: 'access.contended' },
+  )
+  assert.deepEqual(registry.users.names, ['default', 'new'])
+})
+
+test('a prefix is allowed only if every key under it is readable', () => {
+  const { users } = new AccessRegistry(catalogue)
+  const allows = (rules: string, prefix: string): boolean => {
+    users.set('user', ['reset', ...rules.split(' ')])
+    return users.get('user')!.allowsPrefix(0, bytesOf(prefix))
+  }
+  for (const rules of ['+get ~*', '+get ~a*', '+get %R~?b*', '(+get ~ab*)']) assert.ok(allows(rules, 'ab'), rules)
+  for (const rules of ['~*', '+get ~ab', '+get ~abc*', '+get %W~a*', '+get ~a[b*', '+get (~a*)'])
+    assert.ok(!allows(rules, 'ab'), rules)
+  assert.ok(!allows('+get ~a\\*', 'a*'))
+})
