@@ -11,6 +11,7 @@ import { JsonCall } from './json-call.ts'
 import type { Peer, Route } from './route.ts'
 import type { ServerCall } from './server-call.ts'
 import { GrpcError, status } from './status.ts'
+import { repairUrlAuthority } from './url-authority.ts'
 
 export interface GrpcServerOptions {
   readonly host: string
@@ -24,6 +25,8 @@ export interface GrpcServerOptions {
   readonly messageBytesMax?: number
   /** A call that waits for its client is reset after one to two such periods. Default: a minute. */
   readonly stallMs?: number
+  /** For old etcd clients; see url-authority.ts. */
+  readonly acceptsUrlAuthority?: boolean
 }
 
 const MiB = 1024 * 1024
@@ -126,10 +129,15 @@ export class GrpcServer {
     const peek = (): void => {
       const start: Buffer | null = socket.read(3)
       if (start === null) return
-      timer.cancel()
       socket.off('readable', peek).unshift(start)
-      if (start.toString('latin1') === 'PRI') this.#serveHttp2(socket)
-      else this.#http1.emit('connection', socket)
+      const isHttp2 = start.toString('latin1') === 'PRI'
+      const serve = (): void => {
+        timer.cancel()
+        if (isHttp2) this.#serveHttp2(socket)
+        else this.#http1.emit('connection', socket)
+      }
+      if (isHttp2 && this.#options.acceptsUrlAuthority) repairUrlAuthority(socket, this.#options.clock, serve)
+      else serve()
     }
     socket.on('error', ignore).on('readable', peek)
   }

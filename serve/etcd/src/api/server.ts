@@ -27,6 +27,7 @@ export function listenEtcd(options: EtcdServerOptions): Promise<GrpcServer> {
   }
   return GrpcServer.listen({
     ...options,
+    acceptsUrlAuthority: true,
     messageBytesMax: limits.requestBytesMax + messageOverheadBytes,
     routes: [
       ...etcdRoutes({ backend, limits, feed: new Feed(backend) }, options.clientUrls),

@@ -90,7 +90,8 @@ export class EventLog {
         if (interval !== undefined && !contains(interval, keyText(readKey(record)))) continue
         const type = record.kind === 'put' ? 'PUT' : 'DELETE'
         const kv = type === 'PUT' ? readKeyValue(record, true) : absentKeyValue(readKey(record), revision)
-        const prev_kv = withPrevious && kv.create_revision !== revision ? state.get(kv.key, true, revision - 1) : undefined
+        const prev_kv =
+          withPrevious && kv.create_revision !== revision ? state.get(kv.key, true, revision - 1) : undefined
         events.push({ type, kv, prev_kv })
         bytes += kv.key.length + kv.value.length + (prev_kv?.value.length ?? 0)
       }

@@ -1,0 +1,188 @@
+/** The etcd API beside Debian's etcd. Both sync every write; each part starts fresh servers, which take turns. */
+
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import { MiB } from '@orbitkv/base'
+import { allKeys, rpc } from '@orbitkv/etcd'
+import { frame, GrpcClient } from '@orbitkv/grpc'
+import { startOrbit } from '../../tests/etcd/process.ts'
+import { type EtcdProcess, noEtcd, startReference } from '../../tests/etcd/reference.ts'
+import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { outputOf } from '../harness/machine.ts'
+import { residentMemory } from '../harness/process-facts.ts'
+import { type Comparison, type Findings, joinFindings } from '../harness/report.ts'
+import { median, ratiosOf, spreadOf } from '../harness/statistics.ts'
+import { temporaryFolder } from '../harness/temporary-folder.ts'
+import { runLoad } from './load.ts'
+
+/** Lists of servers and of their samples have ours first, then etcd. */
+type Server = EtcdProcess & { readonly client: GrpcClient }
+type Part = (servers: readonly Server[], options: BenchOptions) => Promise<Partial<Findings>>
+
+const keyOf = (index: number): Buffer => Buffer.from(`/registry/pods/default/${String(index).padStart(9, '0')}`)
+
+/** A first round warms up and is not counted. */
+async function inTurns<Sample>(rounds: number, measure: (side: number) => Promise<Sample>): Promise<Sample[][]> {
+  const samples: Sample[][] = [[], []]
+  for (let round = 0; round <= rounds; round++) for (const side of [0, 1]) samples[side]!.push(await measure(side))
+  return samples.map((side) => side.slice(1))
+}
+
+function compare(
+  label: Pick<Comparison, 'part' | 'name' | 'unit' | 'bar'>,
+  [ours = [], theirs = []]: number[][],
+): Comparison {
+  const lessIsBetter = label.unit !== 'op/s'
+  const ratios = ratiosOf(ours, theirs, lessIsBetter)
+  return {
+    ...label,
+    lessIsBetter,
+    other: 'etcd',
+    ours: spreadOf(ours),
+    theirs: spreadOf(theirs),
+    ratios,
+    ratio: spreadOf(ratios),
+  }
+}
+
+async function timeMs(run: () => Promise<unknown>): Promise<number> {
+  const startedMs = performance.now()
+  await run()
+  return performance.now() - startedMs
+}
+
+async function fill(servers: readonly Server[], { from = 0, to = 0, valueBytes = 100 }): Promise<void> {
+  const value = Buffer.alloc(valueBytes, 'v')
+  for (const { client } of servers) {
+    let next = from
+    const write = async (): Promise<void> => {
+      while (next < to) {
+        const success = Array.from({ length: Math.min(128, to - next) }, () => ({
+          request_put: { key: keyOf(next++), value },
+        }))
+        await client.call(rpc.txn, { success })
+      }
+    }
+    await Promise.all(Array.from({ length: 8 }, write))
+  }
+}
+
+const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
+  const keys = Array.from({ length: 10_000 }, (_, index) => keyOf((index * 7919) % 10_000))
+  await fill(servers, { to: keys.length, valueBytes: 1024 })
+  const workloads = {
+    Put: {
+      path: rpc.put.path,
+      requests: keys.map((key) => frame(rpc.put.request, { key, value: Buffer.alloc(1024, key) })),
+    },
+    Range: { path: rpc.range.path, requests: keys.map((key) => frame(rpc.range.request, { key })) },
+  }
+  const comparisons: Comparison[] = []
+  let cpuShare = 0
+  for (const [name, workload] of Object.entries(workloads)) {
+    const results = await inTurns(rounds, (side) =>
+      runLoad({ ...workload, url: servers[side]!.url, inFlight: 100, durationMs: 1500 }),
+    )
+    const column = (metric: 'perSecond' | 'p99Ms'): number[][] =>
+      results.map((side) => side.map((result) => result[metric]))
+    comparisons.push(compare({ part: 'requests', name, unit: 'op/s', bar: 1.5 }, column('perSecond')))
+    comparisons.push(compare({ part: 'requests', name: `${name} p99`, unit: 'ms', bar: 1 }, column('p99Ms')))
+    cpuShare = Math.max(cpuShare, ...results.flat().map((result) => result.cpuShare))
+  }
+  const method = `10,000 keys of 1 KiB, 100 in flight on one connection; the generator used at most ${Math.ceil(100 * cpuShare)}% of a core`
+  return { comparisons, settings: { requests: method } }
+}
+
+const scale: Part = async (servers, { quick, keys = quick ? 20_000 : 1_000_000, rounds = 9 }) => {
+  const comparisons: Comparison[] = []
+  let memory: number[][] = []
+  let from = 0
+  for (const to of [Math.floor(keys / 10), keys]) {
+    await fill(servers, { from, to })
+    from = to
+    // Before the pages, for each of which etcd allocates a list of all keys.
+    memory = servers.map(({ pid }) => [residentMemory(pid).anonymousBytes / MiB])
+    const { revision } = (await servers[0]!.client.call(rpc.status, {})).header!
+    await fill(servers, { to: 1000 })
+    const page = async (side: number): Promise<void> => {
+      const { kvs, count } = await servers[side]!.client.call(rpc.range, { ...allKeys, revision, limit: 500 })
+      assert.deepEqual([kvs.length, count], [500, to])
+    }
+    // Otherwise the first size would pay for the JIT compiler.
+    for (let i = 0; i < 100; i++) await page(0)
+    const samples = await inTurns(rounds, (side) => timeMs(() => page(side)))
+    comparisons.push(compare({ part: 'scale', name: `page of 500 among ${to} keys`, unit: 'ms' }, samples))
+  }
+  const value = comparisons[1]!.ours.median / comparisons[0]!.ours.median
+  return {
+    settings: { scale: '100-byte values; pages include their count and are read 1,000 overwrites in the past' },
+    comparisons: [
+      ...comparisons,
+      compare({ part: 'scale', name: `private memory at ${keys} keys`, unit: 'MiB', bar: 1 }, memory),
+    ],
+    limits: [
+      { part: 'scale', name: 'cost of a page at ten times the keys', unit: 'x', value, bound: 2, isAtMost: true },
+    ],
+  }
+}
+
+/** The result emits `all` whenever each watcher has had one more response. */
+async function openWatchers({ client }: Server, count: number): Promise<EventEmitter> {
+  const emitter = new EventEmitter()
+  let received = 0
+  for (let opened = 0; opened < count; opened += 100) {
+    const stream = client.stream(rpc.watch)
+    for (let i = 0; i < 100; i++) stream.send({ create_request: { key: keyOf(0) } })
+    const read = async (): Promise<void> => {
+      for await (const _ of stream.responses) if (++received % count === 0) emitter.emit('all')
+    }
+    read().catch((error: unknown) => emitter.listenerCount('error') > 0 && emitter.emit('error', error))
+  }
+  await once(emitter, 'all')
+  return emitter
+}
+
+const watchers: Part = async (servers, { quick, rounds = 15 }) => {
+  const count = quick ? 1000 : 10_000
+  const emitters = await Promise.all(servers.map((server) => openWatchers(server, count)))
+  const request = { key: keyOf(0), value: Buffer.alloc(100) }
+  const samples = await inTurns(rounds, (side) =>
+    timeMs(() => Promise.all([once(emitters[side]!, 'all'), servers[side]!.client.call(rpc.put, request)])),
+  )
+  const label = { part: 'watchers', name: `from a put to the last of ${count} watchers`, unit: 'ms' }
+  return {
+    settings: { watchers: 'all on one key, 100 to a stream; includes decoding in the client' },
+    comparisons: [compare(label, samples)],
+    limits: [{ ...label, value: median(samples[0]!), bound: 100, isAtMost: true }],
+  }
+}
+
+const parts = { requests, scale, watchers }
+
+export const etcd: Bench = {
+  name: 'etcd',
+  question: 'How does the etcd API compare with etcd?',
+  parts: Object.keys(parts),
+  keysMin: 10_000,
+  async run(options) {
+    if (noEtcd) throw new Error(noEtcd)
+    const found: Partial<Findings>[] = [{ settings: { etcd: outputOf('etcd', ['--version'])?.split('\n')[0] ?? '' } }]
+    for (const [name, part] of Object.entries(parts).filter(([name]) => isAsked(options, name))) {
+      options.note(name)
+      const folder = temporaryFolder('orbit-bench-etcd-')
+      const processes = await Promise.all([startOrbit(folder.path), startReference()])
+      try {
+        found.push(
+          await part(
+            processes.map((server) => ({ ...server, client: new GrpcClient(server.url) })),
+            options,
+          ),
+        )
+      } finally {
+        await Promise.all(processes.map((server) => server.stop()))
+        folder.remove()
+      }
+    }
+    return joinFindings(found)
+  },
+}

@@ -1,0 +1,142 @@
+/** The server with bad input and clients that stall or leave. */
+
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import http2 from 'node:http2'
+import { type TestContext, test } from 'node:test'
+import { gzipSync } from 'node:zlib'
+import { realClock } from '@orbitkv/runtime'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import {
+  bidiStream,
+  frame,
+  GrpcClient,
+  GrpcError,
+  GrpcServer,
+  int64,
+  type Message,
+  message,
+  nested,
+  serverStream,
+  status,
+  string,
+  unary,
+} from './index.ts'
+
+type Tree = { text: string; id: bigint; child: Tree | undefined }
+const Tree: Message<Tree> = message({ text: string(1), id: int64(2), child: nested(3, () => Tree) })
+const method = (name: string) => ({ path: `/Test/${name}`, jsonPaths: [`/${name}`], request: Tree, response: Tree })
+
+async function start(t: TestContext) {
+  const clock = new SimulatedClock()
+  const events = new EventEmitter()
+  const routes = [
+    unary(method('echo'), async (request) => request),
+    unary(method('fail'), ({ text }) => Promise.reject(new GrpcError(status.notFound, text))),
+    bidiStream(method('chat'), async (requests, call) => {
+      for await (const request of requests) call.send(request)
+    }),
+    serverStream(method('endless'), async (_, call) => {
+      call.signal.addEventListener('abort', () => events.emit('ended'))
+      for (; ; await call.drained()) {
+        call.send({ text: 'x'.repeat(500_000) })
+        if (call.isFull) events.emit('full')
+      }
+    }),
+  ]
+  const server = await GrpcServer.listen({ host: '127.0.0.1', port: 0, clock, routes, messageBytesMax: 10_000 })
+  const url = `http://127.0.0.1:${server.port}`
+  const client = new GrpcClient(url)
+  const session = http2.connect(url).on('error', () => {})
+  t.after(() => {
+    const closed = server.close()
+    clock.advance(1000)
+    return closed
+  })
+  const open = (name: string) =>
+    session.request({ ':method': 'POST', ':path': `/Test/${name}`, 'content-type': 'application/grpc' })
+  return { clock, events, server, url, client, session, open }
+}
+
+function framed(body: Uint8Array, flag = 0): Buffer {
+  return Buffer.concat([Buffer.of(flag, 0, 0, body.length >> 8, body.length), body])
+}
+
+test('a bad request gets a status, and its connection keeps working', async (t) => {
+  const { open } = await start(t)
+  const nest = (depth: number): object => (depth === 0 ? {} : { child: nest(depth - 1) })
+  const cases = [
+    [Buffer.of(0, 0, 0), status.internal, /unexpected EOF/],
+    [Buffer.of(0, 255, 255, 255, 255), status.resourceExhausted, /larger than max/],
+    [framed(Buffer.of(10, 9, 65)), status.internal, /out of range/],
+    [framed(Buffer.of(8, 1)), status.internal, /wrong wire type/],
+    [frame(Tree, nest(400)), status.internal, /nested more than/],
+    [framed(gzipSync(Buffer.alloc(100_000)), 1), status.internal, /larger than/],
+  ] as const
+  for (const name of ['echo', 'chat']) {
+    for (const [body, code, text] of cases) {
+      const [headers] = await once(open(name).end(body), 'response')
+      assert.equal(Number(headers['grpc-status']), code)
+      assert.match(headers['grpc-message'], text)
+    }
+  }
+  const [reply] = await once(open('echo').end(framed(gzipSync(Tree.encode({ text: 'a' })), 1)), 'data')
+  assert.deepEqual(reply, frame(Tree, { text: 'a' }))
+})
+
+test('error text stays text, and a taken port is named', async (t) => {
+  const { client, server } = await start(t)
+  const text = '100%41\r\ngrpc-status: 0 🌍'
+  await assert.rejects(client.call(method('fail'), { text }), { status: status.notFound, message: text })
+  await assert.rejects(client.call(method('none'), {}), { status: status.unimplemented })
+  const again = GrpcServer.listen({ host: '127.0.0.1', port: server.port, clock: realClock, routes: [] })
+  await assert.rejects(again, { code: 'network.address_in_use' })
+})
+
+test('stalled calls are reset, idle streams are not', async (t) => {
+  const { clock, events, client, open } = await start(t)
+  const idle = client.stream(method('chat'))
+  idle.send({})
+  await idle.responses.next()
+  const unfinished = open('echo')
+  unfinished.write(Buffer.of(0, 0))
+  const unread = open('endless').end(frame(Tree, {}))
+  await once(events, 'full')
+  const ended = Promise.all([once(events, 'ended'), once(unfinished, 'error'), once(unread, 'error')])
+  clock.advance(120_000)
+  await ended
+  idle.send({ text: 'still here' })
+  assert.equal((await idle.responses.next()).value.text, 'still here')
+})
+
+test('reset streams leave no call behind', async (t) => {
+  const { server, client } = await start(t)
+  for (const name of ['echo', 'chat', 'endless', 'none']) {
+    for (const halfCloses of [false, true]) {
+      const stream = client.stream(method(name))
+      stream.send({})
+      if (halfCloses) stream.end()
+      await client.call(method('echo'), {})
+      stream.cancel()
+    }
+  }
+  for (let trip = 0; trip < 100 && server.openCalls > 0; trip++) await client.call(method('echo'), {})
+  assert.equal(server.openCalls, 0)
+})
+
+test('the JSON gateway answers on both HTTP versions', async (t) => {
+  const { url, session } = await start(t)
+  const post = async (name: string, body: string, headers = {}): Promise<string> => {
+    const response = await fetch(`${url}/${name}`, { method: 'POST', body, headers })
+    return `${response.status} ${await response.text()}`
+  }
+  assert.equal(await post('echo', '{"id":9223372036854775807}'), '200 {"id":"9223372036854775807"}\n')
+  assert.equal(await post('chat', '{"id":1}\n{"id":2}\n'), '200 {"result":{"id":"1"}}\n{"result":{"id":"2"}}\n')
+  assert.equal(await post('fail', '{"text":"no"}'), '404 {"error":"no","code":5,"message":"no"}\n')
+  assert.match(await post('echo', '{'), /^400/)
+  assert.match(await post('echo', '['.repeat(9000) + ']'.repeat(9000)), /^400/)
+  assert.match(await post('echo', ' '.repeat(30_000)), /^429/)
+  assert.match(await post('echo', '{}', { origin: 'https://example.com' }), /^403/)
+  const [reply] = await once(session.request({ ':method': 'POST', ':path': '/echo' }).end('{"id":3}'), 'data')
+  assert.equal(String(reply), '{"id":"3"}\n')
+})

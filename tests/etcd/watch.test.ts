@@ -1,0 +1,110 @@
+/** Watch behaviour for which etcd 3.4 is no reference: progress, compaction, slow clients and role changes. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { allKeys, rpc } from '@orbitkv/etcd'
+import { etcdShard } from '@orbitkv/routing'
+import { bytes, startHarness, text, watch } from './harness.ts'
+
+const key = bytes('k')
+
+test('progress follows every event up to its revision, also while a watcher catches up', async (t) => {
+  const { client, put } = await startHarness(t)
+  for (let i = 0; i < 30; i++) await put('k', 'x'.repeat(100_000))
+  const stream = await watch(client, { key, start_revision: 2 })
+  let seen = 1
+  for (let round = 0; round < 20; round++) {
+    const acknowledged = await put('k', '')
+    stream.send({ progress_request: {} })
+    const racing = put('k', '')
+    let response = await stream.next()
+    for (; response.watch_id !== -1n; response = await stream.next()) {
+      for (const { kv } of response.events) assert.equal(kv?.mod_revision, ++seen)
+    }
+    assert.equal(response.header?.revision, seen)
+    assert.ok(seen >= acknowledged)
+    await racing
+  }
+})
+
+test('an idle watcher gets periodic progress, and a cancelled one nothing more', async (t) => {
+  const { client, put } = await startHarness(t, { limits: { progressIntervalMs: 10 } })
+  const stream = await watch(client, { key, progress_notify: true })
+  const revision = await put('other', '')
+  while ((await stream.next()).header?.revision !== revision);
+  stream.send({ cancel_request: {} })
+  while (!(await stream.next()).canceled);
+  await put('k', '')
+  stream.send({ progress_request: {} })
+  assert.equal((await stream.next()).watch_id, -1n)
+})
+
+test('a watch may start at the compaction revision, but not before it', async (t) => {
+  const { client, put } = await startHarness(t)
+  await put('k', 'old')
+  await client.call(rpc.deleteRange, { key })
+  await put('k', 'new')
+  await client.call(rpc.compact, { revision: 3 })
+  await client.call(rpc.defragment, {})
+  const events = await (await watch(client, { key, start_revision: 3, prev_kv: true })).eventsThrough(4)
+  assert.deepEqual(
+    events.map(({ type, prev_kv }) => `${type} ${text(prev_kv?.value)}`),
+    ['DELETE old', 'PUT '],
+  )
+  const refusal = await (await watch(client, { key, start_revision: 2 })).next()
+  assert.deepEqual([refusal.canceled, refusal.compact_revision], [true, 3])
+})
+
+test('a client that does not read delays nobody, and later gets every event or a compaction error', async (t) => {
+  const { client, put } = await startHarness(t)
+  const [fast, slow, late] = [await watch(client, { key }), await watch(client, { key }), await watch(client, { key })]
+  const revisions: number[] = []
+  for (let i = 0; i < 24; i++) {
+    revisions.push(await put('k', 'x'.repeat(500_000)))
+    assert.equal((await fast.next()).events[0]?.kv?.mod_revision, revisions[i])
+  }
+  assert.deepEqual(
+    (await slow.eventsThrough(25)).map(({ kv }) => kv?.mod_revision),
+    revisions,
+  )
+  await client.call(rpc.compact, { revision: 25 })
+  await client.call(rpc.defragment, {})
+  let response = await late.next()
+  while (!response.canceled && response.header?.revision !== 25) response = await late.next()
+  assert.equal(response.compact_revision, 25, 'its events were not buffered')
+})
+
+test('a large revision is split only for a watcher that allows fragments', async (t) => {
+  const { client, put } = await startHarness(t)
+  for (const name of 'abc') await put(name, 'x'.repeat(600_000))
+  const whole = await watch(client, { ...allKeys, prev_kv: true })
+  const split = await watch(client, { ...allKeys, prev_kv: true, fragment: true })
+  await client.call(rpc.deleteRange, allKeys)
+  const responses = [await whole.next(), await split.next(), await split.next()]
+  assert.deepEqual(
+    responses.map(({ events, fragment }) => `${events.length} ${fragment}`),
+    ['3 false', '2 true', '1 false'],
+  )
+})
+
+test('watches and leases continue across a role change', async (t) => {
+  const { client, put, host, store, skip } = await startHarness(t)
+  const { ID } = await client.call(rpc.leaseGrant, { TTL: 1000 })
+  const stream = await watch(client, allKeys)
+  await put('leased', '', ID)
+  await skip(900_000)
+  host.detach(etcdShard)
+  const waiting = put('k', '')
+  host.attach(etcdShard, store, { role: 'leader', epoch: 1 })
+  await waiting
+  await skip(900_000)
+  assert.equal((await client.call(rpc.leaseKeepAlive, { ID })).TTL, 1000)
+  await skip(900_000)
+  assert.equal((await client.call(rpc.range, allKeys)).count, 2)
+  await skip(100_000)
+  const events = await stream.eventsThrough(4)
+  assert.deepEqual(
+    events.map(({ type, kv }) => `${type} ${text(kv?.key)}`),
+    ['PUT leased', 'PUT k', 'DELETE leased'],
+  )
+})
