@@ -1,15 +1,19 @@
 /** Import from etcd, snapshots, and the golden files of docs/formats/etcd-v1.md. */
 
 import assert from 'node:assert/strict'
-import { cpSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
-import { test } from 'node:test'
+import { after, test } from 'node:test'
 import { allKeys, decodeSnapshot, type KeyValue, type Page, rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
-import { orbit, orbitOk, root, temporaryFolder } from '../cli/orbit.ts'
+import { orbit, orbitOk, root } from '../cli/orbit.ts'
 import { bytes, startHarness, text, watch } from './harness.ts'
 import { etcdctl, noEtcd, startReference } from './reference.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'orbit-etcd-'))
+after(() => rmSync(folder, { recursive: true }))
 
 const fixture = join(root, 'fixtures', 'etcd-v1')
 const fixtureKeys = ['a=two 2 3 2 0', 'leased=\0\xff 4 4 1 9223372036854775807']
@@ -17,7 +21,6 @@ const describe = (kv: KeyValue): string =>
   `${text(kv.key)}=${text(kv.value)} ${kv.create_revision} ${kv.mod_revision} ${kv.version} ${kv.lease}`
 
 test('keys keep revisions and leases through an import and a snapshot', { skip: noEtcd }, async (t) => {
-  const { path: folder } = temporaryFolder(t)
   const reference = await startReference()
   t.after(() => reference.stop())
   const source = new GrpcClient(reference.url)
@@ -52,7 +55,7 @@ test('keys keep revisions and leases through an import and a snapshot', { skip: 
 })
 
 test('a version 1 shard opens with its keys, history, leases and users', async (t) => {
-  const { path } = temporaryFolder(t)
+  const path = join(folder, 'golden')
   cpSync(join(fixture, 'store'), path, { recursive: true })
   const { client, put } = await startHarness(t, { path })
   client.metadata.token = (await client.call(rpc.authenticate, { name: 'reader', password: 'fixture' })).token

@@ -31,6 +31,7 @@ export const etcdStoreOptions = {
   durability: 'always',
   valueBytesMax: valueBytesMaxMax,
   cacheBytesMax: 0,
+  historyYields: false,
   historyMs: 3650 * 24 * hour,
   historyVersionsMax: 1e9,
   historyRevisionsMax: 1e15,
