@@ -18,6 +18,8 @@ const { values } = parseArgs({
 if (values.break !== undefined) breakRule(values.break)
 const { randomRun } = await import('@orbitkv/simulation')
 
+// Faults raise many errors, whose stacks are a good part of the run time.
+if (!values.trace) Error.stackTraceLimit = 0
 const first = Number(values.first)
 const last = first + Number(values.seeds) - 1
 const events = {

@@ -18,6 +18,7 @@ const handshakeBytesMax = 4 * KiB
 const frameBytesMax = 128 * MiB
 const backlogBytesMax = 2 * frameBytesMax
 const ticksPerTimeout = 4
+const noHandshake = 'no handshake; the peer is stalled, requires TLS, or this is not its peer port'
 const keepAlive = new Uint8Array(headerBytes)
 
 export class Link {
@@ -117,7 +118,7 @@ export class Link {
 
   #tick(): void {
     this.#timer = this.#clock.after(this.#tickMs, () => this.#tick())
-    if (++this.#silentTicks > ticksPerTimeout) this.close(new Error('the peer is not responding'))
+    if (++this.#silentTicks > ticksPerTimeout) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
     else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
   }
 }

@@ -1,0 +1,64 @@
+/** One contract for the coordinator on real etcd, with TLS and a password, and for its model in the simulation. */
+
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { test } from 'node:test'
+import { Random } from '@orbitkv/base'
+import { type Coordinator, connectEtcd, type Entry } from '@orbitkv/coordination'
+import { realClock } from '@orbitkv/runtime'
+import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
+import { SimulatedCoordinator } from '@orbitkv/simulation'
+import { temporaryFolder } from '../cli/orbit.ts'
+import { eventually, freePort, missingEtcd, startEtcd } from './harness.ts'
+
+async function checkContract(coordinator: Coordinator): Promise<void> {
+  const created = (await coordinator.swap({ key: 'a', expected: undefined, value: '1' }))!
+  assert.equal(await coordinator.swap({ key: 'a', expected: undefined, value: 'x' }), undefined)
+  assert.equal(await coordinator.swap({ key: 'a', expected: '0', value: 'x' }), undefined)
+  assert.equal(await coordinator.swap({ key: 'absent', expected: '1', value: 'x' }), undefined)
+  assert.equal(await coordinator.swap({ key: 'a', expected: '1', value: '2' }), created + 1)
+
+  const seen: Entry[] = []
+  const cancel = coordinator.watch(created, (entries) => seen.push(...entries), () => assert.fail('the watch broke'))
+  const lease = await coordinator.grant(60_000)
+  await coordinator.swap({ key: 'b', expected: undefined, value: 'leased', lease })
+  assert.equal(await coordinator.renew(lease), true)
+  await coordinator.revoke(lease)
+  assert.equal(await coordinator.renew(lease), false)
+  await eventually(() => seen.length === 3)
+  cancel()
+
+  const text = ({ key, value, revision }: Entry): string => `${revision - created} ${key}=${value}`
+  assert.deepEqual(seen.map(text), ['1 a=2', '2 b=leased', '3 b=undefined'])
+  const { entries, revision } = await coordinator.list()
+  assert.deepEqual([entries.map(text), revision], [['1 a=2'], created + 3])
+}
+
+test('the model of etcd', async () => {
+  // Timers of the real clock do not keep the process alive.
+  const keepAlive = setInterval(() => {}, 1000)
+  await checkContract(new SimulatedCoordinator(realClock, new Random(1)).connect(realClock)).finally(() => clearInterval(keepAlive))
+})
+
+test('etcd behind a dead endpoint, with mutual TLS and a password', { skip: missingEtcd || missingOpenssl() }, async (t) => {
+  const { path } = temporaryFolder(t)
+  const authority = makeAuthority(path, 'etcd')
+  const { certificate, certificateFile, key, keyFile } = authority.issue('localhost')
+  const args = [`--cert-file=${certificateFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${authority.certificateFile}`, '--bcrypt-cost=4']
+  const { members, urls } = await startEtcd(path, { scheme: 'https', args })
+  t.after(() => members[0].kill())
+  const etcdctl = [`--endpoints=${urls[0]}`, `--cacert=${authority.certificateFile}`, `--cert=${certificateFile}`, `--key=${keyFile}`, '--command-timeout=60s']
+  for (const command of ['user add root:right', 'auth enable']) execFileSync('etcdctl', [...etcdctl, ...command.split(' ')], { stdio: 'pipe' })
+  const connect = async (endpoints: string[], password: string): Promise<Coordinator> => {
+    const tls = { rootCertificate: Buffer.from(authority.certificate), certChain: Buffer.from(certificate), privateKey: Buffer.from(key) }
+    const coordinator = await connectEtcd({ endpoints, name: 'test', clock: realClock, tls, auth: { username: 'root', password } })
+    t.after(() => coordinator.close())
+    return coordinator
+  }
+  const dead = `https://127.0.0.1:${await freePort()}`
+  const coordinator = await connect([dead, ...urls], 'right')
+  await eventually(() => coordinator.list())
+  await checkContract(coordinator)
+  await assert.rejects((await connect(urls, 'wrong')).list(), { code: 'coordinator.denied' })
+  await assert.rejects((await connect([dead], 'right')).list(), { code: 'coordinator.unavailable' })
+})

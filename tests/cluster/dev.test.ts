@@ -1,0 +1,27 @@
+/** `orbit cluster dev` on our own etcd server, with mutual TLS between the nodes. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { schemas } from '@orbitkv/node'
+import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
+import { orbit, parseDocument, Run, temporaryFolder } from '../cli/orbit.ts'
+
+test('a development cluster serves, refuses peers without a certificate and stops whole', { skip: missingOpenssl() }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const authority = makeAuthority(folder, 'peers')
+  const { certificateFile, keyFile } = authority.issue('localhost')
+  const env = { ORBIT_CLUSTER_TLS_CERT_FILE: certificateFile, ORBIT_CLUSTER_TLS_KEY_FILE: keyFile, ORBIT_CLUSTER_TLS_CA_CERT_FILE: authority.certificateFile }
+  const run = new Run(['cluster', 'dev', '--nodes', '2', '--port', '0', '--json'], { folder, env })
+  t.after(() => run.child.kill())
+  const { coordinator, nodes } = parseDocument((await run.says(/^.*\n/))[0], schemas.clusterDev.fields) as { coordinator: string; nodes: { pid: number; http: string }[] }
+  assert.ok((await fetch(`${nodes[0].http}/v1/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
+  assert.equal(await (await fetch(`${nodes[1].http}/v1/kv/greeting`)).text(), 'hello')
+
+  const withoutTls = await orbit(['cluster', 'status', '--coordinator', coordinator])
+  assert.equal(withoutTls.code, 6)
+  assert.match(withoutTls.stdout, /node-2 +up.*leader of shard 0: .*TLS/s)
+
+  run.child.kill('SIGINT')
+  assert.equal((await run.finished).code, 0)
+  for (const { pid } of nodes) assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' })
+})
