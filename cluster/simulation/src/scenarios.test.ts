@@ -146,7 +146,7 @@ for (const [what, lose] of Object.entries(losses)) {
 }
 
 scenario('a leader whose sync fails is replaced, and rejoins', async (cluster, leader, a) => {
-  leader.disk.fail({ operation: 'sync' })
+  leader.disk.fail({ operation: 'sync', error: 'failed' })
   await assert.rejects(put(a, 'in doubt'))
   await cluster.verify()
   await put(a, 'second', { acknowledgement: 'all' })

@@ -1,7 +1,7 @@
 /** Offers the standalone stores in a data directory as the origin of a new cluster. They are copied, and stay usable. */
 
 import type { Seed } from '@orbitkv/cluster'
-import { openLogEngine } from '@orbitkv/engine-log'
+import { exportStore } from '@orbitkv/engine-log'
 import { realDisk } from '@orbitkv/runtime'
 import type { WorkerContext } from '../serve/component.ts'
 import { hasShards, openShardFolder, shardPath } from '../serve/workers/shard-folder.ts'
@@ -25,19 +25,5 @@ export async function findSeed(
   for (const { id, directory } of worker.serviceShards) {
     if (disk.exists(`${root}/${directory}/orbit.json`)) paths.set(id, `${root}/${directory}`)
   }
-  return { slotShards, shards: [...paths.keys()], read: (shard) => readSnapshot(paths.get(shard)!) }
-}
-
-async function* readSnapshot(path: string): AsyncGenerator<Uint8Array> {
-  const engine = await openLogEngine(path, { disk: realDisk(), createIfMissing: false })
-  try {
-    const snapshot = await engine.replication!.exportSnapshot()
-    try {
-      yield* snapshot.chunks
-    } finally {
-      await snapshot.release()
-    }
-  } finally {
-    await engine.close()
-  }
+  return { slotShards, shards: [...paths.keys()], read: (shard) => exportStore(paths.get(shard)!, { disk }) }
 }
