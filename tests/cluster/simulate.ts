@@ -1,5 +1,5 @@
 /**
- * Runs simulated seeds and stops at the first failure.
+ * Runs the drills and simulated seeds, and stops at the first failure.
  *
  *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE]
  */
@@ -17,6 +17,16 @@ const { values } = parseArgs({
 })
 if (values.break !== undefined) breakRule(values.break)
 const { randomRun } = await import('@orbitkv/simulation')
+const { drills, runDrill } = await import('./drills.ts')
+
+for (const [name, drill] of Object.entries(drills)) {
+  for (const seed of [1, 2]) {
+    await runDrill(drill, seed).catch((error: Error) => {
+      console.log(`drill "${name}" failed: ${error.message}`)
+      process.exit(1)
+    })
+  }
+}
 
 // Faults raise many errors, whose stacks are a good part of the run time.
 if (!values.trace) Error.stackTraceLimit = 0
