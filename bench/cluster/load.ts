@@ -63,7 +63,8 @@ async function drive(load: Load, port: number, own: typeof requests, latenciesMs
   refill()
   try {
     for await (const chunk of socket) {
-      if (chunk.includes('-')) throw new Error(`unexpected reply: ${chunk.subarray(chunk.indexOf('-')).subarray(0, 100)}`)
+      if (chunk.includes('-'))
+        throw new Error(`unexpected reply: ${chunk.subarray(chunk.indexOf('-')).subarray(0, 100)}`)
       const nowMs = performance.now()
       for (receivedBytes += chunk.length; receivedBytes >= pending[0]?.bytes; pending.shift()) {
         receivedBytes -= pending[0].bytes

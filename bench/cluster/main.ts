@@ -35,7 +35,10 @@ const writes: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
     () => runGrpcLoad({ ...writing, url, requests, path: rpc.put.path }),
   ])
   const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })
-  return { comparisons: [comparison], limits: [atMost('writes', 'p99 at half load', quantile(latenciesMs, 0.99), 10, 'ms')] }
+  return {
+    comparisons: [comparison],
+    limits: [atMost('writes', 'p99 at half load', quantile(latenciesMs, 0.99), 10, 'ms')],
+  }
 }
 
 const reads: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
@@ -46,7 +49,9 @@ const reads: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
   const sides = [leaders, leaders.map(() => single.port)]
   for (const ports of sides) await fill(ports)
   const runs = sides.map((ports) => () => runLoad({ ...writing, ports, writeShare: 0 }))
-  return { comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', bar: 0.7 }, rounds, runs)] }
+  return {
+    comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', bar: 0.7 }, rounds, runs)],
+  }
 }
 
 /** Alternates between a leader that freezes and one that is killed, and times the next write through another node. */
@@ -80,7 +85,9 @@ const rebuild: Part = async (scope, { quick, keys: count = quick ? 20_000 : 1_27
   const startedMs = performance.now()
   await cluster.nodes[2].start()
   await cluster.untilHealthy()
-  return { limits: [atMost('rebuild', `a wiped replica of ${count} KiB`, (performance.now() - startedMs) / 1000, 300, 's')] }
+  return {
+    limits: [atMost('rebuild', `a wiped replica of ${count} KiB`, (performance.now() - startedMs) / 1000, 300, 's')],
+  }
 }
 
 const stall: Part = async (scope) => {
@@ -105,10 +112,13 @@ const mixed: Part = async (scope, { quick }) => {
   const running = runLoad({ ...writing, ports, durationMs, writeShare: 0.3, isZipfian: true, perSecond: 20_000 })
   const lagsMs: number[] = []
   while ((await Promise.race([running, sleep(200)])) === undefined) {
-    for (const { replicas } of (await cluster.status()).shards) lagsMs.push(...replicas.flatMap(({ lagMs }) => lagMs ?? []))
+    for (const { replicas } of (await cluster.status()).shards)
+      lagsMs.push(...replicas.flatMap(({ lagMs }) => lagMs ?? []))
   }
   const { perSecond, latenciesMs } = await running
-  const rows = [{ name: `${durationMs / 1000} s`, values: [perSecond, quantile(latenciesMs, 0.99), quantile(latenciesMs, 0.999)] }]
+  const rows = [
+    { name: `${durationMs / 1000} s`, values: [perSecond, quantile(latenciesMs, 0.99), quantile(latenciesMs, 0.999)] },
+  ]
   return {
     grids: [{ part: 'mixed', title: '70% reads, 30% writes, Zipfian', columns: ['op/s', 'p99 ms', 'p99.9 ms'], rows }],
     limits: [atMost('mixed', 'replication lag p99', quantile(lagsMs, 0.99), 100, 'ms')],
@@ -124,7 +134,9 @@ export const cluster: Bench = {
   keysMin: 1000,
   async run(options) {
     if (missingEtcd) throw new Error(missingEtcd)
-    const found: Partial<Findings>[] = [{ settings: { load: '10,000 keys of 1 KiB, 384 requests in flight, sent to the leaders' } }]
+    const found: Partial<Findings>[] = [
+      { settings: { load: '10,000 keys of 1 KiB, 384 requests in flight, sent to the leaders' } },
+    ]
     for (const [name, part] of Object.entries(parts).filter(([name]) => isAsked(options, name))) {
       const cleanups: (() => Promise<void>)[] = []
       options.note(name)
@@ -149,12 +161,25 @@ async function fill(ports: readonly number[]): Promise<void> {
 }
 
 /** Ours and theirs take turns. A first round warms up and is not counted. */
-async function compare(label: Pick<Comparison, 'part' | 'name' | 'other' | 'bar'>, rounds: number, sides: readonly (() => Promise<{ perSecond: number }>)[]): Promise<Comparison> {
+async function compare(
+  label: Pick<Comparison, 'part' | 'name' | 'other' | 'bar'>,
+  rounds: number,
+  sides: readonly (() => Promise<{ perSecond: number }>)[],
+): Promise<Comparison> {
   const samples: number[][] = [[], []]
-  for (let round = 0; round <= rounds; round++) for (const side of [0, 1]) samples[side].push((await sides[side]()).perSecond)
+  for (let round = 0; round <= rounds; round++)
+    for (const side of [0, 1]) samples[side].push((await sides[side]()).perSecond)
   const [ours, theirs] = samples.map((side) => side.slice(1))
   const ratios = ratiosOf(ours, theirs, false)
-  return { ...label, unit: 'op/s', lessIsBetter: false, ours: spreadOf(ours), theirs: spreadOf(theirs), ratios, ratio: spreadOf(ratios) }
+  return {
+    ...label,
+    unit: 'op/s',
+    lessIsBetter: false,
+    ours: spreadOf(ours),
+    theirs: spreadOf(theirs),
+    ratios,
+    ratio: spreadOf(ratios),
+  }
 }
 
 function atMost(part: string, name: string, measured: number, bound: number, unit: string): Limit {

@@ -19,7 +19,11 @@ async function checkContract(coordinator: Coordinator): Promise<void> {
   assert.equal(await coordinator.swap({ key: 'a', expected: '1', value: '2' }), created + 1)
 
   const seen: Entry[] = []
-  const cancel = coordinator.watch(created, (entries) => seen.push(...entries), () => assert.fail('the watch broke'))
+  const cancel = coordinator.watch(
+    created,
+    (entries) => seen.push(...entries),
+    () => assert.fail('the watch broke'),
+  )
   const lease = await coordinator.grant(60_000)
   await coordinator.swap({ key: 'b', expected: undefined, value: 'leased', lease })
   assert.equal(await coordinator.renew(lease), true)
@@ -37,21 +41,47 @@ async function checkContract(coordinator: Coordinator): Promise<void> {
 test('the model of etcd', async () => {
   // Timers of the real clock do not keep the process alive.
   const keepAlive = setInterval(() => {}, 1000)
-  await checkContract(new SimulatedCoordinator(realClock, new Random(1)).connect(realClock)).finally(() => clearInterval(keepAlive))
+  await checkContract(new SimulatedCoordinator(realClock, new Random(1)).connect(realClock)).finally(() =>
+    clearInterval(keepAlive),
+  )
 })
 
-test('etcd behind a dead endpoint, with mutual TLS and a password', { skip: missingEtcd || missingOpenssl() }, async (t) => {
+test('etcd behind a dead endpoint, with mutual TLS and a password', {
+  skip: missingEtcd || missingOpenssl(),
+}, async (t) => {
   const { path } = temporaryFolder(t)
   const authority = makeAuthority(path, 'etcd')
   const { certificate, certificateFile, key, keyFile } = authority.issue('localhost')
-  const args = [`--cert-file=${certificateFile}`, `--key-file=${keyFile}`, `--trusted-ca-file=${authority.certificateFile}`, '--bcrypt-cost=4']
+  const args = [
+    `--cert-file=${certificateFile}`,
+    `--key-file=${keyFile}`,
+    `--trusted-ca-file=${authority.certificateFile}`,
+    '--bcrypt-cost=4',
+  ]
   const { members, urls } = await startEtcd(path, { scheme: 'https', args })
   t.after(() => members[0].kill())
-  const etcdctl = [`--endpoints=${urls[0]}`, `--cacert=${authority.certificateFile}`, `--cert=${certificateFile}`, `--key=${keyFile}`, '--command-timeout=60s']
-  for (const command of ['user add root:right', 'auth enable']) execFileSync('etcdctl', [...etcdctl, ...command.split(' ')], { stdio: 'pipe' })
+  const etcdctl = [
+    `--endpoints=${urls[0]}`,
+    `--cacert=${authority.certificateFile}`,
+    `--cert=${certificateFile}`,
+    `--key=${keyFile}`,
+    '--command-timeout=60s',
+  ]
+  for (const command of ['user add root:right', 'auth enable'])
+    execFileSync('etcdctl', [...etcdctl, ...command.split(' ')], { stdio: 'pipe' })
   const connect = async (endpoints: string[], password: string): Promise<Coordinator> => {
-    const tls = { rootCertificate: Buffer.from(authority.certificate), certChain: Buffer.from(certificate), privateKey: Buffer.from(key) }
-    const coordinator = await connectEtcd({ endpoints, name: 'test', clock: realClock, tls, auth: { username: 'root', password } })
+    const tls = {
+      rootCertificate: Buffer.from(authority.certificate),
+      certChain: Buffer.from(certificate),
+      privateKey: Buffer.from(key),
+    }
+    const coordinator = await connectEtcd({
+      endpoints,
+      name: 'test',
+      clock: realClock,
+      tls,
+      auth: { username: 'root', password },
+    })
     t.after(() => coordinator.close())
     return coordinator
   }

@@ -6,14 +6,23 @@ import { schemas } from '@orbitkv/node'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { orbit, parseDocument, Run, temporaryFolder } from '../cli/orbit.ts'
 
-test('a development cluster serves, refuses peers without a certificate and stops whole', { skip: missingOpenssl() }, async (t) => {
+test('a development cluster serves, refuses peers without a certificate and stops whole', {
+  skip: missingOpenssl(),
+}, async (t) => {
   const folder = temporaryFolder(t).path
   const authority = makeAuthority(folder, 'peers')
   const { certificateFile, keyFile } = authority.issue('localhost')
-  const env = { ORBIT_CLUSTER_TLS_CERT_FILE: certificateFile, ORBIT_CLUSTER_TLS_KEY_FILE: keyFile, ORBIT_CLUSTER_TLS_CA_CERT_FILE: authority.certificateFile }
+  const env = {
+    ORBIT_CLUSTER_TLS_CERT_FILE: certificateFile,
+    ORBIT_CLUSTER_TLS_KEY_FILE: keyFile,
+    ORBIT_CLUSTER_TLS_CA_CERT_FILE: authority.certificateFile,
+  }
   const run = new Run(['cluster', 'dev', '--nodes', '2', '--port', '0', '--json'], { folder, env })
   t.after(() => run.child.kill())
-  const { coordinator, nodes } = parseDocument((await run.says(/^.*\n/))[0], schemas.clusterDev.fields) as { coordinator: string; nodes: { pid: number; http: string }[] }
+  const { coordinator, nodes } = parseDocument((await run.says(/^.*\n/))[0], schemas.clusterDev.fields) as {
+    coordinator: string
+    nodes: { pid: number; http: string }[]
+  }
   assert.ok((await fetch(`${nodes[0].http}/v1/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
   assert.equal(await (await fetch(`${nodes[1].http}/v1/kv/greeting`)).text(), 'hello')
 

@@ -48,7 +48,8 @@ export const drills: Readonly<Record<string, Drill>> = {
     for (const machine of added) cluster.block(leader, machine)
     await clock.sleep(1000)
     await Promise.all([leader, a, b].map(({ name }) => drainNode(admin, name)))
-    await clock.sleep(1000)
+    // Long enough that all three lag alike, and so catch up on the same tick.
+    await clock.sleep(3000)
     cluster.heal()
     const replica = leader.running!.node.replica(0)
     while (replica.leader?.followers.some(({ state }) => state !== 'in-sync')) await clock.sleep(1)

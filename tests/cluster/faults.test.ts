@@ -13,6 +13,9 @@ const skip = missingEtcd || (!hasNamespaces && 'network namespaces need root and
 
 test('real nodes survive partitions, SIGSTOP and kill -9 under load', { skip }, () => {
   const command = [process.execPath, '--conditions=orbit-source', join(import.meta.dirname, 'faults.ts')]
-  const { status, stdout, stderr } = spawnSync('unshare', [...unshare, ...command], { env: cleanEnvironment(), encoding: 'utf8' })
+  const { status, stdout, stderr } = spawnSync('unshare', [...unshare, ...command], {
+    env: cleanEnvironment(),
+    encoding: 'utf8',
+  })
   assert.equal(status, 0, stdout + stderr)
 })

@@ -40,12 +40,17 @@ test('partitions, a pause and kills lose no acknowledged write', async (t) => {
   ip('link set lo up')
   writeFileSync('/proc/sys/net/ipv4/ip_forward', '1')
   const wrappers = await Promise.all([0, 1, 2].map((index) => addNamespace(t, index)))
-  const cluster = new TestCluster(t, { etcd: { members: 3, host: '10.99.0.1' }, env: { ORBIT_REDIS_REQUIREPASS: password } })
+  const cluster = new TestCluster(t, {
+    etcd: { members: 3, host: '10.99.0.1' },
+    env: { ORBIT_REDIS_REQUIREPASS: password },
+  })
   await cluster.start((index) => ({ host: hostOf(index), wrapper: wrappers[index] }))
   // Only forwarded packets are dropped: the node still reaches etcd and the clients.
   const partition = (directions: readonly string[]) => (index: number) => {
     const rules = directions.flatMap((direction) =>
-      [0, 1, 2].filter((other) => other !== index).map((other) => `${direction} ${hostOf(index)} ${direction === 'to' ? 'from' : 'to'} ${hostOf(other)}`),
+      [0, 1, 2]
+        .filter((other) => other !== index)
+        .map((other) => `${direction} ${hostOf(index)} ${direction === 'to' ? 'from' : 'to'} ${hostOf(other)}`),
     )
     for (const rule of rules) ip(`rule add ${rule} blackhole`)
     return () => {
@@ -60,14 +65,18 @@ test('partitions, a pause and kills lose no acknowledged write', async (t) => {
     await Promise.all([cluster.nodes[index].kill(), cluster.etcd.members[0].kill()])
     return () => cluster.nodes[index].start()
   }
-  await underLoad(cluster, async (load) => {
-    for (const fault of [partition(['from', 'to']), partition(['to']), pause, kill]) {
-      const leader = await cluster.leaderOf(0)
-      const heal = await fault(cluster.nodes.indexOf(leader))
-      await eventually(async () => (await cluster.leaderOf(0)) !== leader)
-      await load.progress()
-      await heal()
-      await cluster.untilHealthy()
-    }
-  }, { password, attemptTimeout: 2000 })
+  await underLoad(
+    cluster,
+    async (load) => {
+      for (const fault of [partition(['from', 'to']), partition(['to']), pause, kill]) {
+        const leader = await cluster.leaderOf(0)
+        const heal = await fault(cluster.nodes.indexOf(leader))
+        await eventually(async () => (await cluster.leaderOf(0)) !== leader)
+        await load.progress()
+        await heal()
+        await cluster.untilHealthy()
+      }
+    },
+    { password, attemptTimeout: 2000 },
+  )
 })

@@ -16,7 +16,11 @@ export interface Load {
 }
 
 /** Runs `faults` under load. Asserts that no read was stale, no acknowledged write is lost and all replicas agree. */
-export async function underLoad(cluster: TestCluster, faults: (load: Load) => Promise<void>, options: ConnectOptions = {}): Promise<{ acknowledged: number; failures: unknown[] }> {
+export async function underLoad(
+  cluster: TestCluster,
+  faults: (load: Load) => Promise<void>,
+  options: ConnectOptions = {},
+): Promise<{ acknowledged: number; failures: unknown[] }> {
   const urls = cluster.nodes.map(({ url }) => url)
   const client = await connect(urls, { ...options, timeout: 60_000 })
   const readers = await Promise.all(urls.map((url) => connect(url, { ...options, discover: false })))
@@ -31,7 +35,10 @@ export async function underLoad(cluster: TestCluster, faults: (load: Load) => Pr
         await client.put(key, key)
         acknowledged.push(key)
         // That node may be down. If it answers, however late, the key must be there.
-        readers[randomInt(readers.length)].has(key).then((isThere) => isThere || stale.push(key), () => {})
+        readers[randomInt(readers.length)].has(key).then(
+          (isThere) => isThere || stale.push(key),
+          () => {},
+        )
       } catch (error) {
         failures.push(error)
       }

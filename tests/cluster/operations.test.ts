@@ -59,7 +59,9 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
 
   await t.test('verify finds a damaged replica, which is then rebuilt', async () => {
     const follower = (await cluster.leaderOf(0)) === n2 ? n3 : n2
-    const path = globSync(`${follower.data}/cluster/replicas/0/store-*/log-00/*`).find((one) => readFileSync(one).includes(seeded))!
+    const path = globSync(`${follower.data}/cluster/replicas/0/store-*/log-00/*`).find((one) =>
+      readFileSync(one).includes(seeded),
+    )!
     const bytes = readFileSync(path)
     const offset = bytes.indexOf(seeded)
     bytes[offset] ^= 1
@@ -88,7 +90,10 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
     await cluster.etcd.members[0].wipe()
     await cluster.etcd.members[0].start()
     await eventually(() => n2.output.includes('coordinator.state_lost'))
-    assert.match(await command(schemas.clusterRecover, 0, 'recover', '--peers', `127.0.0.1:${n2.ports.peer}`), /rebuilt/)
+    assert.match(
+      await command(schemas.clusterRecover, 0, 'recover', '--peers', `127.0.0.1:${n2.ports.peer}`),
+      /rebuilt/,
+    )
     await cluster.untilHealthy()
     assert.equal(await read(n2, 'seeded'), seeded)
   })

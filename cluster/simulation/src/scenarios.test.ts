@@ -27,8 +27,10 @@ function scenario(name: string, run: Scenario, options: Partial<SimulationOption
   })
 }
 
-const put = (machine: Machine, value: string, options?: CallOptions) => machine.call(0, 'registers', { key: 'key', value }, options)
-const get = async (machine: Machine, options?: CallOptions) => (await machine.call(0, 'registers', { key: 'key' }, { idempotent: true, ...options })).value
+const put = (machine: Machine, value: string, options?: CallOptions) =>
+  machine.call(0, 'registers', { key: 'key', value }, options)
+const get = async (machine: Machine, options?: CallOptions) =>
+  (await machine.call(0, 'registers', { key: 'key' }, { idempotent: true, ...options })).value
 const logged = ({ trace }: SimulatedCluster, text: string): number => trace.filter((line) => line.includes(text)).length
 const peer = ({ name }: Machine) => ({ host: name, port: peerPort })
 
@@ -37,16 +39,19 @@ async function failureOf({ clock }: SimulatedCluster, machine: Machine): Promise
   return (machine.failure as { code?: string }).code
 }
 
-scenario('without a quorum writes fail by name, eventual reads go on, and it recovers unaided', async (cluster, leader, a, b) => {
-  a.crash()
-  b.crash()
-  await assert.rejects(put(leader, 'in doubt'), { code: 'routing.outcome_unknown' })
-  await assert.rejects(put(leader, 'refused'), { code: 'routing.unavailable' })
-  assert.equal(await get(leader, { consistency: 'eventual' }), 'first')
-  assert.equal((await clusterStatus(cluster.admin)).health, 'unavailable')
-  a.start()
-  assert.equal(await get(a), 'in doubt')
-})
+scenario(
+  'without a quorum writes fail by name, eventual reads go on, and it recovers unaided',
+  async (cluster, leader, a, b) => {
+    a.crash()
+    b.crash()
+    await assert.rejects(put(leader, 'in doubt'), { code: 'routing.outcome_unknown' })
+    await assert.rejects(put(leader, 'refused'), { code: 'routing.unavailable' })
+    assert.equal(await get(leader, { consistency: 'eventual' }), 'first')
+    assert.equal((await clusterStatus(cluster.admin)).health, 'unavailable')
+    a.start()
+    assert.equal(await get(a), 'in doubt')
+  },
+)
 
 scenario('level all needs every replica, and level one can be lost unseen', async (cluster, leader, a) => {
   a.running!.process.pause()
@@ -117,17 +122,22 @@ scenario('a graceful stop and a drain fail no request', async (cluster, leader, 
   assert.equal(b.disk.exists('/data/replicas/0'), false)
 })
 
-scenario('the replicas of a lost node are rebuilt on the others', async (cluster, leader, a) => {
-  leader.crash()
-  await cluster.verify()
-  assert.deepEqual(shardsOn(cluster.admin, leader.name), [])
-  assert.equal(await get(a), 'first')
-}, { nodes: 4, shards: 4 })
+scenario(
+  'the replicas of a lost node are rebuilt on the others',
+  async (cluster, leader, a) => {
+    leader.crash()
+    await cluster.verify()
+    assert.deepEqual(shardsOn(cluster.admin, leader.name), [])
+    assert.equal(await get(a), 'first')
+  },
+  { nodes: 4, shards: 4 },
+)
 
 const losses: Readonly<Record<string, (machine: Machine) => void>> = {
   'its directory': (machine) => machine.wipe(),
   'its fence': ({ disk }) => disk.flipBit('/data/replicas/0/replica.json', 60, 0),
-  'its store': ({ disk }) => disk.rename(`/data/replicas/0/${disk.list('/data/replicas/0').at(-1)}`, '/data/replicas/0/gone'),
+  'its store': ({ disk }) =>
+    disk.rename(`/data/replicas/0/${disk.list('/data/replicas/0').at(-1)}`, '/data/replicas/0/gone'),
 }
 for (const [what, lose] of Object.entries(losses)) {
   scenario(`a replica that lost ${what} does not count until it is rebuilt`, async (cluster, leader, a, b) => {
@@ -201,37 +211,45 @@ scenario('a lost coordinator is rebuilt from restarted nodes, with shared docume
   assert.deepEqual(newcomer.running!.node.shared.read('users'), { text: 'ada', version: 1 })
 })
 
-scenario('a coordinator restored from a backup reissues no epoch and deletes no replica', async (cluster, leader, a) => {
-  const { revision } = cluster.coordinator
-  const added = cluster.addMachine()
-  await cluster.clock.sleep(1000)
-  await drainNode(cluster.admin, leader.name)
-  await cluster.verify()
-  await put(a, 'second')
-  const elections = logged(cluster, 'electing')
-  cluster.coordinator.restore(revision)
-  await cluster.clock.sleep(15_000)
-  assert.ok(logged(cluster, 'cluster.coordinator_stale') > 0)
-  assert.equal(logged(cluster, 'electing'), elections)
-  assert.equal(added.running!.node.replicas.size, 1)
-  await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false })
-  await cluster.verify()
-  assert.equal(await get(a), 'second')
-})
+scenario(
+  'a coordinator restored from a backup reissues no epoch and deletes no replica',
+  async (cluster, leader, a) => {
+    const { revision } = cluster.coordinator
+    const added = cluster.addMachine()
+    await cluster.clock.sleep(1000)
+    await drainNode(cluster.admin, leader.name)
+    await cluster.verify()
+    await put(a, 'second')
+    const elections = logged(cluster, 'electing')
+    cluster.coordinator.restore(revision)
+    await cluster.clock.sleep(15_000)
+    assert.ok(logged(cluster, 'cluster.coordinator_stale') > 0)
+    assert.equal(logged(cluster, 'electing'), elections)
+    assert.equal(added.running!.node.replicas.size, 1)
+    await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false })
+    await cluster.verify()
+    assert.equal(await get(a), 'second')
+  },
+)
 
-scenario('a lost majority restarts only on request, and its return does not undo that', async (cluster, leader, a, b) => {
-  b.crash()
-  await put(leader, 'lost')
-  await cluster.clock.sleep(2000)
-  await put(leader, 'lost too')
-  for (const machine of [leader, a]) await machine.stop()
-  b.start()
-  await cluster.clock.sleep(1000)
-  await assert.rejects(recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false }), { code: 'cluster.majority_lost' })
-  cluster.checksInvariants = false
-  assert.equal((await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: true }))[0].action, 'forced')
-  assert.equal((await put(b, 'after')).value, 'first')
-  cluster.heal()
-  await cluster.verify()
-  assert.equal(await get(leader, { consistency: 'eventual' }), 'after')
-})
+scenario(
+  'a lost majority restarts only on request, and its return does not undo that',
+  async (cluster, leader, a, b) => {
+    b.crash()
+    await put(leader, 'lost')
+    await cluster.clock.sleep(2000)
+    await put(leader, 'lost too')
+    for (const machine of [leader, a]) await machine.stop()
+    b.start()
+    await cluster.clock.sleep(1000)
+    await assert.rejects(recoverCluster(cluster.admin, { peers: [], acceptDataLoss: false }), {
+      code: 'cluster.majority_lost',
+    })
+    cluster.checksInvariants = false
+    assert.equal((await recoverCluster(cluster.admin, { peers: [], acceptDataLoss: true }))[0].action, 'forced')
+    assert.equal((await put(b, 'after')).value, 'first')
+    cluster.heal()
+    await cluster.verify()
+    assert.equal(await get(leader, { consistency: 'eventual' }), 'after')
+  },
+)

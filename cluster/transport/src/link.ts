@@ -118,7 +118,8 @@ export class Link {
 
   #tick(): void {
     this.#timer = this.#clock.after(this.#tickMs, () => this.#tick())
-    if (++this.#silentTicks > ticksPerTimeout) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
+    if (++this.#silentTicks > ticksPerTimeout)
+      this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
     else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
   }
 }

@@ -6,17 +6,34 @@ import { realClock, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
 import { decode, encode } from './codec.ts'
 import { Peers } from './peers.ts'
 
-const sample = [undefined, null, false, -0.5, 2n ** 70n, 'é', Buffer.of(0), new Map([[1, new Set([new Date(5)])]]), JSON.parse('{"__proto__":1}')]
+const sample = [
+  undefined,
+  null,
+  false,
+  -0.5,
+  2n ** 70n,
+  'é',
+  Buffer.of(0),
+  new Map([[1, new Set([new Date(5)])]]),
+  JSON.parse('{"__proto__":1}'),
+]
 
 test('version 1 bytes stay as documented, and truncated ones are refused', () => {
   assert.equal(encode({ a: [true, 1] }).toString('hex'), '0a0100000007010000006109020000000405000000000000f03f')
   const bytes = encode(sample)
-  for (let end = 0; end < bytes.length; end++) assert.throws(() => decode(bytes.subarray(0, end)), { code: 'peer.bad_message' })
+  for (let end = 0; end < bytes.length; end++)
+    assert.throws(() => decode(bytes.subarray(0, end)), { code: 'peer.bad_message' })
 })
 
 test('only a peer with the secret, the cluster and the node right is served', async (t) => {
   const [server, client, stranger] = ['right', 'right', 'wrong'].map((secret) => {
-    const peers = new Peers({ secret, clock: realClock, network: realNetwork, randomUint32: realRandomUint32, timeoutMs: 60_000 })
+    const peers = new Peers({
+      secret,
+      clock: realClock,
+      network: realNetwork,
+      randomUint32: realRandomUint32,
+      timeoutMs: 60_000,
+    })
     t.after(() => peers.close())
     return peers
   })
@@ -27,6 +44,9 @@ test('only a peer with the secret, the cluster and the node right is served', as
   await assert.rejects(client.call({ ...peer, cluster: 'other' }, 'echo'), /expected cluster other/)
   await assert.rejects(client.call({ ...peer, node: 'other' }, 'echo'), /expected node other/)
   await assert.rejects(client.call(peer, 'newer'), { code: 'peer.no_such_method' })
-  await assert.rejects(client.call(peer, 'echo', () => {}), { code: 'peer.bad_message' })
+  await assert.rejects(
+    client.call(peer, 'echo', () => {}),
+    { code: 'peer.bad_message' },
+  )
   assert.deepEqual(await client.call(peer, 'echo', sample), sample)
 })

@@ -7,16 +7,29 @@ import { Progress } from './progress.ts'
 import { isQuorum } from './quorum.ts'
 
 const members = ['a', 'b', 'c']
-const history = (starts: Record<number, number>) => Object.entries(starts).map(([epoch, start]) => ({ epoch: Number(epoch), start }))
+const history = (starts: Record<number, number>) =>
+  Object.entries(starts).map(([epoch, start]) => ({ epoch: Number(epoch), start }))
 
 test('a fence refuses lower epochs and a second election of its own', () => {
   const fence = { epoch: 5, election: 'x', members, forming: false }
-  assert.deepEqual([4, 5, 6].map((epoch) => admits(fence, { ...fence, epoch, election: 'y' })), [false, false, true])
+  assert.deepEqual(
+    [4, 5, 6].map((epoch) => admits(fence, { ...fence, epoch, election: 'y' })),
+    [false, false, true],
+  )
   assert.ok(admits(fence, fence))
 })
 
 test('a later epoch beats a longer log', () => {
-  assert.equal(chooseLeader([{ replica: 'a', epoch: 1, position: 9 }, { replica: 'b', epoch: 2, position: 3 }], () => 0), 'b')
+  assert.equal(
+    chooseLeader(
+      [
+        { replica: 'a', epoch: 1, position: 9 },
+        { replica: 'b', epoch: 2, position: 3 },
+      ],
+      () => 0,
+    ),
+    'b',
+  )
 })
 
 test('logs are cut where their histories part', () => {
@@ -37,7 +50,10 @@ test('entries of earlier epochs commit only beneath one of this epoch', () => {
 
 test('a joint set needs both majorities', () => {
   const set = { members, next: ['c', 'd', 'e'] }
-  assert.deepEqual(['abc', 'cde', 'acd'].map((ids) => isQuorum(set, [...ids])), [false, false, true])
+  assert.deepEqual(
+    ['abc', 'cde', 'acd'].map((ids) => isQuorum(set, [...ids])),
+    [false, false, true],
+  )
 })
 
 test('a read waits for a round that began after it', () => {
