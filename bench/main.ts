@@ -8,17 +8,19 @@
 
 import { parseArgs } from 'node:util'
 import { aged } from './aged/main.ts'
-import { http } from './http/main.ts'
+import { cluster } from './cluster/main.ts'
 import { engines } from './engines/main.ts'
+import { etcd } from './etcd/main.ts'
 import { first } from './first/main.ts'
 import type { Bench, BenchOptions } from './harness/bench.ts'
 import { describeMachine } from './harness/machine.ts'
 import { formatReport, holdsEveryBar, type Report } from './harness/report.ts'
+import { http } from './http/main.ts'
 import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
 
-const benches: readonly Bench[] = [first, engines, store, redis, aged, http, soak]
+const benches: readonly Bench[] = [first, engines, store, redis, aged, http, etcd, cluster, soak]
 
 const usage = `usage: npm run bench -- NAME [options]
 

@@ -3,8 +3,8 @@
  * every document against. Fields are only ever added; one that is there keeps its name, type and meaning.
  */
 
-import { clusterSchemas } from './cluster/schemas.ts'
 import { assert } from '@orbitkv/base'
+import { clusterSchemas } from './cluster/schemas.ts'
 
 export interface Field {
   readonly type: 'text' | 'number' | 'boolean' | 'bytes' | 'any' | 'object' | 'list'

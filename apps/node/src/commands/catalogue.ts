@@ -3,8 +3,8 @@
  * each command does is in the file of its name (runners.ts).
  */
 
-import { clusterCommand } from '../cluster/command.ts'
 import type { Command } from '../args/command.ts'
+import { clusterCommand } from '../cluster/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import {
   backendFlag,

@@ -1,7 +1,7 @@
 /** Flags that several commands share. */
 
-import { clusterServeFlags } from '../cluster/flags.ts'
 import type { Flag } from '../args/command.ts'
+import { clusterServeFlags } from '../cluster/flags.ts'
 import { etcdFlags } from '../config/etcd-keys.ts'
 
 export const commonFlags: readonly Flag[] = [

@@ -4,7 +4,6 @@
  * from this table.
  */
 
-import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { accessConfig } from '@orbitkv/access/config'
 import { backupConfig } from '@orbitkv/backup/config'
 import {
@@ -24,6 +23,7 @@ import {
 import { s3Config } from '@orbitkv/objects/config'
 import { redisConfig } from '@orbitkv/redis/config'
 import { backends, openConfig } from 'orbitkv/config'
+import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { accessFaults, accessKeys } from './access-keys.ts'
 import { endpointSetting } from './endpoint.ts'
 import { etcdFaults, etcdKeys } from './etcd-keys.ts'

@@ -1,8 +1,8 @@
 /** Decides from the configuration and the data directory which shards a server has and which worker runs each. */
 
-import { assertNotClusterNode } from '../cluster/directory.ts'
 import { dealShards } from '@orbitkv/redis'
 import { realDisk } from '@orbitkv/runtime'
+import { assertNotClusterNode } from '../cluster/directory.ts'
 import type { Layout, NodeOptions } from './component.ts'
 import {
   hasShards,
