@@ -118,7 +118,6 @@ export const exitCodes = {
       'etcd.entry_too_large',
       'simulation',
       'cli.bad_record',
-      'cli.bad_file',
       'cli.bad_entry',
       'cli.not_that_source',
       'cli.source_in_use',
