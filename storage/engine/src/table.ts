@@ -1,0 +1,148 @@
+/**
+ * The ordered table: a single-version map from byte keys to byte values, in unsigned byte order.
+ *
+ * A backend other than `mmap` implements only this. `@orbitkv/engine-table` adds the log, versions, keyspaces,
+ * replication and backup. One event loop owns a table. Every table passes `tableSuite` from `suite/`.
+ *
+ * What must hold:
+ * 1. A table has no write-ahead log. After a crash it holds the batches up to some point at or after the last
+ *    completed `flush`, each whole. The caller stores the applied log position under a key of each batch, and replays
+ *    the log from there.
+ * 2. Memory is bounded by the table's settings, even if the event loop does not turn between writes.
+ * 3. Damage is reported as `engine.corrupt` and a full disk as `engine.full`. Damaged bytes are never returned.
+ */
+
+import type { Clock, Disk } from '@orbitkv/runtime'
+import type { VerifyReport } from './contract.ts'
+
+/** Keys have 1 byte to this many. Values have 0 bytes to a little over `valueBytesMaxMax`. */
+export const tableKeyBytesMax = 8 * 1024 + 128
+
+/** Puts and deletes in one buffer, reused by its owner. A later operation on a key replaces an earlier one. */
+export class TableBatch {
+  bytes: Uint8Array = new Uint8Array(4096)
+  /** Three numbers per operation: where its key starts, where its key ends and its value starts, where its value ends (-1: delete). */
+  spans: Int32Array = new Int32Array(3 * 64)
+  count = 0
+  usedBytes = 0
+
+  put(key: Uint8Array, value: Uint8Array): void {
+    const start = this.add(key.length, value.length)
+    this.bytes.set(key, start)
+    this.bytes.set(value, start + key.length)
+  }
+
+  delete(key: Uint8Array): void {
+    const start = this.add(key.length, -1)
+    this.bytes.set(key, start)
+  }
+
+  /** Adds an operation (`valueBytes` -1: a delete) and returns the offset in `bytes` at which to write its key, then its value. */
+  add(keyBytes: number, valueBytes: number): number {
+    const start = this.usedBytes
+    this.usedBytes += keyBytes + Math.max(0, valueBytes)
+    if (this.usedBytes > this.bytes.length) {
+      const bytes = new Uint8Array(2 * this.usedBytes)
+      bytes.set(this.bytes)
+      this.bytes = bytes
+    }
+    const span = 3 * this.count++
+    if (span === this.spans.length) {
+      const spans = new Int32Array(2 * span)
+      spans.set(this.spans)
+      this.spans = spans
+    }
+    this.spans[span] = start
+    this.spans[span + 1] = start + keyBytes
+    this.spans[span + 2] = valueBytes < 0 ? -1 : this.usedBytes
+    return start
+  }
+
+  key(index: number): Uint8Array {
+    return this.bytes.subarray(this.spans[3 * index], this.spans[3 * index + 1])
+  }
+
+  /** Undefined for a delete. */
+  value(index: number): Uint8Array | undefined {
+    const end = this.spans[3 * index + 2] as number
+    return end < 0 ? undefined : this.bytes.subarray(this.spans[3 * index + 1], end)
+  }
+
+  clear(): void {
+    this.count = 0
+    this.usedBytes = 0
+  }
+}
+
+/** The keys from `start` up to but excluding `end`, in either direction. The caller leaves both unchanged while a cursor is open. */
+export interface TableRange {
+  readonly start: Uint8Array
+  readonly end: Uint8Array
+  readonly reverse: boolean
+}
+
+/** The caller closes a cursor before it writes or lets the event loop turn, so a cursor needs no snapshot. It may call `get` meanwhile. */
+export interface TableCursor {
+  /** Moves to the first or next entry. False at the end. */
+  next(): boolean
+  /** Valid until the next call on the cursor or the table. */
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  close(): void
+}
+
+export interface TableFile {
+  /** The name that the file must have in the table's directory, without a slash. */
+  readonly name: string
+  /** Where its bytes can be read until the checkpoint is released. */
+  readonly path: string
+  readonly bytes: number
+  /** No other content ever has this name in this table, so an incremental backup need not copy it again. */
+  readonly immutable: boolean
+}
+
+/** Files that, copied into an empty directory, open as the table did at one moment. */
+export interface TableCheckpoint {
+  readonly files: readonly TableFile[]
+  release(): Promise<void>
+}
+
+export interface TableStats {
+  readonly diskBytes: number
+  /** Memtables, caches, filters and indexes. */
+  readonly memoryBytes: number
+  /** Added to `EngineStats.details`. */
+  readonly details: Readonly<Record<string, string | number | boolean>>
+}
+
+export interface Table {
+  /** The value of `key[start, end)`, valid until the next call on the table or on one of its cursors. */
+  get(key: Uint8Array, start: number, end: number): Uint8Array | undefined
+  cursor(range: TableRange): TableCursor
+  /** Applies a batch atomically; reads see it at once. The table copies what it keeps. Nothing changes if it throws. */
+  write(batch: TableBatch): void
+  /** Backpressure: undefined if `write` would not stall now, otherwise resolves when it would not. Never rejects. */
+  ready?(): Promise<void> | undefined
+  /** Undefined if reading the first `entries` of a range needs no remote fetch; otherwise fetches what it needs. */
+  warm?(range: TableRange, entries: number): Promise<void> | undefined
+  /** Makes every batch written before the call durable. Reads and writes go on meanwhile. One at a time. */
+  flush(): Promise<void>
+  /** Holds every batch written before the call, and perhaps later ones. Reads and writes go on meanwhile. */
+  checkpoint(): Promise<TableCheckpoint>
+  /** Reclaims the space of all overwritten and deleted entries now. Routine compaction is the table's own business. */
+  compact(): Promise<void>
+  /** Checks the table's files. Absent if reading every entry is the only check. */
+  verify?(): Promise<VerifyReport>
+  stats(): TableStats
+  /** Stops background work and closes the files. It need not flush. */
+  close(): Promise<void>
+}
+
+export interface TableContext {
+  /** Exists, is locked, and belongs to the table alone. Empty for a new table. */
+  readonly directory: string
+  readonly disk: Disk
+  readonly clock: Clock
+}
+
+export type OpenTable = (context: TableContext) => Promise<Table>
