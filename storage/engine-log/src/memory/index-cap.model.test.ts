@@ -57,7 +57,7 @@ function fill(
       }
     } catch (error) {
       assert.equal((error as { code?: unknown }).code, 'engine.index_full')
-      assert.match((error as Error).message, new RegExp(`${indexBytesMax} of indexBytesMax`))
+      assert.match((error as Error).message, new RegExp(`${indexBytesMax} bytes allowed by indexBytesMax`))
       assert.deepEqual(engine.stats(), before)
       for (const key of keys) assert.equal(engine.get(keyspace, key, 0, key.length, latest), undefined)
       if (length === 1 && keyspace === 0) return taken
