@@ -25,7 +25,10 @@ const developmentOnly = [
   /^apps\/node\/dist\/plan\/page\./,
 ]
 /** Files of third-party packages that are never loaded. Licenses and notices are kept. */
-const unused = /^(tests?|docs|examples?|benchmarks?)\/|(^|\/)\.|\.(md|map)$/
+const unused = /^(tests?|docs|examples?|benchmarks?)\/|(^|\/)\.|\.(md|map)$|\.min\.[cm]?js$|(?<!\.d)\.ts$/
+/** Dependencies that only another package's command-line tool uses. */
+const toolDependencies = new Set(['yargs'])
+const declaration = /\.d\.[cm]?ts$/
 const legal = /licen[cs]e|notice|copying/i
 
 export function writeEntryPoints() {
@@ -48,11 +51,15 @@ export function removeBundle() {
 export function writeBundle() {
   removeBundle()
   const workspace = workspacePackages()
+  // A program can only import the library, so nothing else needs type declarations.
+  const typed = new Set(bundledFolders([library]))
   for (const folder of bundledFolders()) {
     const owner = workspace.find((one) => `${folder}/`.startsWith(`${one.folder}/`))
     const destination = owner ? `${bundle}/${owner.name}${folder.slice(owner.folder.length)}` : `dist/${folder}`
     const files = owner?.folder === folder ? workspaceFiles(folder) : thirdPartyFiles(folder)
-    for (const file of files) copy(file, destination + file.slice(folder.length))
+    for (const file of files) {
+      if (typed.has(folder) || !declaration.test(file)) copy(file, destination + file.slice(folder.length))
+    }
   }
   // Shipped as a prebuild, so that it also works where install scripts are disabled.
   const addon = 'foundation/native/build/Release/orbitkv_native.node'
@@ -60,15 +67,16 @@ export function writeBundle() {
   if (existsSync(join(root, addon))) copy(addon, `${bundle}/@orbitkv/native/prebuilds/${platform}/${name}`)
 }
 
-/** The library, the command line and their transitive dependencies, relative to the root. */
-export function bundledFolders() {
+/** These packages and their transitive dependencies, relative to the root. */
+export function bundledFolders(roots = [library, commandLine]) {
   const workspace = new Map(workspacePackages().map(({ name, folder }) => [name, folder]))
-  const folders = new Set([library, commandLine])
+  const folders = new Set(roots)
   for (const folder of folders) {
     const { dependencies = {}, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(folder)
     const requiredPeers = Object.keys(peerDependencies).filter((name) => !peerDependenciesMeta[name]?.optional)
     for (const name of [...Object.keys(dependencies), ...requiredPeers]) {
-      if (name !== '@types/node') folders.add(workspace.get(name) ?? resolvePackage(name, folder))
+      if (name === '@types/node' || toolDependencies.has(name)) continue
+      folders.add(workspace.get(name) ?? resolvePackage(name, folder))
     }
   }
   return [...folders]
