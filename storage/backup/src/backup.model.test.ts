@@ -1,6 +1,6 @@
 /**
  * Random histories with backups of every kind in between, and restores of random revisions and moments: each must give the state
- * that the twin remembers, sound and writable, with revisions above all that were seen.
+ * that the reference model remembers, sound and writable, with revisions above all that were seen.
  */
 
 import assert from 'node:assert/strict'
@@ -14,11 +14,11 @@ import { assertSameState, type State, stateOf, World } from './world-suite.ts'
 
 const key = new Uint8Array(32).fill(7)
 
-for (const seed of seedsFor('backup model', { kept: [], fresh: 3 })) {
+for (const seed of seedsFor('backup model', { kept: [3757522251], fresh: 3 })) {
   for (const options of [{}, { historyMs: 0, compression: 'zstd' }, { key }] as const) {
     const named =
       'key' in options ? 'encrypted' : 'compression' in options ? 'no history, compressed' : 'an hour of history'
-    test(`restores agree with the twin, ${named}, seed ${seed}`, async () => {
+    test(`restores agree with the reference model, ${named}, seed ${seed}`, async () => {
       const world = new World({ random: new Random(seed), ...options })
       const { random } = world
       await world.open()
@@ -52,6 +52,26 @@ for (const seed of seedsFor('backup model', { kept: [], fresh: 3 })) {
     })
   }
 }
+
+test('archived log that was compacted before the next incremental backup stays restorable', async () => {
+  const world = new World({ random: new Random(1) })
+  await world.open()
+  await world.writes(5)
+  await world.backUp('full')
+  await world.writes(80)
+  await world.backUp('archive')
+  await world.store.compact()
+  await world.backUp('incremental')
+  for (const revision of [6, 40, 84]) {
+    const { vault, disk, clock } = world
+    const path = `/at-${revision}`
+    await restore({ vault, disk, clock, randomUint32: () => world.random.uint32(), path, moment: { revision } })
+    const store = await world.openAt(path)
+    assertSameState(stateOf(store), world.stateAt(revision), path)
+    await store.close()
+  }
+  await world.store.close()
+})
 
 async function hold(world: World): Promise<{ storeId: string }> {
   const held = await world.store.holdFiles()

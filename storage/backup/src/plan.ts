@@ -73,12 +73,7 @@ function planOf(
       .filter(({ sequence }) => sequence >= base.chain && sequence <= last.sequence)
       .flatMap(({ pieces }) => pieces),
   )
-  const logs = new Map<number, BackedFile>()
-  for (const { files } of taken) {
-    for (const file of files)
-      if (file.kind === 'log' && file.number >= base.contents.logStart) logs.set(file.number, file)
-  }
-  const wanted = [...base.files.filter(({ kind }) => kind === 'sorted'), ...logs.values()]
+  const wanted = [...base.files.filter(({ kind }) => kind === 'sorted'), ...logFiles(taken, base.contents.logStart)]
   const files = wanted.map((file) => {
     const { pieces, end } = index.cover(file)
     if (end < file.bytes) throw backupErrors.missing({ file: fileName(file), from: end, to: file.bytes, where })
@@ -92,6 +87,22 @@ function planOf(
     bytes: wanted.reduce((sum, { bytes }) => sum + bytes, 0),
     revisionSeen: Math.max(...manifests.map(({ end }) => end.revision)),
   }
+}
+
+/**
+ * The log segments from `logStart` on, each at its greatest length. Pieces count as well as files: an incremental backup
+ * inherits the pieces of the archives that it replaces, but does not list the segments that compaction has removed since.
+ */
+function logFiles(manifests: readonly Manifest[], logStart: number): BackedFile[] {
+  const logs = new Map<number, BackedFile>()
+  for (const { files, pieces } of manifests) {
+    const copied = pieces.map(({ kind, number, seed, to }) => ({ kind, number, seed, bytes: to }))
+    for (const file of [...copied, ...files]) {
+      const isLonger = file.bytes >= (logs.get(file.number)?.bytes ?? 0)
+      if (file.kind === 'log' && file.number >= logStart && isLonger) logs.set(file.number, file)
+    }
+  }
+  return [...logs.values()]
 }
 
 function describe(moment: Moment): string {
