@@ -283,15 +283,15 @@ test('values that the store cannot take are named, and skipped only when asked',
   assert.match(stopped.stderr, /, key .*: .*--on-error skip \(cli\.bad_entry\)/)
   const args = [source.url, '--data', 'two', '--on-error', 'skip', '--rejects', 'rejects.ndjson']
   const summary = await importJson(args, folder)
-  assert.deepEqual([summary.verified, summary.mended, summary.rejected], [1, 0, 6])
+  assert.deepEqual([summary.verified, summary.mended, summary.rejected], [2, 0, 5])
   const rejects = readFileSync(join(folder, 'rejects.ndjson'), 'utf8').trimEnd().split('\n')
   const documents = rejects.map((line) => JSON.parse(line) as { key: string; problem: string })
   for (const document of documents) assert.deepEqual(differences(document, schemas.rejectedKey.fields), [])
   const problemOf = (key: string) => documents.find((document) => document.key === key)?.problem ?? ''
-  assert.equal(documents.length, 6)
+  assert.equal(documents.length, 5)
   assert.match(problemOf('big'), /^the value has 2000000 bytes, the most is 1048576/)
   assert.match(problemOf('big list'), /^an element has 2000000 bytes/)
-  assert.match(problemOf('long field'), /9000|8175|8192/)
+  assert.equal(problemOf('long field'), '', 'a hash field may be longer than a key')
   assert.match(problemOf('big stream'), /^an entry has 2000001 bytes/)
   assert.match(problemOf('k'.repeat(9000)), /^the key has 9000 bytes/)
   assert.match(problemOf('\0orbit\0mine'), /^the key begins like those that orbit keeps for itself/)
