@@ -20,10 +20,7 @@ const fixtureKeys = ['a=two 2 3 2 0', 'leased=\0\xff 4 4 1 9223372036854775807']
 const describe = (kv: KeyValue): string =>
   `${text(kv.key)}=${text(kv.value)} ${kv.create_revision} ${kv.mod_revision} ${kv.version} ${kv.lease}`
 
-test('keys keep revisions and leases through an import and a snapshot', {
-  skip: noEtcd,
-  todo: 'orbit import does not dispatch to etcd yet',
-}, async (t) => {
+test('keys keep revisions and leases through an import and a snapshot', { skip: noEtcd }, async (t) => {
   const reference = await startReference()
   t.after(() => reference.stop())
   const source = new GrpcClient(reference.url)

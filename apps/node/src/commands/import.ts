@@ -17,7 +17,7 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   database: ['lmdb'],
   follow: redisOnly,
   replace: redisOnly,
-  'source-password': redisOnly,
+  'source-password': ['redis', 'etcd'],
 }
 
 export async function importSource(context: Context): Promise<number> {
@@ -28,6 +28,7 @@ export async function importSource(context: Context): Promise<number> {
   refuseFlags(context, format)
   if (format === 'level' || format === 'lmdb')
     return (await import('./import-folder.ts')).importFolder(context, format, path)
+  if (format === 'etcd') return (await import('./import-etcd.ts')).importEtcd(context)
   if (format === 'redis') return (await import('./import-redis.ts')).importRedis(context)
   return (await import('./import-file.ts')).importFile(context, format)
 }

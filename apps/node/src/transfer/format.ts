@@ -5,7 +5,7 @@ import { cliErrors } from '../errors.ts'
 import { isThere } from './is-there.ts'
 import type { Format } from './records.ts'
 
-export const importFormats = ['csv', 'ndjson', 'level', 'lmdb', 'redis'] as const
+export const importFormats = ['csv', 'ndjson', 'level', 'lmdb', 'redis', 'etcd'] as const
 export type ImportFormat = (typeof importFormats)[number]
 
 export const exportFormats = ['csv', 'ndjson', 'parquet'] as const
@@ -18,7 +18,7 @@ const exportEndings: Readonly<Record<string, ExportFormat>> = { ...lineEndings, 
 /** Errors: `cli.unknown_format`. */
 export async function importFormatOf(name: string, path: string, flag: string | undefined): Promise<ImportFormat> {
   const found =
-    flag ?? (/^rediss?:\/\//.test(name) ? 'redis' : ((await folderFormat(path)) ?? byEnding(name, importEndings)))
+    flag ?? /^(redis|etcd)s?:\/\//.exec(name)?.[1] ?? (await folderFormat(path)) ?? byEnding(name, importEndings)
   if (found === undefined) throw unknown(name, importFormats)
   return found as ImportFormat
 }
