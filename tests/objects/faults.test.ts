@@ -4,7 +4,12 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { hasCode, MiB, type OrbitError, Random } from '@orbitkv/base'
 import type { ObjectStore } from '@orbitkv/objects'
-import { errorAnswer, openBucket, startFaulty, startS3 } from './servers.ts'
+import { errorAnswer, openBucket as openEncrypted, startFaulty } from './servers.ts'
+
+/** Without encryption a write is one request, so that attempts can be counted. */
+function openBucket(endpoint: string, { settings = {} } = {}): Promise<ObjectStore> {
+  return openEncrypted(endpoint, { settings: { enable_server_side_encryption: 'false', ...settings } })
+}
 
 /** The error must have a code and name endpoint, bucket and key. */
 function names(code: string, endpoint: string): (error: OrbitError) => boolean {
@@ -18,30 +23,30 @@ function names(code: string, endpoint: string): (error: OrbitError) => boolean {
 const operations: Readonly<Record<string, (objects: ObjectStore) => Promise<unknown>>> = {
   get: (objects) => objects.get('some/key'),
   put: (objects) => objects.put('some/key', Buffer.from('body')),
-  parts: (objects) => objects.put('some/key', new Uint8Array(20 * MiB)),
+  parts: (objects) => objects.put('some/key', new Uint8Array(17 * MiB)),
   head: (objects) => objects.head('some/key'),
   delete: (objects) => objects.delete('some/key'),
 }
 
 for (const [status, awsCode, code, attempts] of [
-  [500, 'InternalError', 'objects.server_failed', 3],
-  [503, 'SlowDown', 'objects.overloaded', 3],
-  [429, 'TooManyRequests', 'objects.overloaded', 3],
+  [500, 'InternalError', 'objects.server_failed', 2],
+  [409, 'ConditionalRequestConflict', 'objects.server_failed', 2],
+  [501, 'NotImplemented', 'objects.refused', 1],
+  [301, 'PermanentRedirect', 'objects.wrong_region', 1],
+  [503, 'SlowDown', 'objects.overloaded', 2],
+  [429, 'TooManyRequests', 'objects.overloaded', 2],
   [403, 'AccessDenied', 'objects.denied', 1],
   [400, 'InvalidRequest', 'objects.refused', 1],
   [400, 'ExpiredToken', 'objects.credentials_expired', 1],
 ] as const) {
   test(`${status} ${awsCode}: ${code} after ${attempts} attempts`, async () => {
     const server = await startFaulty(errorAnswer(status, awsCode))
-    const objects = await openBucket(server.endpoint, { settings: { retry_count: '2' } })
+    const objects = await openBucket(server.endpoint, { settings: { retry_count: '1' } })
     try {
-      for (const [name, run] of Object.entries(operations)) {
-        const before = server.requests
-        // A HEAD has no body, so it cannot say which error it is.
-        if (name === 'head' && [400, 403].includes(status)) continue
-        await assert.rejects(run(objects), names(code, server.endpoint))
-        assert.equal(server.requests - before, attempts, name)
-      }
+      // A HEAD response has no body, so it cannot say which error it is.
+      const runs = Object.entries(operations).filter(([name]) => name !== 'head' || ![400, 403].includes(status))
+      await Promise.all(runs.map(([, run]) => assert.rejects(run(objects), names(code, server.endpoint))))
+      assert.equal(server.requests, attempts * runs.length)
     } finally {
       objects.close()
       await server.close()
@@ -104,13 +109,18 @@ test('an answer that is cut short', async () => {
 })
 
 test('a service that fails twice and then works: the caller sees nothing of it', async () => {
-  const real = await startS3()
   const body = new Random(5).bytes(3 * MiB)
-  const direct = await openBucket(real.endpoint)
+  const stored = { body, headers: {} }
+  const recorder = await startFaulty((request, response) => {
+    stored.headers = Object.fromEntries(Object.entries(request.headers).filter(([name]) => name.includes('-meta-')))
+    response.end()
+  })
+  const direct = await openBucket(recorder.endpoint)
   await direct.put('some/key', body)
-  const stored = await fetchObject(real.endpoint)
+  direct.close()
+  await recorder.close()
   const server = await startFaulty((request, response, number) => {
-    if (number === 1) errorAnswer(503, 'SlowDown')(request, response, number)
+    if (number === 1) errorAnswer(500, 'InternalError')(request, response, number)
     else if (number === 2) {
       response.writeHead(200, { ...stored.headers, 'content-length': String(stored.body.length) })
       response.end(Buffer.concat([stored.body.subarray(0, 100), Buffer.alloc(stored.body.length - 100)]))
@@ -124,7 +134,6 @@ test('a service that fails twice and then works: the caller sees nothing of it',
   assert.equal(server.requests, 3)
   objects.close()
   await server.close()
-  await real.close()
 })
 
 test('an attempt whose answer was lost has created the object: it is not taken for another one', async () => {
@@ -178,13 +187,13 @@ test('a request that is stopped says so', async () => {
   await server.close()
 })
 
-/** The object as the real server answers with it. */
-async function fetchObject(endpoint: string): Promise<{ headers: Record<string, string>; body: Buffer }> {
-  const { S3Client, GetObjectCommand } = await import('@aws-sdk/client-s3')
-  const client = new S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true })
-  const { Body, Metadata = {} } = await client.send(new GetObjectCommand({ Bucket: 'bucket', Key: 'some/key' }))
-  const body = Buffer.from((await Body?.transformToByteArray()) ?? [])
-  const headers = Object.fromEntries(Object.entries(Metadata).map(([name, value]) => [`x-amz-meta-${name}`, value]))
-  client.destroy()
-  return { headers, body }
-}
+test('a redirect names the region of the bucket', async (context) => {
+  const server = await startFaulty((request, response, number) => {
+    response.setHeader('x-amz-bucket-region', 'eu-west-1')
+    errorAnswer(301, 'PermanentRedirect')(request, response, number)
+  })
+  context.after(() => server.close())
+  const objects = await openEncrypted(server.endpoint)
+  for (const run of Object.values(operations)) await assert.rejects(run(objects), /region to eu-west-1/)
+  objects.close()
+})

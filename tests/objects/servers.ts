@@ -1,64 +1,92 @@
-/** Servers that the tests of object stores talk to: a real S3 server, and one that does what a test tells it. */
+/** Servers for the tests of object stores: MinIO, and a scripted HTTP server. Both listen on loopback only. */
 
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import { createRequire } from 'node:module'
 import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
+import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3'
 import { type ObjectStore, openObjects } from '@orbitkv/objects'
 import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { condaProgram } from '../../tools/conda.mjs'
 
-/** As much of s3rver as is used; the package has no types. */
-interface S3rver {
-  run(): Promise<AddressInfo>
-  close(): Promise<void>
+const minio = condaProgram('minio')
+/** The `skip` option of tests that call `startS3`. */
+export const noMinio = minio === undefined ? 'minio is not installed (conda-forge: minio-server)' : false
+
+/** Set in this process; pass it to child processes. */
+export const s3Env = {
+  AWS_ACCESS_KEY_ID: 'orbit-test',
+  AWS_SECRET_ACCESS_KEY: 'orbit-test-secret',
+  AWS_EC2_METADATA_DISABLED: 'true',
 }
-type S3rverClass = new (options: Record<string, unknown>) => S3rver
+Object.assign(process.env, s3Env)
 
-// The credentials that s3rver knows. Every test of this folder reaches loopback only.
-process.env.AWS_ACCESS_KEY_ID = 'S3RVER'
-process.env.AWS_SECRET_ACCESS_KEY = 'S3RVER'
-process.env.AWS_EC2_METADATA_DISABLED = 'true'
+export const kmsKey = 'test-key'
+const startMsMax = 60_000
 
 export interface S3Server {
   readonly endpoint: string
   readonly folder: string
+  /** For what `ObjectStore` does not offer. */
+  readonly client: S3Client
   close(): Promise<void>
 }
 
-/** A real S3 server on loopback with one bucket, `bucket`. */
-export async function startS3(): Promise<S3Server> {
-  const S3rverClass = createRequire(import.meta.url)('s3rver') as S3rverClass
+/** MinIO with one bucket, `bucket`. Without `kms` it refuses server-side encryption, as a default installation does. */
+export async function startS3({ kms = true } = {}): Promise<S3Server> {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-s3-'))
-  const server = new S3rverClass({
-    address: '127.0.0.1',
-    port: 0,
-    silent: true,
-    directory: folder,
-    configureBuckets: [{ name: 'bucket' }],
-  })
-  const { port } = await server.run()
-  return {
-    endpoint: `http://127.0.0.1:${port}`,
-    folder,
-    async close() {
-      await server.close()
-      rmSync(folder, { recursive: true, force: true })
-    },
+  // MinIO does not take port 0.
+  const probe = await startFaulty(() => undefined)
+  await probe.close()
+  const { endpoint } = probe
+  const env = {
+    HOME: folder,
+    MINIO_ROOT_USER: s3Env.AWS_ACCESS_KEY_ID,
+    MINIO_ROOT_PASSWORD: s3Env.AWS_SECRET_ACCESS_KEY,
+    MINIO_UPDATE: 'off',
+    MINIO_BROWSER: 'off',
+    ...(kms ? { MINIO_KMS_SECRET_KEY: `${kmsKey}:${Buffer.alloc(32, 7).toString('base64')}` } : {}),
+  }
+  const args = ['server', join(folder, 'data'), '--quiet', '--address', new URL(endpoint).host]
+  const child = spawn(minio as string, args, { env, stdio: ['ignore', 'ignore', 'inherit'] })
+  const exited = once(child, 'exit')
+  const kill = () => child.kill('SIGKILL')
+  process.once('exit', kill)
+  const client = new S3Client({ endpoint, region: 'us-east-1', forcePathStyle: true, maxAttempts: 1 })
+  async function close(): Promise<void> {
+    client.destroy()
+    process.off('exit', kill)
+    kill()
+    await exited
+    rmSync(folder, { recursive: true, force: true })
+  }
+  for (const deadline = Date.now() + startMsMax; ; await setTimeout(50)) {
+    try {
+      await client.send(new CreateBucketCommand({ Bucket: 'bucket' }))
+      return { endpoint, folder, client, close }
+    } catch (error) {
+      if (child.exitCode === null && Date.now() < deadline) continue
+      await close()
+      throw error
+    }
   }
 }
 
 export interface OpenOptions {
+  readonly bucket?: string
   readonly prefix?: string
   readonly settings?: Readonly<Record<string, string>>
   readonly clock?: Clock
 }
 
-export function openBucket(endpoint: string, { prefix = '', settings = {}, clock = realClock }: OpenOptions = {}) {
+export function openBucket(endpoint: string, options: OpenOptions = {}) {
+  const { bucket = 'bucket', prefix = '', settings = {}, clock = realClock } = options
   const query = new URLSearchParams({ endpoint, ...settings }).toString()
-  return openObjects(`s3://bucket/${prefix}?${query}`, {
+  return openObjects(`s3://${bucket}/${prefix}?${query}`, {
     disk: realDisk(),
     clock: impatient(clock),
     randomUint32: realRandomUint32,

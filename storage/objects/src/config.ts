@@ -5,24 +5,27 @@ import { choice, config, count, duration, flag, hour, second, text, type Values 
 export const s3Config = config({
   endpoint: text({
     default: '',
-    why: 'address of the service, such as minio.local:9000; empty is AWS, by the region',
+    why: 'service address, such as minio.local:9000; empty means AWS',
   }),
-  region: text({ default: '', why: 'region of the bucket; empty asks the environment and profiles' }),
-  bucket: text({ default: '', why: 'the bucket' }),
-  prefix: text({ default: 'orbit', why: 'beginning of every object name' }),
-  enableSsl: flag({ default: true, why: 'encrypts the connection' }),
+  region: text({ default: '', why: 'bucket region; empty uses the AWS environment and profile' }),
+  bucket: text({ default: '', why: 'bucket name' }),
+  prefix: text({ default: 'orbit', why: 'prefix of every object key' }),
+  enableSsl: flag({ default: true, why: 'connect with TLS' }),
   connectionTimeout: duration({
     default: 30 * second,
     min: 1,
     max: 1 * hour,
-    why: 'no connection, or no answer, within this is a failed attempt',
+    why: 'connect and idle timeout of each attempt',
   }),
-  retryCount: count({ default: 3, min: 0, max: 100, why: 'attempts after the first' }),
-  enableServerSideEncryption: flag({ default: true, why: 'asks the service to encrypt objects at rest (AES256)' }),
+  retryCount: count({ default: 3, min: 0, max: 100, why: 'retries of a failed request' }),
+  enableServerSideEncryption: flag({
+    default: true,
+    why: 'encrypt objects at rest, with the default KMS key of the bucket or else AES256',
+  }),
   serviceChecksums: choice({
     default: 'when_required',
     choices: ['when_required', 'when_supported'],
-    why: 'when the SDK adds checksums of its own to requests: some services keep them within the object. Ours are always there',
+    why: 'when the SDK adds its own checksums, which older services mishandle; Content-MD5 is always sent',
   }),
 })
 

@@ -3,16 +3,24 @@
 import { defineErrors } from '@orbitkv/base'
 
 export const objectsErrors = defineErrors('objects', {
-  bad_key: { retry: 'no', text: '{key} cannot name an object: {problem}' },
-  bad_target: { retry: 'no', text: '{target} is no place for objects: {problem}' },
-  too_large: { retry: 'no', text: 'the object {key} would have {bytes} bytes, the most is {max}; cut it up' },
+  bad_key: { retry: 'no', text: 'invalid object key {key}: {problem}' },
+  bad_target: { retry: 'no', text: 'invalid object storage target {target}: {problem}' },
+  too_large: { retry: 'no', text: 'the object {key} has {bytes} bytes; the limit is {max}' },
   not_found: { retry: 'no', text: 'there is no object {key} in {where}' },
-  exists: { retry: 'no', text: 'the object {key} is in {where} already' },
+  exists: { retry: 'no', text: 'the object {key} already exists in {where}' },
   corrupt: {
     retry: 'no',
-    text: 'the object {key} in {where} is damaged at byte {offset}: {problem}; take another copy of it',
+    text: 'the object {key} in {where} is damaged at byte {offset}: {problem}; use another copy',
   },
-  no_bucket: { retry: 'no', text: '{operation} {key}: {where} does not exist; make the bucket, or correct its name' },
+  no_bucket: { retry: 'no', text: '{operation} {key}: {where} does not exist; create the bucket or correct its name' },
+  wrong_region: {
+    retry: 'no',
+    text: '{operation} {key}: {where} is in another region ({reason}); set persistence.s3.region to {region}',
+  },
+  no_encryption: {
+    retry: 'no',
+    text: '{operation} {key}: {where} cannot encrypt objects ({reason}); configure its KMS, or set enable_server_side_encryption=false in the target URL or in [persistence.s3]',
+  },
   no_credentials: {
     retry: 'no',
     text: 'no credentials for {where}: {reason}; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a profile',
@@ -21,21 +29,15 @@ export const objectsErrors = defineErrors('objects', {
     retry: 'later',
     text: '{operation} {key}: the credentials for {where} have expired; renew them',
   },
-  denied: { retry: 'no', text: '{operation} {key}: {where} refuses it ({reason}); check credentials and policy' },
-  refused: { retry: 'no', text: '{operation} {key}: {where} takes it for a wrong request ({reason})' },
+  denied: { retry: 'no', text: '{operation} {key}: access to {where} denied ({reason}); check credentials and policy' },
+  refused: { retry: 'no', text: '{operation} {key}: {where} rejected the request ({reason})' },
   unreachable: { retry: 'later', text: '{operation} {key}: no answer from {where} in {attempts} attempts ({reason})' },
-  overloaded: {
-    retry: 'later',
-    text: '{operation} {key}: {where} asked for fewer requests {attempts} times ({reason})',
-  },
+  overloaded: { retry: 'later', text: '{operation} {key}: {where} throttled {attempts} attempts ({reason})' },
   server_failed: { retry: 'later', text: '{operation} {key}: {where} failed in {attempts} attempts ({reason})' },
   truncated: {
     retry: 'later',
-    text: '{operation} {key}: the answer of {where} was cut short in {attempts} attempts ({reason})',
+    text: '{operation} {key}: the response from {where} was truncated in {attempts} attempts ({reason})',
   },
-  sdk_missing: {
-    retry: 'no',
-    text: 'objects in S3 need the package @aws-sdk/client-s3: npm install @aws-sdk/client-s3',
-  },
+  sdk_missing: { retry: 'no', text: 'S3 needs the package @aws-sdk/client-s3: npm install @aws-sdk/client-s3' },
   stopped: { retry: 'later', text: '{operation} {key} in {where} was stopped' },
 })

@@ -9,7 +9,10 @@ export function checkKey(key: string): void {
   const names = key.split('/')
   const wrong = names.find((name) => !/^[A-Za-z0-9_][A-Za-z0-9._-]*$/.test(name))
   if (wrong !== undefined) {
-    throw objectsErrors.bad_key({ key, problem: `'${wrong}' is no name of letters, digits, dots and dashes` })
+    throw objectsErrors.bad_key({
+      key,
+      problem: `'${wrong}' may contain only letters, digits, dots, dashes and underscores`,
+    })
   }
   if (key.length > keyBytesMax) throw objectsErrors.bad_key({ key, problem: `it has more than ${keyBytesMax} bytes` })
 }

@@ -1,4 +1,4 @@
-/** What a failed request to S3 means: which of our errors it is, and whether trying again may help. */
+/** Translates SDK errors into ours, and picks the transient ones that the SDK has not already retried. */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { objectsErrors } from './errors.ts'
@@ -16,7 +16,8 @@ interface SdkError {
   readonly name?: string
   readonly message?: string
   readonly code?: string
-  readonly $metadata?: { readonly httpStatusCode?: number }
+  readonly $metadata?: { readonly httpStatusCode?: number; readonly attempts?: number }
+  readonly $response?: { readonly headers?: Readonly<Record<string, string>> }
 }
 
 const expired = new Set(['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired', 'RequestExpired'])
@@ -31,12 +32,13 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   if (error instanceof OrbitError) {
     return { mayPass: hasCode(error, 'objects.corrupt') || hasCode(error, 'objects.truncated'), error: () => error }
   }
-  const { name = '', message = '', code = '', $metadata } = (error ?? {}) as SdkError
+  const { name = '', message = '', code = '', $metadata, $response } = (error ?? {}) as SdkError
   const status = $metadata?.httpStatusCode ?? 0
   const reason = [name === 'Error' ? code : name, message].filter((part) => part !== '').join(': ')
   const passing = (kind: Kind): Failure => ({
-    mayPass: true,
-    error: (attempts) => objectsErrors[kind]({ ...request, attempts, reason }, error),
+    // An error from a response body has no metadata.
+    mayPass: $metadata?.attempts === undefined || status === 409,
+    error: (rounds) => objectsErrors[kind]({ ...request, attempts: rounds - 1 + attemptsOf(error), reason }, error),
   })
   const final = (kind: Exclude<keyof typeof objectsErrors.specs, Kind>): Failure => ({
     mayPass: false,
@@ -46,12 +48,27 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   if (expired.has(name)) return final('credentials_expired')
   if (name === 'CredentialsProviderError') return final('no_credentials')
   if (name === 'NoSuchBucket') return final('no_bucket')
+  if ([301, 307].includes(status) || name === 'AuthorizationHeaderMalformed') {
+    const region = $response?.headers?.['x-amz-bucket-region'] ?? "the bucket's region"
+    return { mayPass: false, error: () => objectsErrors.wrong_region({ ...request, region, reason }, error) }
+  }
+  if ([400, 501].includes(status) && /server.side.encryption|\bKMS\b/i.test(message)) return final('no_encryption')
+  if (status === 501) return final('refused')
   if (slow.has(name) || status === 503 || status === 429) return passing('overloaded')
   if (status >= 500 || name === 'RequestTimeout' || status === 409) return passing('server_failed')
   if (status === 401 || status === 403) return final('denied')
   if (status === 404) return final('not_found')
   if (status === 412) return final('exists')
-  if (status >= 400) return final('refused')
+  if (status >= 300) return final('refused')
   if (status >= 200 && cut.has(code)) return passing('truncated')
   return passing(message === 'aborted' ? 'truncated' : 'unreachable')
+}
+
+export function statusOf(error: unknown): number | undefined {
+  return (error as SdkError | undefined)?.$metadata?.httpStatusCode
+}
+
+/** How often the SDK sent the request. */
+export function attemptsOf(error: unknown): number {
+  return (error as SdkError | undefined)?.$metadata?.attempts ?? 1
 }

@@ -1,11 +1,14 @@
 /**
- * The requests to S3, one by one, through the AWS SDK: an optional peer, loaded when a bucket is first opened. What each
- * throws is the SDK's; s3.ts names it.
+ * S3 requests through the AWS SDK, an optional peer that loads when a bucket is first opened. The SDK retries each
+ * request; s3-failures.ts translates what it throws.
  */
 
-import { second } from '@orbitkv/base'
+import { createHash } from 'node:crypto'
+import { MiB, second } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
 import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
+import { statusOf } from './s3-failures.ts'
 
 export interface Answer {
   readonly body: Uint8Array
@@ -33,10 +36,10 @@ export interface S3Requests {
   close(): void
 }
 
-/** Connections to the service that one door holds at most. */
+/** Connections to the service that one client holds at most. */
 const connectionsMax = 16
 
-export async function openS3(config: S3Config): Promise<S3Requests> {
+export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests> {
   const sdk = await import('@aws-sdk/client-s3').catch((error: unknown) => {
     throw objectsErrors.sdk_missing({}, error)
   })
@@ -49,7 +52,8 @@ export async function openS3(config: S3Config): Promise<S3Requests> {
     ...(region === '' ? {} : { region }),
     // A name of its own for each bucket is Amazon's; others seldom have it.
     ...(endpoint === undefined ? {} : { endpoint, forcePathStyle: true }),
-    maxAttempts: 1,
+    maxAttempts: config.retryCount + 1,
+    retryMode: 'standard',
     requestChecksumCalculation: checksums,
     responseChecksumValidation: checksums,
     requestHandler: {
@@ -61,23 +65,47 @@ export async function openS3(config: S3Config): Promise<S3Requests> {
       httpsAgent: { keepAlive: true, maxSockets: connectionsMax },
     },
   })
-  const sse = config.enableServerSideEncryption ? { ServerSideEncryption: 'AES256' as const } : {}
   const until = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { abortSignal: signal })
+  let hasOwnKey: boolean | undefined
+
+  /** The AES256 header would override a bucket's KMS key, so it is sent only to buckets without one. */
+  async function encryption(signal: AbortSignal | undefined): Promise<{ ServerSideEncryption?: 'AES256' }> {
+    if (!config.enableServerSideEncryption) return {}
+    hasOwnKey ??= await client.send(new sdk.GetBucketEncryptionCommand({ Bucket }), until(signal)).then(
+      ({ ServerSideEncryptionConfiguration: found }) =>
+        found?.Rules?.some((rule) => rule.ApplyServerSideEncryptionByDefault?.SSEAlgorithm?.startsWith('aws:kms')) ??
+        false,
+      (error: Error) => {
+        // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
+        if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(hostOf(endpoint))
+        if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
+        // Undecided: the write reports the cause if it shares it, and the next write asks again.
+        if ([400, 403].includes(statusOf(error) ?? 0)) return undefined
+        throw error
+      },
+    )
+    return hasOwnKey === true ? {} : { ServerSideEncryption: 'AES256' }
+  }
+
   return {
     endpoint: endpoint ?? ['s3', region, 'amazonaws.com'].filter((part) => part !== '').join('.'),
     async put(Key, Body, { metadata, ifAbsent, signal }) {
       const condition = ifAbsent ? { IfNoneMatch: '*' } : {}
-      await client.send(
-        new sdk.PutObjectCommand({ Bucket, Key, Body, Metadata: metadata, ...condition, ...sse }),
-        until(signal),
-      )
+      const headers = { ContentMD5: await md5(Body, clock), ...condition, ...(await encryption(signal)) }
+      await client.send(new sdk.PutObjectCommand({ Bucket, Key, Body, Metadata: metadata, ...headers }), until(signal))
     },
     async beginParts(Key, { metadata, signal }) {
-      const command = new sdk.CreateMultipartUploadCommand({ Bucket, Key, Metadata: metadata, ...sse })
+      const command = new sdk.CreateMultipartUploadCommand({
+        Bucket,
+        Key,
+        Metadata: metadata,
+        ...(await encryption(signal)),
+      })
       return (await client.send(command, until(signal))).UploadId ?? ''
     },
     async putPart(Key, UploadId, PartNumber, Body, signal) {
-      const command = new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber, Body })
+      const ContentMD5 = await md5(Body, clock)
+      const command = new sdk.UploadPartCommand({ Bucket, Key, UploadId, PartNumber, Body, ContentMD5 })
       return (await client.send(command, until(signal))).ETag ?? ''
     },
     async endParts(Key, UploadId, tags, { ifAbsent, signal }) {
@@ -116,7 +144,21 @@ export async function openS3(config: S3Config): Promise<S3Requests> {
   }
 }
 
-/** The whole address; undefined for Amazon's own. */
+/** Object Lock requires a checksum header on uploads, and Content-MD5 is the one that every service accepts. */
+async function md5(body: Uint8Array, clock: Clock): Promise<string> {
+  const hash = createHash('md5')
+  for (let offset = 0; offset < body.length; offset += MiB) {
+    if (offset > 0) await clock.turn()
+    hash.update(body.subarray(offset, offset + MiB))
+  }
+  return hash.digest('base64')
+}
+
+function hostOf(endpoint: string | undefined): string {
+  return endpoint === undefined ? 'amazonaws.com' : new URL(endpoint).hostname
+}
+
+/** The full URL; undefined for AWS. */
 function endpointOf({ endpoint, enableSsl }: S3Config): string | undefined {
   if (endpoint === '') return undefined
   if (!/^https?:\/\//.test(endpoint)) return `${enableSsl ? 'https' : 'http'}://${endpoint}`

@@ -2,8 +2,8 @@
  * Objects in a bucket of S3, or of a service that speaks as S3 does. Checksums go along as metadata
  * (`x-amz-meta-orbit-crc32c`, `x-amz-meta-orbit-bytes`). Large objects go in parts, several at once.
  *
- * Retries are ours, through the clock (retry.ts): the SDK is asked for one attempt at a time. Credentials are found the usual way: the
- * environment, profiles, the machine's role.
+ * The SDK finds credentials and retries requests. It does not retry a response body that is truncated or corrupt, or a
+ * conflict between conditional writes, so those are retried here.
  */
 
 import { assert, MiB } from '@orbitkv/base'
@@ -21,7 +21,7 @@ import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { checkKey } from './keys.ts'
 import { retrying } from './retry.ts'
-import { classifyFailure } from './s3-failures.ts'
+import { attemptsOf, classifyFailure, statusOf } from './s3-failures.ts'
 import { type Answer, openS3, type S3Requests } from './s3-requests.ts'
 import type { ObjectInfo, ObjectStore, PutOptions, RequestOptions } from './types.ts'
 
@@ -36,7 +36,7 @@ export interface S3Options {
 }
 
 export async function openS3Objects(options: S3Options): Promise<ObjectStore> {
-  return new S3Objects(options, await openS3(options.config))
+  return new S3Objects(options, await openS3(options.config, options.clock))
 }
 
 class S3Objects implements ObjectStore {
@@ -69,7 +69,7 @@ class S3Objects implements ObjectStore {
         else await this.#requests.put(this.#prefix + key, body, options)
       } catch (error) {
         // It may be there because an earlier attempt put it there, whose answer was lost.
-        if (attempt === 1 || !isTaken(error)) throw error
+        if (attempt + attemptsOf(error) === 2 || !isTaken(error)) throw error
         const { metadata: found } = await this.#requests.head(this.#prefix + key, signal)
         if (found['orbit-crc32c'] !== checksums) throw error
       }
@@ -90,9 +90,7 @@ class S3Objects implements ObjectStore {
     const work = async (): Promise<void> => {
       for (let part = next++; part < count; part = next++) {
         const bytes = body.subarray(part * partBytes, Math.min(body.length, (part + 1) * partBytes))
-        tags[part] = await this.#retrying(`writing part ${part + 1} of`, key, signal, () =>
-          this.#requests.putPart(name, upload, part + 1, bytes, signal),
-        )
+        tags[part] = await this.#requests.putPart(name, upload, part + 1, bytes, signal)
       }
     }
     try {
@@ -148,7 +146,7 @@ class S3Objects implements ObjectStore {
 
   async head(key: string, { signal }: RequestOptions = {}): Promise<ObjectInfo | undefined> {
     checkKey(key)
-    return this.#retrying('looking for', key, signal, async () => {
+    return this.#retrying('checking', key, signal, async () => {
       try {
         const { metadata, bytes } = await this.#requests.head(this.#prefix + key, signal)
         return { key, bytes: Number(metadata['orbit-bytes'] ?? bytes) }
@@ -192,26 +190,33 @@ class S3Objects implements ObjectStore {
   ): Promise<Result> {
     const { clock, randomUint32, config } = this.#options
     const name = { operation, key, where: this.where }
-    return retrying({ clock, randomUint32, retryCount: config.retryCount, signal }, attempt, (error) =>
+    const work = retrying({ clock, randomUint32, retryCount: config.retryCount, signal }, attempt, (error) =>
       classifyFailure(error, name),
     )
+    if (signal === undefined) return work
+    // The SDK does not watch the signal while it waits between attempts.
+    return new Promise((resolve, reject) => {
+      const stop = (): void => reject(objectsErrors.stopped(name))
+      signal.addEventListener('abort', stop, { once: true })
+      work.then(resolve, reject).finally(() => signal.removeEventListener('abort', stop))
+    })
   }
 
   #checksumsOf(key: string, { metadata }: Answer): { bytes: number; checksums: Uint32Array } {
     const bytes = Number(metadata['orbit-bytes'] ?? Number.NaN)
     const checksums = Number.isInteger(bytes) ? checksumsFromText(metadata['orbit-crc32c'] ?? '', bytes) : undefined
-    if (checksums === undefined) throw this.#corrupt(key, 0, 'its metadata has no checksums of ours')
+    if (checksums === undefined) throw this.#corrupt(key, 0, 'it has no OrbitKV checksums')
     return { bytes, checksums }
   }
 
   async #check(key: string, body: Uint8Array, first: number, checksums: Uint32Array): Promise<void> {
     const damaged = await findDamage(body, first, checksums, this.#options.clock)
-    if (damaged !== undefined) throw this.#corrupt(key, damaged, 'the checksum of a MiB does not match')
+    if (damaged !== undefined) throw this.#corrupt(key, damaged, 'checksum mismatch')
   }
 
   /** Fewer bytes were lost on the way, or by the service; more were never written by us. */
   #cutShort(key: string, found: number, expected: number): Error {
-    return this.#corrupt(key, Math.min(found, expected), `it has ${found} bytes there, ${expected} were written`)
+    return this.#corrupt(key, Math.min(found, expected), `read ${found} bytes, expected ${expected}`)
   }
 
   #corrupt(key: string, offset: number, problem: string): Error {
@@ -226,8 +231,4 @@ function isMissing(error: unknown): boolean {
 
 function isTaken(error: unknown): boolean {
   return statusOf(error) === 412
-}
-
-function statusOf(error: unknown): number | undefined {
-  return (error as { $metadata?: { httpStatusCode?: number } })?.$metadata?.httpStatusCode
 }

@@ -5,6 +5,7 @@
  * 1. An object is there whole or not at all; it is durable once `put` has resolved. Nobody changes a part of one.
  * 2. Bytes that a read returns have the checksums of those that were written; otherwise it fails: `objects.corrupt`.
  * 3. Keys are names of letters, digits, dots, dashes and underscores, with slashes between them (keys.ts).
+ * 4. Callers use no key that is also a folder of other keys: MinIO hides `a/b` from listings while `a` exists.
  */
 
 export interface RequestOptions {
