@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
-import { startS3 } from '../objects/servers.ts'
+import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { orbit, orbitJson, orbitOk, startServer, temporaryFolder } from './orbit.ts'
 
 interface Made {
@@ -85,12 +85,11 @@ test('backup and restore on a folder', async (context) => {
   await steps('backups', temporaryFolder(context).path, {})
 })
 
-test('backup and restore on S3, encrypted', async (context) => {
+test('backup and restore on S3, encrypted', { skip: noMinio }, async (context) => {
   const server = await startS3()
   context.after(() => server.close())
   const env = {
-    AWS_ACCESS_KEY_ID: 'S3RVER',
-    AWS_SECRET_ACCESS_KEY: 'S3RVER',
+    ...s3Env,
     ORBIT_BACKUP_KEY: Buffer.alloc(32, 5).toString('base64'),
   }
   await steps(`s3://bucket/some/prefix?endpoint=${server.endpoint}`, temporaryFolder(context).path, env)
