@@ -50,9 +50,7 @@ test('an observer sees each leader and proclamation', async (t) => {
   assert.deepEqual([await next(), await next()], ['again', 'second'])
 })
 
-test('a full store raises NOSPACE and keeps its history; compaction recovers it', {
-  todo: 'the log refuses the compaction record when it is completely full',
-}, async (t) => {
+test('a full store raises NOSPACE and keeps its history; compaction recovers it', async (t) => {
   const { client, put, url } = await startHarness(t, { store: { storedBytesMax: 24 * MiB, segmentBytes: MiB } })
   let revision = 0
   await assert.rejects(async () => {

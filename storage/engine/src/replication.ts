@@ -2,6 +2,13 @@
 
 /** Holds the epoch history, so that it is truncated, compacted and copied with the data. Spec: docs/formats/replica-v1.md */
 export const epochKeyspace = 5
+/** Holds the revision that history was compacted to. */
+export const historyKeyspace = 4
+
+/** Whether a put may use the space kept for deletes: a full store is freed only after an election or a compaction. */
+export function isReserveKeyspace(keyspace: number): boolean {
+  return keyspace === epochKeyspace || keyspace === historyKeyspace
+}
 
 export interface EpochStart {
   readonly epoch: number

@@ -8,7 +8,7 @@ export const dueKeyspace = 1
 export const leaseKeyspace = 2
 export const leasedKeyspace = 3
 /** The revision that was compacted to, under the empty key (history.ts), and the clock skew (clock-skew.ts). */
-export const historyKeyspace = 4
+export { historyKeyspace } from '@orbitkv/engine'
 // 5 holds the epoch history (`epochKeyspace` of @orbitkv/engine).
 /** The directory of named keyspaces and indexes (keyspaces/directory.ts). */
 export const directoryKeyspace = 16

@@ -7,6 +7,7 @@
 
 import type { Shard } from '@orbitkv/shard'
 import { failures } from '../wire/failures.ts'
+import { isOutOfSpace } from './maintenance.ts'
 import type { State } from './state.ts'
 
 const graceMs = 5000
@@ -32,10 +33,25 @@ export class Compaction {
     this.#retentionMs = retentionMs
   }
 
-  compact(revision: number): void {
+  /** Returns a promise only if the store is full. */
+  compact(revision: number): Promise<void> | undefined {
     if (revision <= this.#state.metadata.compactRevision) throw failures.compacted()
     this.#state.assertReadable(revision)
-    this.#state.updateMetadata({ compactRevision: revision })
+    try {
+      this.#state.updateMetadata({ compactRevision: revision })
+      return undefined
+    } catch (error) {
+      if (!isOutOfSpace(error)) throw error
+      return this.#compactFullStore(revision)
+    }
+  }
+
+  /** Not even the record of the compaction fits, so the history goes first. */
+  async #compactFullStore(revision: number): Promise<void> {
+    this.#state.hideHistory(revision)
+    await this.defragment()
+    this.#shard.signal.throwIfAborted()
+    this.#state.updateMetadata({})
   }
 
   async defragment(): Promise<void> {
@@ -63,7 +79,8 @@ export class Compaction {
     }
     if (nowMs - samples[0]!.atMs < this.#retentionMs) return
     const { revision } = samples.shift()!
-    if (revision > this.#state.metadata.compactRevision) this.compact(revision)
+    if (revision <= this.#state.metadata.compactRevision) return
+    this.compact(revision)?.catch((error: unknown) => this.#shard.reportError(error))
   }
 
   async #dropHistory(revision: number): Promise<void> {

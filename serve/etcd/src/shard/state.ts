@@ -73,8 +73,13 @@ export class State implements KeyReader {
     // An offline compaction or a restore may have dropped history that Compact did not.
     const { oldestRevision } = store.stats()
     if (oldestRevision > 0 && this.fromStore(oldestRevision) > compactRevision) {
-      this.#metadata = { ...this.#metadata, compactRevision: this.fromStore(oldestRevision) }
+      this.hideHistory(this.fromStore(oldestRevision))
     }
+  }
+
+  /** Raises the compaction revision without a write. The next `updateMetadata` stores it. */
+  hideHistory(compactRevision: number): void {
+    this.#metadata = { ...this.#metadata, compactRevision }
   }
 
   get metadata(): Metadata {

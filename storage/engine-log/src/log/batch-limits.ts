@@ -1,6 +1,6 @@
 /** The limits of what is appended: what is larger is refused by name, before anything has changed. */
 
-import { type Change, defaultLimits, engineErrors, epochKeyspace } from '@orbitkv/engine'
+import { type Change, defaultLimits, engineErrors, isReserveKeyspace } from '@orbitkv/engine'
 import { batchHeaderBytes } from './format.ts'
 import { recordBytesMax } from './record.ts'
 
@@ -28,11 +28,11 @@ export function fitsLimits({ keyStart, keyEnd, valueStart, valueEnd }: Change, v
   return keyEnd - keyStart <= defaultLimits.keyBytesMax && valueEnd - valueStart <= valueBytesMax
 }
 
-/** Deletes may use the disk reserve, and so may the start of an epoch, without which nobody could delete. */
+/** Deletes may use the disk reserve, and so may the few puts that freeing space depends on. */
 export function mayUseReserve(changes: readonly Change[]): boolean {
   for (let i = 0; i < changes.length; i++) {
     const { kind, keyspace } = changes[i] as Change
-    if (kind === 'put' && keyspace !== epochKeyspace) return false
+    if (kind === 'put' && !isReserveKeyspace(keyspace)) return false
   }
   return true
 }

@@ -10,9 +10,9 @@ import {
   type Engine,
   type EpochStart,
   engineErrors,
-  epochKeyspace,
   type Fault,
   type FilesHold,
+  isReserveKeyspace,
   type LogReplication,
   type LogSnapshot,
 } from '@orbitkv/engine'
@@ -131,7 +131,7 @@ export class Shipping implements LogReplication {
     const heads: BatchHead[] = []
     let mayUseReserve = true
     const visit = (record: LogRecord): void => {
-      if (record.isPut && record.keyspace !== epochKeyspace) mayUseReserve = false
+      if (record.isPut && !isReserveKeyspace(record.keyspace)) mayUseReserve = false
     }
     for (let offset = prefixBytes; offset < bytes.length; ) {
       const head = newBatchHead()
