@@ -6,8 +6,8 @@ import { type TestContext, test } from 'node:test'
 import { promisify } from 'node:util'
 import { root, temporaryFolder } from '../cli/orbit.ts'
 
-function run(context: TestContext, source: string, native: string): Promise<{ stdout: string; stderr: string }> {
-  const args = ['--conditions=orbit-source', '--input-type=module', '-e', source, temporaryFolder(context).path]
+function run(context: TestContext, source: string, native: string, path = temporaryFolder(context).path) {
+  const args = ['--conditions=orbit-source', '--input-type=module', '-e', source, path]
   return promisify(execFile)(process.execPath, args, { cwd: root, env: { ...process.env, ORBIT_NATIVE: native } })
 }
 
@@ -30,11 +30,14 @@ test('a store works with errors and bytes of another realm, and with browser tim
   for (const native of ['1', '0']) assert.equal((await run(context, source, native)).stdout, '12,12\n')
 })
 
-test('with the addon turned off, loading a large store warns once', async (context) => {
+test('with the addon turned off, growing or opening a large store warns once', async (context) => {
   const source = `
-    import { realDisk } from '@orbitkv/runtime'
-    const file = realDisk().open(process.argv[1] + '/segment', 'create')
-    file.truncate(2 ** 24)
-    for (let i = 0; i < 10; i++) file.map(0, 2 ** 24)`
-  assert.equal((await run(context, source, '0')).stderr.match(/whole store/g)?.length, 1)
+    import { open } from 'orbitkv'
+    const store = await open(process.argv[1], { durability: 'none' })
+    if (store.get('0') === undefined) for (let i = 0; i < 280; i++) await store.put(String(i), Buffer.alloc(1e6, i))
+    await store.close()`
+  const { path } = temporaryFolder(context)
+  for (const step of ['growing', 'opening']) {
+    assert.equal((await run(context, source, '0', path)).stderr.match(/whole store/g)?.length, 1, step)
+  }
 })

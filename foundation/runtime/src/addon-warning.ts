@@ -1,9 +1,17 @@
 /** Tells the user, once per process, what running without the native addon costs and how to get it. */
 
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
+import { MiB } from '@orbitkv/base'
 
 /** Environment data is inherited by threads that start later. */
 const warnedKey = 'orbitkv: warned about the missing addon'
+
+const loadedBytesQuietMax = 128 * MiB
+
+/** Called with the size of a store that is held in memory because its disk cannot map files. */
+export function noteLoadedStore(bytes: number): void {
+  if (bytes > loadedBytesQuietMax) warnWithoutAddon('the addon is turned off')
+}
 
 export function warnWithoutAddon(reason: string): void {
   if (getEnvironmentData(warnedKey) === true) return

@@ -1,5 +1,6 @@
 /** Clock, randomness, disk and network: the interfaces and their real implementations. */
 
+export { noteLoadedStore } from './addon-warning.ts'
 export { type Clock, realClock, type Timer } from './clock.ts'
 export {
   type Disk,

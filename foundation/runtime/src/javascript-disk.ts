@@ -6,8 +6,6 @@
 import fs from 'node:fs'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { MiB } from '@orbitkv/base'
-import { warnWithoutAddon } from './addon-warning.ts'
 import { detach } from './detach.ts'
 import type { DiskFile, DiskLock, Mapping, OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
@@ -18,10 +16,6 @@ import { RealFile } from './real-file.ts'
 import { openDescriptor, openOrCreateDescriptor, RealFolders } from './real-folders.ts'
 
 const fdatasync = promisify(fs.fdatasync)
-
-const copiedBytesQuietMax = 128 * MiB
-/** The size of this thread's open mappings. */
-let copiedBytes = 0
 
 export class JavaScriptDisk extends RealFolders {
   override readonly kind = 'javascript'
@@ -84,11 +78,6 @@ class JavaScriptFile extends RealFile {
     if (this.readFrom(fd, bytes, 0, length, offset) < length) {
       throw diskErrors.failed({ operation: 'mapping', path: this.path, reason: 'the file was cut meanwhile' })
     }
-    copiedBytes += length
-    if (copiedBytes > copiedBytesQuietMax) warnWithoutAddon('the addon is turned off')
-    return new HeapMapping(this.path, bytes, () => {
-      copiedBytes -= length
-      detach(bytes.buffer)
-    })
+    return new HeapMapping(this.path, bytes, () => detach(bytes.buffer))
   }
 }

@@ -10,7 +10,7 @@
 import { assert, hasCode, KiB, MiB, messageOf, OrbitError } from '@orbitkv/base'
 import { align8, takePages } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, type Disk, diskErrors, writeZeros } from '@orbitkv/runtime'
+import { type Clock, type Disk, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { PageTables } from '../memory/page-tables.ts'
 import type { Teller } from '../readers/teller.ts'
@@ -474,6 +474,7 @@ export class Log {
   #publishImage(segment: Segment): void {
     this.bytesOf[segment.number] = segment.bytes
     this.wordsOf[segment.number] = segment.words
+    if (!this.#maps) noteLoadedStore(this.storedBytes)
   }
 
   #zeroAhead(segment: Segment, needed: number, deletesOnly: boolean): void {
