@@ -18,6 +18,8 @@ export interface Call<Request = unknown> {
   readonly consistency: Consistency
   readonly minRevision: number
   readonly acknowledgement: Acknowledgement
+  /** The shard refuses the call unless it owns all of these. */
+  readonly slots?: readonly number[] | undefined
 }
 
 export interface Reply<Value = unknown> {

@@ -4,6 +4,11 @@ import { defineErrors, type ErrorDetails, OrbitError, type Retry } from '@orbitk
 
 export const routingErrors = defineErrors('routing', {
   not_leader: { retry: 'now', text: 'this node does not lead shard {shard}; the request was not run' },
+  wrong_shard: { retry: 'now', text: 'slot {slot} has moved from shard {shard}; the request was not run' },
+  locked: {
+    retry: 'later',
+    text: 'a transaction on shard {shard} has kept a key locked for {waitMs} ms; the request was not run',
+  },
   unavailable: { retry: 'later', text: 'shard {shard} has no reachable leader; the request was not run' },
   outcome_unknown: { retry: 'no', text: 'the request may or may not have taken effect: {reason}' },
   timeout: {

@@ -4,7 +4,7 @@
  * Invariant: a call that may have run is sent again only if it is idempotent.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
 import { routingErrors } from './errors.ts'
@@ -20,6 +20,8 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined
   /** Whether running the call twice is harmless. Default: only for calls that are not strong. */
   readonly idempotent?: boolean | undefined
+  /** The call fails with `routing.wrong_shard` unless the shard owns all of these. */
+  readonly slots?: readonly number[] | undefined
 }
 
 const timeoutMsDefault = 10_000
@@ -47,9 +49,9 @@ export class Router {
 
   /** Fails with the service's error, `routing.unavailable`, `routing.timeout` or `routing.outcome_unknown`. */
   call<Value>(shard: number, service: string, request: unknown, options: CallOptions = {}): Promise<Reply<Value>> {
-    const { consistency = 'strong', minRevision = 0, acknowledgement = 'quorum' } = options
+    const { consistency = 'strong', minRevision = 0, acknowledgement = 'quorum', slots } = options
     const { timeoutMs = timeoutMsDefault, idempotent = consistency !== 'strong' } = options
-    const call: Call = { shard, service, request, consistency, minRevision, acknowledgement }
+    const call: Call = { shard, service, request, consistency, minRevision, acknowledgement, slots }
     const progress: Progress = { attemptsInDoubt: 0, isExpired: false }
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(timeoutMs, () => {
@@ -70,6 +72,33 @@ export class Router {
     })
   }
 
+  /** As `call`, to the shard that owns a slot. It follows the slot through a split. */
+  callSlot<Value>(slot: number, service: string, request: unknown, options: CallOptions = {}): Promise<Reply<Value>> {
+    return this.withSlotMap(
+      (map, timeoutMs) => this.call(map.shardOfSlot(slot), service, request, { ...options, slots: [slot], timeoutMs }),
+      options.timeoutMs,
+    )
+  }
+
+  /** Runs `attempt` with the current slot map and the time that is left, again while it fails with `routing.wrong_shard`. */
+  async withSlotMap<Result>(
+    attempt: (map: SlotMap, timeoutMs: number) => Promise<Result>,
+    timeoutMs: number = timeoutMsDefault,
+  ): Promise<Result> {
+    const deadlineMs = this.#clock.monotonic() + timeoutMs
+    for (let failures = 0, leftMs = timeoutMs; ; failures++) {
+      const map = this.slots
+      try {
+        return await attempt(map, leftMs)
+      } catch (error) {
+        if (!hasCode(error, 'routing.wrong_shard')) throw error
+        if (map.version === this.slots.version) await this.#clock.sleep(backoffMs(failures))
+        leftMs = Math.floor(deadlineMs - this.#clock.monotonic())
+        if (leftMs <= 0) throw routingErrors.unavailable({ shard: (error as OrbitError).details.shard })
+      }
+    }
+  }
+
   async #send(call: Call, idempotent: boolean, progress: Progress): Promise<Reply | undefined> {
     for (let attempt = 0; !progress.isExpired; attempt++) {
       // A read that a replica refused goes straight to the leader; without a leader, replicas are tried again.
@@ -81,13 +110,29 @@ export class Router {
           return await endpoint.call(call)
         } catch (error) {
           if (wasNotRun(error)) progress.attemptsInDoubt--
+          else if (progress.attemptsInDoubt > 1 && isRefusal(error)) throw refusedInDoubt(error)
           else if (!idempotent || !hasCode(error, 'routing.outcome_unknown')) throw error
         }
       }
-      if (replica === 'leader') await this.#clock.sleep(Math.min(backoffMsMin * 2 ** attempt, backoffMsMax))
+      if (replica === 'leader') await this.#clock.sleep(backoffMs(attempt))
     }
     return undefined
   }
+}
+
+function backoffMs(failures: number): number {
+  return Math.min(backoffMsMin * 2 ** failures, backoffMsMax)
+}
+
+function isRefusal(error: unknown): error is OrbitError {
+  return (
+    hasCode(error, 'routing.wrong_shard') || hasCode(error, 'routing.locked') || hasCode(error, 'routing.unavailable')
+  )
+}
+
+/** A refusal says that the request was not run, which is no longer certain after an attempt whose outcome is unknown. */
+function refusedInDoubt(refusal: OrbitError): Error {
+  return routingErrors.outcome_unknown({ reason: `its repetition was refused with ${refusal.code}` })
 }
 
 function wasNotRun(error: unknown): boolean {

@@ -62,6 +62,24 @@ export class SlotMap implements SlotMapData {
     return this.ranges.filter((range) => range.shard === shard)
   }
 
+  /** The next version, in which the slots from `first` to the end of its range belong to `child`. */
+  split(first: number, child: number): SlotMap {
+    const ranges = this.ranges.flatMap((range) =>
+      range.first < first && first <= range.last
+        ? [
+            { ...range, last: first - 1 },
+            { shard: child, first, last: range.last },
+          ]
+        : range,
+    )
+    return new SlotMap({ version: this.version + 1, ranges })
+  }
+
+  /** The highest slot of a shard, which is the first to leave it in a split; -1 if it has none. */
+  lastSlotOf(shard: number): number {
+    return this.ranges.findLast((range) => range.shard === shard)?.last ?? -1
+  }
+
   toJSON(): SlotMapData {
     return { version: this.version, ranges: this.ranges }
   }

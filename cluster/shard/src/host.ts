@@ -9,6 +9,7 @@ import { type Call, type Endpoint, type Reply, Router, routingErrors, SlotMap } 
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { HostedShard, type ShardHostOptions } from './hosted-shard.ts'
+import { foreignSlotDeletes, type Ownership, ownershipChange, readOwnership } from './ownership.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
 
 const tickMs = 100
@@ -37,6 +38,10 @@ export class ShardHost implements Endpoint {
   /** Serves a store in a role. Services of the shard's previous role are stopped, and all are built anew. */
   attach(id: number, store: Store, role: ShardRole = standalone): void {
     this.detach(id)
+    const inherited = role.role === 'leader' ? readOwnership(store.owner) : undefined
+    // The log of a new shard ends with its parent's freeze.
+    if (inherited?.freeze?.child === id)
+      this.#writeOwnership(store, { first: inherited.freeze.first, last: inherited.last, isSwept: false })
     const shard = new HostedShard(id, store, role, this.#options)
     this.#shards.set(id, shard)
     try {
@@ -50,6 +55,22 @@ export class ShardHost implements Endpoint {
   /** Refuses new calls until the next `attach`, and resolves when those in flight have replied. The caller limits the wait. */
   async drain(id: number): Promise<void> {
     await this.#serving(id)?.drain()
+  }
+
+  /**
+   * Restarts a leader's services around a change of its ownership record, which `next` builds from the position of its
+   * batch. Resolves once that has committed. Fails with `routing.not_leader` if the shard's role has ended.
+   */
+  async changeOwnership(shard: Shard, next: (position: number) => Ownership): Promise<void> {
+    const { id, store, role, epoch } = shard
+    if (shard.signal.aborted || role !== 'leader') throw routingErrors.not_leader({ shard: id })
+    this.detach(id)
+    try {
+      this.#writeOwnership(store, next(store.stats().appendedPosition + 1))
+    } finally {
+      this.attach(id, store, { role, epoch })
+    }
+    await this.#shards.get(id)?.commit()
   }
 
   /** Stops the shard's services. The store stays open. */
@@ -79,6 +100,15 @@ export class ShardHost implements Endpoint {
   stop(): void {
     this.#timer.cancel()
     for (const id of this.#shards.keys()) this.detach(id)
+  }
+
+  #writeOwnership({ owner }: Store, ownership: Ownership): void {
+    const keyspaces = [...this.#definitions.values()].flatMap(({ slotKeyspaces = [] }) => slotKeyspaces)
+    const deletes = ownership.freeze ? [] : keyspaces.flatMap((keyspace) => foreignSlotDeletes(keyspace, ownership))
+    owner.beginTurn()
+    owner.endBatch()
+    owner.write([...deletes, ownershipChange(ownership)])
+    owner.endBatch()
   }
 
   #serving(id: number): HostedShard | undefined {

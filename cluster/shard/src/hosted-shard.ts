@@ -15,7 +15,12 @@ import {
 } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
+import { LoadMeter } from './load.ts'
+import { SlotLocks } from './locks.ts'
+import { type Ownership, ownershipChange, readOwnership } from './ownership.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
+
+const sweepGapMs = 10
 
 export interface ShardHostOptions {
   readonly clock: Clock
@@ -32,9 +37,14 @@ export class HostedShard implements Shard {
   readonly clock: Clock
   readonly router: Router
   readonly signal: AbortSignal
+  readonly locks: SlotLocks
+  readonly load: LoadMeter
   readonly services = new Map<string, Service>()
   /** Takes no new calls. */
   isDraining = false
+  #ownership: Ownership | undefined
+  #ownershipRevision: number
+  #isSweeping = false
   #callsInFlight = 0
   #onIdle: (() => void) | undefined
   readonly #onError: ShardHostOptions['onError']
@@ -51,13 +61,37 @@ export class HostedShard implements Shard {
     this.router = options.router
     this.#onError = options.onError
     this.signal = this.#lifetime.signal
+    this.locks = new SlotLocks(id, this.clock)
+    this.load = new LoadMeter(this.clock)
+    this.#ownership = readOwnership(store.owner)
+    this.#ownershipRevision = store.publishedRevision
     // Every long poll listens to it.
     setMaxListeners(0, this.signal)
+  }
+
+  get ownership(): Ownership | undefined {
+    // A follower is not restarted when its leader changes the record.
+    if (this.role === 'follower' && this.#ownershipRevision !== this.store.publishedRevision) {
+      this.#ownershipRevision = this.store.publishedRevision
+      this.#ownership = readOwnership(this.store.owner)
+    }
+    return this.#ownership
+  }
+
+  owns(slot: number): boolean {
+    const { ownership } = this
+    if (ownership === undefined) return this.router.slots.shardOfSlot(slot) === this.id
+    return ownership.first <= slot && slot <= ownership.last && ownership.freeze === undefined
+  }
+
+  service(name: string): Service | undefined {
+    return this.services.get(name)
   }
 
   startService(definition: ServiceDefinition): void {
     const belongsHere = definition.shard === undefined ? this.id < serviceShardMin : definition.shard === this.id
     if (!belongsHere || (this.role === 'follower' && definition.onFollowers !== true)) return
+    if (this.role === 'leader' && this.ownership?.freeze !== undefined) return
     this.store.owner.beginTurn()
     this.services.set(definition.name, definition.start(this))
   }
@@ -71,6 +105,7 @@ export class HostedShard implements Shard {
 
   async drain(): Promise<void> {
     this.isDraining = true
+    this.locks.close()
     await Promise.all([...this.services.values()].map((service) => service.drain?.()))
     if (this.#callsInFlight === 0) return
     await new Promise<void>((resolve) => {
@@ -83,6 +118,7 @@ export class HostedShard implements Shard {
   }
 
   async #run(call: Call): Promise<Reply> {
+    if (this.ownership?.freeze !== undefined) throw routingErrors.not_leader({ shard: this.id })
     const service = this.services.get(call.service)
     const { owner } = this.store
     // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
@@ -91,6 +127,10 @@ export class HostedShard implements Shard {
       throw routingErrors.not_leader({ shard: this.id })
     if (service?.call === undefined) throw routingErrors.no_such_service({ shard: this.id, service: call.service })
     if (isStrong && call.consistency !== 'strong') return this.#run({ ...call, consistency: 'strong' })
+    for (const slot of call.slots ?? []) {
+      if (!this.owns(slot)) throw routingErrors.wrong_shard({ shard: this.id, slot })
+      this.load.noteSlot(slot)
+    }
     owner.beginTurn()
     try {
       const result = service.call(call.request, call)
@@ -118,6 +158,8 @@ export class HostedShard implements Shard {
   tick(): void {
     const { owner } = this.store
     const { revision } = owner
+    this.load.tick()
+    if (this.role === 'leader' && !this.#isSweeping) this.#sweep().catch((error: unknown) => this.reportError(error))
     for (const service of this.services.values()) {
       if (service.tick === undefined) continue
       try {
@@ -130,6 +172,24 @@ export class HostedShard implements Shard {
     if (owner.revision !== revision) this.commit().catch((error: unknown) => this.reportError(error))
   }
 
+  /** Runs at most once: after a failure, the next leader or restart goes on. */
+  async #sweep(): Promise<void> {
+    const { ownership, store } = this
+    this.#isSweeping = true
+    if (ownership?.isSwept !== false || ownership.freeze !== undefined) return
+    store.owner.beginTurn()
+    for (const service of this.services.values()) {
+      for (const _ of service.sweep?.() ?? []) {
+        await Promise.all([this.commit(), this.clock.sleep(sweepGapMs)])
+        this.signal.throwIfAborted()
+        store.owner.beginTurn()
+      }
+    }
+    this.#ownership = { ...ownership, isSwept: true }
+    store.owner.write([ownershipChange(this.#ownership)])
+    await this.commit()
+  }
+
   reportError(error: unknown): void {
     // Work that a role change interrupts is expected to fail; the next leader resumes it.
     if (!this.signal.aborted) this.#onError(error, this.id)
@@ -137,6 +197,7 @@ export class HostedShard implements Shard {
 
   stop(): void {
     this.#lifetime.abort(routingErrors.outcome_unknown({ reason: `shard ${this.id} stopped or changed its leader` }))
+    this.locks.close()
     for (const service of [...this.services.values()].reverse()) service.stop?.()
   }
 

@@ -2,4 +2,8 @@
 
 export { hostStore, ShardHost } from './host.ts'
 export type { ShardHostOptions } from './hosted-shard.ts'
+export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'
+export { type LockedSlots, SlotLocks, type Unlock } from './locks.ts'
+export { type Freeze, type Ownership, ownershipKeyspace, readOwnership } from './ownership.ts'
 export type * from './service.ts'
+export { sweepKeys } from './sweep.ts'

@@ -3,6 +3,9 @@
 import type { Acknowledgement, Call, Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
+import type { LoadMeter } from './load.ts'
+import type { SlotLocks } from './locks.ts'
+import type { Ownership } from './ownership.ts'
 
 export interface ShardRole {
   readonly role: 'leader' | 'follower'
@@ -10,7 +13,7 @@ export interface ShardRole {
   readonly epoch: number
 }
 
-/** A shard in one role and epoch. */
+/** A shard in one role and epoch, and on a leader with one set of slots: a split restarts its services. */
 export interface Shard extends ShardRole {
   readonly id: number
   readonly store: Store
@@ -18,6 +21,15 @@ export interface Shard extends ShardRole {
   readonly router: Router
   /** Aborted when this role ends. Asynchronous work must check it before it touches the store again. */
   readonly signal: AbortSignal
+  /** Undefined for a shard that has never been part of a split. */
+  readonly ownership: Ownership | undefined
+  /** Guards the user keys against transactions that span shards. */
+  readonly locks: SlotLocks
+  /** The host counts the `slots` of each call; a service that has keys samples them. */
+  readonly load: LoadMeter
+  owns(slot: number): boolean
+  /** Another service of this shard, if it runs. */
+  service(name: string): Service | undefined
   /** Resolves once everything written so far has committed. For writes outside a call, such as from a timer. */
   commit(acknowledgement?: Acknowledgement): Promise<void>
   /** Logs a failure that has no caller to report it to. */
@@ -32,6 +44,8 @@ export interface Service<Request = unknown> {
   call?(request: Request, call: Call<Request>): unknown
   /** Called about every 100 ms. The host commits what it writes. */
   tick?(): void
+  /** After a split: deletes, in short steps, records of other slots that are not in `slotKeyspaces`. */
+  sweep?(): Iterable<void>
   /** Before a planned role change: ends long polls, and resolves when replies that bypass `call` have been sent. */
   drain?(): void | Promise<void>
   /** Cancels timers and ends pending calls. Must not write: the store may already be a follower. */
@@ -44,6 +58,8 @@ export interface ServiceDefinition<Instance extends Service = Service> {
   readonly shard?: number
   /** Whether it also runs on followers, for session and eventual reads. */
   readonly onFollowers?: boolean
+  /** Keyspaces whose keys start with their slot (u16, big-endian). A split divides them, and copies all others whole. */
+  readonly slotKeyspaces?: readonly number[]
   /** Builds the service's memory from the store. */
   start(shard: Shard): Instance
 }

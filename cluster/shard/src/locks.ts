@@ -1,0 +1,118 @@
+/**
+ * Exclusive locks on the slots of one shard, held by transactions that span shards and by a split.
+ *
+ * A request joins the queues of all its slots at once, so requests on one shard cannot deadlock, and each slot is granted
+ * in arrival order. Work that takes no lock must check `isFree` and run in the same step, or else queue like the rest.
+ */
+
+import { routingErrors } from '@orbitkv/routing'
+import type { Clock, Timer } from '@orbitkv/runtime'
+
+export type LockedSlots = readonly number[] | 'all'
+
+/** Releases the lock. Calling it again does nothing. */
+export type Unlock = () => void
+
+/** Outlasts the failover of another shard, which a holder may be waiting for. */
+export const lockWaitMsMax = 5000
+const waitersMax = 65_536
+
+interface Request {
+  readonly slots: LockedSlots
+  readonly successors: Request[]
+  predecessors: number
+  /** Since when it has waited or, once granted, held the lock. */
+  sinceMs: number
+  waiter?: { readonly resolve: (unlock: Unlock) => void; readonly reject: (error: Error) => void; timer: Timer }
+}
+
+export class SlotLocks {
+  readonly #shard: number
+  readonly #clock: Clock
+  readonly #lastBySlot = new Map<number, Request>()
+  readonly #waiting = new Set<Request>()
+  #lastOfAll: Request | undefined
+  #isClosed = false
+
+  constructor(shard: number, clock: Clock) {
+    this.#shard = shard
+    this.#clock = clock
+  }
+
+  get isEmpty(): boolean {
+    return this.#lastBySlot.size === 0 && this.#lastOfAll === undefined
+  }
+
+  isFree(slots: LockedSlots): boolean {
+    return this.isEmpty || this.#predecessorsOf(slots).size === 0
+  }
+
+  /** Fails with `routing.locked`, or with `routing.not_leader` once the table is closed. */
+  acquire(slots: LockedSlots): Promise<Unlock> {
+    return new Promise((resolve, reject) => {
+      if (this.#isClosed) throw routingErrors.not_leader({ shard: this.#shard })
+      if (this.#waiting.size >= waitersMax) throw routingErrors.overloaded({ max: waitersMax })
+      const sinceMs = this.#clock.monotonic()
+      const predecessors = this.#predecessorsOf(slots)
+      // Behind a holder that is stuck, every request would wait in vain, and delay what is pipelined after it.
+      for (const earlier of predecessors) if (sinceMs - earlier.sinceMs >= lockWaitMsMax) throw this.#locked()
+      const request: Request = { slots, successors: [], predecessors: predecessors.size, sinceMs }
+      for (const earlier of predecessors) earlier.successors.push(request)
+      if (slots === 'all') this.#lastOfAll = request
+      else for (const slot of slots) this.#lastBySlot.set(slot, request)
+      if (predecessors.size === 0) return resolve(this.#unlockOf(request))
+      const timer = this.#clock.after(lockWaitMsMax, () => this.#endWait(request)?.reject(this.#locked()))
+      request.waiter = { resolve, reject, timer }
+      this.#waiting.add(request)
+    })
+  }
+
+  /** Refuses those who wait and those who ask later. Locks that are held stay held. */
+  close(): void {
+    this.#isClosed = true
+    for (const request of this.#waiting)
+      this.#endWait(request)?.reject(routingErrors.not_leader({ shard: this.#shard }))
+  }
+
+  #predecessorsOf(slots: LockedSlots): Set<Request> {
+    const found = new Set(slots === 'all' ? this.#lastBySlot.values() : slots.map((slot) => this.#lastBySlot.get(slot)))
+    found.add(this.#lastOfAll).delete(undefined)
+    return found as Set<Request>
+  }
+
+  #endWait(request: Request): Request['waiter'] {
+    if (!this.#waiting.delete(request)) return undefined
+    request.waiter?.timer.cancel()
+    return request.waiter
+  }
+
+  #unlockOf(request: Request): Unlock {
+    let isHeld = true
+    return () => {
+      if (isHeld) this.#release(request)
+      isHeld = false
+    }
+  }
+
+  /** A request that gave up keeps its place in the queues, and is released when its turn comes. */
+  #release(held: Request): void {
+    const released = [held]
+    for (const request of released) {
+      if (this.#lastOfAll === request) this.#lastOfAll = undefined
+      for (const slot of request.slots === 'all' ? [] : request.slots) {
+        if (this.#lastBySlot.get(slot) === request) this.#lastBySlot.delete(slot)
+      }
+      for (const next of request.successors) {
+        if (--next.predecessors > 0) continue
+        next.sinceMs = this.#clock.monotonic()
+        const waiter = this.#endWait(next)
+        if (waiter === undefined) released.push(next)
+        else waiter.resolve(this.#unlockOf(next))
+      }
+    }
+  }
+
+  #locked(): Error {
+    return routingErrors.locked({ shard: this.#shard, waitMs: lockWaitMsMax })
+  }
+}
