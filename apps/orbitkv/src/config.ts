@@ -4,23 +4,27 @@
  * Must load no engine: the command line reads it for every command, whether that opens a store or not.
  */
 
-import { type ConfigTable, choice, config } from '@orbitkv/base'
+import { type ConfigTable, choice, config, type Values } from '@orbitkv/base'
 import { logConfig, logRelations } from '@orbitkv/engine-log/config'
+import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import { storeConfig } from '@orbitkv/store/config'
 
 /** The engines that this version has. */
-export const backends = ['mmap', 'memory'] as const
+export const backends = ['mmap', 'rocksdb', 'btree', 'memory'] as const
 export type Backend = (typeof backends)[number]
 
 const settings = {
   backend: choice({
     default: 'mmap',
     choices: backends,
-    why: 'storage engine: mmap is durable, memory is lost on exit',
+    why: 'storage engine of a new store: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit',
   }),
   ...storeConfig.settings,
   ...logConfig.settings,
+  ...rocksdbConfig.settings,
 }
+
+export type OpenValues = Values<typeof settings>
 
 /** Every setting of a store, with its default, range and reason. */
 export const openConfig: ConfigTable<typeof settings> = config(settings, logRelations)

@@ -93,4 +93,6 @@ export {
   type Store,
 } from './backup.ts'
 export { type Backend, backends, openConfig } from './config.ts'
+export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
+export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'

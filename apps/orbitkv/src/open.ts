@@ -1,7 +1,6 @@
 /** Opening a store: which engine, on which disk, with which settings. */
 
-import { defineErrors, type Values } from '@orbitkv/base'
-import { logConfig, openLogEngine } from '@orbitkv/engine-log'
+import type { OpenTable } from '@orbitkv/engine'
 import {
   type Clock,
   type Disk,
@@ -13,13 +12,11 @@ import {
 } from '@orbitkv/runtime'
 import { storeConfig, storeErrors } from '@orbitkv/store'
 import { EmbeddedStore, type Store } from './backup.ts'
-import { backends, openConfig } from './config.ts'
+import { type OpenValues, openConfig } from './config.ts'
+import { finishConversion } from './convert.ts'
+import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
 
-export const openErrors = defineErrors('open', {
-  no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
-})
-
-export interface OpenOptions extends Partial<Values<typeof openConfig.settings>> {
+export interface OpenOptions extends Partial<OpenValues> {
   /** False: an error where there is no store yet. True by default. */
   readonly createIfMissing?: boolean
   /**
@@ -35,10 +32,13 @@ export interface OpenOptions extends Partial<Values<typeof openConfig.settings>>
   readonly disk?: Disk
   readonly clock?: Clock
   readonly randomUint32?: RandomUint32
+  /** The table to use instead of the backend's own, which may not work on a custom `disk`. */
+  readonly table?: OpenTable
 }
 
 /**
- * Opens the store in a folder, making it if there is none. Fails with `disk.not_a_directory`, `disk.read_only`,
+ * Opens the store in a folder, making it if there is none. Without `backend`, an existing store opens with its own.
+ * Fails with `engine.wrong_backend`, `engine.package_missing`, `disk.not_a_directory`, `disk.read_only`,
  * `disk.full`, `disk.locked`, `engine.newer_format`, `engine.not_a_store`, `config.invalid`. A damaged store opens for
  * reading: `stats().details.readOnly` says what is wrong, and writes fail with `engine.read_only`.
  */
@@ -53,28 +53,25 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     randomUint32 = realRandomUint32,
     progress,
     disk,
+    table,
     clock = realClock,
     ...raw
   } = options
-  const backend = raw.backend as string | undefined
-  if (backend !== undefined && !(backends as readonly string[]).includes(backend)) {
-    throw openErrors.no_such_backend({ backend, backends: backends.join(', ') })
-  }
+  if (raw.backend !== undefined) checkBackend(raw.backend)
   if (typeof path !== 'string' || path === '') {
     const found = path === '' ? 'an empty text' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'the name of a folder', found })
   }
-  const values = openConfig.parse({ ...raw })
-  const inMemory = values.backend === 'memory'
-  const own = disk ?? (inMemory ? new MemoryDisk() : realDisk())
-  const engine = await openLogEngine(path, {
+  const own = disk ?? (raw.backend === 'memory' ? new MemoryDisk() : realDisk())
+  const given = openConfig.parse({ ...raw })
+  await finishConversion(own, path)
+  // A replica has the backend of the store that it was copied from.
+  const found = raw.backend === undefined || replica ? backendIn(own, path) : undefined
+  const values = { ...given, backend: found ?? given.backend }
+  const engine = await openEngine(path, values, {
     disk: own,
     clock,
-    config: {
-      ...logConfig.parse(pick(values, logConfig.settings)),
-      zeroAhead: values.zeroAhead && values.durability === 'always' && !inMemory,
-      ...(inMemory ? { reserveBytes: 0, checkpointBytes: 0, scrubBytesPerSecond: 0 } : {}),
-    },
+    table,
     readOnly,
     replica,
     randomUint32,
@@ -91,8 +88,4 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     await engine.close()
     throw error
   }
-}
-
-function pick(values: Readonly<Record<string, unknown>>, names: object): Record<string, unknown> {
-  return Object.fromEntries(Object.keys(names).map((name) => [name, values[name]]))
 }

@@ -111,9 +111,9 @@ export interface VerifyReport {
   readonly bytesChecked: number
 }
 
-/** A file that holds published state. Its bytes from 0 to `bytes` never change. */
+/** A file that holds published state. Its bytes from 0 to `bytes` never change, except unused pages of a table file. */
 export interface HeldFile {
-  readonly kind: 'log' | 'sorted'
+  readonly kind: 'log' | 'sorted' | 'table'
   readonly number: number
   /** With kind and number it tells this file from every other one that ever had its name. */
   readonly seed: number
@@ -124,7 +124,7 @@ export interface HeldFile {
 /** The files that hold a state, kept on the disk until they are let go: what a backup copies. */
 export interface FilesHold {
   readonly storeId: string
-  /** Sorted files, then those of the log in their order. */
+  /** Sorted or table files, then those of the log in their order. */
   readonly files: readonly HeldFile[]
   /** Which files count, and from where on the log does. */
   readonly contents: HeldContents
@@ -151,6 +151,14 @@ export interface HeldContents {
     readonly minRevision: number
     readonly maxRevision: number
   }[]
+  /** Present if the state is in a table, whose files take the place of the sorted ones. */
+  readonly table?: HeldTable
+}
+
+export interface HeldTable {
+  readonly backend: string
+  /** The name of each table file, by its number. */
+  readonly names: Readonly<Record<number, string>>
 }
 
 export interface EngineStats {
@@ -278,7 +286,7 @@ export interface State {
   range(keyspace: Keyspace, range: Range): Iterable<RecordView>
   /** As `range`, without ever stalling the loop on a cold page; it lets the loop turn, and its records are the caller's own. */
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView>
-  /** The number of records that `range` returns. O(log n) in the log engine, plus the changes since `at`. */
+  /** The number of records that `range` returns. O(log n) in the log engine, plus the changes since `at`; a table engine scans. */
   count(keyspace: Keyspace, range: Range): number
   /** The live record at a fraction (0 to 1) of the latest keys, for uniform picks. Undefined in an empty keyspace. */
   sample(keyspace: Keyspace, fraction: number): RecordView | undefined

@@ -55,6 +55,15 @@ export const engineErrors = defineErrors('engine', {
     text: '{path} is a sharded directory; serve it with `orbit serve`, or open one shard, such as {path}/shard-000',
   },
   not_a_store: { retry: 'no', text: '{path} holds {found} and no store; use a new or empty directory' },
+  wrong_backend: {
+    retry: 'no',
+    text: '{path} uses the backend {found}, not {wanted}; open it with {found}, or run `orbit convert --to {wanted}`',
+  },
+  package_missing: {
+    retry: 'no',
+    text: 'the backend {backend} cannot load {name} ({reason}); run `npm install {name}`',
+  },
+  table_failed: { retry: 'no', text: 'the backend {backend} failed in {path}: {reason}' },
   stale_epoch: { retry: 'no', text: 'epoch {epoch} is stale: the log has reached epoch {current}' },
   bad_batch: { retry: 'no', text: 'cannot append replicated batches: {problem}' },
   bad_snapshot: { retry: 'no', text: 'cannot install the snapshot: {problem}' },

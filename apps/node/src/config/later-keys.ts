@@ -4,13 +4,12 @@
  * set. A key moves to keys.ts with the part that acts upon it.
  */
 
-import { bytes, choice, count, duration, flag, GiB, hour, MiB, minute, type Setting, second, text } from '@orbitkv/base'
+import { choice, count, duration, flag, hour, minute, type Setting, second, text } from '@orbitkv/base'
 import { type ConfigKey, configKey } from './key.ts'
 
 /** What a section waits for. */
 const waits = {
   lsm: 'the engine lsm_tree',
-  rocksdb: 'the engine rocksdb',
   tiering: 'data tiering',
   monitoring: 'alerts and exports of our own; Prometheus does both with what /metrics tells',
 }
@@ -37,18 +36,6 @@ export const laterKeys: readonly ConfigKey[] = [
     compression: text({ default: 'Lz4', why: 'compression of sorted files' }),
     enable_snapshots: flag({ default: true, why: 'takes snapshots from time to time' }),
     snapshot_interval_secs: count({ default: 300, min: 1, max: 86_400, why: 'time between snapshots' }),
-  }),
-  ...section('persistence.rocksdb', waits.rocksdb, {
-    type: choice({ default: 'rocksdb', choices: ['rocksdb'], why: 'names the engine that the section is for' }),
-    data_dir: text({ default: './data', why: 'the folder of the store' }),
-    create_if_missing: flag({ default: true, why: 'makes the store where there is none' }),
-    enable_statistics: flag({ default: true, why: "RocksDB's own statistics" }),
-    compression_type: text({ default: 'snappy', why: 'compression of sorted files' }),
-    block_cache_size: bytes({ default: 512 * MiB, min: 0, max: 1024 * GiB, why: 'memory for blocks read' }),
-    write_buffer_size: bytes({ default: 256 * MiB, min: 1 * MiB, max: 64 * GiB, why: 'size of a table in memory' }),
-    max_write_buffer_number: count({ default: 8, min: 1, max: 1024, why: 'tables in memory before writes wait' }),
-    target_file_size_base: bytes({ default: 256 * MiB, min: 1 * MiB, max: 64 * GiB, why: 'size of a sorted file' }),
-    max_background_compactions: count({ default: 16, min: 1, max: 1024, why: 'compactions at once' }),
   }),
   ...section('data_tiering', waits.tiering, {
     hot_data_threshold_hours: count({

@@ -1,0 +1,59 @@
+/** The keys of `[persistence.rocksdb]`, and what a backend's section says about the data directory. */
+
+import { bytes, choice, flag, GiB, MiB, text } from '@orbitkv/base'
+import { openConfig } from 'orbitkv/config'
+import { type ConfigKey, configKey } from './key.ts'
+
+/** The path of each backend setting, by the name that `open` takes. */
+export const backendSettingPaths = {
+  rocksdbBlockCacheBytes: 'persistence.rocksdb.block_cache_size',
+  rocksdbWriteBufferBytes: 'persistence.rocksdb.write_buffer_size',
+  rocksdbWriteBuffersMax: 'persistence.rocksdb.max_write_buffer_number',
+  rocksdbCompression: 'persistence.rocksdb.compression_type',
+  rocksdbBackgroundJobs: 'persistence.rocksdb.max_background_compactions',
+  rocksdbStatistics: 'persistence.rocksdb.enable_statistics',
+} as const
+
+export const backendKeys: readonly ConfigKey[] = [
+  configKey(
+    'persistence.rocksdb.type',
+    choice({ default: 'rocksdb', choices: ['rocksdb'], why: 'the engine that this section configures' }),
+  ),
+  configKey(
+    'persistence.rocksdb.data_dir',
+    text({
+      default: './data',
+      why: 'the data directory with this backend, unless persistence.mmap.data_dir overrides it',
+    }),
+  ),
+  configKey(
+    'persistence.rocksdb.create_if_missing',
+    flag({ default: true, why: 'false makes a server refuse to start without an existing store' }),
+  ),
+  ...Object.entries(backendSettingPaths).map(([name, path]) =>
+    configKey(path, openConfig.settings[name as keyof typeof backendSettingPaths]),
+  ),
+  configKey(
+    'persistence.rocksdb.target_file_size_base',
+    bytes({ default: 256 * MiB, min: 1 * MiB, max: 64 * GiB, why: 'size of a sorted file' }),
+    { later: 'support in the RocksDB binding, which has no such option' },
+  ),
+]
+
+/** The backends' settings by the names that `open` takes. */
+export function backendSettings(valueOf: (path: string) => unknown): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(backendSettingPaths).map(([name, path]) => [name, valueOf(path)]))
+}
+
+const originRanks = ['default', 'file', 'environment', 'flag']
+
+/** Commands read the directory from `persistence.mmap.data_dir`. The chosen backend's own key sets it, unless a later source does. */
+export function applyBackendDirectory<
+  Value extends { readonly value: unknown; readonly origin: { readonly kind: string } },
+>(values: Map<string, Value>): void {
+  const general = values.get('persistence.mmap.data_dir') as Value
+  const own = values.get(`persistence.${values.get('persistence.backend')?.value}.data_dir`)
+  if (own === undefined || own.origin.kind === 'default' || own.value === '') return
+  if (originRanks.indexOf(own.origin.kind) < originRanks.indexOf(general.origin.kind)) return
+  values.set('persistence.mmap.data_dir', { ...general, value: own.value, origin: own.origin })
+}

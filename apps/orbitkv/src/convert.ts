@@ -1,0 +1,177 @@
+/**
+ * Changes the backend of a closed store, in place. Spec: docs/formats/table-v1.md
+ *
+ * The new store is built in `DIR/convert/` and compared with the old one record by record. The old store is untouched
+ * until one rename commits the change; whoever opens the directory after that finishes it.
+ */
+
+import { rm } from 'node:fs/promises'
+import { defineErrors } from '@orbitkv/base'
+import { equalBytes } from '@orbitkv/bytes'
+import { copyKey, copyValue, type Engine, engineErrors, type RecordView } from '@orbitkv/engine'
+import { importLogStore, readCommitMark } from '@orbitkv/engine-log/log'
+import { type Disk, diskErrors, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { type Backend, type OpenValues, openConfig } from './config.ts'
+import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
+
+export const convertErrors = defineErrors('convert', {
+  not_durable: { retry: 'no', text: 'cannot convert {path} to the backend memory, which keeps nothing on disk' },
+  mismatch: { retry: 'no', text: 'the converted copy of {path} differs ({problem}); the store is unchanged' },
+})
+
+export interface ConvertOptions extends Partial<OpenValues> {
+  /** The backend to convert to. The other settings are those of `open`. */
+  readonly backend: Backend
+  readonly progress?: (step: 'copy' | 'verify', recordsDone: number, recordsTotal: number) => void
+  /** Aborts with the store unchanged. */
+  readonly signal?: AbortSignal
+}
+
+export interface ConvertReport {
+  readonly from: Backend
+  readonly to: Backend
+  /** Records copied, the store's own included; 0 if it had the backend already. */
+  readonly records: number
+  readonly revision: number
+}
+
+/** What a store consists of besides its manifest. */
+const parts = ['log-00', 'shard-000', 'table']
+const recordsPerReport = 4096
+const shippedBytesMax = 1024 * 1024
+
+/** Keys keep their values, revisions, versions, expiries and leases. History before the newest revision is dropped. */
+export async function convert(path: string, options: ConvertOptions): Promise<ConvertReport> {
+  const { progress, signal, ...settings } = options
+  const to = checkBackend(String(settings.backend))
+  if (to === 'memory') throw convertErrors.not_durable({ path })
+  const values = openConfig.parse({ ...settings })
+  const disk = realDisk()
+  await finishConversion(disk, path)
+  const from = backendIn(disk, path)
+  const replica = from !== undefined && readCommitMark(disk, `${path}/log-00`) !== undefined
+  const source = await openEngine(
+    path,
+    { ...values, backend: from ?? 'mmap' },
+    { disk, replica, createIfMissing: false },
+  )
+  const staging = `${path}/convert`
+  const revision = source.publishedRevision
+  let records = 0
+  try {
+    await rm(staging, { recursive: true, force: true })
+    if (from === to) return { from, to, records, revision }
+    if (source.health !== undefined && source.health.status !== 'ok') {
+      throw engineErrors.read_only({ path, reason: source.health.reason })
+    }
+    const total = source.keyspaces().reduce((sum, keyspace) => sum + source.count(keyspace, {}), 0)
+    const read = (step: 'copy' | 'verify'): AsyncGenerator<RecordView> =>
+      recordsOf(source, (done) => {
+        signal?.throwIfAborted()
+        progress?.(step, done, total)
+      })
+    try {
+      await build(staging, values, { disk, source, replica, records: read('copy') })
+      const copy = await openEngine(staging, values, { disk, replica, createIfMissing: false })
+      try {
+        const problem = (await compare(read('verify'), recordsOf(copy))) ?? shipTail(source, copy)
+        if (problem !== undefined) throw convertErrors.mismatch({ path, problem })
+      } finally {
+        await copy.close()
+      }
+    } catch (error) {
+      await rm(staging, { recursive: true, force: true })
+      throw error
+    }
+    records = total
+    // The commit. It happens under the source's lock, so no write can come between the copy and it.
+    disk.rename(`${path}/orbit.json`, `${staging}/replaced.json`)
+    for (const directory of [staging, path]) await disk.syncDirectory(directory)
+  } finally {
+    await source.close()
+  }
+  await finishConversion(disk, path)
+  return { from: from as Backend, to, records, revision }
+}
+
+/** Completes a conversion that was committed. Every step can be repeated after a crash. */
+export async function finishConversion(disk: Disk, path: string): Promise<void> {
+  const staging = `${path}/convert`
+  const isCommitted = (): boolean => !disk.exists(`${path}/orbit.json`) && disk.exists(`${staging}/orbit.json`)
+  if (!isCommitted()) return
+  const lock = disk.lock(`${path}/lock`)
+  try {
+    if (!isCommitted()) return
+    const syncBoth = (): Promise<unknown> => Promise.all([disk.syncDirectory(path), disk.syncDirectory(staging)])
+    if (disk.exists(`${staging}/replaced.json`)) {
+      for (const part of parts) await rm(`${path}/${part}`, { recursive: true, force: true })
+      await syncBoth()
+      disk.rename(`${staging}/replaced.json`, `${staging}/moving`)
+      await syncBoth()
+    }
+    // Without either mark the manifest was lost some other way.
+    if (!disk.exists(`${staging}/moving`)) throw diskErrors.not_found({ path: `${path}/orbit.json` })
+    for (const part of [...parts, 'orbit.json']) {
+      if (disk.exists(`${staging}/${part}`)) disk.rename(`${staging}/${part}`, `${path}/${part}`)
+      await syncBoth()
+    }
+    await rm(staging, { recursive: true, force: true })
+  } finally {
+    lock.release()
+  }
+}
+
+async function build(
+  path: string,
+  values: OpenValues,
+  { source, ...rest }: { disk: Disk; source: Engine; replica: boolean; records: AsyncIterable<RecordView> },
+): Promise<void> {
+  const base = { position: source.publishedPosition, revision: source.publishedRevision, time: source.publishedTime }
+  const options = { ...rest, base, clock: realClock, randomUint32: realRandomUint32 }
+  const openTable = await tableOf(values)
+  if (openTable === undefined) return importLogStore(path, { ...options, segmentBytes: values.segmentBytes })
+  const { importTableStore } = await import('@orbitkv/engine-table')
+  return importTableStore(path, { ...options, backend: values.backend, openTable })
+}
+
+async function* recordsOf(engine: Engine, report?: (recordsDone: number) => void): AsyncGenerator<RecordView> {
+  let done = 0
+  for (const keyspace of engine.keyspaces()) {
+    for await (const record of engine.rangeAsync(keyspace, {})) {
+      if (done++ % recordsPerReport === 0) report?.(done - 1)
+      yield record
+    }
+  }
+  report?.(done)
+}
+
+const comparedFields = ['keyspace', 'revision', 'createRevision', 'version', 'expiresAt', 'lease', 'tag'] as const
+
+/** The first difference, if any. */
+async function compare(
+  source: AsyncIterable<RecordView>,
+  copy: AsyncIterator<RecordView>,
+): Promise<string | undefined> {
+  let index = 0
+  for await (const record of source) {
+    const other: RecordView | undefined = (await copy.next()).value
+    if (other === undefined) return `it ends after ${index} records`
+    const isSame =
+      comparedFields.every((field) => record[field] === other[field]) &&
+      equalBytes(copyKey(record), copyKey(other)) &&
+      equalBytes(copyValue(record), copyValue(other))
+    if (!isSame) return `at record ${index}`
+    index++
+  }
+  return (await copy.next()).done === true ? undefined : `it has more than ${index} records`
+}
+
+/** A replica may hold batches that the cluster committed without its knowing, so they are carried over. */
+function shipTail(source: Engine, copy: Engine): string | undefined {
+  for (;;) {
+    const part = source.replication?.read(copy.appendedPosition, shippedBytesMax)
+    if (part === undefined) break
+    copy.replication?.append(part.bytes)
+  }
+  return copy.appendedPosition === source.appendedPosition ? undefined : 'its log ends at another position'
+}

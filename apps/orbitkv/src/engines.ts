@@ -1,0 +1,78 @@
+/** Which engine a backend is, and opening it. Tables are loaded only when they are used. */
+
+import { defineErrors } from '@orbitkv/base'
+import { type Engine, engineErrors, type OpenTable } from '@orbitkv/engine'
+import { logConfig, type OpenLogOptions, openLogEngine } from '@orbitkv/engine-log'
+import { backendOf, exportSnapshot } from '@orbitkv/engine-log/log'
+import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
+import type { Disk } from '@orbitkv/runtime'
+import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
+
+export const openErrors = defineErrors('open', {
+  no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
+})
+
+export function checkBackend(backend: string): Backend {
+  const known = backends.find((name) => name === backend)
+  if (known === undefined) throw openErrors.no_such_backend({ backend, backends: backends.join(', ') })
+  return known
+}
+
+/** The backend of the store in a directory; undefined if there is none. */
+export function backendIn(disk: Disk, path: string): Backend | undefined {
+  const backend = backendOf(disk, path)
+  return backend === undefined ? undefined : checkBackend(backend)
+}
+
+/** Undefined for a backend without a table. Throws `engine.package_missing` before any directory is made. */
+export async function tableOf(values: OpenValues): Promise<OpenTable | undefined> {
+  if (values.backend === 'rocksdb') {
+    const { loadRocksdb, rocksdbTable } = await import('@orbitkv/engine-rocksdb')
+    await loadRocksdb()
+    return rocksdbTable(pick(values, rocksdbConfig.settings))
+  }
+  if (values.backend === 'btree') {
+    const { lmdbTable, loadLmdb } = await import('@orbitkv/engine-lmdb')
+    await loadLmdb()
+    return lmdbTable()
+  }
+  return undefined
+}
+
+export async function openEngine(
+  path: string,
+  values: OpenValues,
+  options: Omit<OpenLogOptions, 'config'> & { readonly table?: OpenTable | undefined },
+): Promise<Engine> {
+  const { backend } = values
+  const inMemory = backend === 'memory'
+  const config = {
+    ...logConfig.parse(pick(values, logConfig.settings)),
+    zeroAhead: values.zeroAhead && values.durability === 'always' && !inMemory,
+    ...(inMemory ? { reserveBytes: 0, checkpointBytes: 0, scrubBytesPerSecond: 0 } : {}),
+  }
+  if (backend === 'mmap' || inMemory) return openLogEngine(path, { ...options, config })
+  // Before the library is loaded: a missing one is not the mistake then.
+  const found = backendOf(options.disk, path) ?? backend
+  if (found !== backend) throw engineErrors.wrong_backend({ path, found, wanted: backend })
+  const openTable = options.table ?? ((await tableOf(values)) as OpenTable)
+  const { openTableEngine } = await import('@orbitkv/engine-table')
+  return openTableEngine(path, { ...options, config, backend, openTable })
+}
+
+/** A closed standalone store of any backend as a replica snapshot, for seeding a cluster. */
+export async function* exportStore(path: string, { disk }: { readonly disk: Disk }): AsyncGenerator<Uint8Array> {
+  const values = openConfig.parse({ backend: backendIn(disk, path) })
+  const engine = await openEngine(path, values, { disk, createIfMissing: false })
+  try {
+    const hold = await (engine as Required<Engine>).holdFiles()
+    yield* exportSnapshot(disk, hold, (fault) => engineErrors.corrupt({ ...fault })).chunks
+    await hold.release()
+  } finally {
+    await engine.close()
+  }
+}
+
+export function pick(values: Readonly<Record<string, unknown>>, names: object): Record<string, unknown> {
+  return Object.fromEntries(Object.keys(names).map((name) => [name, values[name]]))
+}

@@ -1,0 +1,3 @@
+/** The btree backend's table. */
+
+export { lmdbTable, loadLmdb } from './table.ts'

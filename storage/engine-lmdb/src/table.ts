@@ -1,0 +1,301 @@
+/**
+ * An ordered table on LMDB, a copy-on-write B+tree. The binding is loaded when the first table is opened.
+ *
+ * Commits are not synced; root-file.ts says how a flush makes one durable. LMDB has no checksums, so every value ends
+ * with a CRC-32C of its key and itself.
+ */
+
+import { crc32c } from '@orbitkv/bytes'
+import {
+  engineErrors,
+  type OpenTable,
+  type Table,
+  type TableBatch,
+  type TableCheckpoint,
+  type TableContext,
+  type TableCursor,
+  type TableRange,
+  type TableStats,
+} from '@orbitkv/engine'
+import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
+import type { DiskFile } from '@orbitkv/runtime'
+import type { RootDatabase, Transaction } from 'lmdb'
+import { captureRoot, pageBytes, restoreRoot, rootBytes } from './root-file.ts'
+
+type Binding = typeof import('lmdb')
+
+/** Each unflushed operation can keep a page from being reused, so flushes bound the growth of the file. */
+const unflushedOperations = { flush: 2048, wait: 8192, max: 32_768 }
+const checkpointPrefix = 'checkpoint-'
+
+export function lmdbTable(): OpenTable {
+  return async (context) => {
+    const binding = await loadLmdb()
+    try {
+      return withLongKeys(await LmdbTable.open(binding, context))
+    } catch (error) {
+      throw tableError('btree', context.directory, error)
+    }
+  }
+}
+
+export function loadLmdb(): Promise<Binding> {
+  return loadLibrary('btree', 'lmdb', () => import('lmdb'))
+}
+
+class LmdbTable implements Table {
+  readonly #context: TableContext
+  readonly #db: RootDatabase<Uint8Array, Uint8Array>
+  readonly #data: DiskFile
+  readonly #root: DiskFile
+  /** Keeps the pages of the last flushed tree. */
+  #flushed: Transaction
+  readonly #held = new Set<Transaction>()
+  #flushing: Promise<void> | undefined
+  /** Set by a failed sync, after which nobody knows what the disk holds. */
+  #failure: Error | undefined
+  #operations = 0
+  #flushedOperations = 0
+  #checkpoints = 0
+  #scratch = Buffer.alloc(pageBytes)
+
+  static async open(binding: Binding, context: TableContext): Promise<LmdbTable> {
+    const { disk, directory } = context
+    const [rootPath, stagedPath, dataPath] = [`${directory}/root`, `${directory}/root.new`, `${directory}/data.mdb`]
+    const isNew = !disk.exists(rootPath) && (disk.exists(stagedPath) || !disk.exists(dataPath))
+    if (!isNew && !(disk.exists(rootPath) && disk.exists(dataPath))) {
+      const file = disk.exists(rootPath) ? dataPath : rootPath
+      throw engineErrors.corrupt({ file, offset: 0, problem: 'the file is missing' })
+    }
+    for (const name of disk.list(directory)) {
+      if (isNew ? name !== 'root.new' : name.startsWith(checkpointPrefix)) disk.remove(`${directory}/${name}`)
+    }
+    const root = disk.open(
+      isNew ? stagedPath : rootPath,
+      disk.exists(isNew ? stagedPath : rootPath) ? 'write' : 'create',
+    )
+    let data: DiskFile | undefined
+    let table: LmdbTable | undefined
+    try {
+      if (isNew) await disk.syncDirectory(directory)
+      data = disk.open(dataPath, isNew ? 'create' : 'write')
+      if (!isNew) restoreRoot(root, data)
+      table = new LmdbTable(binding, context, data, root)
+      // Also brings a second copy of the root that a crash left behind up to date.
+      await table.#saveRoot()
+      if (isNew) {
+        disk.rename(stagedPath, rootPath)
+        await disk.syncDirectory(directory)
+      }
+      return table
+    } catch (error) {
+      if (table !== undefined) await table.close()
+      else for (const file of [root, data]) file?.close()
+      throw error
+    }
+  }
+
+  private constructor(binding: Binding, context: TableContext, data: DiskFile, root: DiskFile) {
+    this.#context = context
+    this.#data = data
+    this.#root = root
+    this.#db = binding.open({
+      path: context.directory,
+      noSubdir: false,
+      noSync: true,
+      overlappingSync: false,
+      pageSize: pageBytes,
+      encoding: 'binary',
+      keyEncoding: 'binary',
+    })
+    this.#flushed = this.#db.useReadTransaction()
+  }
+
+  get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
+    const own = key.subarray(start, end)
+    try {
+      const stored = this.#db.getBinaryFast(own)
+      return stored === undefined ? undefined : this.#checked(own, stored)
+    } catch (error) {
+      throw this.#error(error)
+    }
+  }
+
+  cursor({ start, end, reverse }: TableRange): TableCursor {
+    const options = reverse
+      ? { start: end, end: start, reverse, exclusiveStart: true, inclusiveEnd: true }
+      : { start, end }
+    const entries = (Buffer.compare(start, end) >= 0 ? [] : this.#db.getRange(options))[Symbol.iterator]()
+    const cursor = {
+      key: start,
+      value: start,
+      next: (): boolean => {
+        try {
+          const step = entries.next()
+          if (step.done === true) return false
+          cursor.key = step.value.key
+          cursor.value = this.#checked(cursor.key, step.value.value)
+          return true
+        } catch (error) {
+          throw this.#error(error)
+        }
+      },
+      close: () => void entries.return?.(),
+    }
+    return cursor
+  }
+
+  write(batch: TableBatch): void {
+    if (this.#failure !== undefined) throw this.#failure
+    if (this.#unflushed >= unflushedOperations.max) this.#saveRootNow()
+    try {
+      this.#db.transactionSync(() => {
+        for (let i = 0; i < batch.count; i++) {
+          const value = batch.value(i)
+          if (value === undefined) this.#db.removeSync(batch.key(i))
+          else this.#put(batch.key(i), value)
+        }
+      })
+    } catch (error) {
+      throw this.#error(error)
+    }
+    this.#operations += batch.count + Math.floor(batch.usedBytes / pageBytes)
+    // A failure is kept, and the next write reports it.
+    if (this.#unflushed >= unflushedOperations.flush && this.#flushing === undefined)
+      this.flush().catch(() => undefined)
+  }
+
+  ready(): Promise<void> | undefined {
+    return this.#unflushed < unflushedOperations.wait ? undefined : this.flush().catch(() => undefined)
+  }
+
+  async flush(): Promise<void> {
+    const wanted = this.#operations
+    while (this.#flushedOperations < wanted) {
+      this.#flushing ??= this.#saveRoot().finally(() => {
+        this.#flushing = undefined
+      })
+      await this.#flushing
+    }
+  }
+
+  /** The live data file and a root of its own: pages of that tree stay put while it is held. */
+  async checkpoint(): Promise<TableCheckpoint> {
+    const { disk, directory } = this.#context
+    const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
+    const file = disk.open(path, 'create')
+    try {
+      file.write(captureRoot(this.#data), 0, rootBytes, 0)
+    } finally {
+      file.close()
+    }
+    const reader = this.#db.useReadTransaction()
+    this.#held.add(reader)
+    const files = [
+      { name: 'root', path, bytes: rootBytes, immutable: false },
+      { name: 'data.mdb', path: this.#data.path, bytes: this.#data.size(), immutable: false },
+    ]
+    const release = async (): Promise<void> => {
+      if (!this.#held.delete(reader)) return
+      reader.done()
+      disk.remove(path)
+    }
+    return { files, release }
+  }
+
+  /** LMDB reuses freed pages and never shrinks its file. A flush frees them. */
+  compact(): Promise<void> {
+    return this.flush()
+  }
+
+  stats(): TableStats {
+    const { treeDepth } = this.#db.getStats() as { treeDepth: number }
+    return { diskBytes: this.#data.size(), memoryBytes: this.#scratch.length, details: { btreeDepth: treeDepth } }
+  }
+
+  async close(): Promise<void> {
+    await Promise.allSettled([this.flush()])
+    for (const reader of [this.#flushed, ...this.#held]) reader.done()
+    this.#held.clear()
+    await this.#db.close()
+    this.#data.close()
+    this.#root.close()
+  }
+
+  get #unflushed(): number {
+    return this.#operations - this.#flushedOperations
+  }
+
+  /** Makes the present tree the one that a crash returns to. */
+  async #saveRoot(): Promise<void> {
+    if (this.#failure !== undefined) throw this.#failure
+    const root = captureRoot(this.#data)
+    const operations = this.#operations
+    let reader = this.#db.useReadTransaction()
+    try {
+      await this.#data.sync()
+      for (const offset of [0, rootBytes]) {
+        // `#saveRootNow` has saved a later tree meanwhile.
+        if (this.#flushedOperations > operations) return
+        this.#root.write(root, 0, rootBytes, offset)
+        await this.#root.sync()
+      }
+      if (this.#flushedOperations > operations) return
+      ;[this.#flushed, reader] = [reader, this.#flushed]
+      this.#flushedOperations = operations
+    } catch (error) {
+      throw this.#fail(error)
+    } finally {
+      reader.done()
+    }
+  }
+
+  /** The same on the event loop, for a writer that does not let it turn. */
+  #saveRootNow(): void {
+    try {
+      // The second sync completes a copy that `#saveRoot` may have begun.
+      if (!this.#data.trySync() || !this.#root.trySync()) return
+      const root = captureRoot(this.#data)
+      for (const offset of [0, rootBytes]) {
+        this.#root.write(root, 0, rootBytes, offset)
+        this.#root.trySync()
+      }
+    } catch (error) {
+      throw this.#fail(error)
+    }
+    const reader = this.#db.useReadTransaction()
+    this.#flushed.done()
+    this.#flushed = reader
+    this.#flushedOperations = this.#operations
+  }
+
+  #put(key: Uint8Array, value: Uint8Array): void {
+    if (this.#scratch.length < value.length + 4) this.#scratch = Buffer.alloc(value.length + 4)
+    this.#scratch.set(value)
+    this.#scratch.writeUInt32LE(checksumOf(key, value, value.length), value.length)
+    this.#db.putSync(key, this.#scratch.subarray(0, value.length + 4))
+  }
+
+  #checked(key: Uint8Array, stored: Uint8Array): Uint8Array {
+    // The binding's shared buffer gives the size of the value as its `length`.
+    const end = stored.length - 4
+    if (end < 0 || Buffer.prototype.readUInt32LE.call(stored, end) !== checksumOf(key, stored, end)) {
+      const problem = `the entry with the key ${Buffer.from(key.subarray(0, 64)).toString('hex')} does not match its checksum`
+      throw engineErrors.corrupt({ file: this.#data.path, offset: 0, problem })
+    }
+    return new Uint8Array(stored.buffer, stored.byteOffset, end)
+  }
+
+  #fail(error: unknown): Error {
+    this.#failure ??= engineErrors.poisoned({ path: this.#data.path, reason: this.#error(error).message }, error)
+    return this.#failure
+  }
+
+  #error(error: unknown): Error {
+    return tableError('btree', this.#context.directory, error)
+  }
+}
+
+function checksumOf(key: Uint8Array, value: Uint8Array, valueBytes: number): number {
+  return crc32c(crc32c(0, key, 0, key.length), value, 0, valueBytes)
+}

@@ -1,0 +1,233 @@
+/** An ordered table on RocksDB, without its write-ahead log. The binding is loaded when the first table is opened. */
+
+import type { RocksDatabase } from '@harperfast/rocksdb-js'
+import { copyBytes } from '@orbitkv/bytes'
+import {
+  engineErrors,
+  type OpenTable,
+  type Table,
+  type TableBatch,
+  type TableCheckpoint,
+  type TableContext,
+  type TableCursor,
+  type TableRange,
+  type TableStats,
+} from '@orbitkv/engine'
+import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
+import { type RocksdbConfig, rocksdbConfig } from './config.ts'
+
+type Binding = typeof import('@harperfast/rocksdb-js')
+
+/** A key as a window on a buffer, which the binding copies straight into its own. */
+interface KeyWindow {
+  bytes: Uint8Array
+  start: number
+  end: number
+}
+
+/** The binding reuses one buffer for values, and marks where each ends. */
+type SharedValue = Uint8Array & { readonly end?: number }
+
+const checkpointPrefix = 'checkpoint-'
+const stallPollMs = 5
+const counters = {
+  rocksdbCacheHits: 'rocksdb.block.cache.hit',
+  rocksdbCacheMisses: 'rocksdb.block.cache.miss',
+  rocksdbCompactionWriteBytes: 'rocksdb.compact.write.bytes',
+  rocksdbStallMicroseconds: 'rocksdb.stall.micros',
+} as const
+
+export function rocksdbTable(settings: Partial<RocksdbConfig> = {}): OpenTable {
+  const config = rocksdbConfig.parse({ ...settings })
+  return async (context) => {
+    const binding = await loadRocksdb()
+    try {
+      return withLongKeys(new RocksdbTable(binding, context, config))
+    } catch (error) {
+      throw tableError('rocksdb', context.directory, error)
+    }
+  }
+}
+
+export function loadRocksdb(): Promise<Binding> {
+  return loadLibrary('rocksdb', '@harperfast/rocksdb-js', () => import('@harperfast/rocksdb-js'))
+}
+
+class RocksdbTable implements Table {
+  readonly #binding: Binding
+  readonly #context: TableContext
+  readonly #config: RocksdbConfig
+  readonly #db: RocksDatabase
+  readonly #key: KeyWindow = { bytes: new Uint8Array(0), start: 0, end: 0 }
+  #checkpoints = 0
+
+  constructor(binding: Binding, context: TableContext, config: RocksdbConfig) {
+    this.#binding = binding
+    this.#context = context
+    this.#config = config
+    const { disk, directory } = context
+    const names = disk.list(directory)
+    // RocksDB would start an empty database over the files.
+    if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.sst'))) {
+      throw engineErrors.corrupt({ file: `${directory}/CURRENT`, offset: 0, problem: 'the file is missing' })
+    }
+    for (const name of names) if (name.startsWith(checkpointPrefix)) this.#removeCheckpoint(`${directory}/${name}`)
+    binding.RocksDatabase.config({ blockCacheSize: config.rocksdbBlockCacheBytes })
+    this.#db = binding.RocksDatabase.open(directory, {
+      disableWAL: true,
+      encoding: 'binary',
+      keyEncoder: { writeKey, readKey } as never,
+      compression: config.rocksdbCompression,
+      writeBufferSize: config.rocksdbWriteBufferBytes,
+      maxWriteBufferNumber: config.rocksdbWriteBuffersMax,
+      // Flushed memtables are otherwise kept to detect conflicts, of which a single writer has none.
+      maxWriteBufferSizeToMaintain: 1,
+      parallelismThreads: config.rocksdbBackgroundJobs,
+      enableStats: config.rocksdbStatistics,
+      noBlockCache: config.rocksdbBlockCacheBytes === 0,
+    })
+  }
+
+  get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
+    try {
+      const value = this.#db.getBinaryFastSync(this.#window(key, start, end)) as SharedValue | undefined
+      return value === undefined ? undefined : trimmed(value)
+    } catch (error) {
+      throw this.#error(error)
+    }
+  }
+
+  cursor({ start, end, reverse }: TableRange): TableCursor {
+    const [low, high] = [start, end].map((bytes) => ({ bytes, start: 0, end: bytes.length }) as never)
+    // In reverse the binding swaps the bounds and not their flags.
+    const options = reverse ? { start: high, end: low, reverse } : { start: low, end: high }
+    const entries =
+      Buffer.compare(start, end) >= 0
+        ? [].values()
+        : this.#attempt(() =>
+            this.#db.getRange({ ...options, exclusiveStart: false, inclusiveEnd: false })[Symbol.iterator](),
+          )
+    const cursor = {
+      key: start,
+      value: start,
+      next: (): boolean => {
+        const step = this.#attempt(() => entries.next() as IteratorResult<{ key: Uint8Array; value?: SharedValue }>)
+        if (step.done === true) return false
+        cursor.key = step.value.key
+        cursor.value = trimmed(step.value.value ?? new Uint8Array(0))
+        return true
+      },
+      close: () => void entries.return?.(),
+    }
+    return cursor
+  }
+
+  write(batch: TableBatch): void {
+    const { bytes, spans, count } = batch
+    this.#attempt(() =>
+      this.#db.transactionSync(
+        (transaction) => {
+          for (let i = 0; i < count; i++) {
+            const key = this.#window(bytes, spans[3 * i] as number, spans[3 * i + 1] as number)
+            const value = batch.value(i)
+            if (value === undefined) transaction.removeSync(key)
+            else transaction.putSync(key, value)
+          }
+        },
+        { disableSnapshot: true },
+      ),
+    )
+  }
+
+  ready(): Promise<void> | undefined {
+    if (!this.#db.isWriteStalled()) return undefined
+    // A stall may outlast a full disk, so the wait is short and the write reports the error.
+    return this.#context.clock.sleep(stallPollMs)
+  }
+
+  async flush(): Promise<void> {
+    await this.#db.flush({ allowWriteStall: true }).catch((error) => Promise.reject(this.#error(error)))
+  }
+
+  async checkpoint(): Promise<TableCheckpoint> {
+    const { disk, directory } = this.#context
+    const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
+    await this.#db.createCheckpoint(path).catch((error) => Promise.reject(this.#error(error)))
+    const files = disk.list(path).map((name) => {
+      const file = disk.open(`${path}/${name}`, 'read')
+      const bytes = file.size()
+      file.close()
+      return { name, path: file.path, bytes, immutable: /\.(sst|blob)$/.test(name) }
+    })
+    return { files, release: async () => this.#attempt(() => this.#removeCheckpoint(path)) }
+  }
+
+  async compact(): Promise<void> {
+    await this.flush()
+    await this.#db.compact({ bottommost: true }).catch((error) => Promise.reject(this.#error(error)))
+  }
+
+  stats(): TableStats {
+    const sum = (...names: string[]): number =>
+      names.reduce((total, name) => total + (this.#db.getDBIntProperty(`rocksdb.${name}`) ?? 0), 0)
+    const counted = this.#config.rocksdbStatistics ? Object.entries(counters) : []
+    return {
+      diskBytes: sum('total-sst-files-size', 'total-blob-file-size'),
+      memoryBytes: sum('size-all-mem-tables', 'block-cache-usage', 'estimate-table-readers-mem'),
+      details: Object.fromEntries(counted.map(([name, counter]) => [name, Number(this.#db.getStat(counter))])),
+    }
+  }
+
+  async close(): Promise<void> {
+    this.#attempt(() => this.#db.close())
+  }
+
+  #removeCheckpoint(path: string): void {
+    const { disk } = this.#context
+    for (const name of disk.list(path)) disk.remove(`${path}/${name}`)
+    // Only the binding can remove the directory itself.
+    this.#binding.RocksDatabase.open(path).destroy()
+  }
+
+  #window(bytes: Uint8Array, start: number, end: number): never {
+    const key = this.#key
+    key.bytes = bytes
+    key.start = start
+    key.end = end
+    return key as never
+  }
+
+  #attempt<Result>(run: () => Result): Result {
+    try {
+      return run()
+    } catch (error) {
+      throw this.#error(error)
+    }
+  }
+
+  #error(error: unknown): Error {
+    const coded = tableError('rocksdb', this.#context.directory, error)
+    // RocksDB refuses writes after a full disk until it is told to try again.
+    if ((coded as { code?: string }).code === 'engine.full') {
+      try {
+        this.#db.resume()
+      } catch {
+        // Still full: the caller hears that.
+      }
+    }
+    return coded
+  }
+}
+
+function writeKey({ bytes, start, end }: KeyWindow, target: Uint8Array, offset: number): number {
+  copyBytes(target, offset, bytes, start, end)
+  return offset + end - start
+}
+
+function readKey(source: Uint8Array, start = 0, end = source.length): Uint8Array {
+  return new Uint8Array(source.buffer, source.byteOffset + start, end - start)
+}
+
+function trimmed(value: SharedValue): Uint8Array {
+  return value.end === undefined ? value : new Uint8Array(value.buffer, value.byteOffset, value.end)
+}

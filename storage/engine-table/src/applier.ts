@@ -1,0 +1,206 @@
+/**
+ * Everything that writes versions to the table: draining the overlay, and dropping history.
+ *
+ * What must hold:
+ * 1. A table write ends at a batch boundary, unless that batch is durable in the log. A crash never shows part of one.
+ * 2. The metadata is written with the entries that it counts.
+ */
+
+import { compareBytes, copyBytes, keyAfter } from '@orbitkv/bytes'
+import { TableBatch } from '@orbitkv/engine'
+import {
+  idOf,
+  parseUndoKey,
+  scratchKey,
+  section,
+  setKeyOf,
+  setUndoKey,
+  undoKind,
+  undoPrefixBytes,
+  undoStart,
+} from './keys.ts'
+import type { Overlay, PendingRange, PendingVersion } from './overlay.ts'
+import type { Sources } from './scan.ts'
+import { copyMeta, countsOf, type Meta, type StoredVersions } from './stored.ts'
+import { putVersion, type Version } from './version.ts'
+
+/** Keys that one step of a large range delete, or of dropping history, handles. */
+const keysPerStep = 512
+/** A batch buffer that has grown beyond this is not kept. */
+const keptBatchBytesMax = 8 * 1024 * 1024
+
+export interface LogMarks {
+  readonly publishedPosition: number
+  readonly publishedRevision: number
+  readonly publishedTime: number
+  readonly durablePosition: number
+  readonly oldestRevision: number
+}
+
+export class Applier {
+  readonly #stored: StoredVersions
+  readonly #overlay: Overlay
+  readonly #marks: LogMarks
+  #batch = new TableBatch()
+  /** Where the range delete at the head of the overlay continues. */
+  #rangeResume: string | undefined
+  /** No undo entry sorts before this key. Starting here avoids the table's own tombstones. */
+  #undoResume: Uint8Array = undoStart(0)
+  #undoResumeRevision = 0
+
+  constructor({ stored, overlay }: Sources, marks: LogMarks) {
+    this.#stored = stored
+    this.#overlay = overlay
+    this.#marks = marks
+  }
+
+  /** Published changes that the table lacks. */
+  get backlog(): number {
+    return this.#overlay.countUpTo(this.#marks.publishedPosition)
+  }
+
+  /** The next large range delete, if it is published. */
+  get range(): PendingRange | undefined {
+    const range = this.#overlay.firstRange
+    return range !== undefined && range.position <= this.#marks.publishedPosition ? range : undefined
+  }
+
+  /** Whether `drain` can do nothing until the log is synced. */
+  get needsSync(): boolean {
+    return (this.range?.position ?? 0) > this.#marks.durablePosition
+  }
+
+  /** Makes at most one table write. True if the table then holds everything published. */
+  drain(): boolean {
+    if (this.needsSync) return false
+    const { range } = this
+    const { publishedPosition, publishedRevision, publishedTime, oldestRevision } = this.#marks
+    const before = this.#stored.meta
+    if (range === undefined && publishedPosition <= before.position && oldestRevision === before.oldestRevision)
+      return true
+    const meta = this.#begin()
+    const { queue } = this.#overlay
+    let count = range === undefined ? this.backlog : queue.indexOf(range)
+    for (let i = 0; i < count; i++) {
+      const { version, previous } = queue[i] as PendingVersion
+      this.#replace(meta, previous, version)
+    }
+    let rangeResume: string | undefined
+    if (range === undefined) {
+      Object.assign(meta, { position: publishedPosition, revision: publishedRevision, time: publishedTime })
+      meta.resumeIndex = undefined
+    } else {
+      Object.assign(meta, { position: range.position - 1, revision: range.revision, resumeIndex: range.index })
+      // It reads the table, so the changes before it go first, in a write of their own.
+      if (count === 0) {
+        rangeResume = this.#deleteSome(meta, range)
+        if (rangeResume === undefined) count = 1
+      }
+    }
+    this.#stored.write(this.#batch, meta)
+    this.#rangeResume = rangeResume
+    if (count > 0) this.#overlay.shift(count)
+    return range === undefined
+  }
+
+  /** Drops some of the undo entries and tombstones that no retained state needs. True if none is left. */
+  retire(): boolean {
+    const stored = this.#stored
+    const { oldestRevision } = this.#marks
+    if (stored.meta.undoVersions === 0 && stored.total('deleted') === 0) return true
+    const end = undoStart(oldestRevision + 1)
+    const keys = this.#undoKeys(end)
+    if (keys.length > 0) this.#drop(keys)
+    const isDone = keys.length < keysPerStep
+    this.#undoResume = isDone ? end : keyAfter(keys.at(-1) as Buffer)
+    this.#undoResumeRevision = oldestRevision + 1
+    return isDone
+  }
+
+  #begin(): Meta {
+    if (this.#batch.bytes.length > keptBatchBytesMax) this.#batch = new TableBatch()
+    this.#batch.clear()
+    return { ...copyMeta(this.#stored.meta), oldestRevision: this.#marks.oldestRevision }
+  }
+
+  /** Returns the id to continue at, or undefined if the range is empty. */
+  #deleteSome(meta: Meta, { keyspace, start, end, revision }: PendingRange): string | undefined {
+    const entries = this.#stored.scan(
+      section.live,
+      keyspace,
+      { start: this.#rangeResume ?? start, end },
+      false,
+      keysPerStep,
+    )
+    for (const { version } of entries) this.#replace(meta, version, version.deletedAt(revision))
+    return entries.at(-1)?.id
+  }
+
+  #replace(meta: Meta, previous: Version | undefined, version: Version): void {
+    const counts = countsOf(meta, version.keyspace)
+    const isPut = version.kind === 'put'
+    putVersion(this.#batch, scratchKey, setKeyOf(isPut ? section.live : section.deleted, version), version)
+    if (previous?.kind !== version.kind) {
+      counts[isPut ? 'live' : 'deleted']++
+      if (previous !== undefined) {
+        counts[isPut ? 'deleted' : 'live']--
+        this.#addScratchKey(setKeyOf(isPut ? section.deleted : section.live, version), -1)
+      }
+    }
+    // Only the last change at a revision is ever read, so only the first one needs undoing.
+    if (previous !== undefined && previous.revision < version.revision) {
+      putVersion(this.#batch, scratchKey, this.#setUndoKey(undoKind.version, version), previous)
+      meta.undoVersions++
+    } else if (!isPut) this.#addScratchKey(this.#setUndoKey(undoKind.tombstone, version), 0)
+  }
+
+  #setUndoKey(kind: number, version: Version): number {
+    const keyBytes = setUndoKey(version.revision, kind, version)
+    const resume = this.#undoResume
+    if (
+      version.revision <= this.#undoResumeRevision &&
+      compareBytes(scratchKey, 0, keyBytes, resume, 0, resume.length) < 0
+    ) {
+      this.#undoResume = Buffer.from(scratchKey.subarray(0, keyBytes))
+    }
+    return keyBytes
+  }
+
+  #addScratchKey(keyBytes: number, valueBytes: 0 | -1): void {
+    const start = this.#batch.add(keyBytes, valueBytes)
+    copyBytes(this.#batch.bytes, start, scratchKey, 0, keyBytes)
+  }
+
+  #undoKeys(end: Uint8Array): Buffer[] {
+    const keys: Buffer[] = []
+    const start = this.#undoResume
+    if (Buffer.compare(start, end) >= 0) return keys
+    const cursor = this.#stored.table.cursor({ start, end, reverse: false })
+    try {
+      while (keys.length < keysPerStep && cursor.next()) keys.push(Buffer.from(cursor.key))
+    } finally {
+      cursor.close()
+    }
+    return keys
+  }
+
+  #drop(undoKeys: readonly Buffer[]): void {
+    const meta = this.#begin()
+    const tombstones = new Map<string, Version>()
+    for (const key of undoKeys) {
+      const { revision, kind, keyspace } = parseUndoKey(key)
+      this.#batch.delete(key)
+      if (kind === undoKind.version) meta.undoVersions--
+      const tombstone = this.#stored.find(section.deleted, keyspace, key, undoPrefixBytes, key.length)
+      if (tombstone?.revision === revision) tombstones.set(key.toString('latin1', undoPrefixBytes - 4), tombstone)
+    }
+    for (const tombstone of tombstones.values()) {
+      this.#addScratchKey(setKeyOf(section.deleted, tombstone), -1)
+      countsOf(meta, tombstone.keyspace).deleted--
+    }
+    this.#stored.write(this.#batch, meta)
+    for (const { keyspace, bytes, keyStart, valueStart } of tombstones.values()) {
+      this.#overlay.forgetTombstone(keyspace, idOf(bytes, keyStart, valueStart))
+    }
+  }
+}

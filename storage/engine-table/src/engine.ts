@@ -1,0 +1,396 @@
+/**
+ * The table engine: the log of engine-log in front of an ordered table. Opening and recovery: open.ts.
+ *
+ * A change goes to the log and the overlay. Once published it moves to the table, some hundred at a time. The table
+ * is flushed in the background, and a log segment goes when the flushed table holds it and no retained state needs it.
+ */
+
+import { assert, hasCode, MiB } from '@orbitkv/base'
+import {
+  type Batch,
+  type Capabilities,
+  type Change,
+  type CommittedBatch,
+  type Engine,
+  type EngineStats,
+  engineErrors,
+  type Fault,
+  type FilesHold,
+  type Health,
+  type LogReplication,
+  type Space,
+  type StatePlace,
+  type VerifyReport,
+} from '@orbitkv/engine'
+import {
+  type AppliedState,
+  type BatchHead,
+  BatchLog,
+  describeFaults,
+  type Log,
+  type LogBase,
+  mayUseReserve,
+  readEpochs,
+  type Segment,
+  Shipping,
+  updateCommitMark,
+} from '@orbitkv/engine-log/log'
+import type { DiskLock } from '@orbitkv/runtime'
+import { Applier } from './applier.ts'
+import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
+import { isRange, latestView } from './overlay.ts'
+import { TableState } from './state.ts'
+import { OverlayWriter } from './writer.ts'
+
+/** The overlay is drained at this size if the table is ready for it. */
+const drainAt = { changes: 512, bytes: 1 * MiB }
+/** At this size it is drained even if the table stalls the event loop. */
+const overlayMax = { changes: 65_536, bytes: 64 * MiB }
+/** Log time between two updates of the commit mark. */
+const commitMarkEveryMs = 100
+
+export interface TableEngineOptions extends MaintenanceOptions {
+  readonly name: string
+  readonly lock: DiskLock
+  readonly replica: boolean
+  /** Why nothing may be written, if that is known before recovery. */
+  readonly readOnly: string | undefined
+}
+
+export class TableEngine extends TableState implements Engine, AppliedState {
+  readonly name: string
+  readonly capabilities: Capabilities = { versions: true, durable: true, truncate: true, compaction: true }
+  readonly replication: LogReplication | undefined
+  readonly #options: TableEngineOptions
+  readonly #log: Log
+  readonly #batches: BatchLog
+  readonly #writer: OverlayWriter
+  readonly #applier: Applier
+  readonly #maintenance: Maintenance
+  #faults: readonly Fault[] = []
+  #readOnly: string | undefined
+  /** The last table write found the disk full. */
+  #isFull = false
+  #commitMarkTime = 0
+
+  constructor(options: TableEngineOptions) {
+    super(options)
+    const { disk, log, directory, config, stored } = options
+    this.name = options.name
+    this.#options = options
+    this.#log = log
+    this.#readOnly = options.readOnly
+    this.oldestRevision = Math.max(log.contents.oldestRevision, stored.meta.oldestRevision)
+    const admit = (changes: readonly Change[]): void => this.#admit(changes)
+    const writer = new OverlayWriter({
+      stored,
+      overlay: this.overlay,
+      admit,
+      appendedPosition: () => this.appendedPosition,
+    })
+    const onSealed = (bytes: number): void => this.#maintenance.noteLogged(bytes)
+    const batches = new BatchLog({ log, directory, state: this, writer, valueBytesMax: config.valueBytesMax, onSealed })
+    this.#writer = writer
+    this.#batches = batches
+    this.#applier = new Applier(this, this)
+    this.#maintenance = new Maintenance(options, { engine: this, batches, applier: this.#applier })
+    if (options.replica) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
+  }
+
+  // ---- opening (open.ts)
+
+  /** Starts after a batch that the table holds. */
+  recoverBase({ position, revision, time }: LogBase): void {
+    this.appendedPosition = this.publishedPosition = position
+    this.appendedRevision = this.publishedRevision = revision
+    this.appendedTime = this.publishedTime = time
+  }
+
+  /** Takes in a durable batch that recovery found. */
+  recover(segment: Segment, head: BatchHead, isPublished: boolean): void {
+    this.#batches.adopt(segment, head, isPublished)
+    this.#batches.durablePosition = head.position
+    if (head.position <= this.stored.meta.position) return
+    this.#maintenance.noteReplayed(head.batchBytes)
+    if (this.#isOverlayAt(drainAt)) while (!this.#applier.drain());
+  }
+
+  /** Ends opening. With faults, nothing may be written. */
+  start(faults: readonly Fault[]): void {
+    const batches = this.#batches
+    this.#faults = faults
+    if (faults.length > 0) this.#readOnly = describeFaults(faults)
+    batches.isDamaged = faults.length > 0
+    batches.durablePosition = this.appendedPosition
+    batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
+    this.retain(this.oldestRevision)
+  }
+
+  // ---- the state that the log drives
+
+  applyBatch(segment: Segment, head: BatchHead): void {
+    const { position, resumeIndex = 0 } = this.stored.meta
+    if (head.position <= position) return
+    try {
+      this.#writer.apply(segment, head, head.position === position + 1 ? resumeIndex : 0)
+    } catch (error) {
+      // The batch is in the log already, and only recovery can apply it now.
+      this.#log.poisonWith(error)
+      throw error
+    }
+  }
+
+  undoBatch(_segment: Segment, head: BatchHead): void {
+    this.overlay.truncateAfter(head.position - 1)
+  }
+
+  /** The overlay tells published changes by their position, so log addresses do not matter. */
+  hideFrom(): void {}
+  showAll(): void {}
+
+  // ---- the log
+
+  get durablePosition(): number {
+    return this.#batches.durablePosition
+  }
+
+  append(batch: Batch): number {
+    this.assertWritable()
+    return this.#batches.append(batch)
+  }
+
+  extend(change: Change, time: number): boolean {
+    this.assertWritable()
+    return !this.#isFull && this.#batches.extend(change, time)
+  }
+
+  join(changes: readonly Change[], time: number): boolean {
+    this.assertWritable()
+    return !this.#isFull && this.#batches.join(changes, time)
+  }
+
+  write(): number {
+    this.assertWritable()
+    return this.#batches.write()
+  }
+
+  async sync(): Promise<number> {
+    this.assertWritable()
+    const position = await this.#batches.sync()
+    if (this.#isTableBehind) await this.stored.table.ready?.()
+    return position
+  }
+
+  trySync(): number | undefined {
+    this.assertWritable()
+    return this.#isTableBehind ? undefined : this.#batches.trySync()
+  }
+
+  publish(position: number): void {
+    this.#batches.publish(position)
+    if (this.replication !== undefined && this.publishedTime >= this.#commitMarkTime + commitMarkEveryMs) {
+      this.#updateCommitMark()
+    }
+    if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
+    const isDue =
+      this.#isOverlayAt(drainAt) && (this.#isOverlayAt(overlayMax) || this.stored.table.ready?.() === undefined)
+    if (isDue && !this.#isFull) this.#drain()
+  }
+
+  async truncateAfter(position: number): Promise<void> {
+    // A poisoned log is truncated in memory only, which a replica must not take for durable.
+    if (this.replication !== undefined || this.#readOnly !== undefined) this.assertWritable()
+    await this.#batches.truncateAfter(position)
+    if (!this.closed) this.#batches.epoch = this.#lastEpoch
+  }
+
+  changes(position: number): IterableIterator<CommittedBatch> {
+    return this.#batches.changes(position)
+  }
+
+  timeAt(revision: number): number {
+    return this.placeAt(revision).time
+  }
+
+  placeAt(revision: number): StatePlace {
+    this.assertKept(revision)
+    return this.#batches.placeAt(revision)
+  }
+
+  get #lastEpoch(): number {
+    return readEpochs(this).at(-1)?.epoch ?? 0
+  }
+
+  #updateCommitMark(): void {
+    this.#commitMarkTime = this.publishedTime
+    updateCommitMark(this.#options.disk, this.#log.directory, Math.min(this.publishedPosition, this.durablePosition))
+  }
+
+  // ---- from the overlay to the table
+
+  retain(revision: number): boolean {
+    assert(revision <= this.publishedRevision, 'only published states are given up')
+    this.oldestRevision = Math.max(this.oldestRevision, revision)
+    if (this.closed || this.#readOnly !== undefined) return true
+    const first = this.overlay.queue[0]
+    if (first !== undefined && first.revision <= this.oldestRevision) this.#drain()
+    return this.#writeTable(() => this.#applier.retire()) ?? true
+  }
+
+  get versionsRetained(): number {
+    let pending = 0
+    for (const change of this.overlay.queue) if (isRange(change) || change.previous !== undefined) pending++
+    // A tombstone that replaced nothing has no undo version, and must be dropped too.
+    return Math.max(this.stored.meta.undoVersions, this.stored.total('deleted')) + pending
+  }
+
+  #isOverlayAt({ changes, bytes }: typeof drainAt): boolean {
+    return this.overlay.bytes >= bytes || (this.overlay.queue.length >= changes && this.#applier.backlog >= changes)
+  }
+
+  /** Writers wait for the table once the overlay is a quarter full. */
+  get #isTableBehind(): boolean {
+    const { queue, bytes } = this.overlay
+    const isLarge = queue.length >= overlayMax.changes / 4 || bytes >= overlayMax.bytes / 4
+    return isLarge && !this.closed && this.stored.table.ready?.() !== undefined
+  }
+
+  #drain(): void {
+    const drain = (): boolean => {
+      // After a process crash the log must hold all that the table does.
+      this.#batches.write()
+      return this.#applier.drain()
+    }
+    if (this.#writeTable(drain) !== undefined) this.#isFull = false
+  }
+
+  /** For callers that cannot fail: a full disk refuses later puts, and any other error poisons the engine. */
+  #writeTable(write: () => boolean): boolean | undefined {
+    if (this.#log.poison !== undefined) return undefined
+    try {
+      return write()
+    } catch (error) {
+      if (hasCode(error, 'engine.full')) this.#isFull = true
+      else this.#log.poisonWith(error)
+      return undefined
+    }
+  }
+
+  #admit(changes: readonly Change[]): void {
+    const { path, config } = this.#options
+    if (this.#isFull) this.#drain()
+    if (this.#isFull && (!mayUseReserve(changes) || this.#isOverlayAt(overlayMax))) throw engineErrors.full({ path })
+    if (config.storedBytesMax === 0 || mayUseReserve(changes)) return
+    const bytes = this.#maintenance.tableBytes + this.storedBytes
+    if (bytes > config.storedBytesMax) throw engineErrors.store_full({ bytes, max: config.storedBytesMax })
+  }
+
+  // ---- maintenance
+
+  get health(): Health {
+    if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
+    const fault = this.#faults[0] ?? this.#log.segments.find((segment) => segment?.damage)?.damage
+    return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
+  }
+
+  reportDamage(fault: Fault): Error {
+    if (this.#faults.length === 0) this.#faults = [fault]
+    return engineErrors.corrupt({ ...fault })
+  }
+
+  /** The log only: the store paces `compact` by it, and the table compacts itself. */
+  get storedBytes(): number {
+    return this.#log.storedBytes
+  }
+
+  get reclaimableBytes(): number {
+    return this.#maintenance.reclaimableBytes
+  }
+
+  space(): Space {
+    return this.#maintenance.space()
+  }
+
+  async compact(scope: 'garbage' | 'all' = 'garbage', pause?: () => Promise<void>): Promise<number> {
+    this.assertWritable()
+    return this.#maintenance.compact(scope, pause)
+  }
+
+  async verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
+    this.assertOpen()
+    if (this.#isWritable) this.#batches.write()
+    const report = await this.#maintenance.verify(this.#batches.isDamaged ? this.#faults : [], progress)
+    if (this.#faults.length === 0) this.#faults = report.faults.slice(0, 1)
+    return report
+  }
+
+  async holdFiles(): Promise<FilesHold> {
+    this.assertWritable()
+    return this.#maintenance.holdFiles(this.name)
+  }
+
+  stats(): EngineStats {
+    const { stored, overlay } = this
+    const table = this.#maintenance.tableStats()
+    const keysLive = stored.total('live') + this.pendingGrowth(latestView)
+    const newKeys = overlay.queue.filter((change) => !isRange(change) && change.previous === undefined).length
+    return {
+      keysIndexed: stored.total('live') + stored.total('deleted') + newKeys,
+      keysLive,
+      versionsRetained: this.versionsRetained,
+      indexBytes: table.memoryBytes + overlay.bytes + this.#options.directory.bytes,
+      logBytes: this.storedBytes,
+      diskBytes: [...this.#log.inOrder()].reduce((sum, { zeroedEnd }) => sum + zeroedEnd, table.diskBytes),
+      segments: [...this.#log.inOrder()].length,
+      appendedPosition: this.appendedPosition,
+      publishedPosition: this.publishedPosition,
+      durablePosition: this.durablePosition,
+      revision: this.publishedRevision,
+      details: {
+        ...table.details,
+        disk: this.#options.disk.kind,
+        oldestRevision: this.oldestRevision,
+        syncs: this.#log.syncs,
+        reclaimableBytes: this.reclaimableBytes,
+        tableBytes: table.diskBytes,
+        tablePosition: stored.meta.position,
+        overlayChanges: overlay.queue.length,
+        checkpointProblem: this.#maintenance.flushProblem,
+        readOnly: this.#readOnly ?? '',
+        poisoned: this.#log.poison ?? '',
+        faults: this.#faults.length,
+      },
+    }
+  }
+
+  async close(): Promise<void> {
+    if (this.closed) return
+    await this.#maintenance.stop()
+    await this.#batches.idle()
+    if (this.closed) return
+    this.closed = true
+    this.#batches.seal()
+    try {
+      if (this.#isWritable) {
+        await this.#log.finish()
+        this.#batches.durablePosition = this.appendedPosition
+        if (this.replication !== undefined) this.#updateCommitMark()
+        await this.#maintenance.flushAtClose()
+      }
+    } finally {
+      this.#log.close()
+      await this.stored.table.close().finally(() => this.#options.lock.release())
+    }
+  }
+
+  get #isWritable(): boolean {
+    return this.#readOnly === undefined && this.#log.poison === undefined
+  }
+
+  assertWritable(): void {
+    this.assertOpen()
+    const { path } = this.#options
+    if (this.#readOnly !== undefined) throw engineErrors.read_only({ path, reason: this.#readOnly })
+    if (this.#log.poison !== undefined) throw engineErrors.poisoned({ path, reason: this.#log.poison })
+  }
+}

@@ -1,0 +1,6 @@
+/** The table engine, and what implementations of a table share. */
+
+export { importTableStore } from './import.ts'
+export { loadLibrary, tableError } from './library.ts'
+export { withLongKeys } from './long-keys.ts'
+export { type OpenTableOptions, openTableEngine } from './open.ts'

@@ -1,0 +1,294 @@
+/** Flushing the table, reclaiming the log, holding files and verifying. These run one at a time. */
+
+import { hasCode, MiB, messageOf, type OrbitError } from '@orbitkv/base'
+import {
+  engineErrors,
+  type Fault,
+  type FilesHold,
+  type Space,
+  type TableStats,
+  type VerifyReport,
+} from '@orbitkv/engine'
+import type { LogConfig } from '@orbitkv/engine-log/config'
+import {
+  type BatchDirectory,
+  type BatchLog,
+  type Contents,
+  commitContents,
+  HeldFiles,
+  holdTableFiles,
+  type Log,
+  type Segment,
+  shardName,
+  stageContents,
+  verifyLog,
+} from '@orbitkv/engine-log/log'
+import type { Disk } from '@orbitkv/runtime'
+import type { Applier, LogMarks } from './applier.ts'
+import type { SegmentSummaries } from './segments.ts'
+import type { TableStateOptions } from './state.ts'
+import { verifyVersions } from './verify.ts'
+
+/** The table's size is asked for again after this much log. */
+const sizeEveryBytes = 1 * MiB
+
+export interface MaintenanceOptions extends TableStateOptions {
+  readonly disk: Disk
+  readonly config: LogConfig
+  readonly storeId: string
+  readonly log: Log
+  readonly directory: BatchDirectory
+  readonly summaries: SegmentSummaries
+}
+
+interface Parts {
+  readonly engine: LogMarks & { retain(revision: number): boolean; timeAt(revision: number): number }
+  readonly batches: BatchLog
+  readonly applier: Applier
+}
+
+export class Maintenance {
+  /** Why the last background flush failed; empty if it did not. */
+  flushProblem = ''
+  readonly #options: MaintenanceOptions
+  readonly #parts: Parts
+  readonly #held: HeldFiles
+  #last: Promise<unknown> = Promise.resolve()
+  #isFlushQueued = false
+  #isStopped = false
+  #unflushedBytes = 0
+  #tableBytes = 0
+  #bytesSinceSize = sizeEveryBytes
+
+  constructor(options: MaintenanceOptions, parts: Parts) {
+    this.#options = options
+    this.#parts = parts
+    this.#held = new HeldFiles(options)
+  }
+
+  noteReplayed(bytes: number): void {
+    this.#unflushedBytes += bytes
+  }
+
+  noteLogged(bytes: number): void {
+    this.#unflushedBytes += bytes
+    this.#bytesSinceSize += bytes
+    const { checkpointBytes } = this.#options.config
+    if (checkpointBytes > 0 && this.#unflushedBytes >= checkpointBytes) this.flushSoon()
+  }
+
+  flushSoon(): void {
+    if (this.#isFlushQueued || this.#isStopped) return
+    this.#isFlushQueued = true
+    this.#unflushedBytes = 0
+    void this.#exclusive(async () => {
+      try {
+        await this.#flush()
+        this.flushProblem = ''
+      } catch (error) {
+        // The log still holds everything, and the next flush tries again.
+        this.flushProblem = messageOf(error)
+      }
+    })
+      .catch(() => undefined)
+      .finally(() => {
+        this.#isFlushQueued = false
+      })
+  }
+
+  /** After `stop`, with the log durable. A large range delete is left for the next opening. */
+  async flushAtClose(): Promise<void> {
+    try {
+      this.#parts.applier.drain()
+      await this.#flushTable()
+    } catch (error) {
+      if (!hasCode(error, 'engine.full')) throw error
+    }
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    await this.#last
+    this.#held.end()
+  }
+
+  tableStats(): TableStats {
+    const stats = this.#options.stored.table.stats()
+    this.#tableBytes = stats.diskBytes
+    this.#bytesSinceSize = 0
+    return stats
+  }
+
+  /** Recent, and cheap to ask for. */
+  get tableBytes(): number {
+    return this.#bytesSinceSize < sizeEveryBytes ? this.#tableBytes : this.tableStats().diskBytes
+  }
+
+  get reclaimableBytes(): number {
+    return sizeOf(this.#unneeded(this.#parts.engine.publishedPosition))
+  }
+
+  /** Every sealed segment is redundant once history is given up. */
+  space(): Space {
+    const { log, config } = this.#options
+    const quotaBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - this.tableBytes
+    return {
+      freeBytes: Math.max(0, Math.min(log.budget().freeBytes, quotaBytes - log.storedBytes)),
+      deadBytes: log.storedBytes - (log.newestLog?.end ?? 0),
+    }
+  }
+
+  compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
+    return this.#exclusive(async () => {
+      const { engine, batches } = this.#parts
+      const { log, stored } = this.#options
+      await this.#drainAll(pause)
+      while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
+      if (scope === 'garbage') return this.#reclaim()
+      await batches.idle()
+      if (log.active.lastBatch.revision <= engine.oldestRevision) {
+        batches.seal()
+        log.sealActive()
+      }
+      const logBytes = await this.#reclaim()
+      const bytesBefore = this.tableStats().diskBytes
+      await stored.table.compact()
+      return logBytes + Math.max(0, bytesBefore - this.tableStats().diskBytes)
+    })
+  }
+
+  /** A checkpoint of the table, and the retained log. No state older than the checkpoint can be restored from them. */
+  holdFiles(backend: string): Promise<FilesHold> {
+    return this.#exclusive(async () => {
+      const { engine, batches } = this.#parts
+      const { log, stored } = this.#options
+      const checkpoint = await stored.table.checkpoint()
+      try {
+        const oldest = { revision: engine.publishedRevision, time: engine.publishedTime }
+        await batches.sync()
+        const position = Math.min(batches.durablePosition, engine.publishedPosition)
+        const [newest] = batches.walk(position - 1)
+        const hold = this.#held.hold(position, newest, oldest.time)
+        const release = async (): Promise<void> => (this.#isStopped ? undefined : checkpoint.release())
+        return holdTableFiles({ ...hold, oldest }, backend, { ...checkpoint, release }, () => log.randomUint32())
+      } catch (error) {
+        await checkpoint.release()
+        throw error
+      }
+    })
+  }
+
+  verify(known: readonly Fault[], progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
+    return this.#exclusive(async () => {
+      const { log, stored, path, clock } = this.#options
+      const report = await verifyLog(log, known, { progress, assertGoesOn: () => this.#assertRunning() })
+      const files = await stored.table.verify?.()
+      const faults = [...report.faults, ...(files?.faults ?? [])]
+      let recordsChecked = report.recordsChecked
+      try {
+        // A table that checks its own files may keep them in cold storage, where a scan would fetch them all.
+        if (files === undefined)
+          recordsChecked += await verifyVersions(stored, path, () => this.#pause(() => clock.turn()))
+      } catch (error) {
+        if (!hasCode(error, 'engine.corrupt')) throw error
+        const { file, offset, problem } = (error as OrbitError).details
+        faults.push({ file: String(file), offset: Number(offset), problem: String(problem) })
+      }
+      return { ...report, faults, recordsChecked, bytesChecked: report.bytesChecked + this.tableStats().diskBytes }
+    })
+  }
+
+  #exclusive<Result>(run: () => Promise<Result>): Promise<Result> {
+    const result = this.#last.then(() => {
+      this.#assertRunning()
+      return run()
+    })
+    this.#last = result.catch(() => undefined)
+    return result
+  }
+
+  async #flush(): Promise<number> {
+    // A turn first: the caller may be in the middle of a write.
+    await this.#pause(() => this.#options.clock.turn())
+    await this.#drainAll(() => this.#options.clock.turn())
+    return this.#flushTable()
+  }
+
+  async #drainAll(pause: () => Promise<void>): Promise<void> {
+    const { applier, batches } = this.#parts
+    const { stored } = this.#options
+    for (;;) {
+      if (applier.needsSync) await batches.sync()
+      await stored.table.ready?.()
+      batches.write()
+      if (applier.drain()) return
+      await this.#pause(pause)
+    }
+  }
+
+  /** Resolves to the position up to which the table is durable. */
+  async #flushTable(): Promise<number> {
+    const { stored, summaries } = this.#options
+    const { batches } = this.#parts
+    const { position } = stored.meta
+    if (batches.durablePosition < position) await batches.sync()
+    summaries.save(position)
+    this.#unflushedBytes = 0
+    await stored.table.flush()
+    return position
+  }
+
+  /** Deletes the segments that are no longer needed, and resolves to their size. */
+  async #reclaim(): Promise<number> {
+    const { disk, path, storeId, log, directory, stored } = this.#options
+    const segments = this.#unneeded(stored.meta.position)
+    const last = segments.at(-1)
+    if (last === undefined) return 0
+    const { oldestRevision } = this.#parts.engine
+    // The new first segment must be durable before the contents name it.
+    await this.#parts.batches.sync()
+    await this.#flushTable()
+    const base = segments.findLast(({ lastBatch }) => lastBatch.position > 0)?.lastBatch ?? log.contents.base
+    const { generation } = log.contents
+    const logStart = log.logAfter(last.number).number
+    const contents: Contents = { generation: generation + 1, oldestRevision, logStart, base: { ...base }, sorted: [] }
+    await stageContents(disk, `${path}/${shardName}`, storeId, contents)
+    await commitContents(disk, `${path}/${shardName}`)
+    log.contents = contents
+    directory.forgetBefore(logStart)
+    for (const segment of segments) log.drop(segment, true)
+    for (const segment of segments) await this.#held.discard(segment.file.path)
+    return sizeOf(segments)
+  }
+
+  /** The oldest sealed segments whose batches are at or before both a position and the oldest retained revision. */
+  #unneeded(position: number): Segment[] {
+    const { log } = this.#options
+    const { newestLog } = log
+    const segments: Segment[] = []
+    for (const segment of log.inOrder()) {
+      const { lastBatch } = segment
+      if (
+        segment === newestLog ||
+        lastBatch.position > position ||
+        lastBatch.revision > this.#parts.engine.oldestRevision
+      )
+        break
+      segments.push(segment)
+    }
+    return segments
+  }
+
+  async #pause(pause: () => Promise<void>): Promise<void> {
+    await pause()
+    this.#assertRunning()
+  }
+
+  #assertRunning(): void {
+    if (this.#isStopped) throw engineErrors.closed({ path: this.#options.path })
+  }
+}
+
+function sizeOf(segments: readonly Segment[]): number {
+  return segments.reduce((sum, { end }) => sum + end, 0)
+}

@@ -1,0 +1,185 @@
+/** Reads over the overlay and the table. engine.ts extends this class with the log and with maintenance. */
+
+import { type At, engineErrors, type Keyspace, latest, published, type Range, type RecordView } from '@orbitkv/engine'
+import type { Clock } from '@orbitkv/runtime'
+import { type IdRange, idOf, section, tableRange } from './keys.ts'
+import { isRange, latestView, Overlay, sees, type View } from './overlay.ts'
+import { chunkEntriesMax, idsOf, Scan, type Sources } from './scan.ts'
+import type { StoredVersions } from './stored.ts'
+
+/** A sample of a larger keyspace skips up to this many keys from the sample before. */
+const sampledKeysMax = 512
+
+export interface TableStateOptions {
+  readonly path: string
+  readonly clock: Clock
+  readonly stored: StoredVersions
+}
+
+export class TableState implements Sources {
+  appendedPosition = 0
+  appendedRevision = 0
+  appendedTime = 0
+  publishedPosition = 0
+  publishedRevision = 0
+  publishedTime = 0
+  oldestRevision = 0
+  readonly stored: StoredVersions
+  readonly overlay = new Overlay()
+  protected closed = false
+  readonly #options: TableStateOptions
+  /** The id of the last sample, by keyspace. */
+  readonly #sampled = new Map<Keyspace, string>()
+
+  constructor(options: TableStateOptions) {
+    this.#options = options
+    this.stored = options.stored
+  }
+
+  get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
+    const { stored, overlay } = this
+    const view = this.#viewOf(at)
+    const id = overlay.touches(keyspace) ? idOf(key, start, end) : ''
+    const pending = overlay.find(keyspace, id, view)
+    let version = pending?.version
+    if (version === undefined) {
+      version =
+        view.revision >= stored.meta.revision
+          ? stored.find(section.live, keyspace, key, start, end)
+          : stored.rewind(stored.newest(keyspace, key, start, end), view.revision)
+    }
+    version = overlay.afterRanges(id, version, pending, view)
+    return version?.kind === 'put' ? version : undefined
+  }
+
+  /** A table has no use for the hint. */
+  prefetch(): void {}
+
+  warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    // The read that follows reports any error.
+    return this.#warmKey(keyspace, key, start, end)?.catch(() => undefined)
+  }
+
+  async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
+    await this.#warmKey(keyspace, key, 0, key.length)
+    return this.get(keyspace, key, 0, key.length, at)
+  }
+
+  range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+    this.#viewOf(range.at ?? published)
+    return this.#records(this.#scan(keyspace, range), range)
+  }
+
+  async *rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
+    const scan = this.#scan(keyspace, range)
+    const { reverse = false, at = published, offset = 0, limit = Number.POSITIVE_INFINITY } = range
+    this.#viewOf(at)
+    for (let index = 0; index < offset + limit; index++) {
+      if (index % chunkEntriesMax === 0) {
+        if (index > 0) await this.#options.clock.turn()
+        await this.#warmIds(keyspace, scan.remaining, reverse, 2 * chunkEntriesMax)
+      }
+      const entry = scan.next(this.#viewOf(at))
+      if (entry === undefined) return
+      if (index >= offset) yield entry.version
+    }
+  }
+
+  /** Constant time for a whole keyspace at a recent state; otherwise it scans the range. */
+  count(keyspace: Keyspace, range: Range): number {
+    const { start, end } = idsOf(range)
+    const { at = published, offset = 0, limit = Number.POSITIVE_INFINITY } = range
+    const view = this.#viewOf(at)
+    const isRecent = view.revision >= this.stored.meta.revision && !this.overlay.hasRange(keyspace)
+    let count = 0
+    if (start === '' && end === undefined && isRecent) {
+      count = (this.stored.meta.keyspaces[keyspace]?.live ?? 0) + this.pendingGrowth(view, keyspace)
+    } else {
+      const scan = new Scan(this, keyspace, { start, end }, false, offset + limit)
+      while (count < offset + limit && scan.next(view) !== undefined) count++
+    }
+    return Math.max(0, Math.min(count - offset, limit))
+  }
+
+  /** Uniform in a small keyspace. A table has no rank, so in a large one samples move through the keys in random steps. */
+  sample(keyspace: Keyspace, fraction: number): RecordView | undefined {
+    const estimate = (this.stored.meta.keyspaces[keyspace]?.live ?? 0) + this.pendingGrowth(latestView, keyspace)
+    const start = estimate > sampledKeysMax ? (this.#sampled.get(keyspace) ?? '') : ''
+    let skipped = Math.floor(fraction * Math.min(estimate, sampledKeysMax))
+    for (const from of [start, '']) {
+      const scan = new Scan(this, keyspace, { start: from, end: undefined }, false, skipped + 1)
+      for (let entry = scan.next(latestView); entry !== undefined; entry = scan.next(latestView)) {
+        if (skipped-- > 0) continue
+        this.#sampled.set(keyspace, `${entry.id}\0`)
+        return entry.version
+      }
+    }
+    return undefined
+  }
+
+  keyspaces(): Keyspace[] {
+    const stored = Object.keys(this.stored.meta.keyspaces).map(Number)
+    return [...new Set([...stored, ...this.overlay.keyspaces()])].sort((a, b) => a - b)
+  }
+
+  /** Live keys that the overlay adds to a keyspace, or to all. It leaves out large range deletes. */
+  protected pendingGrowth(view: View, keyspace?: Keyspace): number {
+    if (keyspace !== undefined && !this.overlay.touches(keyspace)) return 0
+    let growth = 0
+    for (const pending of this.overlay.queue) {
+      if (!sees(view, pending)) break
+      if (isRange(pending) || (keyspace !== undefined && pending.version.keyspace !== keyspace)) continue
+      growth += Number(pending.version.kind === 'put') - Number(pending.previous?.kind === 'put')
+    }
+    return growth
+  }
+
+  protected assertOpen(): void {
+    if (this.closed) throw engineErrors.closed({ path: this.#options.path })
+  }
+
+  protected assertKept(revision: number): void {
+    if (revision < this.oldestRevision) {
+      throw engineErrors.compacted({ what: 'revision', asked: revision, oldest: this.oldestRevision })
+    }
+    if (revision > this.publishedRevision)
+      throw engineErrors.not_yet({ asked: revision, newest: this.publishedRevision })
+  }
+
+  #viewOf(at: At): View {
+    this.assertOpen()
+    if (at === latest) return latestView
+    if (at === published) return { position: this.publishedPosition, revision: latestView.revision }
+    this.assertKept(at)
+    return { position: latestView.position, revision: at }
+  }
+
+  #scan(keyspace: Keyspace, range: Range): Scan {
+    const expected = range.limit ?? range.expected
+    const entries = expected === undefined ? undefined : expected + (range.offset ?? 0)
+    return new Scan(this, keyspace, idsOf(range), range.reverse ?? false, entries)
+  }
+
+  *#records(scan: Scan, { at = published, offset = 0, limit = Number.POSITIVE_INFINITY }: Range): Iterable<RecordView> {
+    for (let index = 0; index < offset + limit; index++) {
+      const entry = scan.next(this.#viewOf(at))
+      if (entry === undefined) return
+      if (index >= offset) yield entry.version
+    }
+  }
+
+  #warmKey(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    if (this.stored.table.warm === undefined) return undefined
+    const id = idOf(key, start, end)
+    return this.#warmIds(keyspace, { start: id, end: `${id}\0` }, false, 1)
+  }
+
+  #warmIds(keyspace: Keyspace, ids: IdRange, reverse: boolean, entries: number): Promise<void> | undefined {
+    const { table } = this.stored
+    if (table.warm === undefined || this.closed) return undefined
+    const fetches = [section.live, section.deleted]
+      .filter((first) => this.stored.has(first, keyspace))
+      .flatMap((first) => table.warm?.(tableRange(first, keyspace, ids, reverse), entries) ?? [])
+    return fetches.length === 0 ? undefined : Promise.all(fetches).then(() => undefined)
+  }
+}

@@ -1,0 +1,142 @@
+/** Reads the versions in the table, and holds the metadata that describes them. Spec: docs/formats/table-v1.md */
+
+import { MiB } from '@orbitkv/base'
+import { decodeText, encodeText } from '@orbitkv/bytes'
+import { defaultLimits, type Table, type TableBatch } from '@orbitkv/engine'
+import {
+  type IdRange,
+  idOf,
+  type KeySection,
+  keyPrefixBytes,
+  scratchKey,
+  section,
+  setKey,
+  setUndoKey,
+  tableRange,
+  undoKind,
+} from './keys.ts'
+import { decodeVersion, type Version } from './version.ts'
+
+export interface KeyCounts {
+  live: number
+  deleted: number
+}
+
+/** Stored with every table batch, so that it always matches the table's contents. */
+export interface Meta {
+  /** Every log batch up to this one is in the table. */
+  position: number
+  /** No version in the table is newer. */
+  revision: number
+  time: number
+  /** Set if the next log batch is partly applied: the index of its range delete, before which all records are applied. */
+  resumeIndex: number | undefined
+  oldestRevision: number
+  undoVersions: number
+  keyspaces: Record<number, KeyCounts>
+}
+
+export interface Entry {
+  readonly id: string
+  readonly version: Version
+}
+
+const metaKey = Uint8Array.of(section.meta)
+/** A scan stops early after this much. */
+const scanBytesMax = 1 * MiB
+
+export class StoredVersions {
+  readonly table: Table
+  meta: Readonly<Meta>
+  /** Counts table writes, after which scans must start again. */
+  generation = 0
+
+  constructor(table: Table) {
+    this.table = table
+    const text = table.get(metaKey, 0, 1)
+    this.meta =
+      text === undefined
+        ? {
+            position: 0,
+            revision: 0,
+            time: 0,
+            resumeIndex: undefined,
+            oldestRevision: 0,
+            undoVersions: 0,
+            keyspaces: {},
+          }
+        : (JSON.parse(decodeText(text)) as Meta)
+  }
+
+  /** Writes a batch together with the metadata that results from it. */
+  write(batch: TableBatch, meta: Meta): void {
+    for (const [keyspace, { live, deleted }] of Object.entries(meta.keyspaces)) {
+      if (live + deleted === 0) delete meta.keyspaces[Number(keyspace)]
+    }
+    batch.put(metaKey, encodeText(JSON.stringify(meta)))
+    this.table.write(batch)
+    this.meta = meta
+    this.generation++
+  }
+
+  /** The key's version in one section. */
+  find(first: KeySection, keyspace: number, key: Uint8Array, start: number, end: number): Version | undefined {
+    if (!this.has(first, keyspace) || end - start > defaultLimits.keyBytesMax) return undefined
+    const encoded = this.table.get(scratchKey, 0, setKey(first, keyspace, key, start, end))
+    return encoded === undefined ? undefined : decodeVersion(keyspace, key, start, end, encoded)
+  }
+
+  /** The key's put, or else its tombstone. */
+  newest(keyspace: number, key: Uint8Array, start: number, end: number): Version | undefined {
+    return this.find(section.live, keyspace, key, start, end) ?? this.find(section.deleted, keyspace, key, start, end)
+  }
+
+  /** Follows the undo entries from a key's newest version to the one that was current at a revision. */
+  rewind(newest: Version | undefined, at: number): Version | undefined {
+    let version = newest
+    while (version !== undefined && version.revision > at) {
+      const keyBytes = setUndoKey(version.earliestAfter(at), undoKind.version, version)
+      const encoded = this.table.get(scratchKey, 0, keyBytes)
+      if (encoded === undefined) return undefined
+      version = decodeVersion(version.keyspace, version.bytes, version.keyStart, version.valueStart, encoded)
+    }
+    return version
+  }
+
+  /** Up to `countMax` entries, fewer if they are large. Empty only if the range is. */
+  scan(first: KeySection, keyspace: number, ids: IdRange, reverse: boolean, countMax: number): Entry[] {
+    const entries: Entry[] = []
+    if (!this.has(first, keyspace) || (ids.end !== undefined && ids.start >= ids.end)) return entries
+    const cursor = this.table.cursor(tableRange(first, keyspace, ids, reverse))
+    try {
+      for (let bytes = 0; entries.length < countMax && bytes < scanBytesMax && cursor.next(); ) {
+        const { key, value } = cursor
+        const version = decodeVersion(keyspace, key, keyPrefixBytes, key.length, value)
+        entries.push({ id: idOf(key, keyPrefixBytes, key.length), version })
+        bytes += value.length
+      }
+    } finally {
+      cursor.close()
+    }
+    return entries
+  }
+
+  has(first: KeySection, keyspace: number): boolean {
+    const counts = this.meta.keyspaces[keyspace]
+    return counts !== undefined && (first === section.live ? counts.live : counts.deleted) > 0
+  }
+
+  total(kind: keyof KeyCounts): number {
+    return Object.values(this.meta.keyspaces).reduce((sum, counts) => sum + counts[kind], 0)
+  }
+}
+
+export function copyMeta(meta: Readonly<Meta>): Meta {
+  const keyspaces = Object.entries(meta.keyspaces).map(([keyspace, counts]) => [keyspace, { ...counts }])
+  return { ...meta, keyspaces: Object.fromEntries(keyspaces) }
+}
+
+export function countsOf(meta: Meta, keyspace: number): KeyCounts {
+  meta.keyspaces[keyspace] ??= { live: 0, deleted: 0 }
+  return meta.keyspaces[keyspace]
+}

@@ -1,0 +1,108 @@
+/** The contract of an ordered table, as tests. */
+
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { Random } from '@orbitkv/base'
+import { type OpenTable, type Table, TableBatch, type TableContext, tableKeyBytesMax } from '../table.ts'
+
+type Model = Map<string, string>
+
+const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'))
+const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
+
+/** `newContext` gives an empty directory each time, all on one disk. */
+export function tableSuite(
+  name: string,
+  open: OpenTable,
+  newContext: () => TableContext,
+  seeds: readonly number[],
+): void {
+  describe(`table contract: ${name}`, () => {
+    for (const seed of seeds) {
+      test(`agrees with a map, across flushes and restarts, seed ${seed}`, async () => {
+        const random = new Random(seed)
+        const context = newContext()
+        const model: Model = new Map()
+        let table = await open(context)
+        for (let step = 1; step <= 120; step++) {
+          writeSome(table, model, random)
+          const key = someKey(random)
+          const value = table.get(bytesOf(`<${key}>`), 1, key.length + 1)
+          assert.equal(value && textOf(value), model.get(key))
+          const [start, end, reverse] = [someKey(random), someKey(random), random.chance(2)]
+          assert.deepEqual(entriesOf(table, start, end, reverse), expected(model, start, end, reverse))
+          if (step % 20 === 0) await table.flush()
+          if (step === 60) await table.compact()
+          if (step % 40 !== 0) continue
+          await table.close()
+          table = await open(context)
+        }
+        assert.deepEqual(entriesOf(table), expected(model))
+        assert.ok(table.stats().diskBytes > 0)
+        await table.close()
+      })
+    }
+
+    test('a checkpoint keeps its state while the table changes', async () => {
+      const random = new Random(1)
+      const [source, target] = [newContext(), newContext()]
+      const model: Model = new Map()
+      const table = await open(source)
+      for (let i = 0; i < 20; i++) writeSome(table, model, random)
+      const checkpoint = await table.checkpoint()
+      for (let i = 0; i < 10; i++) {
+        for (let j = 0; j < 10; j++) writeSome(table, new Map(), random)
+        await table.flush()
+      }
+      await table.compact()
+      for (const { name, path, bytes } of checkpoint.files) {
+        const buffer = new Uint8Array(bytes)
+        const [from, to] = [source.disk.open(path, 'read'), target.disk.open(`${target.directory}/${name}`, 'create')]
+        assert.equal(from.read(buffer, 0, bytes, 0), bytes)
+        to.write(buffer, 0, bytes, 0)
+        for (const file of [from, to]) file.close()
+      }
+      await checkpoint.release()
+      await table.close()
+      const copy = await open(target)
+      assert.deepEqual(entriesOf(copy), expected(model))
+      await copy.close()
+    })
+  })
+}
+
+/** Keys that collide, are prefixes of each other, and reach the limit. */
+function someKey(random: Random): string {
+  const length = random.chance(4) ? random.pick([1898, 1899, 1900, 4000, tableKeyBytesMax - 3]) : 0
+  const tail = Array.from({ length: random.between(1, 3) }, () => random.pick(['\0', 'a', 'k', '\xfe'])).join('')
+  return 'k'.repeat(length) + tail
+}
+
+function writeSome(table: Table, model: Model, random: Random): void {
+  const batch = new TableBatch()
+  for (let count = random.between(1, 12); count > 0; count--) {
+    const key = someKey(random)
+    if (random.chance(4)) {
+      batch.delete(bytesOf(key))
+      model.delete(key)
+    } else {
+      const value = random.bytes(random.chance(40) ? 70_000 : random.between(0, 20))
+      batch.put(bytesOf(key), value)
+      model.set(key, textOf(value))
+    }
+  }
+  table.write(batch)
+  batch.bytes.fill(0)
+}
+
+function entriesOf(table: Table, start = '\0', end = '\xff', reverse = false): [string, string][] {
+  const entries: [string, string][] = []
+  const cursor = table.cursor({ start: bytesOf(start), end: bytesOf(end), reverse })
+  while (cursor.next()) entries.push([textOf(cursor.key), textOf(cursor.value)])
+  cursor.close()
+  return entries
+}
+
+function expected(model: Model, start = '\0', end = '\xff', reverse = false): [string, string][] {
+  return [...model].filter(([key]) => key >= start && key < end).sort(([a], [b]) => (a < b === reverse ? 1 : -1))
+}

@@ -1,0 +1,22 @@
+/** What the tests of the backends share. `npm run test:backends` runs the whole matrix; `npm test` a selection. */
+
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after } from 'node:test'
+import { lmdbTable } from '@orbitkv/engine-lmdb'
+import { rocksdbTable } from '@orbitkv/engine-rocksdb'
+
+export const isWholeMatrix = process.env.ORBIT_TEST_MATRIX === '1'
+
+export const tables = { rocksdb: rocksdbTable(), btree: lmdbTable() }
+export const tableBackends = Object.keys(tables) as (keyof typeof tables)[]
+
+const root = mkdtempSync(join(tmpdir(), 'orbit-backends-'))
+let directories = 0
+after(() => rmSync(root, { recursive: true, force: true }))
+
+/** A path that does not exist yet. */
+export function newDirectory(): string {
+  return join(root, String(++directories))
+}
