@@ -1,5 +1,6 @@
 /** Opening a store: which engine, on which disk, with which settings. */
 
+import { hasCode } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
 import {
   type Clock,
@@ -63,12 +64,9 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     throw storeErrors.bad_argument({ name: 'path', expected: 'the name of a folder', found })
   }
   const own = disk ?? (raw.backend === 'memory' ? new MemoryDisk() : realDisk())
-  const given = openConfig.parse({ ...raw })
+  const values = openConfig.parse({ ...raw })
   await finishConversion(own, path)
-  // A replica has the backend of the store that it was copied from.
-  const found = raw.backend === undefined || replica ? backendIn(own, path) : undefined
-  const values = { ...given, backend: found ?? given.backend }
-  const engine = await openEngine(path, values, {
+  const engineOptions = {
     disk: own,
     clock,
     table,
@@ -77,6 +75,11 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     randomUint32,
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),
+  }
+  const engine = await openEngine(path, values, engineOptions).catch((error: unknown) => {
+    // A replica has the backend of the store that it was copied from.
+    if (!hasCode(error, 'engine.wrong_backend') || (raw.backend !== undefined && !replica)) throw error
+    return openEngine(path, { ...values, backend: backendIn(own, path) ?? values.backend }, engineOptions)
   })
   // What a cache deletes is up to who writes it.
   const cacheBytesMax = readOnly ? 0 : values.cacheBytesMax
