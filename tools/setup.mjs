@@ -14,6 +14,7 @@ import { fileURLToPath } from 'node:url'
 import { build } from './build.mjs'
 import { installCondaPackages } from './conda.mjs'
 import { installDebianPackages, onPath } from './debian.mjs'
+import { installRocksdbBinding } from './rocksdb-binding.mjs'
 import {
   binFolder,
   hashFiles,
@@ -46,6 +47,7 @@ export async function setup({ forTests = false, dist = true } = {}) {
   }
   await installPackages()
   linkPinnedNode()
+  await installRocksdbBinding()
   await buildNative(forTests)
   if (dist) await build()
 }

@@ -9,13 +9,13 @@ import { orbit, orbitJson, orbitOk, parseDocument, temporaryFolder } from './orb
 
 test('check prints every fault with its origin and the effective values, and exits with 3', async (context) => {
   const folder = temporaryFolder(context)
-  writeFileSync(join(folder.path, 'orbit.toml'), '[persistence]\nbackend = "rocksdb"\n[redis]\nprot = 1\n')
+  writeFileSync(join(folder.path, 'orbit.toml'), '[persistence]\nbackend = "rockdb"\n[redis]\nprot = 1\n')
   const options = { folder: folder.path, env: { ORBIT_REDIS_PORT: '99999', ORBIT_MONITORING_EXPORT_INTERVAL: '5s' } }
   const { code, stdout } = await orbit(['config', 'check', '--redis-host', '0.0.0.0'], options)
   assert.equal(code, 3)
   assert.match(
     stdout,
-    /^fault {2}orbit\.toml:2: persistence\.backend = "rocksdb": is not in this version, which has mmap and memory$/m,
+    /^fault {2}orbit\.toml:2: persistence\.backend = "rockdb": must be one of .*; did you mean rocksdb\?$/m,
   )
   assert.match(stdout, /^fault {2}orbit\.toml:4: redis\.prot = 1: unknown key; did you mean redis\.port\?$/m)
   assert.match(stdout, /^fault {2}ORBIT_REDIS_PORT: redis\.port = "99999": must be at most 65535$/m)

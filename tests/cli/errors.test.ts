@@ -198,12 +198,12 @@ test('servers: nobody there, somebody else there, a port in use, other machines,
     /nothing answers at .*ECONNREFUSED/,
   )
   await fails(['serve', '--redis-host', '0.0.0.0'], 3, 'cli.config_faults', /without redis\.requirepass/, options)
-  for (const backend of ['lsm_tree', 'rocksdb', 'btree']) {
+  for (const backend of ['lsm_tree']) {
     await fails(
       ['serve', '--backend', backend],
       3,
       'cli.config_faults',
-      /is not in this version, which has mmap and memory/,
+      /is not in this version, which has mmap/,
       options,
     )
   }

@@ -53,6 +53,7 @@ export const exitCodes = {
       'engine',
       'store',
       'open',
+      'convert',
       'cluster',
       'node',
       'replication',

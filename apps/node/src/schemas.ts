@@ -227,6 +227,21 @@ export const schemas = {
       bytesChecked: number('Bytes read.'),
     },
   },
+  convert: {
+    name: 'convert',
+    where: 'standard output, one document',
+    fields: {
+      path: text('The data directory.'),
+      backend: text('The backend that it has now.'),
+      stores: list('The stores in it.', {
+        path: text('The directory of the store.'),
+        from: text('Its backend before.'),
+        to: text('Its backend now.'),
+        records: number('Records copied and verified; 0 if it had the backend already.'),
+        revision: number('Its revision.'),
+      }),
+    },
+  },
   repair: {
     name: 'repair',
     where: 'standard output, one document',

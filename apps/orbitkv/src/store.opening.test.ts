@@ -376,7 +376,7 @@ describe('settings', () => {
     const options = { backend: 'tape' } as unknown as OpenOptions
     await assert.rejects(openOn(new SimulatedDisk(), options), {
       code: 'open.no_such_backend',
-      message: /tape.*mmap, memory/,
+      message: /tape.*mmap, .*memory/,
     })
   })
 })

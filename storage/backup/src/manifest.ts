@@ -15,7 +15,7 @@ export type BackupKind = 'full' | 'incremental' | 'archive'
 
 /** A file of the store as it was backed up. */
 export interface BackedFile {
-  readonly kind: 'log' | 'sorted'
+  readonly kind: 'log' | 'sorted' | 'table'
   readonly number: number
   readonly seed: number
   readonly bytes: number
@@ -84,7 +84,9 @@ export function problemOf(value: unknown, key: string): string | undefined {
   const listed: unknown[] = [files, pieces, contents === undefined ? [] : contents.sorted]
   if (!listed.every(Array.isArray)) return problemOfShape
   const isFile = (file: Partial<BackedFile>): boolean =>
-    (file.kind === 'log' || file.kind === 'sorted') && isCount(file.number) && isCount(file.seed)
+    (file.kind === 'log' || file.kind === 'sorted' || file.kind === 'table') &&
+    isCount(file.number) &&
+    isCount(file.seed)
   const sound =
     (files ?? []).every((file) => isFile(file) && isCount(file.bytes)) &&
     (pieces ?? []).every((piece) => {

@@ -73,7 +73,7 @@ function planOf(
       .filter(({ sequence }) => sequence >= base.chain && sequence <= last.sequence)
       .flatMap(({ pieces }) => pieces),
   )
-  const wanted = [...base.files.filter(({ kind }) => kind === 'sorted'), ...logFiles(taken, base.contents.logStart)]
+  const wanted = [...base.files.filter(({ kind }) => kind !== 'log'), ...logFiles(taken, base.contents.logStart)]
   const files = wanted.map((file) => {
     const { pieces, end } = index.cover(file)
     if (end < file.bytes) throw backupErrors.missing({ file: fileName(file), from: end, to: file.bytes, where })

@@ -1,8 +1,8 @@
 /** Offers the standalone stores in a data directory as the origin of a new cluster. They are copied, and stay usable. */
 
 import type { Seed } from '@orbitkv/cluster'
-import { exportStore } from '@orbitkv/engine-log'
 import { realDisk } from '@orbitkv/runtime'
+import { exportStore } from 'orbitkv'
 import type { WorkerContext } from '../serve/component.ts'
 import { hasShards, openShardFolder, shardPath } from '../serve/workers/shard-folder.ts'
 

@@ -6,6 +6,7 @@
 import type { Command } from '../args/command.ts'
 import { clusterCommand } from '../cluster/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
+import { convertCommand } from './convert-command.ts'
 import {
   backendFlag,
   commonFlags,
@@ -319,6 +320,7 @@ export const commands: readonly Command[] = [
   stats,
   verify,
   repair,
+  convertCommand,
   backupCommand,
   restoreCommand,
   compact,

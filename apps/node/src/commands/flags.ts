@@ -72,10 +72,10 @@ export const backendFlag: Flag = {
   name: 'backend',
   kind: 'choice',
   value: 'NAME',
-  choices: ['mmap', 'memory'],
+  choices: ['mmap', 'rocksdb', 'btree', 'memory'],
   default: 'mmap',
   configKey: 'persistence.backend',
-  help: 'What keeps the data: mmap in a folder, memory in the process only.',
+  help: 'The storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit.',
 }
 
 export const rangeFlags: readonly Flag[] = [

@@ -14,6 +14,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   export: async () => (await import('./export.ts')).exportFile,
   stats: async () => (await import('./stats.ts')).stats,
   verify: async () => (await import('./verify.ts')).verify,
+  convert: async () => (await import('./convert.ts')).convert,
   repair: async () => (await import('./repair.ts')).repair,
   backup: async () => (await import('./backup.ts')).backup,
   restore: async () => (await import('./restore.ts')).restore,

@@ -25,6 +25,7 @@ import { redisConfig } from '@orbitkv/redis/config'
 import { backends, openConfig } from 'orbitkv/config'
 import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { accessFaults, accessKeys } from './access-keys.ts'
+import { backendKeys, backendSettingPaths, backendSettings } from './backend-keys.ts'
 import { endpointSetting } from './endpoint.ts'
 import { etcdFaults, etcdKeys } from './etcd-keys.ts'
 import { httpFaults, httpKeys } from './http-keys.ts'
@@ -32,7 +33,7 @@ import { type ConfigKey, configKey } from './key.ts'
 import { laterKeys } from './later-keys.ts'
 
 /** Backends that the design names and this version lacks. */
-const laterBackends = ['lsm_tree', 'rocksdb', 'btree']
+const laterBackends = ['lsm_tree']
 
 /** The documents' sync modes, and the durability that each means. */
 const syncModes: Readonly<Record<string, string>> = {
@@ -57,6 +58,7 @@ const storeElsewhere: Elsewhere = {
   hugePages: 'persistence.mmap.enable_large_pages',
   prefault: 'persistence.mmap.prefault_pages',
   adviseRandom: 'persistence.mmap.advise_random',
+  ...backendSettingPaths,
 }
 
 const ownKeys: readonly ConfigKey[] = [
@@ -164,6 +166,7 @@ const redisKeys = keysOf('redis', redisConfig.settings)
 export const configKeys: readonly ConfigKey[] = [
   ...ownKeys,
   ...storeKeys,
+  ...backendKeys,
   ...redisKeys,
   ...accessKeys,
   ...etcdKeys,
@@ -230,6 +233,7 @@ export function storeSettings(valueOf: (path: string) => unknown): Record<string
     hugePages: valueOf('persistence.mmap.enable_large_pages'),
     prefault: valueOf('persistence.mmap.prefault_pages'),
     adviseRandom: valueOf('persistence.mmap.advise_random'),
+    ...backendSettings(valueOf),
   }
 }
 
@@ -296,7 +300,7 @@ function backendSetting(): Setting<string> {
     kind: 'choice',
     default: 'mmap',
     choices: backends,
-    why: 'mmap keeps the data in a folder; memory keeps it in the process and loses it at the end',
+    why: 'the storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit',
     parse(raw) {
       if (backends.some((backend) => backend === raw)) return { value: raw as string }
       if (laterBackends.some((backend) => backend === raw))

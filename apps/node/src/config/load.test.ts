@@ -58,14 +58,14 @@ test('an empty variable says nothing', () => {
 
 test('every fault is reported at once, with its origin', () => {
   const found = faults(
-    '[persistence]\nbackend = "lsm_tree"\n[redis]\nport = 70000\nhots = "x"\n',
+    '[persistence]\nbackend = "lsm-tree"\n[redis]\nport = 70000\nhots = "x"\n',
     { ORBIT_LOG_FORMAT: 'xml' },
     ['--redis-host', ''],
   )
   assert.equal(found.length, 5)
   assert.match(
     found[0] as string,
-    /^orbit\.toml:2: persistence\.backend = "lsm_tree": is not in this version, which has mmap and memory/,
+    /^orbit\.toml:2: persistence\.backend = "lsm-tree": must be one of .*; did you mean lsm_tree\?/,
   )
   assert.match(found[1] as string, /^orbit\.toml:4: redis\.port = 70000: must be at most 65535/)
   assert.match(found[2] as string, /^orbit\.toml:5: redis\.hots = "x": unknown key; did you mean redis\.host\?/)
@@ -108,7 +108,7 @@ test('unknown keys and sections suggest the nearest, also where the section is w
   assert.match(faults('redis = 5\n')[0] as string, /redis = 5: unknown key/)
   assert.match(
     faults('[persistence.backend]\nx = 1\n')[0] as string,
-    /persistence\.backend = .*must be one of mmap, memory/,
+    /persistence\.backend = .*must be one of mmap, .*memory/,
   )
 })
 

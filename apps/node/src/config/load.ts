@@ -11,6 +11,7 @@ import { assert, nearest } from '@orbitkv/base'
 import { parse as parseToml, TomlError } from 'smol-toml'
 import type { Arguments } from '../args/parse.ts'
 import { cliErrors } from '../errors.ts'
+import { applyBackendDirectory } from './backend-keys.ts'
 import type { ConfigKey } from './key.ts'
 import { configKeys, otherVariables, relationFaults } from './keys.ts'
 
@@ -140,6 +141,7 @@ class Reading {
   }
 
   finish(file: string | undefined): Configuration {
+    applyBackendDirectory(this.#values)
     // Where a value is wrong by itself its default stands in, so that every other fault is told, too.
     const wrong = new Set(this.#faults.map(({ key }) => key))
     for (const { path, fault } of relationFaults((wanted) => this.#values.get(wanted)?.value)) {

@@ -1,7 +1,7 @@
 /** Opens what a client command works on: the server of --url, else the folder of --data and the configuration. */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import type { Durability, OpenOptions, Store } from 'orbitkv'
+import type { Backend, Durability, OpenOptions, Store } from 'orbitkv'
 import type { Arguments } from '../args/parse.ts'
 import { storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
@@ -52,9 +52,13 @@ export async function openFolder({ args, config }: Pick<Context, 'args' | 'confi
   const path = config.text('persistence.mmap.data_dir')
   // Only here: a command for a server starts in half the time without a storage engine.
   const { open } = await import('orbitkv')
+  const { backend, ...options } = storeOptions(config)
+  // Unless a backend was asked for, an existing store opens with its own.
+  const isChosen = config.effective('persistence.backend').origin.kind !== 'default'
   try {
     return await open(path, {
-      ...storeOptions(config),
+      ...options,
+      ...(isChosen && { backend }),
       createIfMissing: purpose === 'create',
       readOnly: purpose === 'read',
     })
@@ -75,10 +79,12 @@ export function folderInUse(path: string, { command }: Arguments, cause: unknown
 }
 
 /** What the configuration says to `open`. */
-export function storeOptions(config: Configuration): OpenOptions {
+export function storeOptions(config: Configuration): OpenOptions & { backend: Backend } {
+  const backend = config.text('persistence.backend') as Backend
   return {
     ...storeSettings((path) => config.get(path)),
-    backend: config.text('persistence.backend') as 'mmap' | 'memory',
+    backend,
+    ...(backend === 'rocksdb' && { createIfMissing: config.get('persistence.rocksdb.create_if_missing') === true }),
     durability: config.text('persistence.mmap.sync_mode') as Durability,
   }
 }

@@ -147,7 +147,7 @@ export const shardName = 'shard-000'
 export type SegmentKind = 'log' | 'sorted'
 
 /** Log and sorted segments are numbered together, so that a number names one file. */
-export function segmentFileName(number: number, kind: SegmentKind = 'log'): string {
+export function segmentFileName(number: number, kind: SegmentKind | 'table' = 'log'): string {
   return `${String(number).padStart(10, '0')}.${kind}`
 }
 

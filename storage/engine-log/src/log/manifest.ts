@@ -16,7 +16,12 @@ export interface Manifest {
   readonly storeId: string
   readonly createdAt: number
   readonly shards: number
+  /** Absent for `mmap`. */
+  readonly backend?: string | undefined
 }
+
+/** The format of a manifest that names a backend: older versions must refuse such a store. */
+const backendFormatVersion = 2
 
 const fileName = 'orbit.json'
 const manifestBytesMax = 64 * 1024
@@ -25,6 +30,7 @@ interface OpenManifestOptions {
   readonly randomUint32: () => number
   /** Milliseconds since 1970. */
   readonly now: number
+  readonly backend?: string
 }
 
 /** Makes sure of the folder of a store before anything is written to it; makes it, where that is wanted. */
@@ -49,9 +55,15 @@ export function manifestPath(path: string): string {
 /** Reads the manifest, or writes that of a new store. Its caller holds the lock: of two openers one makes the store. */
 export async function openManifest(disk: Disk, path: string, options: OpenManifestOptions): Promise<Manifest> {
   const file = `${path}/${fileName}`
-  if (disk.exists(file)) return readManifest(disk, file)
+  if (disk.exists(file)) return readManifest(disk, file, options.backend)
   const storeId = newStoreId(options.randomUint32)
-  const manifest: Manifest = { format: formatVersion, storeId, createdAt: options.now, shards: 1 }
+  const manifest: Manifest = {
+    format: formatVersion,
+    storeId,
+    createdAt: options.now,
+    shards: 1,
+    backend: options.backend,
+  }
   await writeManifest(disk, path, manifest)
   return manifest
 }
@@ -61,7 +73,8 @@ export function newStoreId(randomUint32: () => number): string {
 }
 
 export async function writeManifest(disk: Disk, path: string, manifest: Manifest): Promise<void> {
-  const bytes = encodeText(`${JSON.stringify(manifest, undefined, 2)}\n`)
+  const format = manifest.backend === undefined ? manifest.format : backendFormatVersion
+  const bytes = encodeText(`${JSON.stringify({ ...manifest, format }, undefined, 2)}\n`)
   const staged = `${path}/${fileName}.new`
   if (disk.exists(staged)) disk.remove(staged)
   const file = disk.open(staged, 'create')
@@ -75,7 +88,19 @@ export async function writeManifest(disk: Disk, path: string, manifest: Manifest
   await disk.syncDirectory(path)
 }
 
-export function readManifest(disk: Disk, path: string): Manifest {
+/** The backend of the store in a directory; undefined if there is no store. */
+export function backendOf(disk: Disk, path: string): string | undefined {
+  return disk.exists(manifestPath(path)) ? (readAnyManifest(disk, manifestPath(path)).backend ?? 'mmap') : undefined
+}
+
+export function readManifest(disk: Disk, path: string, wanted = 'mmap'): Manifest {
+  const manifest = readAnyManifest(disk, path)
+  const { backend: found = 'mmap' } = manifest
+  if (found !== wanted) throw engineErrors.wrong_backend({ path: path.slice(0, -fileName.length - 1), found, wanted })
+  return manifest
+}
+
+function readAnyManifest(disk: Disk, path: string): Manifest {
   const bytes = new Uint8Array(manifestBytesMax)
   const file = disk.open(path, 'read')
   let length: number
@@ -88,9 +113,8 @@ export function readManifest(disk: Disk, path: string): Manifest {
   if (manifest === undefined) {
     throw engineErrors.corrupt({ file: path, offset: 0, problem: 'invalid store manifest' })
   }
-  if (manifest.format > formatVersion) {
-    throw engineErrors.newer_format({ path, found: manifest.format, known: formatVersion })
-  }
+  const known = manifest.backend === undefined ? formatVersion : backendFormatVersion
+  if (manifest.format > known) throw engineErrors.newer_format({ path, found: manifest.format, known })
   return manifest
 }
 
@@ -101,13 +125,20 @@ function parse(text: string): Manifest | undefined {
   } catch {
     return undefined
   }
-  const { format, storeId, createdAt, shards } = (value ?? {}) as Partial<Manifest>
+  const { format, storeId, createdAt, shards, backend } = (value ?? {}) as Partial<Manifest>
   const sound =
     Number.isInteger(format) &&
     typeof storeId === 'string' &&
     /^[0-9a-f]{32}$/.test(storeId) &&
-    Number.isInteger(shards)
+    Number.isInteger(shards) &&
+    (backend === undefined || typeof backend === 'string')
   return sound
-    ? { format: format as number, storeId, createdAt: Number(createdAt), shards: shards as number }
+    ? {
+        format: format as number,
+        storeId,
+        createdAt: Number(createdAt),
+        shards: shards as number,
+        ...(backend && { backend }),
+      }
     : undefined
 }

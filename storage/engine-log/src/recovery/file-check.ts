@@ -58,6 +58,8 @@ export class FileCheck {
 
   /** Takes the bytes that follow, a multiple of 8 of them; returns the first fault there was. */
   take(bytes: Uint8Array): FileFault | undefined {
+    // A table's own checksums are verified when it is read.
+    if (this.#file.kind === 'table') return undefined
     assert(bytes.length % 8 === 0, 'what a segment holds is a multiple of 8 bytes long')
     let taken = 0
     while (this.#rest !== undefined && this.#fault === undefined && taken < bytes.length) {
@@ -69,6 +71,7 @@ export class FileCheck {
 
   /** All of the file has been taken; returns the first fault there was. */
   end(): FileFault | undefined {
+    if (this.#file.kind === 'table') return undefined
     if (this.#fault === undefined && this.#at !== this.#file.bytes) this.#found('the file ends within it')
     return this.#fault
   }

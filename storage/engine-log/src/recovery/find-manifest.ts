@@ -4,14 +4,19 @@
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import type { Fault } from '@orbitkv/engine'
+import { engineErrors, type Fault } from '@orbitkv/engine'
 import type { Disk } from '@orbitkv/runtime'
 import { formatVersion, segmentHeaderBytes, segmentNumberOf } from '../log/format.ts'
 import { type Manifest, manifestPath, readManifest } from '../log/manifest.ts'
 import { decodeHeader } from '../log/segment.ts'
+import { tableDirectoryName } from '../log/table-files.ts'
 
 /** Throws what reading the manifest did where no segment of the log has a sound header either. */
 export function findManifest(disk: Disk, path: string): { manifest: Manifest; faults: Fault[] } {
+  // The log of a table backend does not hold all of its data.
+  if (disk.exists(`${path}/${tableDirectoryName}`)) {
+    throw engineErrors.not_supported({ engine: `of ${path}`, what: 'be repaired; restore a backup or export its keys' })
+  }
   const file = manifestPath(path)
   try {
     return { manifest: readManifest(disk, file), faults: [] }

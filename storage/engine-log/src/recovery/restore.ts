@@ -9,7 +9,7 @@
 
 import { assert } from '@orbitkv/base'
 import { crc32c, writeUint64 } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
+import { engineErrors, type HeldContents, type HeldFile } from '@orbitkv/engine'
 import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
 import {
   batchHeader,
@@ -24,7 +24,8 @@ import {
 import { newStoreId, writeManifest } from '../log/manifest.ts'
 import { newBatchHead, readBatchHead, skipZeros } from '../log/scan.ts'
 import { decodeHeader, encodeHeader, type SegmentHeader } from '../log/segment.ts'
-import { type Contents, commitContents, type LogBase, stageContents } from '../sorted/contents.ts'
+import { placeTableFiles } from '../log/table-files.ts'
+import { commitContents, type LogBase, stageContents } from '../sorted/contents.ts'
 import { readWhole } from './find-contents.ts'
 
 export interface RestoreStoreOptions {
@@ -34,7 +35,7 @@ export interface RestoreStoreOptions {
   /** The store that the files come from. */
   readonly storeId: string
   /** Those of the original, as `holdFiles` gave them. */
-  readonly contents: Contents
+  readonly contents: HeldContents
   /** The newest state that is wanted; absent: all. */
   readonly revisionMax?: number
   /** The newest time that is wanted, milliseconds since 1970; absent: all. */
@@ -53,7 +54,7 @@ export interface RestoredState {
 }
 
 /** Where a file of a store goes. */
-export function storeFilePath(folder: string, kind: 'log' | 'sorted', number: number): string {
+export function storeFilePath(folder: string, kind: HeldFile['kind'], number: number): string {
   return `${folder}/${kind === 'log' ? 'log-00' : shardName}/${segmentFileName(number, kind)}`
 }
 
@@ -85,7 +86,10 @@ export async function restoreStore(path: string, options: RestoreStoreOptions): 
     sorted: contents.sorted,
   })
   await commitContents(disk, shardDirectory)
-  await writeManifest(disk, path, { format: formatVersion, storeId, createdAt: clock.now(), shards: 1 })
+  const { table } = contents
+  if (table !== undefined) await placeTableFiles(disk, path, table)
+  const backend = table?.backend
+  await writeManifest(disk, path, { format: formatVersion, storeId, createdAt: clock.now(), shards: 1, backend })
   return { storeId, position: end.position, revision: end.revision, time: end.time }
 }
 

@@ -12,6 +12,7 @@ import { type Disk, makeDurableDirectory, type RandomUint32, realRandomUint32 } 
 import { formatVersion, shardName } from '../log/format.ts'
 import { newStoreId, writeManifest } from '../log/manifest.ts'
 import { decodeHeader, encodeHeader } from '../log/segment.ts'
+import { placeTableFiles } from '../log/table-files.ts'
 import { FileCheck } from '../recovery/file-check.ts'
 import { storeFilePath } from '../recovery/restore.ts'
 import { commitContents, stageContents } from '../sorted/contents.ts'
@@ -43,13 +44,17 @@ export function exportSnapshot(disk: Disk, hold: FilesHold, damaged: (fault: Fau
     await stream.return(undefined)
     await hold.release()
   }
-  const bytes = files.reduce((sum, file) => sum + file.bytes, prefixBytes + text.length)
+  const bytes = files.reduce(
+    (sum, file) => sum + file.bytes + (file.kind === 'table' ? 4 : 0),
+    prefixBytes + text.length,
+  )
   return { position, revision, bytes, chunks: stream, release }
 }
 
 async function* readFile(disk: Disk, held: HeldFile, damaged: (fault: Fault) => Error): AsyncGenerator<Uint8Array> {
   const check = new FileCheck(held, 0)
   const file = disk.open(held.path, 'read')
+  let checksum = 0
   try {
     for (let offset = 0; offset < held.bytes; offset += chunkBytes) {
       const chunk = new Uint8Array(Math.min(chunkBytes, held.bytes - offset))
@@ -58,8 +63,10 @@ async function* readFile(disk: Disk, held: HeldFile, damaged: (fault: Fault) => 
         throw damaged({ file: held.path, offset: offset + read, problem: 'the file is truncated' })
       const fault = check.take(chunk) ?? (offset + read === held.bytes ? check.end() : undefined)
       if (fault !== undefined) throw damaged({ file: held.path, ...fault })
+      if (held.kind === 'table') checksum = crc32c(checksum, chunk, 0, chunk.length)
       yield chunk
     }
+    if (held.kind === 'table') yield new Uint8Array(Uint32Array.of(checksum).buffer)
   } finally {
     file.close()
   }
@@ -81,7 +88,8 @@ export async function installSnapshot(
   for (const directory of [path, shardDirectory, logDirectory]) await makeDurableDirectory(disk, directory)
   const stream = new ChunkReader(chunks)
   try {
-    const { position, time, contents, files } = await readHeader(stream)
+    const { position, time, contents: held, files } = await readHeader(stream)
+    const { table, ...contents } = held
     // From here on its files differ from the sender's, and backups tell files apart by store id.
     const storeId = newStoreId(randomUint32)
     for (const file of files) {
@@ -92,8 +100,15 @@ export async function installSnapshot(
       await stageContents(disk, shardDirectory, storeId, contents)
       await commitContents(disk, shardDirectory)
     }
+    if (table !== undefined) await placeTableFiles(disk, path, table)
     await createCommitMark(disk, logDirectory, position)
-    await writeManifest(disk, path, { format: formatVersion, storeId, createdAt: time, shards: 1 })
+    await writeManifest(disk, path, {
+      format: formatVersion,
+      storeId,
+      createdAt: time,
+      shards: 1,
+      backend: table?.backend,
+    })
   } finally {
     await stream.close()
   }
@@ -107,7 +122,8 @@ async function readHeader(stream: ChunkReader): Promise<Header> {
   const header = JSON.parse(decodeText(text)) as Header
   for (const { kind, number, bytes } of header.files) {
     // Kind and number become a path.
-    const isValid = (kind === 'log' || kind === 'sorted') && Number.isSafeInteger(number) && bytes % 8 === 0
+    const isSegment = (kind === 'log' || kind === 'sorted') && bytes % 8 === 0
+    const isValid = (isSegment || kind === 'table') && Number.isSafeInteger(number)
     if (!isValid) throw badSnapshot('invalid file list')
   }
   return header
@@ -116,17 +132,22 @@ async function readHeader(stream: ChunkReader): Promise<Header> {
 async function writeFile(disk: Disk, held: HeldFile, stream: ChunkReader, storeId: string): Promise<void> {
   const check = new FileCheck(held, 0)
   const file = disk.open(held.path, 'create')
+  let checksum = 0
   try {
     for (let offset = 0; offset < held.bytes; offset += chunkBytes) {
       const chunk = await stream.read(Math.min(chunkBytes, held.bytes - offset))
       const fault = check.take(chunk) ?? (offset + chunk.length === held.bytes ? check.end() : undefined)
       if (fault !== undefined) throw badSnapshot(`segment ${held.number} is damaged at byte ${fault.offset}`)
-      if (offset === 0) {
+      if (held.kind === 'table') checksum = crc32c(checksum, chunk, 0, chunk.length)
+      else if (offset === 0) {
         const header = decodeHeader(held.path, chunk, chunk.length)
         if ('problem' in header) throw badSnapshot(header.problem)
         encodeHeader(chunk, { ...header, storeId })
       }
       file.write(chunk, 0, chunk.length, offset)
+    }
+    if (held.kind === 'table' && new Uint32Array((await stream.read(4)).buffer)[0] !== checksum) {
+      throw badSnapshot(`table file ${held.number} is damaged`)
     }
     await file.sync()
   } finally {
