@@ -1,0 +1,82 @@
+/** The section `[persistence.lsm_tree]`, and the engine settings that it stands for. */
+
+import { choice, count, flag, MiB, type Setting, second, text } from '@orbitkv/base'
+import { type LsmConfig, lsmConfig } from '@orbitkv/engine-lsm/config'
+import { type ConfigKey, configKey } from './key.ts'
+
+const section = 'persistence.lsm_tree'
+const { settings } = lsmConfig
+const ratioFields: Readonly<Record<string, string>> = { Leveled: 'size_ratio', Universal: 'ratio_threshold' }
+
+export const lsmKeys: readonly ConfigKey[] = Object.entries<Setting<unknown>>({
+  type: choice({ default: 'lsm_tree', choices: ['lsm_tree'], why: 'names the engine that the section is for' }),
+  data_dir: text({ default: './data', why: 'the data directory' }),
+  memtable_size_mb: count({
+    default: 256,
+    min: 1,
+    max: 65_536,
+    why: 'size of each of the two memtables; values above 1024 act as 1024',
+  }),
+  block_cache_size: settings.lsmCacheBytes,
+  tuning: settings.lsmTuning,
+  max_levels: settings.lsmLevelsMax,
+  level_size_multiplier: count({
+    default: 10,
+    min: 2,
+    max: 100,
+    why: 'size of a level relative to the one above, unless compaction_strategy has a size_ratio',
+  }),
+  compaction_strategy: compactionStrategy(),
+  bloom_filter_enabled: settings.lsmBloomFilter,
+  compression: compression(),
+  enable_snapshots: flag({ default: true, why: 'saves the memtable periodically, which shortens recovery' }),
+  snapshot_interval_secs: count({ default: 300, min: 1, max: 86_400, why: 'time between snapshots' }),
+}).map(([name, setting]) => configKey(`${section}.${name}`, setting))
+
+export function lsmSettings(valueOf: (path: string) => unknown): LsmConfig {
+  const value = (name: string): unknown => valueOf(`${section}.${name}`)
+  const [strategy = 'auto', , ratio] = String(value('compaction_strategy')).split(/,? /)
+  const percent = (standard: unknown): number => Math.round(100 * Number(ratio ?? standard))
+  return lsmConfig.parse({
+    lsmMemtableBytes: Math.min(Number(value('memtable_size_mb')) * MiB, Number(settings.lsmMemtableBytes.max)),
+    lsmCacheBytes: value('block_cache_size'),
+    lsmTuning: value('tuning'),
+    lsmCompaction: strategy.toLowerCase(),
+    lsmLevelsMax: value('max_levels'),
+    lsmLevelPercent: percent(value('level_size_multiplier')),
+    lsmUniversalPercent: percent(4),
+    lsmBloomFilter: value('bloom_filter_enabled'),
+    lsmCompression: String(value('compression')).toLowerCase(),
+    lsmSnapshotIntervalMs: value('enable_snapshots') ? Number(value('snapshot_interval_secs')) * second : 0,
+  })
+}
+
+function compression(): Setting<string> {
+  const { why } = settings.lsmCompression
+  const known = choice({ default: 'Lz4', choices: ['Lz4', 'None'], why })
+  const capitalized = (name: string): string => name.charAt(0).toUpperCase() + name.slice(1).toLowerCase()
+  return { ...known, parse: (raw) => known.parse(typeof raw === 'string' ? capitalized(raw) : raw) }
+}
+
+/** A TOML table, or the strategy's name alone. The value is text such as `Leveled, size_ratio 10`. */
+function compactionStrategy(): Setting<string> {
+  const expected = {
+    fault: 'must be { type = "Leveled", size_ratio = 10.0 } or { type = "Universal", ratio_threshold = 4.0 }',
+  }
+  return {
+    kind: 'text',
+    default: 'auto',
+    why: 'Leveled or Universal; auto follows the tuning',
+    parse(raw) {
+      if (raw === 'auto') return { value: raw }
+      const { type, ...rest } = (typeof raw === 'object' ? { ...raw } : { type: raw }) as Record<string, unknown>
+      if (typeof type !== 'string' || !Object.hasOwn(ratioFields, type)) return expected
+      const field = ratioFields[type] as string
+      if (Object.keys(rest).some((name) => name !== field)) return expected
+      const ratio = rest[field]
+      if (ratio === undefined) return { value: type }
+      if (typeof ratio === 'number' && ratio >= 1.01 && ratio <= 100) return { value: `${type}, ${field} ${ratio}` }
+      return { fault: `${field} must be a number from 1.01 to 100` }
+    },
+  }
+}

@@ -1,0 +1,79 @@
+/** Starts a compactor and connects a tree to it: in a worker thread for a real disk, on this thread for any other. */
+
+import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'node:worker_threads'
+import type { TableContext } from '@orbitkv/engine'
+import { lsmErrors } from '../errors.ts'
+import { Compactor } from './compactor.ts'
+import type { CompactorSetup, Report, Request } from './protocol.ts'
+
+export interface Channel {
+  send(request: Request): void
+  /** Delivers waiting reports without a turn of the event loop. */
+  poll(): void
+  /** Blocks until there is a report, or for so long. Absent if the compactor needs this thread. */
+  block?(timeoutMs: number): void
+  /** Whether the process stays alive for reports. */
+  keepAlive(isAwaited: boolean): void
+  close(): Promise<void>
+}
+
+export interface Listener {
+  report(report: Report): void
+  died(error: Error): void
+}
+
+export interface WorkerSetup extends CompactorSetup {
+  readonly isNative: boolean
+  readonly port: MessagePort
+  /** Counts the reports sent. */
+  readonly signal: Int32Array
+}
+
+export function openChannel({ disk, clock }: TableContext, setup: CompactorSetup, listener: Listener): Channel {
+  if (disk.kind === 'native' || disk.kind === 'javascript')
+    return workerChannel(setup, disk.kind === 'native', listener)
+  const compactor = new Compactor(disk, clock, setup, listener.report)
+  return { send: (request) => compactor.handle(request), poll() {}, keepAlive() {}, async close() {} }
+}
+
+function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Listener): Channel {
+  const { port1: port, port2 } = new MessageChannel()
+  const signal = new Int32Array(new SharedArrayBuffer(4))
+  const worker = new Worker(new URL(import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js', import.meta.url), {
+    workerData: { ...setup, isNative, port: port2, signal } satisfies WorkerSetup,
+    transferList: [port2],
+    // The program's own options, such as --input-type or --import, do not suit this thread.
+    execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
+    // The addon opens and closes descriptors that Node does not know of.
+    trackUnmanagedFds: false,
+    resourceLimits: { maxYoungGenerationSizeMb: 8 },
+  })
+  let received = 0
+  const deliver = (report: Report): void => {
+    received++
+    listener.report(report)
+  }
+  const poll = (): void => {
+    while (Atomics.load(signal, 0) > received) deliver(receiveMessageOnPort(port)?.message)
+  }
+  port.on('message', deliver).unref()
+  worker.on('error', (error) => {
+    listener.died(lsmErrors.worker_failed({ path: setup.directory, reason: error.message }, error))
+  })
+  worker.unref()
+  return {
+    send: (request) => port.postMessage(request),
+    poll,
+    block(timeoutMs) {
+      // A report can arrive before it is counted.
+      const sent = Atomics.load(signal, 0)
+      if (sent <= received) Atomics.wait(signal, 0, sent, timeoutMs)
+      poll()
+    },
+    keepAlive: (isAwaited) => (isAwaited ? worker.ref() : worker.unref()),
+    async close() {
+      port.close()
+      await worker.terminate()
+    },
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Chooses the next compaction, and applies its result to the list of runs. Pure. Design: docs/decisions/lsm-tree.md
+ *
+ * What must hold: of two entries with the same key, the newer one is in an earlier run.
+ */
+
+import { compareKeys } from '@orbitkv/bytes'
+import type { FileMeta, Run } from '../manifest.ts'
+import type { Tuning } from '../tuning.ts'
+
+export interface Job {
+  /** Runs or parts of runs, newest first. */
+  readonly inputs: readonly Run[]
+  readonly level: number
+}
+
+type Weigh = (files: readonly FileMeta[]) => number
+
+export function pickJob(runs: readonly Run[], tuning: Tuning): Job | undefined {
+  if (runs.length < 2) return undefined
+  const all = filesOf(runs)
+  const putBytes = bytesOf(all) / Math.max(1, sum(all.map(({ entries, tombstones }) => entries - tombstones)))
+  // A tombstone is small, but compacting it frees the entry that it hides.
+  const weigh: Weigh = (files) => bytesOf(files) + 2 * putBytes * sum(files.map(({ tombstones }) => tombstones))
+  return tuning.strategy === 'leveled' ? pickLeveled(runs, tuning, weigh) : pickUniversal(runs, tuning, weigh)
+}
+
+/** Merges everything into one run without tombstones. */
+export function fullJob(runs: readonly Run[], tuning: Tuning): Job | undefined {
+  if (runs.length < 2 && filesOf(runs).every(({ tombstones }) => tombstones === 0)) return undefined
+  return { inputs: runs, level: tuning.strategy === 'leveled' ? lastLevelOf(runs, tuning) : 0 }
+}
+
+function pickLeveled(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job | undefined {
+  const young = runs.filter(({ level }) => level === 0)
+  const levels = runs.slice(young.length)
+  const lastLevel = lastLevelOf(runs, tuning)
+  // Targets derive from the size of the last level, so that it holds most of the data at any size.
+  const lastBytes = bytesOf(levels.find(({ level }) => level === lastLevel)?.files ?? [])
+  const targetBytes = (level: number): number => lastBytes / tuning.ratio ** (lastLevel - level)
+  let baseLevel = lastLevel
+  while (baseLevel > 1 && targetBytes(baseLevel) > tuning.baseLevelBytes) baseLevel--
+
+  const youngShare = weigh(filesOf(young)) / Math.max(1, bytesOf(filesOf(levels)))
+  let bestScore = Math.max(young.length / tuning.runsPerMerge, Math.min(1, 2 * youngShare))
+  let best: Run | undefined
+  for (const run of levels) {
+    const score = run.level === lastLevel ? 0 : weigh(run.files) / Math.max(1, targetBytes(run.level))
+    if (score > bestScore) [best, bestScore] = [run, score]
+  }
+  if (bestScore < 1) return undefined
+  if (best === undefined) return mergeInto(runs, young, Math.min(baseLevel, levels[0]?.level ?? baseLevel))
+  const below = runs.find(({ level }) => level === best.level + 1)?.files ?? []
+  const costs = best.files.map((file) => bytesOf(overlapping(below, [file])) / weigh([file]))
+  const cheapest = costs.reduce((found, cost, index) => (cost < costs[found]! ? index : found), 0)
+  return mergeInto(runs, [{ level: best.level, files: [best.files[cheapest]!] }], best.level + 1)
+}
+
+function mergeInto(runs: readonly Run[], inputs: readonly Run[], level: number): Job {
+  const files = overlapping(runs.find((run) => run.level === level)?.files ?? [], filesOf(inputs))
+  return { inputs: files.length === 0 ? inputs : [...inputs, { level, files }], level }
+}
+
+function pickUniversal(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job | undefined {
+  // Levels are left from the other strategy. They are merged once.
+  const oldest = runs.at(-1)!
+  if (oldest.level > 0 || weigh(filesOf(runs.slice(0, -1))) >= bytesOf(oldest.files)) return { inputs: runs, level: 0 }
+  const sizes = runs.map(({ files }) => bytesOf(files))
+  for (let first = 0; first < runs.length; first++) {
+    let end = first + 1
+    while (end < runs.length && sizes[end]! < tuning.ratio * sizes[first]!) end++
+    if (end - first >= tuning.runsPerMerge) return { inputs: runs.slice(first, end), level: 0 }
+  }
+  const isCrowded = runs.length >= tuning.runsMax - tuning.runsPerMerge
+  return isCrowded ? { inputs: runs.slice(0, tuning.runsPerMerge), level: 0 } : undefined
+}
+
+/** Whether no older file can hold a key of the job, so that its tombstones hide nothing. */
+export function isBottommost(runs: readonly Run[], { inputs }: Job): boolean {
+  const files = filesOf(inputs)
+  return runs.slice(indexOfRun(runs, inputs.at(-1)!) + 1).every((run) => overlapping(run.files, files).length === 0)
+}
+
+/** Replaces a job's inputs by its outputs. `runs` may have gained flushed runs since the job was picked. */
+export function applyJob(runs: readonly Run[], { inputs, level }: Job, outputs: readonly FileMeta[]): Run[] {
+  const removed = new Set(filesOf(inputs))
+  const next = runs.map((run) => ({ level: run.level, files: run.files.filter((file) => !removed.has(file)) }))
+  let target = level === 0 ? next[indexOfRun(runs, inputs[0]!)] : next.find((run) => run.level === level)
+  if (target === undefined) {
+    target = { level, files: [] }
+    next.push(target)
+  }
+  target.level = level
+  target.files = [...target.files, ...outputs].sort((a, b) => compareKeys(a.smallest, b.smallest))
+  return next.filter(({ files }) => files.length > 0).sort((a, b) => a.level - b.level)
+}
+
+export function filesOf(runs: readonly Run[]): FileMeta[] {
+  return runs.flatMap(({ files }) => files)
+}
+
+export function bytesOf(files: readonly FileMeta[]): number {
+  return sum(files.map(({ bytes }) => bytes))
+}
+
+/** The files of a run that meet the key range spanned by others. */
+function overlapping(run: readonly FileMeta[], others: readonly FileMeta[]): readonly FileMeta[] {
+  const smallest = others.map((file) => file.smallest).reduce((a, b) => (compareKeys(a, b) <= 0 ? a : b))
+  const largest = others.map((file) => file.largest).reduce((a, b) => (compareKeys(a, b) >= 0 ? a : b))
+  const start = countWhile(run, (file) => compareKeys(file.largest, smallest) < 0)
+  const end = countWhile(run, (file) => compareKeys(file.smallest, largest) <= 0)
+  return run.slice(start, end)
+}
+
+/** A binary search: `holds` is true for a prefix of the files. */
+function countWhile(files: readonly FileMeta[], holds: (file: FileMeta) => boolean): number {
+  let low = 0
+  for (let high = files.length; low < high; ) {
+    const middle = (low + high) >>> 1
+    if (holds(files[middle]!)) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+function indexOfRun(runs: readonly Run[], part: Run): number {
+  return runs.findIndex(({ files }) => files.includes(part.files[0]!))
+}
+
+/** The setting may have been lowered since the files were written. */
+function lastLevelOf(runs: readonly Run[], tuning: Tuning): number {
+  return Math.max(tuning.lastLevel, runs.at(-1)?.level ?? 0)
+}
+
+function sum(numbers: readonly number[]): number {
+  return numbers.reduce((total, number) => total + number, 0)
+}

@@ -1,0 +1,68 @@
+/**
+ * Key ranges that scans found to hold only tombstones.
+ *
+ * A queue deletes at its head and then scans from there. Without this cache, each scan would step over every earlier
+ * delete until compaction removed them. What must hold: no live key lies in a range, so every put is reported here.
+ */
+
+import { compareBytes, compareKeys, keyAfter } from '@orbitkv/bytes'
+
+const rangesMax = 1024
+
+/** From `start` up to but excluding `end`. */
+export interface KeyRange {
+  readonly start: Uint8Array
+  readonly end: Uint8Array
+}
+
+export class EmptyRanges {
+  /** Disjoint and in key order. */
+  readonly #ranges: KeyRange[] = []
+  #evictions = 0
+
+  get isEmpty(): boolean {
+    return this.#ranges.length === 0
+  }
+
+  containing(key: Uint8Array, start: number, end: number): KeyRange | undefined {
+    const range = this.#ranges[this.#firstEndingAfter(key, start, end)]
+    if (range === undefined || compareBytes(range.start, 0, range.start.length, key, start, end) > 0) return undefined
+    return range
+  }
+
+  add({ start, end }: KeyRange): void {
+    const ranges = this.#ranges
+    const first = this.#firstEndingAfter(start, 0, start.length)
+    let after = first
+    for (; after < ranges.length && compareKeys(ranges[after]!.start, end) <= 0; after++) {
+      const other = ranges[after]!
+      if (compareKeys(other.start, start) < 0) start = other.start
+      if (compareKeys(other.end, end) > 0) end = other.end
+    }
+    ranges.splice(first, after - first, { start, end })
+    // A stride that is coprime to the limit spreads evictions over all keys.
+    if (ranges.length > rangesMax) ranges.splice((389 * this.#evictions++) % rangesMax, 1)
+  }
+
+  /** Splits the range around a key that is now live. */
+  notePut(bytes: Uint8Array, start: number, end: number): void {
+    const range = this.containing(bytes, start, end)
+    if (range === undefined) return
+    this.#ranges.splice(this.#firstEndingAfter(bytes, start, end), 1)
+    const key = new Uint8Array(bytes.subarray(start, end))
+    const next = keyAfter(key)
+    if (compareKeys(range.start, key) < 0) this.add({ start: range.start, end: key })
+    if (compareKeys(next, range.end) < 0) this.add({ start: next, end: range.end })
+  }
+
+  #firstEndingAfter(key: Uint8Array, start: number, end: number): number {
+    let low = 0
+    for (let high = this.#ranges.length; low < high; ) {
+      const middle = (low + high) >>> 1
+      const bound = this.#ranges[middle]!.end
+      if (compareBytes(bound, 0, bound.length, key, start, end) <= 0) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+}

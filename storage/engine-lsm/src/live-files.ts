@@ -1,0 +1,145 @@
+/** The sorted files that reads use. A file that has left the manifest is removed once nothing holds it. */
+
+import { OrbitError } from '@orbitkv/base'
+import type { Fault, TableCheckpoint, TableContext, VerifyReport } from '@orbitkv/engine'
+import { filesOf } from './compaction/policy.ts'
+import { Block } from './files/block.ts'
+import { BlockCache } from './files/block-cache.ts'
+import { endsBefore, findFile } from './files/run-source.ts'
+import { OpenFiles, SortedFile } from './files/sorted-file.ts'
+import { type Manifest, manifestName, writeManifest } from './manifest.ts'
+import type { Entry } from './merge.ts'
+
+/** Verification yields to the event loop after this many blocks. */
+const blocksPerTurn = 128
+
+export class LiveFiles {
+  readonly cache: BlockCache
+  manifest: Manifest
+  /** As in the manifest. */
+  runs: readonly (readonly SortedFile[])[] = []
+  readonly #context: TableContext
+  readonly #openFiles: OpenFiles
+  #byName = new Map<string, SortedFile>()
+  /** How many checkpoints and verifications need each file. */
+  readonly #holds = new Map<string, number>()
+  readonly #removals = new Set<Promise<void>>()
+  #checkpoints = 0
+  #isClosed = false
+
+  constructor(context: TableContext, manifest: Manifest, cacheBytes: number) {
+    this.#context = context
+    this.#openFiles = new OpenFiles(context.disk, context.directory)
+    this.cache = new BlockCache(cacheBytes)
+    this.manifest = manifest
+    this.install(manifest)
+  }
+
+  get all(): SortedFile[] {
+    return [...this.#byName.values()]
+  }
+
+  find(hash: number, key: Uint8Array, start: number, end: number, into: Entry): boolean {
+    for (const run of this.runs) {
+      const index = findFile(run, key, start, end)
+      if (index < 0 || endsBefore(run[index]!, key, start, end)) continue
+      if (run[index]!.find(hash, key, start, end, into)) return true
+    }
+    return false
+  }
+
+  install(manifest: Manifest): void {
+    const before = this.#byName
+    this.manifest = manifest
+    this.runs = manifest.runs.map(({ files }) =>
+      files.map((meta) => before.get(meta.name) ?? new SortedFile(meta, this.#openFiles, this.cache)),
+    )
+    this.#byName = new Map(this.runs.flat().map((file) => [file.meta.name, file]))
+    for (const [name, file] of before) {
+      if (this.#byName.has(name)) continue
+      file.close()
+      this.#removeIfUnused(name)
+    }
+  }
+
+  async checkpoint(): Promise<TableCheckpoint> {
+    const { disk, directory } = this.#context
+    const { manifest } = this
+    const files = filesOf(manifest.runs)
+    const copyName = `${manifestName}.${++this.#checkpoints}`
+    const release = this.#hold([copyName, ...files.map(({ name }) => name)])
+    try {
+      const path = `${directory}/${copyName}`
+      const copy = { name: manifestName, path, bytes: await writeManifest(disk, path, manifest), immutable: false }
+      const sorted = files.map(({ name, bytes }) => ({ name, path: `${directory}/${name}`, bytes, immutable: true }))
+      return { files: [...sorted, copy], release }
+    } catch (error) {
+      await release()
+      throw error
+    }
+  }
+
+  /** Reads every block past the cache. Reports the first damage of each file. */
+  async verify(): Promise<VerifyReport> {
+    const files = filesOf(this.manifest.runs)
+    const release = this.#hold(files.map(({ name }) => name))
+    const faults: Fault[] = []
+    const block = new Block()
+    let recordsChecked = 0
+    let bytesChecked = 0
+    try {
+      for (const meta of files) {
+        const file = new SortedFile(meta, this.#openFiles)
+        try {
+          for (let index = 0; index < file.blockCount && !this.#isClosed; index++) {
+            file.loadBlock(index, block, false)
+            recordsChecked += block.count
+            if (index % blocksPerTurn === 0) await this.#context.clock.turn()
+          }
+          bytesChecked += meta.bytes
+        } catch (error) {
+          if (!(error instanceof OrbitError) || error.code !== 'engine.corrupt') throw error
+          faults.push({ file: file.path, offset: Number(error.details.offset), problem: String(error.details.problem) })
+        } finally {
+          file.close()
+        }
+      }
+    } finally {
+      await release()
+    }
+    return { faults, batchesChecked: 0, recordsChecked, bytesChecked }
+  }
+
+  /** Resolves once the space of removed files is free. */
+  async settle(): Promise<void> {
+    await Promise.all(this.#removals)
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true
+    for (const file of this.#byName.values()) file.close()
+    this.cache.close()
+    await this.settle()
+  }
+
+  #hold(names: string[]): () => Promise<void> {
+    for (const name of names) this.#holds.set(name, (this.#holds.get(name) ?? 0) + 1)
+    return () => {
+      for (const name of names.splice(0)) {
+        const holds = this.#holds.get(name)! - 1
+        if (holds > 0) this.#holds.set(name, holds)
+        else this.#holds.delete(name)
+        this.#removeIfUnused(name)
+      }
+      return this.settle()
+    }
+  }
+
+  #removeIfUnused(name: string): void {
+    if (this.#isClosed || this.#holds.has(name) || this.#byName.has(name)) return
+    // A file that cannot be removed now is removed at the next opening.
+    const forget = (): void => void this.#removals.delete(removal)
+    const removal = this.#context.disk.discard(`${this.#context.directory}/${name}`).then(forget, forget)
+    this.#removals.add(removal)
+  }
+}

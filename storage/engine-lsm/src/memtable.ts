@@ -1,0 +1,226 @@
+/**
+ * The memtable: recent writes in one shared buffer, which the worker flushes without a copy.
+ *
+ *   buffer  hash buckets, then entries, values and leaves in the order of their allocation
+ *   entry   u32 next in bucket | u32 value start | i32 value bytes (-1: tombstone) | u16 key bytes, u16 hash bits | key
+ *   leaf    u32 count | entries in key order
+ *
+ * Lookups and overwrites use the hash chains. Only a new key is inserted into the leaves. Nothing is ever rehashed or
+ * moved, so no write pauses. Entries and leaves are named by their word index.
+ */
+
+import { compareBytes, copyPiece } from '@orbitkv/bytes'
+import type { TableBatch } from '@orbitkv/engine'
+import { hashKey } from './bloom.ts'
+import { Entry, type Source } from './merge.ts'
+
+const entryHeaderBytes = 16
+const leafEntriesMax = 127
+const leafBytes = 4 * (leafEntriesMax + 1)
+const bytesPerBucket = 128
+/** An entry's header, its padding, and its share of a half-empty leaf. */
+const overheadBytesMax = entryHeaderBytes + 3 + 9
+
+/** What the worker needs to read a memtable that no longer changes. */
+export interface MemtableImage {
+  readonly buffer: SharedArrayBuffer
+  readonly leaves: number[]
+}
+
+export class SortedEntries implements MemtableImage {
+  readonly buffer: SharedArrayBuffer
+  readonly bytes: Uint8Array
+  readonly words: Int32Array
+  /** In key order. None is empty. */
+  readonly leaves: number[]
+
+  constructor({ buffer, leaves }: MemtableImage) {
+    this.buffer = buffer
+    this.bytes = new Uint8Array(buffer)
+    this.words = new Int32Array(buffer)
+    this.leaves = leaves
+  }
+
+  /** The index of the last leaf that starts before a key; 0 if none does. */
+  findLeaf(key: Uint8Array, start: number, end: number): number {
+    let low = 0
+    for (let high = this.leaves.length - 1; low < high; ) {
+      const middle = (low + high + 1) >>> 1
+      if (this.compare(this.words[this.leaves[middle]! + 1]!, key, start, end) < 0) low = middle
+      else high = middle - 1
+    }
+    return low
+  }
+
+  /** How many entries of a leaf come before a key. */
+  findSlot(leaf: number, key: Uint8Array, start: number, end: number): number {
+    let low = 0
+    for (let high = this.words[leaf]!; low < high; ) {
+      const middle = (low + high) >>> 1
+      if (this.compare(this.words[leaf + 1 + middle]!, key, start, end) < 0) low = middle + 1
+      else high = middle
+    }
+    return low
+  }
+
+  compare(word: number, key: Uint8Array, start: number, end: number): number {
+    const keyStart = 4 * word + entryHeaderBytes
+    return compareBytes(this.bytes, keyStart, keyStart + (this.words[word + 3]! & 0xffff), key, start, end)
+  }
+
+  load(word: number, into: Entry): void {
+    const valueBytes = this.words[word + 2]!
+    into.bytes = this.bytes
+    into.keyStart = 4 * word + entryHeaderBytes
+    into.keyEnd = into.keyStart + (this.words[word + 3]! & 0xffff)
+    into.valueStart = this.words[word + 1]!
+    into.valueEnd = valueBytes < 0 ? -1 : into.valueStart + valueBytes
+  }
+}
+
+export class Memtable extends SortedEntries {
+  usedBytes: number
+  readonly #bucketCount: number
+  readonly #view: DataView
+
+  constructor(capacityBytes: number) {
+    super({ buffer: new SharedArrayBuffer(4 * Math.ceil(capacityBytes / 4)), leaves: [] })
+    this.#view = new DataView(this.buffer)
+    this.#bucketCount = 2 ** Math.floor(Math.log2(capacityBytes / bytesPerBucket))
+    this.usedBytes = 4 * this.#bucketCount
+  }
+
+  /** The capacity of a memtable that takes this batch when it is empty. */
+  static capacityFor(batch: TableBatch): number {
+    return Math.ceil(1.1 * (batch.usedBytes + batch.count * overheadBytesMax + 2 * leafBytes))
+  }
+
+  get isEmpty(): boolean {
+    return this.leaves.length === 0
+  }
+
+  hasRoom({ usedBytes, count }: TableBatch): boolean {
+    // Each operation may split a leaf that was full before the batch.
+    const splitBytes = (1 + Math.min(count, this.leaves.length)) * leafBytes
+    return this.usedBytes + usedBytes + count * overheadBytesMax + splitBytes <= this.bytes.length
+  }
+
+  clear(): void {
+    this.words.fill(0, 0, this.#bucketCount)
+    this.usedBytes = 4 * this.#bucketCount
+    this.leaves.length = 0
+  }
+
+  find(hash: number, key: Uint8Array, start: number, end: number, into: Entry): boolean {
+    const word = this.#lookUp(hash, key, start, end)
+    if (word !== 0) this.load(word, into)
+    return word !== 0
+  }
+
+  /** The caller has checked `hasRoom`. */
+  apply({ bytes: source, spans, count }: TableBatch): void {
+    const { words } = this
+    for (let span = 0; span < 3 * count; span += 3) {
+      const keyStart = spans[span]!
+      const keyEnd = spans[span + 1]!
+      const valueEnd = spans[span + 2]!
+      const hash = hashKey(source, keyStart, keyEnd)
+      const word = this.#lookUp(hash, source, keyStart, keyEnd) || this.#insert(hash, source, keyStart, keyEnd)
+      const valueBytes = valueEnd < 0 ? -1 : valueEnd - keyEnd
+      if (valueBytes > words[word + 2]!) {
+        words[word + 1] = this.usedBytes
+        this.usedBytes += valueBytes
+      }
+      words[word + 2] = valueBytes
+      if (valueBytes > 0) copyPiece(this.bytes, this.#view, words[word + 1]!, source, keyEnd, valueEnd)
+    }
+  }
+
+  #lookUp(hash: number, key: Uint8Array, start: number, end: number): number {
+    const { words } = this
+    const tag = (hash & 0xffff0000) | (end - start)
+    let word = words[hash & (this.#bucketCount - 1)]!
+    while (word !== 0 && (words[word + 3] !== tag || this.compare(word, key, start, end) !== 0)) word = words[word]!
+    return word
+  }
+
+  /** Adds a key as a tombstone. */
+  #insert(hash: number, key: Uint8Array, start: number, end: number): number {
+    const { words, leaves } = this
+    if (leaves.length === 0) leaves.push(this.#newLeaf())
+    const index = this.findLeaf(key, start, end)
+    const leaf = leaves[index]!
+    const slot = this.findSlot(leaf, key, start, end)
+    const word = this.#allocate(entryHeaderBytes + end - start)
+    const bucket = hash & (this.#bucketCount - 1)
+    words[word] = words[bucket]!
+    words[word + 2] = -1
+    words[word + 3] = (hash & 0xffff0000) | (end - start)
+    words[bucket] = word
+    copyPiece(this.bytes, this.#view, 4 * word + entryHeaderBytes, key, start, end)
+    // A loop: `copyWithin` is slow on shared memory.
+    for (let at = leaf + words[leaf]!; at > leaf + slot; at--) words[at + 1] = words[at]!
+    words[leaf + 1 + slot] = word
+    if (++words[leaf]! === leafEntriesMax) this.#split(index)
+    return word
+  }
+
+  #split(index: number): void {
+    const { words, leaves } = this
+    const leaf = leaves[index]!
+    const kept = leafEntriesMax >>> 1
+    const right = this.#newLeaf()
+    words.copyWithin(right + 1, leaf + 1 + kept, leaf + 1 + leafEntriesMax)
+    words[leaf] = kept
+    words[right] = leafEntriesMax - kept
+    leaves.splice(index + 1, 0, right)
+  }
+
+  #newLeaf(): number {
+    const leaf = this.#allocate(leafBytes)
+    this.words[leaf] = 0
+    return leaf
+  }
+
+  #allocate(bytes: number): number {
+    const word = (this.usedBytes + 3) >>> 2
+    this.usedBytes = 4 * word + bytes
+    return word
+  }
+}
+
+export class MemtableSource implements Source {
+  readonly entry = new Entry()
+  readonly #entries: SortedEntries
+  readonly #step: number
+  #index = 0
+  #slot = 0
+
+  constructor(entries: SortedEntries, reverse: boolean) {
+    this.#entries = entries
+    this.#step = reverse ? -1 : 1
+  }
+
+  seek(key: Uint8Array): boolean {
+    const entries = this.#entries
+    if (entries.leaves.length === 0) return false
+    this.#index = entries.findLeaf(key, 0, key.length)
+    const before = entries.findSlot(entries.leaves[this.#index]!, key, 0, key.length)
+    this.#slot = this.#step > 0 ? before - 1 : before
+    return this.next()
+  }
+
+  next(): boolean {
+    const { leaves, words } = this.#entries
+    this.#slot += this.#step
+    if (this.#slot < 0 || this.#slot >= words[leaves[this.#index]!]!) {
+      this.#index += this.#step
+      if (this.#index < 0 || this.#index >= leaves.length) return false
+      this.#slot = this.#step > 0 ? 0 : words[leaves[this.#index]!]! - 1
+    }
+    this.#entries.load(words[leaves[this.#index]! + 1 + this.#slot]!, this.entry)
+    return true
+  }
+
+  close(): void {}
+}

@@ -1,0 +1,223 @@
+/** The tree on a real disk with its worker, its costs as it ages, and its faults. `ORBIT_WRITE_GOLDEN=1` writes the fixture. */
+
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { copyFileSync, cpSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { KiB, Random } from '@orbitkv/base'
+import { realClock, realDisk } from '@orbitkv/runtime'
+import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { applyTo, get, type Operation, openTree, scan, sorted, untilIdle, write } from './tree-suite.ts'
+
+const keyOf = (number: number) => `key:${String(number).padStart(7, '0')}`
+const puts = (first: number, count: number, value = 'v'.repeat(50)): Operation[] =>
+  Array.from({ length: count }, (_, i) => [keyOf(first + i), value])
+
+function temporary(t: TestContext): string {
+  const directory = mkdtempSync(join(tmpdir(), 'orbit-lsm-'))
+  t.after(() => rmSync(directory, { recursive: true, force: true }))
+  return directory
+}
+
+test('memory stays bounded while the event loop never turns', async (t) => {
+  const directory = temporary(t)
+  const tree = await openTree(realDisk(), directory, { lsmMemtableBytes: 256 * KiB })
+  const random = new Random(1)
+  const model = new Map<string, string>()
+  for (let i = 0; i < 400; i++) {
+    const batch = Array.from({ length: 100 }, (): Operation => [keyOf(random.below(30_000)), `${i}`.repeat(30)])
+    write(tree, batch)
+    applyTo(model, batch)
+    assert.ok(Number(tree.stats().details.memtableBytes) <= 512 * KiB)
+  }
+  assert.ok(Number(tree.stats().details.flushes) > 10)
+  assert.deepEqual(scan(tree), sorted(model))
+  await tree.flush()
+  await tree.close()
+  const reopened = await openTree(realDisk(), directory)
+  assert.deepEqual(scan(reopened), sorted(model))
+  await reopened.close()
+})
+
+test('a kill during flushes and compaction keeps every flushed batch whole', async (t) => {
+  const directory = temporary(t)
+  const program = `
+    import { realDisk } from '@orbitkv/runtime'
+    import { openTree, write } from ${JSON.stringify(import.meta.resolve('./tree-suite.ts'))}
+    const tree = await openTree(realDisk(), process.argv[1])
+    for (let round = 0; ; round++) {
+      write(tree, Array.from({ length: 200 }, (_, i) => ['key' + ((round * 200 + i) % 2000), String(round).padEnd(60)]))
+      if (round === 30) await tree.flush(), console.log('flushed')
+    }`
+  const child = spawn(
+    process.execPath,
+    ['--conditions=orbit-source', '--input-type=module', '-e', program, directory],
+    {
+      cwd: import.meta.dirname,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    },
+  )
+  const exited = once(child, 'exit')
+  await Promise.race([once(child.stdout, 'data'), exited])
+  await realClock.sleep(30)
+  child.kill('SIGKILL')
+  await exited
+  const tree = await openTree(realDisk(), directory)
+  const rounds = scan(tree).map(([, value]) => Number(value))
+  const last = Math.max(...rounds)
+  assert.ok(last >= 30)
+  const expected = Array.from({ length: 2000 }, (_, i) => last - 9 + Math.floor(i / 200))
+  assert.deepEqual(
+    rounds.sort((a, b) => a - b),
+    expected,
+  )
+  await tree.close()
+})
+
+test('a checkpoint outlives compaction and opens as the tree was', async (t) => {
+  const [directory, copy] = [temporary(t), temporary(t)]
+  const tree = await openTree(realDisk(), directory)
+  write(tree, puts(0, 500))
+  const checkpoint = await tree.checkpoint()
+  write(
+    tree,
+    puts(0, 500).map(([key]) => [key, undefined]),
+  )
+  await tree.compact()
+  for (const { name, path } of checkpoint.files) copyFileSync(path, join(copy, name))
+  await checkpoint.release()
+  assert.deepEqual(readdirSync(directory), ['manifest'])
+  await tree.close()
+  const restored = await openTree(realDisk(), copy)
+  assert.deepEqual(scan(restored), puts(0, 500))
+  await restored.close()
+})
+
+for (const lsmTuning of ['mixed', 'write_heavy', 'read_heavy'] as const) {
+  test(`${lsmTuning}: space follows the live data through overwrites and deletes`, async () => {
+    const tree = await openTree(new SimulatedDisk(), '/tree', { lsmTuning, lsmCompression: 'none' })
+    const random = new Random(1)
+    const liveBytes = 8000 * 65
+    for (let i = 0; i < 600; i++) {
+      write(
+        tree,
+        Array.from({ length: 50 }, () => puts(random.below(8000), 1)[0]!),
+      )
+      await (tree.ready?.() ?? realClock.turn())
+    }
+    await untilIdle(tree)
+    assert.ok(
+      tree.stats().diskBytes < (lsmTuning === 'write_heavy' ? 2.2 : 1.5) * liveBytes,
+      JSON.stringify(tree.stats()),
+    )
+    for (let i = 0; i < 7900; i += 100)
+      write(
+        tree,
+        puts(i, 100).map(([key]) => [key, undefined]),
+      )
+    await untilIdle(tree)
+    assert.ok(tree.stats().diskBytes < liveBytes / 4, JSON.stringify(tree.stats()))
+    await tree.close()
+  })
+}
+
+for (const reverse of [false, true]) {
+  test(`popping a queue from its ${reverse ? 'tail' : 'head'} does not rescan earlier deletes`, async () => {
+    const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 4096 * KiB })
+    write(tree, puts(0, 2000))
+    for (let i = 0; i < 2000; i++) {
+      const key = scan(tree, { reverse, limit: 1 })[0]?.[0]
+      assert.equal(key, keyOf(reverse ? 1999 - i : i))
+      write(tree, [[key, undefined]])
+    }
+    assert.ok(Number(tree.stats().details.tombstonesSkipped) < 25 * 2000)
+    write(tree, puts(1000, 1))
+    assert.deepEqual(scan(tree, { reverse }), puts(1000, 1))
+    await tree.close()
+  })
+}
+
+test('Bloom filters spare nearly all reads of absent keys, and LZ4 shrinks the files', async () => {
+  const measure = async (settings: object) => {
+    const tree = await openTree(new SimulatedDisk(), '/tree', settings)
+    write(tree, puts(0, 3000))
+    await tree.flush()
+    for (let i = 0; i < 3000; i++) assert.equal(get(tree, `${keyOf(i)}x`), undefined)
+    const { diskBytes, details } = tree.stats()
+    await tree.close()
+    return { diskBytes, blockReads: Number(details.blockCacheHits) + Number(details.blockCacheMisses) }
+  }
+  const [standard, plain] = [await measure({}), await measure({ lsmBloomFilter: false, lsmCompression: 'none' })]
+  assert.ok(standard.blockReads < 60 && plain.blockReads > 2900)
+  assert.ok(standard.diskBytes < plain.diskBytes / 3)
+})
+
+test('a full disk refuses writes, loses nothing, and passes', async () => {
+  const disk = new SimulatedDisk()
+  const tree = await openTree(disk, '/tree')
+  write(tree, puts(0, 100))
+  disk.fail({ operation: 'write', error: 'full', lasting: true })
+  await assert.rejects(tree.flush(), { code: 'engine.full' })
+  write(tree, puts(100, 100))
+  assert.throws(() => write(tree, puts(200, 150)), { code: 'engine.full' })
+  await assert.rejects(tree.flush(), { code: 'engine.full' })
+  assert.deepEqual(disk.list('/tree'), ['manifest'])
+  disk.clearFaults()
+  await tree.flush()
+  assert.deepEqual(scan(tree), puts(0, 200))
+  await tree.close()
+})
+
+test('a flipped bit anywhere is named, and never returned', async () => {
+  const disk = new SimulatedDisk()
+  const tree = await openTree(disk, '/tree')
+  write(tree, puts(0, 100))
+  await tree.flush()
+  await tree.close()
+  for (const name of disk.list('/tree')) {
+    const path = `/tree/${name}`
+    for (let offset = disk.open(path, 'read').size() - 1; offset >= 0; offset -= 5) {
+      disk.flipBit(path, offset, offset % 8)
+      const read = async () => {
+        const damaged = await openTree(disk, '/tree')
+        assert.equal((await damaged.verify?.())?.faults[0]?.file, path)
+        scan(damaged)
+      }
+      await assert.rejects(read, { code: 'engine.corrupt', message: new RegExp(name) })
+      disk.flipBit(path, offset, offset % 8)
+    }
+  }
+  disk.remove('/tree/manifest')
+  await assert.rejects(openTree(disk, '/tree'), { code: 'engine.corrupt', message: /manifest.*missing/ })
+  assert.equal(disk.list('/tree').length, 1)
+})
+
+test('the tree in fixtures/lsm-v1 opens', async (t) => {
+  const fixture = fileURLToPath(new URL('../../../fixtures/lsm-v1', import.meta.url))
+  const batches: Operation[][] = [
+    puts(0, 1000),
+    [
+      [keyOf(7), undefined],
+      [keyOf(8), ''],
+    ],
+  ]
+  if (process.env.ORBIT_WRITE_GOLDEN === '1') {
+    const tree = await openTree(realDisk(), fixture)
+    for (const batch of batches) {
+      write(tree, batch)
+      await tree.flush()
+    }
+    await tree.close()
+  }
+  const directory = temporary(t)
+  cpSync(fixture, directory, { recursive: true })
+  const tree = await openTree(realDisk(), directory)
+  const model = applyTo(new Map(), batches.flat())
+  assert.deepEqual(scan(tree), sorted(model))
+  for (const [key] of puts(0, 1000)) assert.equal(get(tree, key), model.get(key))
+  await tree.close()
+})

@@ -1,0 +1,319 @@
+/**
+ * The LSM tree as a `Table`: memtables over runs of sorted files. Design: docs/decisions/lsm-tree.md
+ *
+ * What must hold:
+ * 1. A batch lies in one memtable, and memtables reach the manifest whole and in order.
+ * 2. Files and memtables change only within `write` or between turns of the event loop, so never under a cursor.
+ * 3. At most one memtable waits for the worker. A write that needs another one blocks until it is flushed.
+ */
+
+import { second } from '@orbitkv/base'
+import {
+  engineErrors,
+  type Table,
+  type TableBatch,
+  type TableCheckpoint,
+  type TableContext,
+  type TableCursor,
+  type TableRange,
+  type TableStats,
+  type VerifyReport,
+} from '@orbitkv/engine'
+import type { Timer } from '@orbitkv/runtime'
+import { hashKey } from './bloom.ts'
+import { type Channel, openChannel } from './compaction/channel.ts'
+import { bytesOf, filesOf, pickJob } from './compaction/policy.ts'
+import { type Report, type Request, toError } from './compaction/protocol.ts'
+import type { LsmConfig } from './config.ts'
+import { LiveCursor } from './cursor.ts'
+import { EmptyRanges } from './empty-ranges.ts'
+import { lsmErrors } from './errors.ts'
+import { RunSource } from './files/run-source.ts'
+import { LiveFiles } from './live-files.ts'
+import type { Manifest } from './manifest.ts'
+import { Memtable, MemtableSource } from './memtable.ts'
+import { Entry, Merge, type Source } from './merge.ts'
+import { type Tuning, tuningOf } from './tuning.ts'
+
+const stallMsMax = 60 * second
+/** While a flush runs, `ready` holds writers back from this fill of the active memtable on. */
+const backpressureShare = 0.75
+
+interface Pending {
+  readonly promise: Promise<void>
+  resolve(): void
+  reject(error: Error): void
+}
+
+export class LsmTree implements Table {
+  readonly #context: TableContext
+  readonly #config: LsmConfig
+  readonly #tuning: Tuning
+  readonly #files: LiveFiles
+  readonly #emptyRanges = new EmptyRanges()
+  readonly #entry = new Entry()
+  readonly #counters = { flushes: 0, compactions: 0, writeStalls: 0, tombstonesSkipped: 0, writtenBytes: 0 }
+  /** Newest first. The first takes writes, the others wait to be flushed. */
+  readonly #memtables: Memtable[]
+  /** Reused, because shared memory is freed only after both threads have collected it. */
+  #spare: Memtable | undefined
+  #channel: Channel | undefined
+  /** Requests that have no report yet. */
+  readonly #outstanding = new Map<Request['kind'], Pending>()
+  #flushFailure: Error | undefined
+  #compactionFailure: Error | undefined
+  #workerFailure: Error | undefined
+  #isCompacting = false
+  #snapshotTimer: Timer | undefined
+  #closing: Promise<void> | undefined
+
+  constructor(context: TableContext, config: LsmConfig, manifest: Manifest) {
+    this.#context = context
+    this.#config = config
+    this.#tuning = tuningOf(config)
+    this.#files = new LiveFiles(context, manifest, config.lsmCacheBytes)
+    this.#memtables = [new Memtable(config.lsmMemtableBytes)]
+    this.#scheduleSnapshot()
+    this.#isCompacting = pickJob(manifest.runs, this.#tuning) !== undefined
+    if (this.#isCompacting) this.#connect()
+  }
+
+  get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
+    this.#assertOpen()
+    const hash = hashKey(key, start, end)
+    const entry = this.#entry
+    const memtables = this.#memtables
+    let isFound = false
+    for (let i = 0; i < memtables.length && !isFound; i++) isFound = memtables[i]!.find(hash, key, start, end, entry)
+    isFound ||= this.#files.find(hash, key, start, end, entry)
+    return isFound && entry.valueEnd >= 0 ? entry.bytes.subarray(entry.valueStart, entry.valueEnd) : undefined
+  }
+
+  cursor(range: TableRange): TableCursor {
+    this.#assertOpen()
+    const sources: Source[] = []
+    for (const memtable of this.#memtables) sources.push(new MemtableSource(memtable, range.reverse))
+    for (const run of this.#files.runs) sources.push(new RunSource(run, range.reverse))
+    return new LiveCursor(new Merge(sources, range.reverse), range, this.#emptyRanges, this.#counters)
+  }
+
+  write(batch: TableBatch): void {
+    this.#assertOpen()
+    this.#channel?.poll()
+    if (!this.#active.hasRoom(batch)) {
+      this.#blockForFlush()
+      this.#rotate(Memtable.capacityFor(batch))
+      void this.#startFlush()
+    }
+    this.#active.apply(batch)
+    if (this.#emptyRanges.isEmpty) return
+    const { bytes, spans, count } = batch
+    for (let span = 0; span < 3 * count; span += 3) {
+      if (spans[span + 2]! >= 0) this.#emptyRanges.notePut(bytes, spans[span]!, spans[span + 1]!)
+    }
+  }
+
+  ready(): Promise<void> | undefined {
+    if (this.#active.usedBytes < backpressureShare * this.#config.lsmMemtableBytes) return undefined
+    return this.#outstanding.get('flush')?.promise.catch(() => {})
+  }
+
+  async flush(): Promise<void> {
+    this.#assertOpen()
+    const flushesBefore = this.#counters.flushes
+    const wanted = this.#memtables.filter(({ isEmpty }) => !isEmpty).length
+    while (this.#counters.flushes - flushesBefore < wanted) {
+      if (this.#memtables.length === 1) this.#rotate(0)
+      await this.#startFlush()
+      this.#assertOpen()
+    }
+  }
+
+  async checkpoint(): Promise<TableCheckpoint> {
+    await this.flush()
+    return this.#files.checkpoint()
+  }
+
+  async compact(): Promise<void> {
+    await this.flush()
+    while (this.#outstanding.has('compact-all')) await this.#outstanding.get('compact-all')?.promise
+    this.#assertOpen()
+    await this.#request({ kind: 'compact-all' })
+    await this.#files.settle()
+  }
+
+  async verify(): Promise<VerifyReport> {
+    this.#assertOpen()
+    const report = await this.#files.verify()
+    this.#assertOpen()
+    return report
+  }
+
+  stats(): TableStats {
+    const { cache, manifest, all } = this.#files
+    const indexBytes = all.reduce((sum, file) => sum + file.memoryBytes, 0)
+    const memtableBytes = this.#memtables.reduce(
+      (sum, { usedBytes }) => sum + usedBytes,
+      this.#spare?.bytes.length ?? 0,
+    )
+    return {
+      diskBytes: bytesOf(filesOf(manifest.runs)),
+      memoryBytes: memtableBytes + cache.usedBytes + indexBytes,
+      details: {
+        ...this.#counters,
+        compactionStrategy: this.#tuning.strategy,
+        isCompacting: this.#isCompacting,
+        compactionFailure: (this.#workerFailure ?? this.#flushFailure ?? this.#compactionFailure)?.message ?? '',
+        sortedFiles: all.length,
+        runs: manifest.runs.map(({ level, files }) => `L${level}:${files.length}`).join(' '),
+        memtableBytes,
+        fileIndexBytes: indexBytes,
+        blockCacheBytes: cache.usedBytes,
+        blockCacheHits: cache.hits,
+        blockCacheMisses: cache.misses,
+      },
+    }
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close()
+    return this.#closing
+  }
+
+  async #close(): Promise<void> {
+    this.#snapshotTimer?.cancel()
+    if (this.#channel !== undefined) {
+      await this.#request({ kind: 'stop' }).catch(() => {})
+      await this.#channel.close()
+    }
+    this.#failOutstanding(engineErrors.closed({ path: this.#context.directory }))
+    await this.#files.close()
+  }
+
+  get #active(): Memtable {
+    return this.#memtables[0]!
+  }
+
+  /** Starts a new memtable of at least this capacity. */
+  #rotate(capacityBytes: number): void {
+    const { lsmMemtableBytes } = this.#config
+    let next = capacityBytes > lsmMemtableBytes ? new Memtable(capacityBytes) : undefined
+    if (next === undefined) {
+      next = this.#spare ?? new Memtable(lsmMemtableBytes)
+      this.#spare = undefined
+    }
+    if (this.#active.isEmpty) this.#recycle(this.#memtables.shift()!)
+    this.#memtables.unshift(next)
+  }
+
+  #recycle(memtable: Memtable): void {
+    if (memtable.bytes.length > this.#config.lsmMemtableBytes + 3) return
+    memtable.clear()
+    this.#spare = memtable
+  }
+
+  /** Flushes the oldest memtable, unless that is under way. */
+  #startFlush(): Promise<void> | undefined {
+    if (this.#memtables.length === 1) return undefined
+    const { buffer, leaves } = this.#memtables.at(-1)!
+    return this.#outstanding.get('flush')?.promise ?? this.#request({ kind: 'flush', image: { buffer, leaves } })
+  }
+
+  /** Returns once no memtable waits to be flushed. Without a worker it cannot wait, and they queue up. */
+  #blockForFlush(): void {
+    if (this.#memtables.length === 1) return
+    const { clock, directory } = this.#context
+    this.#counters.writeStalls++
+    // Tries a failed flush again.
+    void this.#startFlush()
+    const channel = this.#connect()
+    const deadlineMs = clock.monotonic() + stallMsMax
+    while (channel.block !== undefined && this.#outstanding.has('flush')) {
+      const leftMs = deadlineMs - clock.monotonic()
+      if (leftMs <= 0) throw lsmErrors.stalled({ path: directory, seconds: stallMsMax / second })
+      channel.block(leftMs)
+    }
+    const failure = this.#workerFailure ?? this.#flushFailure
+    if (failure !== undefined) throw failure
+  }
+
+  #request(request: Request): Promise<void> {
+    const pending = newPending()
+    // Not every request is awaited. Failures also show in `stats`, and in the write that they stop.
+    pending.promise.catch(() => {})
+    if (this.#workerFailure !== undefined) pending.reject(this.#workerFailure)
+    else {
+      this.#outstanding.set(request.kind, pending)
+      const channel = this.#connect()
+      channel.keepAlive(true)
+      channel.send(request)
+    }
+    return pending.promise
+  }
+
+  /** The worker starts when it is first needed. */
+  #connect(): Channel {
+    const setup = { directory: this.#context.directory, tuning: this.#tuning, manifest: this.#files.manifest }
+    this.#channel ??= openChannel(this.#context, setup, {
+      report: (report) => this.#receive(report),
+      died: (error) => {
+        this.#workerFailure = error
+        this.#failOutstanding(error)
+      },
+    })
+    return this.#channel
+  }
+
+  #receive({ kind, manifest, writtenBytes, isIdle, failure }: Report): void {
+    const error = failure && toError(failure)
+    this.#files.install(manifest)
+    this.#counters.writtenBytes = writtenBytes
+    this.#isCompacting = !isIdle
+    if (kind !== 'compact') {
+      const pending = this.#outstanding.get(kind)
+      this.#outstanding.delete(kind)
+      this.#channel?.keepAlive(this.#outstanding.size > 0)
+      if (error === undefined) pending?.resolve()
+      else pending?.reject(error)
+    }
+    if (kind === 'flush') this.#flushEnded(error)
+    else if (kind !== 'stop') {
+      this.#compactionFailure = error
+      if (error === undefined) this.#counters.compactions++
+    }
+  }
+
+  #flushEnded(error: Error | undefined): void {
+    this.#flushFailure = error
+    if (error !== undefined) return
+    this.#counters.flushes++
+    this.#recycle(this.#memtables.pop()!)
+    if (this.#closing === undefined) void this.#startFlush()
+  }
+
+  #failOutstanding(error: Error): void {
+    for (const { reject } of this.#outstanding.values()) reject(error)
+    this.#outstanding.clear()
+  }
+
+  #scheduleSnapshot(): void {
+    if (this.#config.lsmSnapshotIntervalMs === 0) return
+    this.#snapshotTimer = this.#context.clock.after(this.#config.lsmSnapshotIntervalMs, () => {
+      if (this.#memtables.length === 1 && !this.#active.isEmpty) this.#rotate(0)
+      void this.#startFlush()
+      this.#scheduleSnapshot()
+    })
+  }
+
+  #assertOpen(): void {
+    if (this.#closing !== undefined) throw engineErrors.closed({ path: this.#context.directory })
+  }
+}
+
+function newPending(): Pending {
+  let settlers!: Omit<Pending, 'promise'>
+  const promise = new Promise<void>((resolve, reject) => {
+    settlers = { resolve, reject }
+  })
+  return { promise, ...settlers }
+}

@@ -1,0 +1,43 @@
+/** What the settings mean for flushes and compaction. Plain data, so that it can be sent to the worker. */
+
+import { KiB, MiB } from '@orbitkv/base'
+import type { LsmConfig } from './config.ts'
+
+export interface Tuning {
+  readonly strategy: 'leveled' | 'universal'
+  /** This many runs of level 0 are merged. */
+  readonly runsPerMerge: number
+  /** With this many runs in level 0, flushes wait for compaction. */
+  readonly runsMax: number
+  readonly lastLevel: number
+  /** The size ratio of the strategy. */
+  readonly ratio: number
+  /** Largest target size of the level that level 0 is merged into. */
+  readonly baseLevelBytes: number
+  readonly fileBytes: number
+  /** 0: no filter. */
+  readonly bloomBitsPerKey: number
+  readonly compresses: boolean
+}
+
+const presets = {
+  mixed: { strategy: 'leveled', runsPerMerge: 4, bloomBitsPerKey: 10 },
+  write_heavy: { strategy: 'universal', runsPerMerge: 6, bloomBitsPerKey: 10 },
+  read_heavy: { strategy: 'leveled', runsPerMerge: 2, bloomBitsPerKey: 14 },
+} as const
+
+export function tuningOf(config: LsmConfig): Tuning {
+  const preset = presets[config.lsmTuning]
+  const strategy = config.lsmCompaction === 'auto' ? preset.strategy : config.lsmCompaction
+  return {
+    strategy,
+    runsPerMerge: preset.runsPerMerge,
+    runsMax: 4 * preset.runsPerMerge,
+    lastLevel: config.lsmLevelsMax,
+    ratio: (strategy === 'leveled' ? config.lsmLevelPercent : config.lsmUniversalPercent) / 100,
+    baseLevelBytes: preset.runsPerMerge * config.lsmMemtableBytes,
+    fileBytes: Math.min(64 * MiB, Math.max(8 * KiB, config.lsmMemtableBytes / 4)),
+    bloomBitsPerKey: config.lsmBloomFilter ? preset.bloomBitsPerKey : 0,
+    compresses: config.lsmCompression === 'lz4',
+  }
+}
