@@ -51,6 +51,7 @@ export const exitCodes = {
       'etcd',
       'disk',
       'engine',
+      'lsm',
       'store',
       'open',
       'convert',
