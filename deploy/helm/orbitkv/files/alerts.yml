@@ -1,0 +1,122 @@
+# Prometheus rules for OrbitKV. docs/operating/runbook.md has an entry for each alert.
+#
+# Nodes export their [monitoring.alerts] settings as orbit_alert_threshold, so thresholds are changed there.
+groups:
+  - name: orbitkv.signals
+    rules:
+      - record: instance:orbit_write_latency_seconds:p95
+        expr: |
+          histogram_quantile(0.95, sum without (route) (
+            rate(orbit_write_duration_seconds_bucket[5m])
+            or rate(orbit_http_request_duration_seconds_bucket{route=~"put|delete|transaction"}[5m])))
+      - record: instance:orbit_read_latency_seconds:p95
+        expr: |
+          histogram_quantile(0.95, sum without (command, route) (
+            rate(orbit_command_duration_seconds_bucket{command=~"get|mget|exists|hget|hmget|sismember|zscore"}[5m])
+            or rate(orbit_http_request_duration_seconds_bucket{route="get"}[5m])))
+      - record: instance:orbit_requests:rate5m
+        expr: |
+          sum without (command, route, status) (
+            rate(orbit_operations_total[5m]) or rate(orbit_http_requests_total{route!~"live|ready"}[5m]))
+      # Redirects and script cache misses are part of normal operation.
+      - record: instance:orbit_errors:rate5m
+        expr: |
+          sum without (error, route, status) (
+            rate(orbit_errors_total{error!~"MOVED|ASK|NOSCRIPT"}[5m])
+            or rate(orbit_http_requests_total{route!~"live|ready", status=~"5.."}[5m]))
+          or 0 * instance:orbit_requests:rate5m
+
+  - name: orbitkv.nodes
+    rules:
+      - alert: OrbitNodeDown
+        expr: up{job=~".*orbit.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer scrapes"
+      - alert: OrbitStoreFailed
+        expr: orbit_store_failed > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes after a disk failure"
+      - alert: OrbitWriteLatencyHigh
+        expr: instance:orbit_write_latency_seconds:p95 > ignoring (signal) orbit_alert_threshold{signal="write_latency_p95"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "p95 write latency on {{ $labels.instance }} is {{ humanizeDuration $value }}"
+      - alert: OrbitReadLatencyHigh
+        expr: instance:orbit_read_latency_seconds:p95 > ignoring (signal) orbit_alert_threshold{signal="read_latency_p95"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "p95 read latency on {{ $labels.instance }} is {{ humanizeDuration $value }}"
+      - alert: OrbitErrorRateHigh
+        expr: |
+          instance:orbit_errors:rate5m / instance:orbit_requests:rate5m
+          > ignoring (signal) orbit_alert_threshold{signal="error_rate"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ humanizePercentage $value }} of the requests to {{ $labels.instance }} fail"
+      - alert: OrbitMemoryHigh
+        expr: orbit_memory_usage_bytes / orbit_memory_total_bytes > ignoring (signal) orbit_alert_threshold{signal="memory_usage"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its memory"
+      - alert: OrbitDiskHigh
+        expr: orbit_storage_used_bytes / orbit_storage_total_bytes > ignoring (signal) orbit_alert_threshold{signal="disk_usage"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its disk"
+
+  - name: orbitkv.cluster
+    rules:
+      # The minimum, because one node that is cut off knows no leader either.
+      - alert: OrbitQuorumLost
+        expr: min by (namespace, job) (orbit_cluster_leaderless_shards) > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "Shards of {{ $labels.job }} without a leader: {{ $value }}"
+      - alert: OrbitUnderReplicated
+        expr: sum by (namespace, job) (orbit_cluster_under_replicated_shards) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Shards of {{ $labels.job }} with too few replicas: {{ $value }}"
+      - alert: OrbitCoordinatorDown
+        expr: orbit_cluster_coordinator_up == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach etcd"
+      - alert: OrbitReplicationLagHigh
+        expr: |
+          max by (namespace, job, follower) (
+            orbit_replication_lag_seconds > on (namespace, job, instance) group_left orbit_alert_threshold{signal="replication_lag"})
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.follower }} is {{ humanizeDuration $value }} behind"
+
+  - name: orbitkv.copies
+    rules:
+      - alert: OrbitBackupStale
+        expr: |
+          max by (namespace, job) (
+            orbit_backup_age_seconds > on (namespace, job, instance) group_left orbit_alert_threshold{signal="backup_age"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The newest backup of {{ $labels.job }} is {{ humanizeDuration $value }} old"
+      - alert: OrbitArchiveBacklog
+        expr: |
+          max by (namespace, job) (
+            orbit_orders_archive_backlog > on (namespace, job, instance) group_left orbit_alert_threshold{signal="archive_backlog"})
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ humanize $value }} finished orders of one shard wait for the archive"

@@ -1,0 +1,54 @@
+/**
+ * The hooks of a node's pod. `start` is its init container, and `stop` its preStop hook.
+ *
+ * A pod drains only when the StatefulSet has shrunk below its ordinal; a restart keeps its replicas. Nothing here
+ * deletes data, and a pod that returns after a scale-in takes replicas again.
+ */
+
+import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { get } from 'node:https'
+import { json } from 'node:stream/consumers'
+
+const { ORBIT_NODE_ID: pod, NAMESPACE, MACHINE, ZONE_LABEL, DRAIN_SECONDS } = process.env
+const drainedMarker = '/data/drained'
+const requestMsMax = 10_000
+
+await { start, stop }[process.argv[2]]()
+
+async function start() {
+  const zone = ZONE_LABEL && (await kubernetes(`/api/v1/nodes/${MACHINE}`)).metadata.labels?.[ZONE_LABEL]
+  writeFileSync('/tmp/zone', zone || MACHINE.slice(0, 128))
+  if (!existsSync(drainedMarker)) return
+  drain('--undo')
+  rmSync(drainedMarker)
+}
+
+async function stop() {
+  const [, set, ordinal] = /^(.+)-(\d+)$/.exec(pod)
+  const { spec } = await kubernetes(`/apis/apps/v1/namespaces/${NAMESPACE}/statefulsets/${set}/scale`)
+  // Scaling to zero stops the cluster, and leaves nowhere to move to.
+  if (!spec.replicas || Number(ordinal) < spec.replicas) return
+  writeFileSync(drainedMarker, '')
+  drain('--wait', `${DRAIN_SECONDS}s`)
+}
+
+function drain(...flags) {
+  execFileSync('orbit', ['cluster', 'drain', pod, ...flags], { stdio: 'inherit' })
+}
+
+async function kubernetes(path) {
+  const request = get({
+    host: process.env.KUBERNETES_SERVICE_HOST,
+    port: process.env.KUBERNETES_SERVICE_PORT,
+    path,
+    ca: readFileSync('/etc/orbit/account/ca.crt'),
+    headers: { authorization: `Bearer ${readFileSync('/etc/orbit/account/token', 'utf8')}` },
+    signal: AbortSignal.timeout(requestMsMax),
+  })
+  const [response] = await once(request, 'response')
+  const body = await json(response)
+  if (response.statusCode !== 200) throw new Error(`GET ${path}: ${body.message}`)
+  return body
+}

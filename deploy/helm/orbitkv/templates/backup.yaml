@@ -1,0 +1,42 @@
+{{- if .Values.backup.target }}
+{{- $name := include "orbitkv.name" . }}
+{{- $ports := include "orbitkv.clientPorts" . | fromYaml }}
+{{- $url := printf "redis://%s.%s.svc:7379" $name .Release.Namespace }}
+{{- if not $ports.redis }}
+{{- $url = printf "rediss://%s.%s.svc:%v" $name .Release.Namespace (get $ports "redis-tls") }}
+{{- end -}}
+# The nodes copy their logs continuously. This job sets the time of the full backup.
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "orbitkv.metadata" (list . "backup" "-backup") | nindent 2 }}
+spec:
+  schedule: {{ .Values.backup.schedule | quote }}
+  concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 3600
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      activeDeadlineSeconds: 86400
+      template:
+        metadata:
+          labels:
+            {{- include "orbitkv.labels" (list . "backup") | nindent 12 }}
+        spec:
+          restartPolicy: Never
+          {{- include "orbitkv.podDefaults" . | nindent 10 }}
+          containers:
+            - name: backup
+              command: [orbit, backup, --full, --url, {{ quote $url }}]
+              {{- include "orbitkv.image" . | nindent 14 }}
+              resources: { requests: { cpu: 50m, memory: 128Mi }, limits: { memory: 256Mi } }
+              env:
+                - { name: ORBIT_REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: password } } }
+              {{- with .Values.envSecret }}
+              envFrom: [{ secretRef: { name: {{ . }} } }]
+              {{- end }}
+          {{- with .Values.filesSecret }}
+              volumeMounts: [{ name: secrets, mountPath: /etc/orbit/secrets, readOnly: true }]
+          volumes: [{ name: secrets, secret: { secretName: {{ . }} } }]
+          {{- end }}
+{{- end }}

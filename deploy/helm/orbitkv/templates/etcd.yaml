@@ -1,0 +1,68 @@
+{{- if not .Values.etcd.endpoints }}
+{{- $name := printf "%s-etcd" (include "orbitkv.name" .) }}
+{{- $domain := include "orbitkv.etcdDomain" . }}
+{{- $component := list . "etcd" }}
+{{- $members := list }}
+{{- range until (int .Values.etcd.members) }}
+{{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . $domain) }}
+{{- end -}}
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "orbitkv.metadata" (list . "etcd" "-etcd") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector:
+    {{- include "orbitkv.selector" $component | nindent 4 }}
+  ports:
+    - { name: client, port: 2379 }
+    - { name: peer, port: 2380 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "orbitkv.metadata" (list . "etcd" "-etcd") | nindent 2 }}
+spec:
+  serviceName: {{ $name }}
+  replicas: {{ .Values.etcd.members }}
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "orbitkv.selector" $component | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "orbitkv.selector" $component | nindent 8 }}
+    spec:
+      {{- include "orbitkv.podDefaults" . | nindent 6 }}
+      {{- include "orbitkv.spread" $component | nindent 6 }}
+      containers:
+        - name: etcd
+          image: {{ .Values.etcd.image | quote }}
+          {{- include "orbitkv.containerSecurity" . | nindent 10 }}
+          resources: {{ toJson .Values.etcd.resources }}
+          env:
+            - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+          command:
+            - etcd
+            - --name=$(POD)
+            - --data-dir=/data/member
+            - --listen-client-urls=http://0.0.0.0:2379
+            - --advertise-client-urls=http://$(POD).{{ $domain }}:2379
+            - --listen-peer-urls=http://0.0.0.0:2380
+            - --initial-advertise-peer-urls=http://$(POD).{{ $domain }}:2380
+            - --initial-cluster={{ join "," $members }}
+            - --auto-compaction-retention=1h
+          ports:
+            - { name: client, containerPort: 2379 }
+            - { name: peer, containerPort: 2380 }
+          readinessProbe:
+            httpGet: { path: /health, port: client }
+            timeoutSeconds: 5
+          volumeMounts:
+            - { name: data, mountPath: /data }
+  {{- include "orbitkv.volumeClaim" .Values.etcd | nindent 2 }}
+---
+{{ include "orbitkv.disruptionBudget" (list . "etcd" "-etcd") }}
+{{- end }}

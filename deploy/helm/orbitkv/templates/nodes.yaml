@@ -1,0 +1,117 @@
+{{- $name := include "orbitkv.name" . }}
+{{- $component := list . "node" }}
+{{- $scheme := include "orbitkv.httpScheme" . | upper }}
+
+{{- define "orbitkv.nodeContainer" -}}
+{{ include "orbitkv.image" . }}
+resources: {{ toJson .Values.resources }}
+envFrom:
+  - configMapRef: { name: {{ include "orbitkv.name" . }}-size }
+  {{- with .Values.envSecret }}
+  - secretRef: { name: {{ . }} }
+  {{- end }}
+env:
+  - { name: ORBIT_CONFIG, value: /etc/orbit/chart/orbit.toml }
+  - { name: ORBIT_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+  - { name: ORBIT_CLUSTER_ADVERTISE, value: "$(ORBIT_NODE_ID).{{ include "orbitkv.domain" . }}" }
+  - { name: ORBIT_CLUSTER_SECRET, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: cluster-secret } } }
+  - { name: ORBIT_REDIS_REQUIREPASS, valueFrom: { secretKeyRef: { name: {{ include "orbitkv.secret" . }}, key: password } } }
+  - { name: MACHINE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+  - { name: NAMESPACE, value: {{ .Release.Namespace | quote }} }
+  - { name: ZONE_LABEL, value: {{ .Values.zones.label | quote }} }
+  - { name: DRAIN_SECONDS, value: {{ int .Values.drainSeconds | quote }} }
+volumeMounts:
+  - { name: data, mountPath: /data }
+  - { name: tmp, mountPath: /tmp }
+  - { name: config, mountPath: /etc/orbit/chart, readOnly: true }
+  - { name: account, mountPath: /etc/orbit/account, readOnly: true }
+  {{- if .Values.filesSecret }}
+  - { name: secrets, mountPath: /etc/orbit/secrets, readOnly: true }
+  {{- end }}
+{{- end -}}
+
+# Apart from the pod template, so that scaling does not restart the nodes.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "orbitkv.metadata" (list . "node" "-size") | nindent 2 }}
+data:
+  ORBIT_CLUSTER_SIZE: {{ include "orbitkv.size" . | quote }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "orbitkv.metadata" (list . "node" "") | nindent 2 }}
+spec:
+  serviceName: {{ $name }}-headless
+  {{- if not .Values.autoscaling.enabled }}
+  replicas: {{ .Values.replicaCount }}
+  {{- else if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+  replicas: {{ .Values.autoscaling.minReplicas }}
+  {{- else }}
+  # Leaving the field out would scale an existing cluster to one pod.
+  replicas: {{ (lookup "apps/v1" "StatefulSet" .Release.Namespace $name).spec.replicas }}
+  {{- end }}
+  # No node is ready before the cluster has formed.
+  podManagementPolicy: Parallel
+  minReadySeconds: {{ .Values.rollingUpdate.minReadySeconds }}
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: { partition: {{ .Values.rollingUpdate.partition }} }
+  selector:
+    matchLabels:
+      {{- include "orbitkv.selector" $component | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "orbitkv.labels" $component | nindent 8 }}
+      annotations:
+        {{- $checksum := include (print .Template.BasePath "/config.yaml") . | sha256sum }}
+        {{- merge (dict "checksum/config" $checksum) .Values.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      serviceAccountName: {{ $name }}
+      terminationGracePeriodSeconds: {{ add .Values.drainSeconds 60 }}
+      {{- include "orbitkv.podDefaults" . | nindent 6 }}
+      {{- include "orbitkv.spread" $component | nindent 6 }}
+      initContainers:
+        - name: prepare
+          command: [node, /etc/orbit/chart/lifecycle.mjs, start]
+          {{- include "orbitkv.nodeContainer" . | nindent 10 }}
+      containers:
+        - name: orbitkv
+          command: [sh, -c, 'ORBIT_NODE_ZONE=`cat /tmp/zone` exec orbit serve']
+          {{- include "orbitkv.nodeContainer" . | nindent 10 }}
+          ports:
+            {{- range $port, $number := include "orbitkv.clientPorts" . | fromYaml }}
+            - { name: {{ $port }}, containerPort: {{ $number }} }
+            {{- end }}
+            - { name: peer, containerPort: 7390 }
+            - { name: metrics, containerPort: 9090 }
+          lifecycle:
+            preStop: { exec: { command: [node, /etc/orbit/chart/lifecycle.mjs, stop] } }
+          startupProbe:
+            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            failureThreshold: {{ div .Values.startupSeconds 2 }}
+          livenessProbe:
+            httpGet: { path: /livez, port: http, scheme: {{ $scheme }} }
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
+            periodSeconds: 2
+            timeoutSeconds: 2
+      volumes:
+        - { name: tmp, emptyDir: {} }
+        - { name: config, configMap: { name: {{ $name }} } }
+        - name: account
+          projected:
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+        {{- with .Values.filesSecret }}
+        - { name: secrets, secret: { secretName: {{ . }} } }
+        {{- end }}
+  {{- include "orbitkv.volumeClaim" .Values.persistence | nindent 2 }}
+---
+{{ include "orbitkv.disruptionBudget" (list . "node" "") }}

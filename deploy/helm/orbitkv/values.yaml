@@ -1,0 +1,105 @@
+# See docs/operating/kubernetes.md. `orbit plan --helm-values` prints the sizes for a workload.
+
+image:
+  # Build it from deploy/Dockerfile and push it to your registry.
+  repository: orbitkv
+  # Empty: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Nodes. Ignored with autoscaling.
+replicaCount: 3
+# Copies of each shard, and the number of shards. Both are fixed when the cluster is created.
+replicationFactor: 3
+shards: 6
+
+# A node runs one event loop. It has no CPU limit, since throttling delays heartbeats.
+resources:
+  requests: { cpu: 1, memory: 4Gi }
+  limits: { memory: 4Gi }
+
+persistence:
+  size: 50Gi
+  # Empty: the default class.
+  storageClass: ""
+
+# The sections of orbit.toml, for example { monitoring: { alerts: { disk_usage_threshold: 75% } } }.
+config: {}
+
+auth:
+  # A Secret with the keys `password` and `cluster-secret`. Empty: the chart creates one with random values.
+  existingSecret: ""
+# A Secret whose keys become variables (S3 credentials, ORBIT_BACKUP_KEY, ORBIT_CLUSTER_COORDINATOR_PASSWORD).
+envSecret: ""
+# A Secret whose keys become files in /etc/orbit/secrets (certificates).
+filesSecret: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+serviceAccount:
+  annotations: {}
+
+etcd:
+  # Client URLs of an existing etcd. Empty: the chart runs its own, without authentication.
+  endpoints: []
+  image: quay.io/coreos/etcd:v3.5.21
+  # Fixed at installation.
+  members: 3
+  size: 2Gi
+  storageClass: ""
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 512Mi }
+
+zones:
+  # The node label that separates replicas. Reading it takes a ClusterRole. Without it, machines separate them.
+  label: topology.kubernetes.io/zone
+  # DoNotSchedule requires the label on every machine.
+  whenUnsatisfiable: ScheduleAnyway
+
+rollingUpdate:
+  # Only pods from this ordinal up are updated.
+  partition: 0
+  # Time for a restarted node to catch up before the next one stops.
+  minReadySeconds: 30
+
+# How long a pod may take to move its replicas away on scale-in. Restarts do not wait for this.
+drainSeconds: 3600
+# How long a pod may take to open its data.
+startupSeconds: 1800
+
+autoscaling:
+  enabled: false
+  minReplicas: 3
+  maxReplicas: 6
+  cpuPercent: 70
+
+networkPolicy:
+  enabled: true
+  # NetworkPolicy peers that may reach the client ports, and the metrics port.
+  clients: [{ podSelector: {} }]
+  scrapers: [{ namespaceSelector: {} }]
+  # TCP ports that nodes may reach anywhere: the Kubernetes API and S3.
+  egressPorts: [443, 6443]
+
+backup:
+  # s3://BUCKET/PREFIX. Empty: no backups.
+  target: ""
+  schedule: 0 2 * * *
+
+monitoring:
+  # These two need the Prometheus Operator.
+  serviceMonitor: false
+  rules: false
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard: false
+  interval: 15s
+  # Added to all three, for the selectors of your Prometheus.
+  labels: {}
+
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""

@@ -1,0 +1,73 @@
+/** The compose file's services as real processes: the cluster forms, and Prometheus answers every dashboard query. */
+
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { Redis } from 'ioredis'
+import { condaProgram } from '../../tools/conda.mjs'
+import { onPath } from '../../tools/debian.mjs'
+import { root } from '../cli/orbit.ts'
+import { eventually, missingEtcd } from '../cluster/harness.ts'
+import { Containers, type Env, image, notLinux } from './containers.ts'
+
+interface Service {
+  entrypoint: string[] | null
+  environment?: Env
+  volumes: { type: string; source: string; target: string }[]
+  healthcheck: { test: string[] }
+}
+
+const compose = condaProgram('docker-compose')
+const skip =
+  notLinux ||
+  missingEtcd ||
+  (!compose && 'docker-compose is not installed (conda-forge)') ||
+  (!onPath('prometheus') && 'prometheus is not installed (Debian: prometheus)')
+const dashboard = JSON.parse(readFileSync(join(root, 'deploy/helm/orbitkv/files/dashboard.json'), 'utf8'))
+
+function composeServices(env: Env): Record<string, Service> {
+  const args = ['--file', join(root, 'deploy/compose/compose.yaml'), 'config', '--format', 'json']
+  return JSON.parse(execFileSync(compose!, args, { env, encoding: 'utf8', stdio: 'pipe' })).services
+}
+
+test('compose refuses to start without a password', { skip }, () => {
+  assert.throws(() => composeServices({ CLUSTER_SECRET: 'x' }), /set PASSWORD/)
+})
+
+test('compose forms a cluster, and every dashboard query has data', { skip }, async (t) => {
+  const password = 'for tests'
+  const services = composeServices({ PASSWORD: password, CLUSTER_SECRET: 'a secret for tests only' })
+  const containers = new Containers(t, Object.keys(services))
+  const starting = Object.entries(services).map(([name, { entrypoint, environment, volumes }]) => {
+    for (const { source, target } of volumes.filter(({ type }) => type === 'bind')) {
+      containers.write(name, target, readFileSync(source, 'utf8').replaceAll('_interval: 15s', '_interval: 250ms'))
+    }
+    const env = entrypoint ? {} : { ...image.env, ...environment }
+    return containers.container(name, entrypoint ?? image.command, env, /serves|ready to (serve|receive)/).start()
+  })
+  await Promise.all(starting)
+  const host = containers.address('node-1')
+  const [, ...healthCheck] = services['node-1'].healthcheck.test.map((word) => word.replace('127.0.0.1', host))
+  await eventually(() => containers.run('node-1', healthCheck, {}).then(() => true))
+
+  const redis = new Redis({ host, port: 7379, password })
+  t.after(() => redis.disconnect())
+  const query = async (expr: string): Promise<number[]> => {
+    const search = new URLSearchParams({
+      query: expr.replaceAll('$job', 'orbitkv').replaceAll('$__rate_interval', '1m'),
+    })
+    const reply = await fetch(`http://${containers.address('prometheus')}:9090/api/v1/query?${search}`)
+    const { data } = (await reply.json()) as { data: { result: { value: string[] }[] } }
+    return data.result.map(({ value }) => Number(value[1])).filter(Number.isFinite)
+  }
+  await eventually(async () => {
+    for (const key of 'abcdef') await Promise.all([redis.set(key, 'x'), redis.get(key)])
+    for (const { title, targets } of dashboard.panels) {
+      for (const { expr } of targets) assert.notDeepEqual(await query(expr), [], `${title}: ${expr}`)
+    }
+    return (await query('sum(up)'))[0] === 3
+  })
+  assert.ok((await query('min(orbit_storage_used_bytes)'))[0] > 0)
+})

@@ -1,0 +1,182 @@
+/** Every alert fires on bad data and stays silent on good data, under promtool, and has a runbook entry. */
+
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { parse } from 'yaml'
+import { root, startServer, temporaryFolder } from '../cli/orbit.ts'
+
+const rulesFile = join(root, 'deploy/helm/orbitkv/files/alerts.yml')
+const noPromtool = spawnSync('promtool', ['--version']).status !== 0 && 'promtool is not installed (Debian: prometheus)'
+const alerts: { alert: string; labels: object }[] = parse(readFileSync(rulesFile, 'utf8'))
+  .groups.flatMap(({ rules }: { rules: object[] }) => rules)
+  .filter((rule: object) => 'alert' in rule)
+
+const steady = (value: number) => `${value}+0x30`
+const rising = (step: number) => `0+${step}x30`
+/** A histogram with all observations below `le`. */
+const histogram = (name: string, labels: string, le: number) => ({
+  [`${name}_bucket{${labels}le="${le}"}`]: rising(100),
+  [`${name}_bucket{${labels}le="+Inf"}`]: rising(100),
+})
+const node = { instance: 'a' }
+
+/** Each case: alert, summary, labels besides the job, series as a function of a value, a bad value, a good value. */
+const cases: [string, string, object, (value: number) => Record<string, string>, number, number][] = [
+  ['NodeDown', 'a does not answer scrapes', node, (v) => ({ 'up{}': steady(v) }), 0, 1],
+  ['StoreFailed', 'a refuses writes after a disk failure', node, (v) => ({ 'orbit_store_failed{}': steady(v) }), 1, 0],
+  [
+    'WriteLatencyHigh',
+    'p95 write latency on a is 380ms',
+    node,
+    (v) => histogram('orbit_write_duration_seconds', '', v),
+    0.4,
+    0.2,
+  ],
+  [
+    'WriteLatencyHigh',
+    'p95 write latency on a is 380ms',
+    node,
+    (v) => histogram('orbit_http_request_duration_seconds', 'route="put",', v),
+    0.4,
+    0.2,
+  ],
+  [
+    'ReadLatencyHigh',
+    'p95 read latency on a is 19ms',
+    node,
+    (v) => histogram('orbit_command_duration_seconds', 'command="get",', v),
+    0.02,
+    0.01,
+  ],
+  [
+    'ErrorRateHigh',
+    '1% of the requests to a fail',
+    node,
+    (v) => ({
+      'orbit_operations_total{command="get"}': rising(10_000),
+      'orbit_errors_total{error="MISCONF"}': rising(v),
+      'orbit_errors_total{error="MOVED"}': rising(5000),
+    }),
+    100,
+    5,
+  ],
+  [
+    'ErrorRateHigh',
+    '50% of the requests to a fail',
+    node,
+    (v) => ({
+      'orbit_http_requests_total{route="get",status="404"}': rising(100),
+      'orbit_http_requests_total{route="get",status="503"}': rising(v),
+    }),
+    100,
+    0,
+  ],
+  [
+    'MemoryHigh',
+    'a uses 81% of its memory',
+    node,
+    (v) => ({ 'orbit_memory_usage_bytes{}': steady(v), 'orbit_memory_total_bytes{}': steady(100) }),
+    81,
+    79,
+  ],
+  [
+    'DiskHigh',
+    'a uses 51% of its disk',
+    node,
+    (v) => ({ 'orbit_storage_used_bytes{}': steady(v), 'orbit_storage_total_bytes{}': steady(100) }),
+    51,
+    49,
+  ],
+  [
+    'QuorumLost',
+    'Shards of orbitkv without a leader: 2',
+    {},
+    (v) => ({
+      'orbit_cluster_leaderless_shards{}': steady(v),
+      'orbit_cluster_leaderless_shards{pod="cut-off"}': steady(6),
+    }),
+    2,
+    0,
+  ],
+  [
+    'UnderReplicated',
+    'Shards of orbitkv with too few replicas: 1',
+    {},
+    (v) => ({ 'orbit_cluster_under_replicated_shards{}': steady(v) }),
+    1,
+    0,
+  ],
+  ['CoordinatorDown', 'a cannot reach etcd', node, (v) => ({ 'orbit_cluster_coordinator_up{}': steady(v) }), 0, 1],
+  [
+    'ReplicationLagHigh',
+    'b is 2s behind',
+    { follower: 'b' },
+    (v) => ({ 'orbit_replication_lag_seconds{shard="0",follower="b"}': steady(v) }),
+    2,
+    0.5,
+  ],
+  [
+    'BackupStale',
+    'The newest backup of orbitkv is 20m 0s old',
+    {},
+    (v) => ({ 'orbit_backup_age_seconds{shard="0"}': steady(v) }),
+    1200,
+    60,
+  ],
+  [
+    'ArchiveBacklog',
+    '2M finished orders of one shard wait for the archive',
+    {},
+    (v) => ({ 'orbit_orders_archive_backlog{shard="0"}': steady(v) }),
+    2e6,
+    1e4,
+  ],
+]
+
+test('alerts fire beyond the thresholds that a server is configured with', { skip: noPromtool }, async (t) => {
+  const folder = temporaryFolder(t).path
+  const config = '[monitoring.alerts]\nwrite_latency_p95_threshold = "250ms"\ndisk_usage_threshold = "50%"\n'
+  writeFileSync(join(folder, 'orbit.toml'), config)
+  const server = await startServer(['--workers', '2'], { folder })
+  t.after(() => server.stop())
+  const [line] = await server.run.says(/^.*\n/)
+  const page = await (await fetch(JSON.parse(line).metrics)).text()
+  const thresholds = Array.from(page.matchAll(/^(orbit_alert_threshold\S+) (.+)$/gm), ([, name, value]) => [
+    name,
+    steady(Number(value)),
+  ])
+
+  const tests = cases.flatMap(([name, summary, labels, seriesOf, bad, good]) =>
+    [bad, good].map((value) => {
+      const alertname = `Orbit${name}`
+      const exp_labels = { job: 'orbitkv', ...labels, ...alerts.find(({ alert }) => alert === alertname)?.labels }
+      return {
+        interval: '1m',
+        input_series: [...thresholds, ...Object.entries(seriesOf(value))].map(([series, values]) => ({
+          series: series.replace('{', '{job="orbitkv",instance="a",'),
+          values,
+        })),
+        alert_rule_test: [
+          {
+            eval_time: '20m',
+            alertname,
+            exp_alerts: value === bad ? [{ exp_labels, exp_annotations: { summary } }] : [],
+          },
+        ],
+      }
+    }),
+  )
+  writeFileSync(join(folder, 'tests.json'), JSON.stringify({ rule_files: [rulesFile], tests }))
+  const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', 'tests.json'], { cwd: folder })
+  assert.equal(status, 0, `${stdout}${stderr}`)
+})
+
+test('every alert has a test and a runbook entry', () => {
+  const names = alerts.map(({ alert }) => alert).sort()
+  const runbook = readFileSync(join(root, 'docs/operating/runbook.md'), 'utf8')
+  assert.deepEqual([...new Set(cases.map(([name]) => `Orbit${name}`))].sort(), names)
+  assert.deepEqual(runbook.match(/(?<=^## )Orbit\w+/gm)?.sort(), names)
+})
