@@ -1,8 +1,11 @@
-/** The HTTP API. All workers listen on one port, and each reaches every shard through the router. */
+/** The HTTP API and the console. All workers listen on one port, and each reaches every shard through the router. */
 
 import { addStandardRoutes, HttpApi } from '@orbitkv/http'
 import { supportsSharedPorts } from '@orbitkv/runtime'
 import { httpLimits } from '../../config/http-keys.ts'
+import { fileRoutes } from '../../console/file-routes.ts'
+import { planRoute } from '../../console/plan-route.ts'
+import { statusRoutes } from '../../console/status-routes.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
 import type { Component, WorkerContext } from '../component.ts'
@@ -28,13 +31,15 @@ export function start(worker: WorkerContext): Component {
   })
   worker.onStop(() => api.close())
   let transition: string | undefined = 'it is starting'
-  addStandardRoutes(api, worker.router, {
+  const info = {
     version,
     nodes: () => extensions.nodes().map((node) => ({ id: node.id, url: listenerAt(scheme, node).url })),
     notReady: () =>
       transition ?? failedShard(worker) ?? extensions.readinessChecks.map((check) => check()).find(Boolean),
     metrics: nodeMetricsCollector(worker),
-  })
+  }
+  addStandardRoutes(api, worker.router, info)
+  api.add(...statusRoutes(worker, info), planRoute, ...fileRoutes())
   return {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts

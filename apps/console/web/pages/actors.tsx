@@ -1,0 +1,163 @@
+/** Actors by type, and one actor's state, lease, reminders and dead letters. */
+
+import { api } from '../api.ts'
+import {
+  Badge,
+  Card,
+  Empty,
+  Facts,
+  Filter,
+  Loaded,
+  PagedList,
+  Problem,
+  Stats,
+  Table,
+  Tabs,
+} from '../components/parts.tsx'
+import { bytes, count, dateTime, integer, seconds } from '../format.ts'
+import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
+import { total, useMetrics } from '../metrics.ts'
+
+interface Actor {
+  readonly shard: number
+  readonly exists: boolean
+  readonly state?: unknown
+  readonly keys: number
+  readonly outbox: number
+  readonly mailbox: number
+  readonly lease?: { readonly node: string }
+  readonly reminders: readonly { name: string; method: string; at: number; every?: number; cron?: string }[]
+  readonly deadLetters: readonly { time: number; method: string; error: { message: string } }[]
+}
+
+interface ActorPage {
+  readonly actors: readonly { id: string; bytes: number; isActive: boolean }[]
+  readonly cursor?: string
+}
+
+const pollMs = 2000
+const stateCharsMax = 20_000
+
+export function Actors({ params }: { params: Params }) {
+  const types = useQuery(() => api<{ types: { name: string }[] }>('v1/actors'), [])
+  return (
+    <Loaded
+      query={types}
+      absent={
+        <>
+          This server hosts no actors. Start it with <code>--actors FILE</code>.
+        </>
+      }
+    >
+      {({ types }) => <ActorBrowser names={types.map(({ name }) => name)} params={params} />}
+    </Loaded>
+  )
+}
+
+function ActorBrowser({ names, params: { type = names[0], prefix = '', id } }: { names: string[]; params: Params }) {
+  const pages = usePages(`${type}/${prefix}`)
+  const typePath = `v1/actors/${encodeURIComponent(type)}`
+  const path = typePath + queryString({ prefix, limit: '100', cursor: pages.cursor })
+  const page = useQuery(() => api<ActorPage>(path), [path], pollMs)
+  const { data: metrics } = useMetrics('orbit_actor')
+  const items = page.data?.actors.map((actor) => ({
+    name: actor.id,
+    href: link('actors', { type, prefix, id: actor.id }),
+    note: `${actor.isActive ? 'active · ' : ''}${bytes(actor.bytes)}`,
+  }))
+  return (
+    <>
+      {metrics && (
+        <Stats
+          items={{
+            Active: count(total(metrics, 'orbit_actors_active') ?? 0),
+            Calls: count(total(metrics, 'orbit_actor_calls_total') ?? 0),
+            'Failed calls': count(total(metrics, 'orbit_actor_calls_total', { outcome: 'error' }) ?? 0),
+            'Waiting calls': count(total(metrics, 'orbit_actor_mailbox_calls') ?? 0),
+            'Dead letters': count(total(metrics, 'orbit_actor_dead_letters_total') ?? 0),
+          }}
+        />
+      )}
+      <div class="split">
+        <section class="card browser short" aria-label="Actor list">
+          <Tabs label="Actor types" names={names} current={type} href={(name) => link('actors', { type: name })} />
+          <Filter label="Id prefix" value={prefix} href={(text) => link('actors', { type, prefix: text, id })} />
+          <Problem error={page.error} />
+          <PagedList
+            items={items}
+            current={id}
+            pages={pages}
+            nextCursor={page.data?.cursor}
+            empty="No stored actor matches."
+          />
+        </section>
+        <div class="stack">
+          {id === undefined ? (
+            <Empty>Select an actor.</Empty>
+          ) : (
+            <ActorDetail title={`${type} / ${id}`} path={`${typePath}/${encodeURIComponent(id)}`} />
+          )}
+        </div>
+      </div>
+    </>
+  )
+}
+
+function ActorDetail({ title, path }: { title: string; path: string }) {
+  const query = useQuery(() => api<Actor>(path), [path], pollMs)
+  return (
+    <Loaded query={query}>
+      {({ shard, exists, state, keys, outbox, mailbox, lease, reminders, deadLetters }) => (
+        <>
+          <section class="card" aria-label="Actor">
+            <header>
+              <h2 class="name">{title}</h2>
+              <Badge state={lease ? 'active' : exists ? 'idle' : 'absent'} />
+            </header>
+            <Facts
+              items={{
+                Node: lease?.node || '–',
+                Shard: shard,
+                Keys: integer(keys),
+                Mailbox: integer(mailbox),
+                Outbox: integer(outbox),
+              }}
+            />
+            <label>
+              State <textarea readOnly rows={12} value={clip(JSON.stringify(state, undefined, 2) ?? '')} />
+            </label>
+          </section>
+          {reminders.length > 0 && (
+            <Card title="Reminders">
+              <Table
+                label="Reminders"
+                head={['Name', 'Method', 'Next', 'Repeats']}
+                rows={reminders.map(({ name, method, at, every, cron }) => [
+                  name,
+                  method,
+                  dateTime(at),
+                  cron ?? seconds(every && every / 1000),
+                ])}
+              />
+            </Card>
+          )}
+          {deadLetters.length > 0 && (
+            <Card title="Dead letters">
+              <Table
+                label="Dead letters"
+                head={['Time', 'Method', 'Error']}
+                rows={deadLetters.map(({ time, method, error }) => [dateTime(time), method, error.message])}
+              />
+            </Card>
+          )}
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+function clip(text: string): string {
+  return text.length > stateCharsMax
+    ? `${text.slice(0, stateCharsMax)}\n… ${integer(text.length - stateCharsMax)} more characters`
+    : text
+}

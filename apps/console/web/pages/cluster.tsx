@@ -1,0 +1,121 @@
+/** Which node leads which shard, how far followers lag, and what has changed. */
+
+import { Chart } from '../components/chart.tsx'
+import { Badge, Card, Empty, Facts, Table, toneOf } from '../components/parts.tsx'
+import { bytes, integer, percent, seconds, timeOfDay } from '../format.ts'
+import { type Live, type Replica, type Status, shardName } from '../status.ts'
+
+export function Cluster(live: Live) {
+  const { status, samples, events } = live
+  if (!status.isCluster) {
+    return (
+      <>
+        <NodeCards {...live} />
+        <Empty>
+          This server is standalone. <code>orbit demo</code> starts a cluster on this machine.
+        </Empty>
+      </>
+    )
+  }
+  const lag = status.nodes.map(({ id }) => ({ label: id, values: samples.map(({ lagSeconds }) => lagSeconds.get(id)) }))
+  const rows = status.shards.map(({ id, health, epoch, revision, replicas }) => [
+    shardName(id),
+    <Badge key="health" state={health} />,
+    <div key="replicas" class="chips">
+      {replicas
+        .toSorted((a, b) => a.node.localeCompare(b.node))
+        .map((replica) => (
+          <span key={replica.node} class={`chip wide ${chipClass(replica)}`}>
+            {replica.node} <span>{describe(replica)}</span>
+          </span>
+        ))}
+    </div>,
+    integer(epoch),
+    integer(revision),
+  ])
+  return (
+    <>
+      <NodeCards {...live} />
+      <Card title="Shards">
+        <Table
+          label="Shards"
+          head={['Shard', 'Health', 'Replicas and their lag', 'Epoch', 'Revision']}
+          rows={rows}
+          right={[3, 4]}
+        />
+      </Card>
+      <div class="columns">
+        <Chart
+          title="Replication lag, by follower"
+          x={samples.map(({ timeMs }) => timeMs)}
+          series={lag}
+          format={seconds}
+          height={190}
+        />
+        <Card title="Events">
+          {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
+          <div class="events" role="log" aria-label="Events" tabIndex={0}>
+            {events.length === 0 && <Empty>Nothing has changed since this tab was opened.</Empty>}
+            {events.map(({ timeMs, state, text }) => (
+              <p key={timeMs + text}>
+                <time class="muted">{timeOfDay(timeMs)}</time> <i class={`dot ${toneOf(state)}`} /> {text}
+              </p>
+            ))}
+          </div>
+        </Card>
+      </div>
+    </>
+  )
+}
+
+export function NodeCards({ status, samples }: Live) {
+  return (
+    <div class="nodes">
+      {status.nodes.map(({ id, state, zone, activity }) => (
+        <Card key={id} title={id} aside={<Badge state={state} />}>
+          <Facts
+            items={{
+              CPU: percent(samples.at(-1)?.rates.get(id)?.cpu),
+              Memory: bytes(activity?.memoryBytes),
+              Disk: bytes(activity?.diskBytes),
+              ...(zone !== '' && { Zone: zone }),
+            }}
+          />
+          {status.isCluster && <ShardChips status={status} node={id} />}
+        </Card>
+      ))}
+    </div>
+  )
+}
+
+function ShardChips({ status, node }: { status: Status; node: string }) {
+  const held = status.shards.flatMap(({ id, replicas }) =>
+    replicas.filter((replica) => replica.node === node).map((replica) => ({ id, replica })),
+  )
+  return (
+    <div class="chips">
+      {held.map(({ id, replica }) => (
+        <span key={id} class={`chip ${chipClass(replica)}`} title={`Shard ${shardName(id)}: ${describe(replica)}`}>
+          {shardName(id)}
+        </span>
+      ))}
+      <span class="muted">
+        leads {held.filter(({ replica }) => replica.role === 'leader').length} of {held.length} shards
+      </span>
+    </div>
+  )
+}
+
+function chipClass({ role, state }: Replica): string {
+  return role === 'leader' ? 'leader' : state === 'in-sync' ? 'neutral' : toneOf(state)
+}
+
+function describe({ role, state, lagMs = 0, lagBatches, snapshotProgress }: Replica): string {
+  if (role === 'leader') return 'leader'
+  const details: Readonly<Record<string, string>> = {
+    'in-sync': `${lagMs.toFixed(1)} ms`,
+    'catching-up': `${integer(lagBatches)} batches behind`,
+    snapshot: `copying, ${percent(snapshotProgress ?? 0)}`,
+  }
+  return `${role === 'learner' ? 'learner, ' : ''}${details[state] ?? state}`
+}

@@ -1,0 +1,95 @@
+/** `orbit plan` as a form. The inputs live in the address bar, so a plan can be shared as a link. */
+
+import { useRef } from 'preact/hooks'
+import { api } from '../api.ts'
+import { palette } from '../components/chart.tsx'
+import { Bar, Card, Problem, Stats, Table } from '../components/parts.tsx'
+import { integer, percent } from '../format.ts'
+import { link, type Params, useQuery } from '../hooks.ts'
+
+interface Plan {
+  readonly figures: Readonly<Record<string, { readonly text: string }>>
+  readonly limits: readonly { name: string; nodes: number; used: number; binds: boolean }[]
+  readonly sections: readonly { title: string; head?: string[]; rows: string[][]; right?: number[]; notes?: string[] }[]
+  readonly helmValues?: string
+}
+
+/** Label and initial value, by input id. */
+const fields: Readonly<Record<string, readonly [string, string]>> = {
+  'data.keys': ['Keys', '1 billion'],
+  'data.value_bytes': ['Value size', '500 B'],
+  'workload.operations_per_day': ['Operations', '20000/s'],
+  'workload.read_share': ['Reads', '70%'],
+  'workload.peak_factor': ['Peak over average', '3'],
+  'growth.keys_per_day': ['New keys per day', '1 million'],
+  'storage.replicas': ['Replicas', '3'],
+  'storage.backend': ['Backend', 'mmap'],
+}
+
+export function Planner({ params }: { params: Params }) {
+  const inputs = Object.fromEntries(Object.entries(fields).map(([id, [, initial]]) => [id, params[id] ?? initial]))
+  const query = useQuery(() => api<Plan>('v1/plan', { inputs }), [inputs])
+  // The last plan stays while the next one loads.
+  const plan = useRef<Plan | undefined>(undefined)
+  plan.current = query.error ? undefined : (query.data ?? plan.current)
+  return (
+    <>
+      <section class="card fields" aria-label="Workload">
+        {Object.entries(fields).map(([id, [label]]) => (
+          <label key={id}>
+            {label}
+            <input
+              defaultValue={inputs[id]}
+              aria-invalid={query.error?.message.includes(`${id} `)}
+              onInput={(event) => location.replace(link('planner', { ...params, [id]: event.currentTarget.value }))}
+            />
+          </label>
+        ))}
+      </section>
+      <Problem error={query.error} />
+      {plan.current && <Result {...plan.current} />}
+    </>
+  )
+}
+
+function Result({ figures, limits, sections, helmValues }: Plan) {
+  const rows = limits.map(({ name, nodes, used, binds }) => [
+    binds ? <strong>{name}</strong> : name,
+    integer(nodes),
+    percent(used),
+    <Bar key="bar" parts={[{ ratio: used, color: palette[binds ? 1 : 0] }]} />,
+  ])
+  return (
+    <>
+      <Stats
+        items={{
+          Machines: figures['nodes.chosen'].text,
+          Memory: figures['memory.per_node_bytes'].text,
+          Disk: figures['storage.per_node_bytes'].text,
+          Cost: figures['cost.month_total'].text,
+        }}
+      />
+      <div class="columns">
+        <Card title="What decides the size">
+          <Table label="Limits" head={['Limit', 'Machines', 'In use', '']} rows={rows} right={[1, 2]} />
+        </Card>
+        {helmValues && (
+          <Card title="Helm values">
+            <textarea readOnly rows={17} aria-label="Helm values" value={helmValues} />
+          </Card>
+        )}
+      </div>
+      {sections.map(({ title, head, rows, right, notes }) => (
+        <details class="card" key={title}>
+          <summary>{title}</summary>
+          {rows.length > 0 && <Table label={title} head={head} rows={rows} right={right} />}
+          {notes?.map((note) => (
+            <p class="muted" key={note}>
+              {note}
+            </p>
+          ))}
+        </details>
+      ))}
+    </>
+  )
+}

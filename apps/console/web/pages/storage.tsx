@@ -1,0 +1,105 @@
+/** Where the data is: by node and tier, and by shard. */
+
+import { api } from '../api.ts'
+import { palette } from '../components/chart.tsx'
+import { Bar, Card, Loaded, Stats, Table } from '../components/parts.tsx'
+import { bytes, count, integer, percent, sum } from '../format.ts'
+import { useQuery } from '../hooks.ts'
+import { type MetricSample, total, useMetrics } from '../metrics.ts'
+
+interface ShardStats {
+  readonly shards: readonly (Record<
+    'shard' | 'keys' | 'revision' | 'oldestRevision' | 'diskBytes' | 'indexBytes',
+    number
+  > & { backend: string })[]
+  readonly unavailableShards: readonly number[]
+}
+
+const pollMs = 5000
+const tiers = [
+  { label: 'Index in memory', metric: 'orbit_index_bytes', color: palette[1] },
+  { label: 'Local disk', metric: 'orbit_storage_used_bytes', color: palette[0] },
+]
+
+export function Storage() {
+  const stats = useQuery(() => api<ShardStats>('v1/stats'), [], pollMs)
+  const metrics = useMetrics('orbit_index_bytes', 'orbit_storage_')
+  const keys =
+    stats.data?.unavailableShards.length === 0 ? sum(stats.data.shards.map((shard) => shard.keys)) : undefined
+  return (
+    <Loaded query={metrics}>
+      {(samples) => (
+        <>
+          <Stats
+            items={{
+              Keys: count(keys),
+              ...Object.fromEntries(tiers.map(({ label, metric }) => [label, bytes(total(samples, metric))])),
+            }}
+          />
+          <Tiers samples={samples} />
+          <Card title="Shards, one replica each">
+            <Loaded query={stats}>
+              {({ shards, unavailableShards }) => (
+                <Table
+                  label="Shards"
+                  head={['Shard', 'Backend', 'Keys', 'Disk', 'Index', 'Revision', 'History from']}
+                  right={[2, 3, 4, 5, 6]}
+                  rows={[
+                    ...shards.map((one) => [
+                      one.shard,
+                      one.backend,
+                      integer(one.keys),
+                      bytes(one.diskBytes),
+                      bytes(one.indexBytes),
+                      integer(one.revision),
+                      integer(one.oldestRevision),
+                    ]),
+                    ...unavailableShards.map((shard) => [shard, 'unavailable', '–', '–', '–', '–', '–']),
+                  ]}
+                />
+              )}
+            </Loaded>
+          </Card>
+        </>
+      )}
+    </Loaded>
+  )
+}
+
+function Tiers({ samples }: { samples: readonly MetricSample[] }) {
+  const nodes = [...new Set(samples.map(({ labels }) => labels.node))]
+  const sizesOf = (node: string) => tiers.map(({ metric }) => total(samples, metric, { node }))
+  const largest = Math.max(...nodes.map((node) => sum(sizesOf(node))))
+  const rows = nodes.map((node) => {
+    const [used = 0, capacity = 0] = ['used', 'total'].map((name) =>
+      total(samples, `orbit_storage_${name}_bytes`, { node }),
+    )
+    const parts = sizesOf(node).map((size = 0, i) => ({ ratio: size / largest, color: tiers[i].color }))
+    return [
+      node,
+      <Bar key="bar" parts={parts} />,
+      ...sizesOf(node).map((size) => bytes(size)),
+      `${percent(used / capacity)} of ${bytes(capacity)}`,
+    ]
+  })
+  const legend = (
+    <ul class="legend">
+      {tiers.map(({ label, color }) => (
+        <li key={label}>
+          <i style={{ borderColor: color }} />
+          {label}
+        </li>
+      ))}
+    </ul>
+  )
+  return (
+    <Card title="Tiers, by node" aside={legend}>
+      <Table
+        label="Tiers"
+        head={['Node', '', ...tiers.map(({ label }) => label), 'Disk in use']}
+        rows={rows}
+        right={[2, 3, 4, 5, 6]}
+      />
+    </Card>
+  )
+}

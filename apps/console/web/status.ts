@@ -1,0 +1,161 @@
+/** Polls /v1/status, and derives rates, percentiles and events from consecutive replies. */
+
+import { useRef } from 'preact/hooks'
+import { api } from './api.ts'
+import { sum } from './format.ts'
+import { type Query, useQuery } from './hooks.ts'
+
+export interface Activity {
+  readonly time: number
+  readonly requests: number
+  readonly errors: number
+  readonly readLatency: readonly number[]
+  readonly writeLatency: readonly number[]
+  readonly cpuSeconds: number
+  readonly connections: number
+  readonly memoryBytes: number
+  readonly diskBytes: number
+}
+
+export interface NodeStatus {
+  readonly id: string
+  readonly state: 'up' | 'draining' | 'drained' | 'down'
+  readonly zone: string
+  readonly url?: string
+  readonly activity?: Activity
+}
+
+export interface Replica {
+  readonly node: string
+  readonly role: 'leader' | 'follower' | 'learner'
+  readonly state: string
+  readonly lagMs?: number
+  readonly lagBatches?: number
+  readonly snapshotProgress?: number
+}
+
+export interface ShardStatus {
+  readonly id: number
+  readonly health: string
+  readonly epoch: number
+  readonly leader?: string
+  readonly revision?: number
+  readonly replicas: readonly Replica[]
+}
+
+export interface Status {
+  readonly version: string
+  readonly self: string
+  readonly health: string
+  readonly isCluster: boolean
+  readonly hasCoordinator?: boolean
+  readonly latencyBounds: readonly number[]
+  readonly nodes: readonly NodeStatus[]
+  readonly shards: readonly ShardStatus[]
+}
+
+export interface Sample {
+  readonly timeMs: number
+  /** Per second, by node; absent for a node that did not report twice in a row. */
+  readonly rates: ReadonlyMap<string, { requests: number; errors: number; cpu: number }>
+  readonly reads: Percentiles
+  readonly writes: Percentiles
+  /** Of each node's slowest follower replica. */
+  readonly lagSeconds: ReadonlyMap<string, number>
+}
+
+export type Percentiles = Readonly<Record<'p50' | 'p99', number | undefined>>
+
+export interface ClusterEvent {
+  readonly timeMs: number
+  readonly state: string
+  readonly text: string
+}
+
+export interface Live {
+  readonly status: Status
+  readonly samples: readonly Sample[]
+  /** Newest first. */
+  readonly events: readonly ClusterEvent[]
+}
+
+const pollMs = 1000
+const replyMsMax = 5000
+const samplesMax = 300
+const eventsMax = 100
+const etcdShard = 32_768
+
+export function useLive(): Query<Live> {
+  const live = useRef<Live | undefined>(undefined)
+  const load = async (): Promise<Live> => {
+    const status = await api<Status>('v1/status', undefined, replyMsMax)
+    const before = live.current
+    live.current = {
+      status,
+      samples: before ? [...before.samples, sampleOf(before.status, status)].slice(-samplesMax) : [],
+      events: before ? [...eventsOf(before.status, status), ...before.events].slice(0, eventsMax) : [],
+    }
+    return live.current
+  }
+  return useQuery(load, [], pollMs)
+}
+
+export function shardName(id: number): string {
+  return id === etcdShard ? 'etcd' : String(id)
+}
+
+function sampleOf(before: Status, after: Status): Sample {
+  const pairs = after.nodes.flatMap(({ id, activity: now }) => {
+    const then = before.nodes.find((node) => node.id === id)?.activity
+    // Counters start again when a node restarts.
+    const isComparable =
+      now && then && now.time > then.time && now.cpuSeconds >= then.cpuSeconds && now.requests >= then.requests
+    return isComparable ? [{ id, now, then }] : []
+  })
+  const percentiles = (name: 'readLatency' | 'writeLatency'): Percentiles => {
+    const counts = after.latencyBounds.map((_, i) => sum(pairs.map(({ now, then }) => now[name][i] - then[name][i])))
+    return { p50: quantile(0.5, after.latencyBounds, counts), p99: quantile(0.99, after.latencyBounds, counts) }
+  }
+  const rates = pairs.map(({ id, now, then }) => {
+    const rate = (name: 'requests' | 'errors' | 'cpuSeconds'): number =>
+      (1000 * (now[name] - then[name])) / (now.time - then.time)
+    return [id, { requests: rate('requests'), errors: rate('errors'), cpu: rate('cpuSeconds') }] as const
+  })
+  const lagSeconds = new Map<string, number>()
+  for (const { node, lagMs, state } of after.shards.flatMap(({ replicas }) => replicas)) {
+    if (lagMs !== undefined && state !== 'unreachable')
+      lagSeconds.set(node, Math.max(lagMs / 1000, lagSeconds.get(node) ?? 0))
+  }
+  return {
+    timeMs: Date.now(),
+    rates: new Map(rates),
+    reads: percentiles('readLatency'),
+    writes: percentiles('writeLatency'),
+    lagSeconds,
+  }
+}
+
+/** Interpolates within a bucket of a cumulative histogram, as Prometheus does. */
+function quantile(share: number, bounds: readonly number[], counts: readonly number[]): number | undefined {
+  const rank = share * (counts.at(-1) ?? 0)
+  if (rank <= 0) return undefined
+  const i = counts.findIndex((count) => count >= rank)
+  const [lower, below] = [bounds[i - 1] ?? 0, counts[i - 1] ?? 0]
+  return lower + ((bounds[i] - lower) * (rank - below)) / (counts[i] - below)
+}
+
+function eventsOf(before: Status, after: Status): ClusterEvent[] {
+  const events: ClusterEvent[] = []
+  const add = (state: string, text: string): void => void events.unshift({ timeMs: Date.now(), state, text })
+  for (const { id, state } of after.nodes) {
+    if (before.nodes.find((node) => node.id === id)?.state !== state) add(state, `${id} is ${state}`)
+  }
+  for (const { id, leader, epoch } of after.shards) {
+    if (before.shards.find((shard) => shard.id === id)?.leader === leader) continue
+    if (leader === undefined) add('unavailable', `Shard ${shardName(id)} has no leader`)
+    else add('leader', `${leader} leads shard ${shardName(id)} at epoch ${epoch}`)
+  }
+  if (before.health !== after.health)
+    add(after.health, `The ${after.isCluster ? 'cluster' : 'server'} is ${after.health}`)
+  return events
+}

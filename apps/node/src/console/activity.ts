@@ -1,0 +1,58 @@
+/** Reduces a node's metrics to the few totals that a live view needs. The selectors follow those of the alert rules. */
+
+import { Durations, type Family, histogramOf } from '@orbitkv/metrics'
+import * as v from 'valibot'
+
+const described = (description: string) => v.pipe(v.number(), v.description(description))
+const histogram = v.pipe(v.array(v.number()), v.description('Requests that took at most each of latencyBounds'))
+
+export const activitySchema = v.object({
+  time: described("The node's clock in Unix milliseconds"),
+  requests: described('Redis and HTTP requests since the node started'),
+  errors: described('Redis error replies and HTTP 5xx replies'),
+  readLatency: histogram,
+  writeLatency: histogram,
+  ...v.entriesFromList(['cpuSeconds', 'connections', 'memoryBytes', 'diskBytes'], v.number()),
+})
+
+export type Activity = v.InferOutput<typeof activitySchema>
+
+const bucketLabels = histogramOf(new Durations()).flatMap(({ labels }) => labels?.le ?? [])
+/** In seconds. The last bucket has no bound, and counts as twice the one before. */
+export const latencyBounds: number[] = bucketLabels.map((le, i) => Number(le) || 2 * Number(bucketLabels[i - 1]))
+
+const readCommands = /^(get|mget|exists|hget|hmget|sismember|zscore)$/
+const writeRoutes = /^(put|delete|transaction)$/
+/** Watching a server is not load. */
+const monitoringRoutes = /^(live|ready|status|metrics|stats|console.*)$/
+const routineErrors = /^(MOVED|ASK|NOSCRIPT)$/
+
+export function activityOf(families: readonly Family[], time: number): Activity {
+  const samples = (name: string, isWanted: (labels: Readonly<Record<string, string>>) => boolean = () => true) =>
+    families.find((family) => family.name === `orbit_${name}`)?.samples.filter(({ labels = {} }) => isWanted(labels)) ??
+    []
+  const total = (...lists: Family['samples'][]): number => lists.flat().reduce((sum, { value }) => sum + value, 0)
+  const buckets = (...lists: Family['samples'][]): number[] =>
+    bucketLabels.map((le) => total(lists.flat().filter(({ labels }) => labels?.le === le)))
+  const http = samples('http_requests_total', ({ route }) => !monitoringRoutes.test(route))
+  return {
+    time,
+    requests: total(samples('operations_total'), http),
+    errors: total(
+      samples('errors_total', ({ error }) => !routineErrors.test(error)),
+      http.filter(({ labels }) => Number(labels?.status) >= 500),
+    ),
+    readLatency: buckets(
+      samples('command_duration_seconds', ({ command }) => readCommands.test(command)),
+      samples('http_request_duration_seconds', ({ route }) => route === 'get'),
+    ),
+    writeLatency: buckets(
+      samples('write_duration_seconds'),
+      samples('http_request_duration_seconds', ({ route }) => writeRoutes.test(route)),
+    ),
+    cpuSeconds: total(samples('cpu_seconds_total')),
+    connections: total(samples('connections'), samples('http_connections')),
+    memoryBytes: total(samples('memory_usage_bytes')),
+    diskBytes: total(samples('storage_used_bytes')),
+  }
+}

@@ -1,0 +1,77 @@
+/** Sample data and a light, steady load, through the HTTP API. The set of keys is fixed, so the data stays small. */
+
+import { randomInt } from 'node:crypto'
+import { second } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
+
+const products = 200
+const sessions = 100
+const tickMs = 200
+const requestMsMax = 5 * second
+/** Ticks are skipped beyond this, as when a shard has no leader. */
+const pendingMax = 200
+const materials = ['oak', 'steel', 'linen', 'copper', 'glass']
+const articles = ['lamp', 'chair', 'kettle', 'shelf', 'clock', 'bowl', 'desk']
+
+export class Traffic {
+  readonly #urls: readonly string[]
+  readonly #clock: Clock
+  readonly #signal: AbortSignal
+  #pending = 0
+
+  constructor(urls: readonly string[], clock: Clock, signal: AbortSignal) {
+    this.#urls = urls
+    this.#clock = clock
+    this.#signal = signal
+  }
+
+  async seed(): Promise<void> {
+    const entries = [
+      [
+        'config:features',
+        JSON.stringify({ checkout: true, recommendations: false, banner: 'Winter sale' }, undefined, 2),
+      ],
+      ['greeting', 'hello'],
+      ...Array.from({ length: products }, (_, id) => [productKey(id), product(id)]),
+    ]
+    await this.#send('POST', 'batch', { operations: entries.map(([key, value]) => ({ op: 'put', key, value })) })
+  }
+
+  /** Resolves when the signal is aborted. */
+  async run(): Promise<void> {
+    for (let tick = 0; !this.#signal.aborted; tick++) {
+      if (this.#pending < pendingMax) this.#tick(tick)
+      await this.#clock.sleep(tickMs)
+    }
+  }
+
+  #tick(tick: number): void {
+    const reads = 14 + 6 * Math.sin(tick / 25)
+    for (let i = 0; i < reads; i++) void this.#send('GET', `kv/${productKey(randomInt(products))}`)
+    const id = Math.floor(products * Math.random() ** 4)
+    void this.#send('PUT', `kv/${productKey(id)}`, product(id))
+    void this.#send('PUT', `kv/session:${randomInt(sessions)}?ttl=5m`, { viewing: productKey(id) })
+  }
+
+  /** Tries the next node if one is down, as a client would. Error replies show in the console. */
+  async #send(method: string, path: string, body?: unknown): Promise<void> {
+    const text = typeof body === 'string' ? body : (JSON.stringify(body) ?? null)
+    const first = randomInt(this.#urls.length)
+    this.#pending++
+    for (let i = 0; i < this.#urls.length && !this.#signal.aborted; i++) {
+      const url = `${this.#urls[(first + i) % this.#urls.length]}/v1/${path}`
+      const reply = fetch(url, { method, body: text, signal: AbortSignal.timeout(requestMsMax) })
+      if (await reply.then((response) => response.arrayBuffer()).catch(() => undefined)) break
+    }
+    this.#pending--
+  }
+}
+
+function productKey(id: number): string {
+  return `product:${String(id).padStart(4, '0')}`
+}
+
+function product(id: number): string {
+  const name = `${materials[id % materials.length]} ${articles[id % articles.length]}`
+  return JSON.stringify({ name, priceCents: 900 + 250 * (id % 40), inStock: randomInt(500) })
+}

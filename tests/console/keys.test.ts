@@ -1,0 +1,147 @@
+/** The console on a standalone server with users: login, rights, the key browser and hostile data. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Redis } from 'ioredis'
+import { startServer, temporaryFolder } from '../cli/orbit.ts'
+import { assertAccessible, launch, noChromium, openPage } from './browser.ts'
+
+const password = 'pässword'
+const markup = '<img src=x onerror=alert(1)>'
+const everyByte = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte))
+
+test('the console on a server with users', { skip: noChromium }, async (t) => {
+  const launching = launch()
+  t.after(async () => (await launching).close())
+  const env = { ORBIT_REDIS_REQUIREPASS: password }
+  const server = await startServer(['--http-port', '0', '--workers', '2'], { folder: temporaryFolder(t).path, env })
+  const redis = new Redis({ host: '127.0.0.1', port: server.port, password, retryStrategy: () => null })
+  t.after(() => server.stop())
+  const { url } = JSON.parse((await server.run.says(/^.*\n/))[0]).http
+  await Promise.all(Array.from({ length: 150 }, (_, i) => redis.set(`app:${1000 + i}`, `value ${i}`)))
+  await redis.call('ACL', 'SETUSER', 'reader', 'on', '>secret', '~app:*', '+@read', '+orbit.range', '+orbit.at')
+
+  const { page, problems } = await openPage(await launching, `${url}/#/keys`)
+  const value = page.getByLabel(/^Value/)
+  const click = (name: string) => page.getByRole('button', { name, exact: true }).first().click()
+  const shows = (text: string) => page.getByText(text).first().waitFor()
+  const open = async (key: string) => {
+    await page.goto(`${url}/#/keys?prefix=app:&key=${encodeURIComponent(key)}`)
+    await page.getByRole('heading', { name: key, exact: true }).waitFor()
+  }
+  const save = async () => {
+    await click('Save')
+    await page.getByRole('button', { name: 'Discard' }).waitFor({ state: 'detached' })
+  }
+  const signIn = async (user: string, secret: string) => {
+    await page.getByLabel('User').fill(user)
+    await page.getByLabel('Password').fill(secret)
+    await page.keyboard.press('Enter')
+  }
+
+  await t.test('it asks for a login', async () => {
+    await signIn('default', 'wrong')
+    await shows('wrong user or password')
+    await assertAccessible(page)
+    await signIn('default', password)
+    await shows('app:1099')
+  })
+
+  await t.test('the keyboard pages through keys and edits one, which keeps its expiry', async () => {
+    await redis.expire('app:1101', 3600)
+    await page.getByRole('button', { name: 'Next' }).press('Enter')
+    await page.getByRole('link', { name: 'app:1100' }).press('ArrowDown')
+    await shows('value 101')
+    await value.fill('edited')
+    await value.press('Control+Enter')
+    await page.getByRole('cell', { name: 'edited' }).waitFor()
+    assert.equal(await redis.get('app:1101'), 'edited')
+    assert.ok((await redis.ttl('app:1101')) > 0)
+    await assertAccessible(page)
+  })
+
+  await t.test('an old version can be restored', async () => {
+    await click('Load')
+    await save()
+    assert.equal(await redis.get('app:1101'), 'value 101')
+  })
+
+  await t.test('an edit, a delete or a new key never overwrites a newer value', async () => {
+    await open('app:1000')
+    await value.fill('mine')
+    await redis.set('app:1000', 'theirs')
+    await click('Save')
+    await page.getByRole('cell', { name: 'theirs' }).waitFor()
+    await Promise.all([page.waitForResponse(/batch/), click('Save')])
+    await shows('Nothing was written')
+    assert.equal(await value.inputValue(), 'mine')
+    await click('Discard')
+    await page.getByRole('link', { name: 'New key' }).click()
+    await page.getByRole('textbox', { name: 'Key' }).fill('app:1000')
+    await click('Create')
+    await shows('already exists')
+    await open('app:1000')
+    await value.waitFor()
+    assert.equal(await redis.getset('app:1000', 'newest'), 'theirs')
+    page.once('dialog', (dialog) => dialog.accept())
+    await click('Delete')
+    await shows('Nothing was written')
+    assert.equal(await redis.get('app:1000'), 'newest')
+  })
+
+  await t.test('markup, invalid UTF-8 and 1 MB show as text, and survive an edit', async () => {
+    const cases: [string, Buffer, Buffer][] = [
+      [markup, Buffer.from(markup), Buffer.from(markup)],
+      ['a/../\\xff\\\\x41é', Buffer.from('a/../\xff\\x41\xc3\xa9', 'latin1'), everyByte],
+      ['..', Buffer.from('..'), Buffer.from('\ufeffline\r\n\\x41')],
+    ]
+    for (const [name, key, bytes] of cases) {
+      await redis.set(key, bytes)
+      await open(name)
+      await value.fill(`${await value.inputValue()}!`)
+      await save()
+      assert.deepEqual(await redis.getBuffer(key), Buffer.concat([bytes, Buffer.from('!')]))
+    }
+    await redis.set('large', Buffer.alloc(2 ** 20, 0xff))
+    await open('large')
+    await shows('Show and edit all')
+    assert.equal(await value.inputValue(), '\\xff'.repeat(5000))
+    assert.equal(await page.locator('main img').count(), 0)
+  })
+
+  await t.test('features that are off say how to turn them on', async () => {
+    for (const [name, hint] of Object.entries({
+      Actors: '--actors',
+      Orders: '--orders',
+      Backups: 'backup.target',
+      Cluster: 'standalone',
+    })) {
+      await page.getByRole('link', { name }).click()
+      await shows(hint)
+    }
+  })
+
+  await t.test('an expired login keeps the edit, and a missing right is named', async () => {
+    await open('app:1001')
+    await value.fill('unsaved')
+    await redis.config('SET', 'requirepass', 'changed')
+    await shows('Your login is no longer valid')
+    await signIn('reader', 'secret')
+    await click('Save')
+    await shows('user reader has no permission for the command set')
+    assert.equal(await value.inputValue(), 'unsaved')
+    await click('Discard')
+    for (const name of ['Overview', 'Storage', 'Planner']) {
+      await page.getByRole('link', { name }).click()
+      await shows('no permission for the command info')
+    }
+  })
+
+  await t.test('its files are small, and it ran without errors or outside requests', async () => {
+    const bytes = await page.evaluate<number>(
+      `performance.getEntries().filter((e) => !e.name.includes('/v1/')).reduce((sum, e) => sum + (e.encodedBodySize ?? 0), 0)`,
+    )
+    assert.ok(bytes > 10_000 && bytes < 300_000, `${bytes} bytes`)
+    assert.deepEqual(problems, [])
+  })
+})
