@@ -9,6 +9,7 @@
 import { parseArgs } from 'node:util'
 import { aged } from './aged/main.ts'
 import { cluster } from './cluster/main.ts'
+import { webConsole } from './console/main.ts'
 import { engines } from './engines/main.ts'
 import { etcd } from './etcd/main.ts'
 import { first } from './first/main.ts'
@@ -20,7 +21,7 @@ import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
 
-const benches: readonly Bench[] = [first, engines, store, redis, aged, http, etcd, cluster, soak]
+const benches: readonly Bench[] = [first, engines, store, redis, aged, http, webConsole, etcd, cluster, soak]
 
 const usage = `usage: npm run bench -- NAME [options]
 

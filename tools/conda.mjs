@@ -19,6 +19,7 @@ const packages = {
   'kube-apiserver': 'kubernetes-server',
   kubectl: 'kubernetes-client',
   helm: 'kubernetes-helm',
+  'docker-compose': 'docker-compose',
 }
 
 const prefix = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'conda')

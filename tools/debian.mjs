@@ -21,6 +21,7 @@ const needs = [
   { command: 'promtool', debian: 'prometheus', why: 'checks the metrics in the tests' },
   { command: 'etcd', debian: 'etcd-server', why: 'coordinates test clusters; our etcd API is compared with it' },
   { command: 'etcdctl', debian: 'etcd-client', why: 'a client in the tests' },
+  { command: 'chromium', debian: 'chromium', why: 'runs the console in the tests' },
   { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
   { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
 ]

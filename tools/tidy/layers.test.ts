@@ -64,7 +64,9 @@ export function checkDependencies(files: readonly SourceFile[], packages: readon
   return packages.flatMap(({ folder, manifest }) => {
     const { dependencies, optionalDependencies, peerDependencies } = manifest
     const declared = Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies })
-    const own = files.filter(({ path }) => path.startsWith(`${folder}/`) && isCode(path) && !isTest(path))
+    // What web/ imports ships inside its bundle.
+    const isLoaded = (path: string) => isCode(path) && !isTest(path) && !path.startsWith(`${folder}/web/`)
+    const own = files.filter(({ path }) => path.startsWith(`${folder}/`) && isLoaded(path))
     // A message of ours may name a package (`install ${name}`), but only an import makes it needed.
     const used = new Set(
       own

@@ -40,11 +40,11 @@ export interface Package {
   readonly manifest: Manifest
 }
 
-const textEndings = /\.(ts|mjs|js|c|h|md|json|jsonc|toml|yml|yaml|sh|gyp|txt)$/
+const textEndings = /\.(tsx?|mjs|js|c|h|md|json|jsonc|toml|yml|yaml|sh|gyp|txt)$/
 
 /** Whether a file is a program of ours, in whatever language. */
 export function isCode(path: string): boolean {
-  return /\.(ts|mjs|js|c|h|sh)$/.test(path)
+  return /\.(tsx?|mjs|js|c|h|sh)$/.test(path)
 }
 
 /** Tests, and the suites that several tests of a package share; a suite that is exported is no test. */

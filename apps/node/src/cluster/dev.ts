@@ -24,9 +24,12 @@ const formingMsMax = 2 * minute
 const portOffsets = { http: 100, peer: 200, metrics: 300, etcd: 400 }
 
 /** The part of `orbit serve --json` that is used here. */
-type Started = { readonly pid: number } & Readonly<Record<'redis' | 'http' | 'etcd', { url: string; port: number }>>
+export type Started = { readonly pid: number } & Readonly<
+  Record<'redis' | 'http' | 'etcd', { url: string; port: number }>
+>
 
-export async function dev(context: Context): Promise<number> {
+/** `onServing` runs once the cluster serves. */
+export async function dev(context: Context, onServing = announce): Promise<number> {
   const { args, config, interrupts } = context
   const size = args.number('nodes') ?? 3
   const firstPort = args.number('port') ?? devCoordinatorPort + 1
@@ -56,7 +59,7 @@ export async function dev(context: Context): Promise<number> {
     )
     const started = await Promise.all(starting)
     await untilServing(context, etcd.url)
-    if (!interrupts.signal.aborted) await announce(context, etcd, started)
+    if (!interrupts.signal.aborted) await onServing(context, etcd, started)
     if (!interrupts.signal.aborted) await once(interrupts.signal, 'abort')
     return exitCodes.ok.code
   } finally {

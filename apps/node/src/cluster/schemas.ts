@@ -12,7 +12,7 @@ const health = field('text', 'healthy, moving, under-replicated, forming or unav
 
 export const clusterSchemas = {
   clusterDev: {
-    name: 'cluster dev',
+    name: 'cluster dev, demo',
     where: `${where} once the cluster serves`,
     fields: {
       coordinator: field('text', 'URL for --coordinator.'),

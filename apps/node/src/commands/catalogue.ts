@@ -5,6 +5,7 @@
 
 import type { Command } from '../args/command.ts'
 import { clusterCommand } from '../cluster/command.ts'
+import { demoCommand } from '../demo/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import { convertCommand } from './convert-command.ts'
 import {
@@ -310,6 +311,7 @@ const help: Command = {
 
 export const commands: readonly Command[] = [
   serve,
+  demoCommand,
   clusterCommand,
   get,
   put,

@@ -131,6 +131,7 @@ export const planCommand: Command = {
       completes: 'file',
       help: 'Writes the chart of --vary, or that of growth, as SVG.',
     },
+    { name: 'helm-values', kind: 'switch', help: 'Writes values for the Helm chart.' },
     { name: 'markdown', kind: 'switch', help: 'Writes Markdown.' },
     {
       name: 'inputs',

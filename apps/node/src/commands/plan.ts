@@ -30,6 +30,7 @@ import { exitCodes } from '../exit-codes.ts'
 import { askForPlan } from '../plan/dialogue.ts'
 import { planDocument } from '../plan/document.ts'
 import { mustBeNew, writeNewFile } from '../plan/files.ts'
+import { helmValues } from '../plan/helm-values.ts'
 import { gatherSources } from '../plan/sources.ts'
 import { planToml } from '../plan/toml.ts'
 import { figurePrefixes, figuresOf, terminalLines, variedFigures, variedSection } from '../plan/views.ts'
@@ -69,6 +70,11 @@ async function show(context: Context, request: PlanRequest): Promise<void> {
   const { args, output, json, folder } = context
   const made = mustPlan(context, request)
   if (args.on('inputs')) return output.text(planToml(made.inputs))
+  if (args.on('helm-values')) {
+    const values = helmValues(made)
+    if ('fault' in values) throw refuse(context, [values.fault])
+    return output.text(values.yaml)
+  }
   const years = args.number('years') ?? 3
   const { scenarios, faults } = scenariosOf(request, made)
   if (faults.length > 0) throw refuse(context, faults)

@@ -24,6 +24,7 @@ import { s3Config } from '@orbitkv/objects/config'
 import { redisConfig } from '@orbitkv/redis/config'
 import { backends, openConfig } from 'orbitkv/config'
 import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
+import { alertKeys } from '../monitoring/keys.ts'
 import { accessFaults, accessKeys } from './access-keys.ts'
 import { backendKeys, backendSettingPaths, backendSettings } from './backend-keys.ts'
 import { endpointSetting } from './endpoint.ts'
@@ -172,6 +173,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...etcdKeys,
   ...keysOf('access', accessConfig.settings),
   ...httpKeys,
+  ...alertKeys,
   ...s3Keys,
   ...backupKeys,
   ...clusterKeys,

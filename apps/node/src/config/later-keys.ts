@@ -4,14 +4,14 @@
  * set. A key moves to keys.ts with the part that acts upon it.
  */
 
-import { choice, count, duration, flag, hour, minute, type Setting, second, text } from '@orbitkv/base'
+import { choice, count, duration, flag, hour, type Setting, second, text } from '@orbitkv/base'
 import { type ConfigKey, configKey } from './key.ts'
 
 /** What a section waits for. */
 const waits = {
   lsm: 'the engine lsm_tree',
   tiering: 'data tiering',
-  monitoring: 'alerts and exports of our own; Prometheus does both with what /metrics tells',
+  monitoring: 'an exporter that pushes; Prometheus pulls /metrics, so set its scrape_interval instead',
 }
 
 export const laterKeys: readonly ConfigKey[] = [
@@ -55,35 +55,10 @@ export const laterKeys: readonly ConfigKey[] = [
       why: 'time between two exports',
     }),
   }),
-  ...section('monitoring.alerts', waits.monitoring, {
-    write_latency_p95_threshold: duration({
-      default: 100,
-      min: 1,
-      max: 10 * minute,
-      why: 'slower writes raise an alert',
-    }),
-    read_latency_p95_threshold: duration({ default: 10, min: 1, max: 10 * minute, why: 'slower reads raise an alert' }),
-    memory_usage_threshold: percent('80%', 'more memory in use raises an alert'),
-    disk_usage_threshold: percent('85%', 'more disk in use raises an alert'),
-    error_rate_threshold: percent('0.1%', 'more failures raise an alert'),
-  }),
 ]
 
 function section(path: string, later: string, settings: Readonly<Record<string, Setting<unknown>>>): ConfigKey[] {
   return Object.entries(settings).map(([name, setting]) => configKey(`${path}.${name}`, setting, { later }))
-}
-
-function percent(standard: string, why: string): Setting<string> {
-  return {
-    kind: 'text',
-    default: standard,
-    why,
-    parse(raw) {
-      const match = typeof raw === 'string' ? /^(\d+(?:\.\d+)?)%$/.exec(raw) : null
-      if (match === null || Number(match[1]) > 100) return { fault: 'must be a share such as 80%' }
-      return { value: raw as string }
-    },
-  }
 }
 
 function compactionStrategy(): Setting<unknown> {

@@ -7,6 +7,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
   const modules: (Promise<ComponentModule> | false)[] = [
     config.text('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
     import('./store-warnings.ts'),
+    import('../../monitoring/thresholds.ts'),
     config.text('backup.target') !== '' && import('./backup.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
