@@ -102,6 +102,30 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     assert.deepEqual(await exited, [0, null])
   })
 
+  test('actors run embedded and served, and the client calls them', async (t) => {
+    const definition = [
+      `import { defineActor } from 'orbitkv/actors'`,
+      `export const Counter = defineActor({ name: 'counter', state: () => ({ n: 0 }),`,
+      `  methods: { add: (ctx, by: number) => (ctx.state.n += by) } })`,
+    ]
+    writeFileSync(join(folder, 'counter.ts'), definition.join('\n'))
+    const embedded = `import { openActors } from 'orbitkv/actors'; import { Counter } from './counter.ts'
+      const actors = await openActors('counters', { actors: [Counter] })
+      console.log(await actors.get(Counter, 'a').add(2)); await actors.close()`
+    assert.equal(await evaluate(embedded), '2\n')
+
+    const ports = ['--redis-port', '0', '--http-port', '0', '--metrics-port', '0']
+    const args = ['serve', '--data', 'counters', '--actors', 'counter.ts', ...ports, '--json']
+    const server = spawn(command('orbit'), args, { cwd: folder, env, stdio: ['ignore', 'pipe', 'inherit'] })
+    t.after(() => server.kill('SIGKILL'))
+    const [ready] = await Promise.race([once(createInterface(server.stdout), 'line'), once(server, 'exit')])
+    const remote = `import { actorsOf, connect } from 'orbitkv/client'; import { Counter } from './counter.ts'
+      const client = await connect('${JSON.parse(ready).http.url}')
+      await client.put('key', 'value')
+      console.log(new TextDecoder().decode(await client.get('key')), await actorsOf(client).get(Counter, 'a').add(3)); await client.close()`
+    assert.equal(await evaluate(remote), 'value 5\n')
+  })
+
   const oldNode = findOldNode()
   test('an old Node is told which version is needed', { skip: !oldNode && 'needs Node 18 or 20 on PATH' }, async () => {
     const message = await evaluate(`await import('orbitkv').catch((error) => console.log(error.message))`, oldNode)

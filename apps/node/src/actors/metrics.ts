@@ -1,0 +1,91 @@
+/** The metrics of the actors of one worker. */
+
+import type { ActorObserver, ActorService } from '@orbitkv/actors'
+import { Durations, type Family, histogramOf, type Sample } from '@orbitkv/metrics'
+
+class TypeTotals {
+  activations = 0
+  failures = 0
+  deadLetters = 0
+  readonly calls = new Durations()
+  readonly reminderLags = new Durations()
+}
+
+export class ActorMetrics implements ActorObserver {
+  readonly #byType: ReadonlyMap<string, TypeTotals>
+
+  constructor(types: readonly string[]) {
+    this.#byType = new Map(types.map((type) => [type, new TypeTotals()]))
+  }
+
+  onActivation(type: string): void {
+    this.#byType.get(type)!.activations++
+  }
+
+  onCall(type: string, isOk: boolean, durationMs: number): void {
+    const totals = this.#byType.get(type)!
+    totals.calls.add(durationMs * 1000)
+    if (!isOk) totals.failures++
+  }
+
+  onReminder(type: string, lagMs: number): void {
+    this.#byType.get(type)!.reminderLags.add(lagMs * 1000)
+  }
+
+  /** The sender of an expired message may be of a type that is no longer hosted. */
+  onDeadLetter(type: string): void {
+    const totals = this.#byType.get(type)
+    if (totals !== undefined) totals.deadLetters++
+  }
+
+  /** `services` are those of the shards that this worker leads. */
+  families(services: readonly ActorService[]): Family[] {
+    const stats = services.map((service) => service.stats())
+    const gauge = (name: string, help: string, field: 'active' | 'mailbox' | 'outbox'): Family => ({
+      name,
+      type: 'gauge',
+      help,
+      samples: [{ value: stats.reduce((sum, one) => sum + one[field], 0) }],
+    })
+    const perType = (samplesOf: (totals: TypeTotals, labels: { type: string }) => Sample | Sample[]): Sample[] =>
+      [...this.#byType].flatMap(([type, totals]) => samplesOf(totals, { type }))
+    return [
+      gauge('orbit_actors_active', 'Actors in memory.', 'active'),
+      gauge('orbit_actor_mailbox_calls', 'Calls that wait for a busy actor.', 'mailbox'),
+      gauge('orbit_actor_outbox_messages', 'Messages whose delivery is not yet confirmed.', 'outbox'),
+      {
+        name: 'orbit_actor_activations_total',
+        type: 'counter',
+        help: 'Activations of actors.',
+        samples: perType(({ activations }, labels) => ({ labels, value: activations })),
+      },
+      {
+        name: 'orbit_actor_calls_total',
+        type: 'counter',
+        help: 'Calls, messages and reminders that reached an actor.',
+        samples: perType(({ calls, failures }, labels) => [
+          { labels: { ...labels, outcome: 'ok' }, value: calls.count - failures },
+          { labels: { ...labels, outcome: 'error' }, value: failures },
+        ]),
+      },
+      {
+        name: 'orbit_actor_dead_letters_total',
+        type: 'counter',
+        help: 'Messages and reminders that were given up.',
+        samples: perType(({ deadLetters }, labels) => ({ labels, value: deadLetters })),
+      },
+      {
+        name: 'orbit_actor_call_duration_seconds',
+        type: 'histogram',
+        help: 'Time of a call in the mailbox and in its method, without the commit.',
+        samples: perType(({ calls }, labels) => histogramOf(calls, labels)),
+      },
+      {
+        name: 'orbit_actor_reminder_lag_seconds',
+        type: 'histogram',
+        help: 'Time from the scheduled time of a reminder to its firing.',
+        samples: perType(({ reminderLags }, labels) => histogramOf(reminderLags, labels)),
+      },
+    ]
+  }
+}

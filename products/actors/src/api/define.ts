@@ -1,0 +1,107 @@
+/** `defineActor`: checks a definition where it is written, so that a mistake never surfaces in a call. */
+
+import { day, hour } from '@orbitkv/base'
+import { actorErrors } from './errors.ts'
+import type { ActorDefinition, Methods, Views } from './types.ts'
+
+type Check = (value: unknown, definition: ActorDefinition<unknown>) => string | undefined
+
+export const typeNamePattern = /^[A-Za-z][\w.-]{0,63}$/
+const methodNamePattern = /^[A-Za-z][\w$]{0,63}$/
+const requiredFields = ['name', 'state', 'methods']
+
+const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
+  name: (value) =>
+    unless(
+      typeof value === 'string' && typeNamePattern.test(value),
+      'must be a letter and up to 63 letters, digits, dots, hyphens or underscores',
+    ),
+  state: checkFunction,
+  methods: checkFunctions,
+  views: checkFunctions,
+  version: checkInteger(1, 2 ** 31),
+  migrations: checkMigrations,
+  schema: (value) => unless(isSchema(value), 'must be a Standard Schema'),
+  inputs: (value, definition) =>
+    isObject(value) && Object.values(value).every((schemas) => Array.isArray(schemas) && schemas.every(isSchema))
+      ? checkMethodNames(Object.keys(value), definition)
+      : 'must give each method a list of Standard Schemas',
+  reentrant: (value, definition) =>
+    Array.isArray(value)
+      ? checkMethodNames(value, definition)
+      : unless(typeof value === 'boolean', 'must be a boolean or a list of methods'),
+  timeout: checkInteger(1, day),
+  attempts: checkInteger(1, 1_000_000),
+  retryDelay: checkInteger(1, hour),
+  eventsMax: checkInteger(1, 100_000_000),
+  onActivate: checkFunction,
+  onDeactivate: checkFunction,
+}
+
+/** Throws `actors.bad_definition`. */
+export function defineActor<State, M extends Methods<State>, V extends Views<State> = Views<State>>(
+  definition: ActorDefinition<State, M, V>,
+): ActorDefinition<State, M, V> {
+  const problem = problemOf(definition)
+  if (problem !== undefined) throw actorErrors.bad_definition({ type: String(definition?.name), problem })
+  // Registered, so that definitions are recognised across copies of the package.
+  return Object.freeze({ ...definition, [Symbol.for('orbitkv.actor')]: true })
+}
+
+function problemOf(definition: unknown): string | undefined {
+  if (!isObject(definition)) return 'it must be an object'
+  const unknown = Object.keys(definition).find((field) => !Object.hasOwn(checks, field))
+  if (unknown !== undefined) return `${unknown} is not a known field`
+  for (const [field, check] of Object.entries(checks)) {
+    if (definition[field] === undefined && !requiredFields.includes(field)) continue
+    const problem = check(definition[field], definition as unknown as ActorDefinition<unknown>)
+    if (problem !== undefined) return `${field} ${problem}`
+  }
+  return undefined
+}
+
+function checkFunction(value: unknown): string | undefined {
+  return unless(typeof value === 'function', 'must be a function')
+}
+
+function checkFunctions(value: unknown): string | undefined {
+  if (!isObject(value)) return 'must be an object of functions'
+  for (const [name, member] of Object.entries(value)) {
+    if (typeof member !== 'function') return `has ${name}, which is not a function`
+    // A reference with a `then` method would be taken for a promise.
+    if (!methodNamePattern.test(name) || name === 'then') return `cannot use the name ${name}`
+  }
+  return undefined
+}
+
+function checkMethodNames(names: readonly string[], { methods }: ActorDefinition<unknown>): string | undefined {
+  const unknown = names.find((name) => !Object.hasOwn(methods, name))
+  return unless(unknown === undefined, `names ${unknown}, which is not a method`)
+}
+
+/** The oldest migrations may be dropped, but those that remain must lead to the current version. */
+function checkMigrations(value: unknown, { version = 1 }: ActorDefinition<unknown>): string | undefined {
+  const steps = isObject(value) ? Object.entries(value).reverse() : undefined
+  const isLadder = steps?.every(([to, step], i) => Number(to) === version - i && +to > 1 && typeof step === 'function')
+  return unless(isLadder === true, `must be functions numbered without gaps, from 2 or later up to version ${version}`)
+}
+
+function checkInteger(min: number, max: number): Check {
+  return (value) =>
+    unless(
+      Number.isInteger(value) && Number(value) >= min && Number(value) <= max,
+      `must be an integer from ${min} to ${max}`,
+    )
+}
+
+function isSchema(value: unknown): boolean {
+  return typeof Object(value)['~standard']?.validate === 'function'
+}
+
+function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+function unless(holds: boolean, problem: string): string | undefined {
+  return holds ? undefined : problem
+}

@@ -1,0 +1,40 @@
+/** Errors of actors; documented in docs/errors.md. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const actorErrors = defineErrors('actors', {
+  bad_definition: { retry: 'no', text: 'invalid definition of actor type {type}: {problem}' },
+  bad_module: { retry: 'no', text: 'cannot load actors from {path}: {problem}' },
+  bad_argument: { retry: 'no', text: '{name} must be {expected}' },
+  unknown_type: { retry: 'no', text: 'there is no actor type {type}' },
+  unknown_method: { retry: 'no', text: 'actor type {type} has no {kind} {name}' },
+  invalid: { retry: 'no', text: '{what} does not match its schema: {issue}' },
+  not_json: { retry: 'no', text: '{what} cannot be stored as JSON: {path} is {found}' },
+  too_large: { retry: 'no', text: '{what} exceeds the limit of {max} {unit}' },
+  method_failed: { retry: 'no', text: '{method} of {actor} failed: {reason}' },
+  deadline_exceeded: {
+    retry: 'no',
+    text: '{method} of {actor} did not finish within {timeoutMs} ms; its changes were discarded',
+  },
+  deadlock: { retry: 'no', text: 'deadlock: {cycle}; use ctx.send, or make one of these methods reentrant' },
+  conflict: {
+    retry: 'no',
+    text: 'reentrant {method} of {actor} made changes, then waited while another call made its own; make changes after the last wait',
+  },
+  call_ended: { retry: 'no', text: 'the context of {method} of {actor} was used after the call had ended' },
+  idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different call to {actor}' },
+  newer_state: {
+    retry: 'no',
+    text: 'the state of {actor} has version {found}, but its definition has version {known}; run the newer definition',
+  },
+  no_migration: { retry: 'no', text: 'the state of {actor} has version {found}, and there is no migration to {to}' },
+  mailbox_full: { retry: 'later', text: '{max} calls are waiting for {actor}; the call was not run' },
+  busy: { retry: 'later', text: '{actor} stayed busy for {timeoutMs} ms; the call was not run' },
+  outbox_full: { retry: 'later', text: '{actor} has {max} undelivered messages; nothing was changed' },
+  overloaded: { retry: 'later', text: 'the shard has reached its limit of {max} {what}; the request was not run' },
+  message_expired: { retry: 'no', text: 'the delivery to {actor} was not confirmed within {days} days' },
+  events_expired: { retry: 'no', text: 'some events of {actor} after {from} are no longer kept; subscribe from now' },
+  dead_letter: { retry: 'no', text: '{actor} gave up the {source}: {reason}' },
+  not_hosted: { retry: 'no', text: 'the server hosts no actors; start it with --actors FILE' },
+  closed: { retry: 'no', text: 'the actors are closed' },
+})

@@ -1,0 +1,8 @@
+/** What defines and calls actors. Importing it loads no store. */
+
+export { defineActor } from './define.ts'
+export { actorErrors } from './errors.ts'
+export { encodeArguments } from './json.ts'
+export { actorLimits } from './limits.ts'
+export { checkId, checkPosition, referenceTo, timeOf, typeNameOf } from './reference.ts'
+export type * from './types.ts'

@@ -1,0 +1,69 @@
+/** Values as JSON text. Whatever JSON would change silently, such as a Date, a Map or NaN, is refused. */
+
+import { actorErrors } from './errors.ts'
+import { actorLimits } from './limits.ts'
+
+const { valueBytesMax, valueDepthMax } = actorLimits
+const pathStepsMax = 8
+
+interface Problem {
+  readonly found: string
+  readonly path: (string | number)[]
+}
+
+/** Undefined becomes the empty text. Throws `actors.not_json` or `actors.too_large`, which name the value as `what`. */
+export function encodeValue(value: unknown, what: string): string {
+  if (value === undefined) return ''
+  const problem = problemIn(value, 0)
+  if (problem !== undefined) {
+    const path = problem.path.reverse().slice(0, pathStepsMax).join('.') || 'it'
+    throw actorErrors.not_json({ what, path, found: problem.found })
+  }
+  const text = JSON.stringify(value)
+  if (text.length * 3 > valueBytesMax && Buffer.byteLength(text) > valueBytesMax) {
+    throw actorErrors.too_large({ what, max: valueBytesMax, unit: 'bytes' })
+  }
+  return text
+}
+
+export function decodeValue(text: string): unknown {
+  return text === '' ? undefined : JSON.parse(text)
+}
+
+/** Trailing undefined arguments are left out, as for optional parameters. */
+export function encodeArguments(args: readonly unknown[]): string {
+  if (!Array.isArray(args)) throw actorErrors.bad_argument({ name: 'args', expected: 'an array' })
+  let count = args.length
+  while (count > 0 && args[count - 1] === undefined) count--
+  return encodeValue(count === args.length ? args : args.slice(0, count), 'the argument list')
+}
+
+function problemIn(value: unknown, depth: number): Problem | undefined {
+  if (typeof value === 'string' || typeof value === 'boolean' || value === null) return undefined
+  if (typeof value === 'number') return Number.isFinite(value) ? undefined : { found: String(value), path: [] }
+  if (typeof value !== 'object') return { found: value === undefined ? 'undefined' : `a ${typeof value}`, path: [] }
+  if (depth === valueDepthMax) return { found: `circular or nested more than ${valueDepthMax} deep`, path: [] }
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index++) {
+      const problem = problemIn(value[index], depth + 1)
+      if (problem !== undefined) return within(problem, index)
+    }
+    return undefined
+  }
+  // Plain objects of any realm.
+  const prototype: unknown = Object.getPrototypeOf(value)
+  if (prototype !== Object.prototype && prototype !== null && Object.getPrototypeOf(prototype) !== null) {
+    return { found: `an instance of ${value.constructor?.name}`, path: [] }
+  }
+  for (const name in value) {
+    const member = (value as Record<string, unknown>)[name]
+    const problem = member === undefined ? undefined : problemIn(member, depth + 1)
+    if (problem !== undefined) return within(problem, name)
+  }
+  return undefined
+}
+
+function within(problem: Problem, step: string | number): Problem {
+  problem.path.push(step)
+  return problem
+}

@@ -1,0 +1,28 @@
+/** The fixed limits of actors; docs/actors.md lists them. Those that can be set are in config.ts and in definitions. */
+
+import { day, hour, MiB, minute } from '@orbitkv/base'
+
+export const actorLimits = {
+  /** Of an id, a key, and the name of a reminder or event. */
+  nameBytesMax: 512,
+  /** Of a state, an argument list, a result, a key's value or an event. With its header it fits the store's default. */
+  valueBytesMax: 1_000_000,
+  valueDepthMax: 60,
+  /** Messages, events, reminders and keys that one call may write. Sequence numbers depend on it being at most 1,024. */
+  effectsMax: 1000,
+  effectBytesMax: 16 * MiB,
+  remindersMax: 10_000,
+  outboxMax: 100_000,
+  /** Of the arguments in all mailboxes of a shard. */
+  mailboxBytesMax: 256 * MiB,
+  callDepthMax: 64,
+  subscriptionsMax: 10_000,
+  pageActorsMax: 10_000,
+  /** A shard ends a page of results, events or messages at this size. */
+  pageBytesMax: 4 * MiB,
+  /** How long the reply to a call with an idempotency key is kept by default, and that of a nested call. */
+  receiptMs: 10 * minute,
+  nestedReceiptMs: hour,
+  /** How long an undelivered message and a dead letter are kept. */
+  messageMs: 30 * day,
+} as const

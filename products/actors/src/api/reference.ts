@@ -1,0 +1,56 @@
+/** Typed references to actors, and the checks of arguments that embedded and remote callers share. */
+
+import { isDate } from '@orbitkv/base'
+import { typeNamePattern } from './define.ts'
+import { actorErrors } from './errors.ts'
+import { actorLimits } from './limits.ts'
+import type { ActorType } from './types.ts'
+
+const { nameBytesMax } = actorLimits
+/** NUL separates the parts of a stored key, and a lone surrogate has no UTF-8. */
+const forbidden = /[\0\p{Surrogate}]/u
+
+/** An object with one function for each method of the type. */
+export function referenceTo<Reference>(
+  type: ActorType,
+  invoke: (method: string, args: unknown[]) => unknown,
+): Reference {
+  if (typeof type?.methods !== 'object') {
+    throw actorErrors.bad_argument({ name: 'type', expected: 'the result of defineActor' })
+  }
+  const reference: Record<string, unknown> = {}
+  for (const method in type.methods) reference[method] = (...args: unknown[]) => invoke(method, args)
+  return reference as Reference
+}
+
+export function typeNameOf(type: ActorType | string): string {
+  const name: unknown = typeof type === 'string' ? type : type?.name
+  if (typeof name === 'string' && typeNamePattern.test(name)) return name
+  throw actorErrors.unknown_type({ type: String(name).slice(0, nameBytesMax) })
+}
+
+/** Also for keys and for the names of reminders and events. */
+export function checkId(id: unknown, name = 'an actor id'): string {
+  const isText = typeof id === 'string' && id !== '' && !forbidden.test(id)
+  if (isText && (id.length * 3 <= nameBytesMax || Buffer.byteLength(id) <= nameBytesMax)) return id
+  throw actorErrors.bad_argument({ name, expected: `well-formed text of 1 to ${nameBytesMax} bytes without NUL` })
+}
+
+export function checkPrefix(prefix: unknown): string {
+  return prefix === undefined || prefix === '' ? '' : checkId(prefix, 'prefix')
+}
+
+export function checkInteger(value: unknown, name: string, min: number, max: number): number {
+  if (typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max) return value
+  throw actorErrors.bad_argument({ name, expected: `an integer from ${min} to ${max}` })
+}
+
+export function timeOf(at: Date | undefined): number | undefined {
+  if (at === undefined || (isDate(at) && at.getTime() >= 0)) return at?.getTime()
+  throw actorErrors.bad_argument({ name: 'at', expected: 'a valid Date' })
+}
+
+export function checkPosition(from: string | undefined): string | undefined {
+  if (from === undefined || (typeof from === 'string' && /^(start|\d{1,15})$/.test(from))) return from
+  throw actorErrors.bad_argument({ name: 'from', expected: 'the id of an event, or start' })
+}

@@ -1,0 +1,8 @@
+/** Virtual actors: the public API, the shard service, and the gateway that reaches it. */
+
+export * from './api/index.ts'
+export { type ActorsConfig, actorsConfig } from './config.ts'
+export { ActorGateway, type GatewayCallOptions } from './gateway.ts'
+export { Registry } from './registry.ts'
+export type { ActorObserver } from './runtime/environment.ts'
+export { type ActorService, type ActorServiceOptions, actorService } from './runtime/service.ts'

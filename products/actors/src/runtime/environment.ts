@@ -1,0 +1,56 @@
+/** What the parts of one shard's actor service share. */
+
+import { OrbitError } from '@orbitkv/base'
+import type { CallOptions, Router } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
+import type { ActorsConfig } from '../config.ts'
+import { type ActorName, type ActorRequest, serviceName } from '../protocol.ts'
+import type { Registry } from '../registry.ts'
+import type { BatchTarget } from '../storage/batch.ts'
+import { slotOfActor } from '../storage/keys.ts'
+
+export interface ActorObserver {
+  onActivation(type: string): void
+  /** From arrival until the outcome is appended; includes messages and reminders. */
+  onCall(type: string, isOk: boolean, durationMs: number): void
+  onReminder(type: string, lagMs: number): void
+  onDeadLetter(type: string): void
+}
+
+export interface Environment extends BatchTarget {
+  readonly shard: Shard
+  readonly node: string
+  readonly config: ActorsConfig
+  readonly registry: Registry
+  readonly observer: ActorObserver | undefined
+  /** Called after the write of an actor's events. */
+  onEvents(actor: ActorName): void
+  onDeadLetter(actor: ActorName, source: string, cause: Error): void
+  /** Never the same twice in a cluster. */
+  uniqueKey(): string
+}
+
+/** Sends a request to the leader of an actor's shard. */
+export async function callActor<Value>(
+  router: Router,
+  request: ActorRequest & ActorName,
+  options: CallOptions,
+): Promise<Value> {
+  return (await router.callSlot<Value>(slotOfActor(request.id), serviceName, request, options)).value
+}
+
+/** Call before touching the store after an `await`. Throws if the shard has changed its role since. */
+export function resume({ shard, owner }: Environment): void {
+  shard.signal.throwIfAborted()
+  owner.beginTurn()
+}
+
+/** These last until another definition is deployed, so messages and reminders wait for that. */
+const awaitingDeployment = ['actors.unknown_type', 'actors.newer_state', 'actors.no_migration']
+
+/** Whether the call itself failed, rather than something that it depends on. Only such failures are recorded and counted. */
+export function isFailure(error: unknown): error is OrbitError {
+  if (!(error instanceof OrbitError) || error.retry !== 'no') return false
+  if (error.code === 'engine.value_too_large') return true
+  return error.code.startsWith('actors.') && !awaitingDeployment.includes(error.code)
+}

@@ -1,0 +1,54 @@
+/** The recorded reply of a call that has an idempotency key. */
+
+import { hash } from 'node:crypto'
+import type { OrbitError } from '@orbitkv/base'
+import { toPlainError } from '@orbitkv/routing'
+import { actorErrors } from '../api/errors.ts'
+import { type Idempotency, labelOf, type Outcome } from '../protocol.ts'
+import type { Batch } from '../storage/batch.ts'
+import type { ActorAddress } from '../storage/keys.ts'
+import type { Records } from '../storage/records.ts'
+import type { Guard, Job } from './job.ts'
+
+/** 132 bits of SHA-256. */
+export function digest(text: string): string {
+  return hash('sha256', text, 'base64').slice(0, 22)
+}
+
+export class Receipt implements Guard {
+  readonly identity: string
+  readonly #records: Records
+  readonly #address: ActorAddress
+  readonly #key: Buffer
+  readonly #fingerprint: string
+  readonly #retainMs: number
+  readonly #isNested: boolean
+
+  constructor(records: Records, address: ActorAddress, job: Job, { key, retainMs }: Idempotency) {
+    this.identity = digest(key)
+    this.#records = records
+    this.#address = address
+    this.#key = address.key(this.identity)
+    this.#fingerprint = digest(`${job.method} ${job.args}`)
+    this.#retainMs = retainMs
+    this.#isNested = job.origin !== undefined
+  }
+
+  find(): Outcome | undefined {
+    const stored = this.#records.get('receipts', this.#key)
+    if (stored === undefined) return undefined
+    const { fingerprint, error } = stored.header
+    if (fingerprint === this.#fingerprint) return error === undefined ? { result: stored.text } : { error }
+    return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
+  }
+
+  recordResult(batch: Batch, result: string): void {
+    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint }, result, this.#retainMs)
+  }
+
+  /** A delayed copy must not succeed after the caller saw the call fail. A nested call is left open for its caller's retry. */
+  recordFailure(batch: Batch, error: OrbitError): void {
+    if (this.#isNested) return
+    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint, error: toPlainError(error) }, '', this.#retainMs)
+  }
+}

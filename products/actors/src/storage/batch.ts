@@ -1,0 +1,106 @@
+/**
+ * The changes of one step, appended as one batch with a revision of its own. Build and write it synchronously.
+ *
+ * Invariant: every timer has exactly one entry in the due index.
+ */
+
+import { type Change, deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
+import type { ShardOwner } from '@orbitkv/store'
+import { actorLimits } from '../api/limits.ts'
+import { type ActorAddress, dueKeyOf, dueKeyspace, keyspaces, sequencesPerRevision } from './keys.ts'
+import { encodeRecord, type Headers, type Records, type Table, type Timer } from './records.ts'
+
+export interface BatchTarget {
+  readonly owner: ShardOwner
+  readonly records: Records
+  /** Called after the write, for each new entry of the due index. */
+  onScheduled(dueKey: Buffer): void
+}
+
+interface TimerChange {
+  readonly key: Buffer
+  readonly timer: Timer | undefined
+  readonly text: string
+}
+
+const empty = new Uint8Array(0)
+
+export class Batch {
+  readonly #target: BatchTarget
+  readonly #changes: Change[] = []
+  /** The last change of a timer wins. */
+  #timers: Map<string, TimerChange> | undefined
+  #sequences = 0
+
+  constructor(target: BatchTarget) {
+    this.#target = target
+  }
+
+  get now(): number {
+    return this.#target.owner.now()
+  }
+
+  /** Greater than any that this shard, or one that it was split from, gave out in a written batch. */
+  nextSequence(): number {
+    return (this.#target.owner.revision + 1) * sequencesPerRevision + this.#sequences++
+  }
+
+  put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
+    const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }
+    this.#changes.push(putChange(keyspaces[table], key, encodeRecord(header, text), options))
+  }
+
+  delete(table: Table, key: Buffer): void {
+    this.#changes.push(deleteChange(keyspaces[table], key))
+  }
+
+  deleteAll(table: Table, address: ActorAddress): void {
+    const range = address.range()
+    if (this.#target.records.count(table, range) === 0) return
+    this.#changes.push(deleteRangeChange(keyspaces[table], range.gte, range.lt))
+  }
+
+  index(keyspace: number, key: Buffer): void {
+    this.#changes.push(putChange(keyspace, key, empty))
+  }
+
+  unindex(keyspace: number, key: Buffer): void {
+    this.#changes.push(deleteChange(keyspace, key))
+  }
+
+  /** Undefined removes the timer. */
+  setTimer(key: Buffer, timer: Timer | undefined, text = ''): void {
+    this.#timers ??= new Map()
+    this.#timers.set(key.toString('latin1'), { key, timer, text })
+  }
+
+  addDeadLetter(address: ActorAddress, letter: Omit<Headers['deadLetters'], 'time'>, args: string): void {
+    const { code, message } = letter.error
+    const header = { time: this.now, source: letter.source, method: letter.method, error: { code, message } }
+    this.put('deadLetters', address.key('', this.nextSequence()), header, args, actorLimits.messageMs)
+  }
+
+  /** Throws the store's refusal with nothing changed. */
+  write(): void {
+    const { owner } = this.#target
+    const scheduled = this.#timers && [...this.#timers.values()].flatMap((change) => this.#applyTimer(change) ?? [])
+    if (this.#changes.length === 0) return
+    owner.endBatch()
+    owner.write(this.#changes)
+    owner.endBatch()
+    for (const dueKey of scheduled ?? []) this.#target.onScheduled(dueKey)
+  }
+
+  #applyTimer({ key, timer, text }: TimerChange): Buffer | undefined {
+    const old = this.#target.records.get('timers', key)?.header
+    if (old !== undefined && old.dueAt !== timer?.dueAt) this.unindex(dueKeyspace, dueKeyOf(old.dueAt, key))
+    if (timer === undefined) {
+      if (old !== undefined) this.delete('timers', key)
+      return undefined
+    }
+    const dueKey = dueKeyOf(timer.dueAt, key)
+    this.put('timers', key, timer, text)
+    this.index(dueKeyspace, dueKey)
+    return dueKey
+  }
+}

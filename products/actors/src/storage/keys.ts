@@ -1,0 +1,110 @@
+/**
+ * The keys of actor records. Spec: docs/formats/actors-v1.md
+ *
+ *   u16 slot | type 00 | id 00 | suffix
+ *
+ * The two indexes are ordered across slots, so a split copies them whole and sweep.ts cleans them. An entry counts only while
+ * its record exists.
+ */
+
+import { slotOf } from '@orbitkv/routing'
+import type { ActorName } from '../protocol.ts'
+
+export const keyspaces = {
+  states: 352,
+  keys: 353,
+  timers: 354,
+  outbox: 355,
+  inbox: 356,
+  receipts: 357,
+  events: 358,
+  deadLetters: 359,
+} as const
+/** `type 00 id` of every actor that has a state. */
+export const directoryKeyspace = 360
+/** `u64 time | timer key` of every timer. */
+export const dueKeyspace = 361
+
+/** The first byte of a timer's suffix. */
+export const reminderTag = 'r'
+export const channelTag = 'm'
+
+/** Sequence numbers that one revision can give out. */
+export const sequencesPerRevision = 1024
+const slotBytes = 2
+const u64Bytes = 8
+/** Greater than any byte of UTF-8 text, and than the first byte of a number. */
+const beyond = Buffer.of(0xff)
+
+export function slotOfActor(id: string): number {
+  const bytes = Buffer.from(id)
+  return slotOf(bytes, 0, bytes.length)
+}
+
+export class ActorAddress implements ActorName {
+  readonly type: string
+  readonly id: string
+  /** The key of its state, and the prefix of all its other keys. */
+  readonly prefix: Buffer
+
+  constructor({ type, id }: ActorName) {
+    this.type = type
+    this.id = id
+    this.prefix = Buffer.from(`\0\0${type}\0${id}\0`)
+    this.prefix.writeUInt16BE(slotOf(this.prefix, slotBytes + type.length + 1, this.prefix.length - 1))
+  }
+
+  static parse(key: Buffer): { address: ActorAddress; suffix: string } {
+    const [type, id, ...rest] = key.toString('utf8', slotBytes).split('\0')
+    return { address: new ActorAddress({ type, id }), suffix: rest.join('\0') }
+  }
+
+  get slot(): number {
+    return this.prefix.readUInt16BE(0)
+  }
+
+  get directoryKey(): Buffer {
+    return this.prefix.subarray(slotBytes, -1)
+  }
+
+  key(suffix: string, sequence?: number): Buffer {
+    const parts = [this.prefix, Buffer.from(suffix)]
+    return Buffer.concat(sequence === undefined ? parts : [...parts, u64(sequence)])
+  }
+
+  range(suffix = ''): { gte: Buffer; lt: Buffer } {
+    return rangeOf(this.key(suffix))
+  }
+}
+
+export function rangeOf(prefix: Buffer): { gte: Buffer; lt: Buffer } {
+  return { gte: prefix, lt: Buffer.concat([prefix, beyond]) }
+}
+
+/** The part of a suffix that names the other end of a channel. */
+export function peerSuffix({ type, id }: ActorName): string {
+  return `${type}\0${id}\0`
+}
+
+export function parsePeer(suffix: string): ActorName {
+  const [type, id] = suffix.split('\0')
+  return { type, id }
+}
+
+export function sequenceOf(key: Buffer): number {
+  return Number(key.readBigUInt64BE(key.length - u64Bytes))
+}
+
+export function dueKeyOf(dueAt: number, timerKey: Buffer): Buffer {
+  return Buffer.concat([u64(dueAt), timerKey])
+}
+
+export function parseDueKey(key: Buffer): { dueAt: number; timerKey: Buffer } {
+  return { dueAt: Number(key.readBigUInt64BE(0)), timerKey: key.subarray(u64Bytes) }
+}
+
+function u64(value: number): Buffer {
+  const bytes = Buffer.allocUnsafe(u64Bytes)
+  bytes.writeBigUInt64BE(BigInt(value))
+  return bytes
+}

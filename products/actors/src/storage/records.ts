@@ -1,0 +1,117 @@
+/**
+ * The values of actor records, and reading them. Spec: docs/formats/actors-v1.md
+ *
+ *   u8 format | header as JSON | 0a | the user's value as JSON, or nothing
+ */
+
+import { decodeText } from '@orbitkv/bytes'
+import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/engine'
+import type { PlainError } from '@orbitkv/routing'
+import type { ShardOwner } from '@orbitkv/store'
+import { keyspaces } from './keys.ts'
+
+const format = 1
+
+/** A reminder, or a channel with undelivered messages. */
+export interface Timer {
+  /** Its time in the due index. */
+  readonly dueAt: number
+  /** Consecutive postponements; they lengthen the next one. */
+  readonly delays: number
+  readonly reminder?: Reminder
+}
+
+export interface Reminder {
+  readonly method: string
+  /** The scheduled time, which retries do not change. */
+  readonly at: number
+  readonly every?: number | undefined
+  readonly cron?: string | undefined
+  readonly timeZone?: string | undefined
+  readonly late: 'once' | 'all' | 'skip'
+  readonly grace?: number | undefined
+  readonly attempts: number
+}
+
+export interface Headers {
+  /** The state's version. */
+  readonly states: number
+  readonly keys: null
+  readonly timers: Timer
+  readonly outbox: { readonly method: string; readonly time: number }
+  /** The last sequence number taken from a sender, and the failed attempts of the next message. */
+  readonly inbox: { readonly sequence: number; readonly attempts: number }
+  readonly receipts: { readonly fingerprint: string; readonly error?: PlainError }
+  /** `isFirst`: no event of this actor came before it. */
+  readonly events: { readonly name: string; readonly time: number; readonly isFirst?: true }
+  readonly deadLetters: {
+    readonly time: number
+    readonly source: string
+    readonly method: string
+    readonly error: { readonly code: string; readonly message: string }
+  }
+}
+
+export type Table = keyof Headers
+
+export interface Stored<Name extends Table> {
+  readonly header: Headers[Name]
+  readonly text: string
+  readonly revision: number
+}
+
+export function encodeRecord(header: Headers[Table], text: string): Buffer {
+  return Buffer.from(`${String.fromCharCode(format)}${JSON.stringify(header)}\n${text}`)
+}
+
+/** Reads the newest state of a shard, or the one at a revision. */
+export class Records {
+  readonly #owner: ShardOwner
+  readonly #state: { readonly at?: At }
+
+  constructor(owner: ShardOwner, at?: At) {
+    this.#owner = owner
+    this.#state = at === undefined ? {} : { at }
+  }
+
+  get<Name extends Table>(table: Name, key: Buffer): Stored<Name> | undefined {
+    const record = this.#find(table, key)
+    return record && decodeRecord(record)
+  }
+
+  has(table: Table, key: Buffer): boolean {
+    return this.#find(table, key) !== undefined
+  }
+
+  *range<Name extends Table>(table: Name, range: Range): Iterable<Stored<Name> & { readonly key: Buffer }> {
+    for (const record of this.#owner.range(keyspaces[table], { ...range, ...this.#state })) {
+      yield { ...decodeRecord<Name>(record), key: keyOf(record) }
+    }
+  }
+
+  /** Of any keyspace. */
+  keys(keyspace: number, range: Range): Buffer[] {
+    return Array.from(this.#owner.range(keyspace, { ...range, ...this.#state }), keyOf)
+  }
+
+  count(table: Table, range: Range = {}): number {
+    return this.#owner.count(keyspaces[table], { ...range, ...this.#state })
+  }
+
+  #find(table: Table, key: Buffer): RecordView | undefined {
+    return this.#owner.get(keyspaces[table], key, 0, key.length, this.#state.at)
+  }
+}
+
+export function keyOf({ bytes, keyStart, keyBytes }: RecordView): Buffer {
+  return Buffer.from(bytes.subarray(keyStart, keyStart + keyBytes))
+}
+
+function decodeRecord<Name extends Table>({ bytes, valueStart, valueBytes, revision }: RecordView): Stored<Name> {
+  if (bytes[valueStart] !== format) {
+    throw engineErrors.newer_format({ path: 'an actor record', found: bytes[valueStart], known: format })
+  }
+  const value = decodeText(bytes.subarray(valueStart + 1, valueStart + valueBytes))
+  const newline = value.indexOf('\n')
+  return { header: JSON.parse(value.slice(0, newline)), text: value.slice(newline + 1), revision }
+}

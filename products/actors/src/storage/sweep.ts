@@ -1,0 +1,24 @@
+/** After a split: removes the index entries of the actors that went to the other shard. */
+
+import type { Shard } from '@orbitkv/shard'
+import { Batch, type BatchTarget } from './batch.ts'
+import { directoryKeyspace, dueKeyspace, parseDueKey, slotOfActor } from './keys.ts'
+
+const entriesPerStep = 2000
+
+const slotOfEntry: readonly (readonly [keyspace: number, slotOf: (key: Buffer) => number])[] = [
+  [directoryKeyspace, (key) => slotOfActor(key.toString('utf8', key.indexOf(0) + 1))],
+  [dueKeyspace, (key) => parseDueKey(key).timerKey.readUInt16BE(0)],
+]
+
+export function* sweepIndexes(shard: Shard, target: BatchTarget): Iterable<void> {
+  for (const [keyspace, slotOf] of slotOfEntry) {
+    for (let gt: Buffer | undefined = Buffer.alloc(0); gt !== undefined; yield) {
+      const keys = target.records.keys(keyspace, { gt, limit: entriesPerStep })
+      const batch = new Batch(target)
+      for (const key of keys) if (!shard.owns(slotOf(key))) batch.unindex(keyspace, key)
+      batch.write()
+      gt = keys.at(-1)
+    }
+  }
+}
