@@ -4,6 +4,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { actorSchemas } from './actors/schemas.ts'
 import { clusterSchemas } from './cluster/schemas.ts'
 
 export interface Field {
@@ -109,6 +110,7 @@ export const schemas = {
     },
   },
   ...clusterSchemas,
+  ...actorSchemas,
   get: {
     name: 'get',
     where: 'standard output, one document',

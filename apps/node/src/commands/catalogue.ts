@@ -3,6 +3,7 @@
  * each command does is in the file of its name (runners.ts).
  */
 
+import { actorsCommand } from '../actors/command.ts'
 import type { Command } from '../args/command.ts'
 import { clusterCommand } from '../cluster/command.ts'
 import { demoCommand } from '../demo/command.ts'
@@ -313,6 +314,7 @@ export const commands: readonly Command[] = [
   serve,
   demoCommand,
   clusterCommand,
+  actorsCommand,
   get,
   put,
   del,

@@ -1,5 +1,6 @@
 /** Flags that several commands share. */
 
+import { actorsFlag } from '../actors/keys.ts'
 import type { Flag } from '../args/command.ts'
 import { clusterServeFlags } from '../cluster/flags.ts'
 import { etcdFlags } from '../config/etcd-keys.ts'
@@ -208,6 +209,7 @@ export const serveFlags: readonly Flag[] = [
     configKey: 'log.format',
     help: 'Log lines on standard error: for people, or one JSON document a line.',
   },
+  actorsFlag,
   ...etcdFlags,
   ...clusterServeFlags,
 ]

@@ -7,6 +7,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   serve: async () => (await import('./serve.ts')).serve,
   cluster: async () => (await import('../cluster/run.ts')).cluster,
   demo: async () => (await import('../demo/run.ts')).demo,
+  actors: async () => (await import('../actors/run.ts')).actors,
   get: async () => (await import('./get.ts')).get,
   put: async () => (await import('./put.ts')).put,
   del: async () => (await import('./del.ts')).del,

@@ -23,6 +23,7 @@ import {
 import { s3Config } from '@orbitkv/objects/config'
 import { redisConfig } from '@orbitkv/redis/config'
 import { backends, openConfig } from 'orbitkv/config'
+import { actorKeys } from '../actors/keys.ts'
 import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { alertKeys } from '../monitoring/keys.ts'
 import { accessFaults, accessKeys } from './access-keys.ts'
@@ -174,6 +175,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...keysOf('access', accessConfig.settings),
   ...httpKeys,
   ...alertKeys,
+  ...actorKeys,
   ...s3Keys,
   ...backupKeys,
   ...clusterKeys,

@@ -11,6 +11,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     config.text('backup.target') !== '' && import('./backup.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
+    config.text('actors.module') !== '' && import('./actors.ts'),
     config.number('http.port') >= 0 && import('./http.ts'),
     config.number('etcd.port') >= 0 && import('./etcd.ts'),
   ]
