@@ -54,7 +54,7 @@ test('an ETag changes even if the next write could join the batch that was read'
   assert.ok((await read).value.revision < owner.get(0, key, 0, 1)!.revision)
 })
 
-test('a transaction writes all or nothing, on one shard', async (t) => {
+test('a transaction writes all or nothing', async (t) => {
   const { send } = await serve(t, await openShards(t, 2))
   const { headers, json } = await send('PUT /v1/kv/%7Bu%7Da', '1')
   const key = '{u}a'
@@ -73,7 +73,12 @@ test('a transaction writes all or nothing, on one shard', async (t) => {
     assert.deepEqual([error.status, error.code, error.details.index], [412, 'kv.condition_failed', 4])
   }
   const spread = ['a', 'b'].map((key) => ({ op: 'put', key, value: '' }))
-  assert.equal((await send('POST /v1/txn', { operations: spread })).json.error.code, 'kv.cross_shard')
+  const unversioned = { conditions: [{ range: {}, count: 1, revisionMax: 9 }], operations: spread }
+  assert.equal((await send('POST /v1/txn', unversioned)).json.error.code, 'kv.cross_shard')
+  for (const bad of [{ value: 'x'.repeat(1024 * 1024 + 1) }, { lease: 7 }]) {
+    const { status } = await send('POST /v1/txn', { operations: [spread[0], { ...spread[1], ...bad }] })
+    assert.equal(status, 'lease' in bad ? 404 : 413)
+  }
   const done = await send('POST /v1/txn', { conditions: holding, operations })
   assert.deepEqual(done.json, { revision: json.revision + 1, deleted: 1 })
   assert.equal((await send('GET /v1/kv')).json.entries.length, 1)

@@ -84,7 +84,7 @@ test('reads that exceed one reply arrive whole', async (t) => {
   )
 })
 
-test('transactions see phantoms and refuse to span shards', async (t) => {
+test('transactions see phantoms, within a shard and across shards', async (t) => {
   const { db } = await start(t, 2)
   const book = (name: string): Promise<void> =>
     db.transact(async (tx) => {
@@ -92,14 +92,25 @@ test('transactions see phantoms and refuse to span shards', async (t) => {
     })
   await Promise.all([...'abcdef'].map(book))
   assert.equal((await collect(db.range())).length, 2)
-  await assert.rejects(
-    db.transact((tx) => tx.getMany(['a', 'b'])),
-    { code: 'kv.cross_shard' },
-  )
-  await assert.rejects(
-    db.transact((tx) => collect(tx.range())),
-    { code: 'kv.cross_shard' },
-  )
+  const bookAnywhere = (name: string): Promise<void> =>
+    db.transact(
+      async (tx) => {
+        if ((await collect(tx.range({ prefix: 'room' }))).length < 3) tx.put(`room${name}`, '')
+      },
+      { attempts: 100 },
+    )
+  await Promise.all([...'abcdefgh'].map(bookAnywhere))
+  assert.equal((await collect(db.range({ prefix: 'room' }))).length, 3)
+
+  // The first attempt reads `a` before a change of both keys and `b` after it.
+  let attempts = 0
+  const read = await db.transact(async (tx) => {
+    const a = textOf(await tx.get('a'))
+    if (++attempts === 1) await db.batch().put('a', '1').put('b', '1').commit()
+    assert.equal(textOf(await tx.get('b')), a)
+    return a
+  })
+  assert.deepEqual([read, attempts], ['1', 2])
   const losing = db.transact(
     async (tx) => {
       tx.put('a', `${await tx.get('a')}`)

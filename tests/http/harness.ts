@@ -12,8 +12,9 @@ import { addStandardRoutes, type ClusterNode, HttpApi, type HttpLimits, type Rou
 import { kvService } from '@orbitkv/kv'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { Router, SlotMap } from '@orbitkv/routing'
-import { realClock as clock, realNetwork } from '@orbitkv/runtime'
+import { realClock as clock, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
 import { ShardHost } from '@orbitkv/shard'
+import { transactionService } from '@orbitkv/transactions'
 import { type OpenOptions, open, type Store } from 'orbitkv'
 
 export interface Shards {
@@ -27,6 +28,7 @@ export async function openShards(t: TestContext, count = 1, options: OpenOptions
   const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
   const stores = await Promise.all(router.slots.shards.map(() => open('data', { backend: 'memory', ...options })))
   for (const [id, store] of stores.entries()) host.attach(id, store, { role: store.role, epoch: 0 })
+  host.register(transactionService({ randomUint32: realRandomUint32 }))
   host.register(kvService())
   t.after(async () => {
     host.stop()

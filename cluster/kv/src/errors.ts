@@ -11,7 +11,7 @@ export const kvErrors = defineErrors('kv', {
   condition_failed: { retry: 'no', text: 'condition {index} does not hold; nothing was written' },
   cross_shard: {
     retry: 'no',
-    text: 'an atomic call cannot span shards; give its keys the same hash tag, as in {user1}:name and {user1}:cart',
+    text: 'the snapshot or revision does not cover every shard of the request; use a snapshot of all the keys that it reads',
   },
   bad_token: { retry: 'no', text: 'invalid {name}: pass it exactly as the server returned it' },
   idempotency_mismatch: { retry: 'no', text: 'this idempotency key was already used for a different write' },

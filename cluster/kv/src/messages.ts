@@ -2,6 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import type { PlainError } from '@orbitkv/routing'
+import type { Position } from './position.ts'
 
 export const serviceName = 'kv'
 /** Shared with Redis database 0 and the embedded API. */
@@ -51,12 +52,14 @@ export interface KeyCondition {
   readonly value?: Uint8Array | undefined
 }
 
-/** The range has `count` keys, none written after `revisionMax`: it is exactly as a reader saw it. */
-export interface RangeCondition {
-  readonly range: KeyRange
-  readonly count: number
-  readonly revisionMax: number
-}
+/**
+ * The range has `count` keys, none written after `revisionMax` or the snapshot: it is exactly as a reader saw it. A range
+ * over several shards needs the snapshot.
+ */
+export type RangeCondition = { readonly range: KeyRange; readonly count: number } & (
+  | { readonly revisionMax: number }
+  | { readonly snapshot: Position }
+)
 
 export type Condition = KeyCondition | RangeCondition
 
@@ -72,7 +75,7 @@ export interface Get {
   readonly at?: number | undefined
 }
 
-/** Applies all mutations in one revision if all conditions hold. */
+/** Applies all mutations atomically, in one revision of each shard, if all conditions hold. */
 export interface Write {
   readonly kind: 'write'
   readonly conditions: readonly Condition[]
@@ -81,12 +84,14 @@ export interface Write {
 }
 
 export interface WriteResult {
-  /** Of the write; after a failed condition, of that condition's key. */
+  /** Of the write on the shard of its first key; after a failed condition, of that condition's key. */
   readonly revision: number
   /** Keys that existed and were deleted. */
   readonly deleted: number
-  /** The index of the first condition that failed, or -1. */
+  /** The index of a condition that failed, or -1. Within one shard it is the first. */
   readonly failedCondition: number
+  /** After a write across shards: a revision that includes it, by shard. */
+  readonly revisions?: readonly (readonly [shard: number, revision: number])[]
 }
 
 export interface Scan {
@@ -143,7 +148,7 @@ export type KvRequest =
   | { readonly kind: 'batch'; readonly requests: readonly (Get | Write)[] }
   | { readonly kind: 'scan'; readonly scan: Scan; readonly at: number | undefined }
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
-  | { readonly kind: 'revision'; readonly time: number | undefined }
+  | { readonly kind: 'revision'; readonly time: number | undefined; readonly slot?: number | undefined }
   | { readonly kind: 'stats' }
   | { readonly kind: 'watch'; readonly id: string; readonly range: KeyRange; readonly after: number | undefined }
   | { readonly kind: 'poll' | 'unwatch'; readonly id: string }

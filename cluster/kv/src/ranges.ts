@@ -1,7 +1,8 @@
 /** Key ranges over shards: which shards a range touches, and how their pages merge into key order. */
 
 import { compareKeys, keyAfter, prefixEnd } from '@orbitkv/bytes'
-import type { SlotMap } from '@orbitkv/routing'
+import { type SlotMap, slotOf } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
 import { type Entry, type KeyRange, type Page, replyBytesMax, type Scan } from './messages.ts'
 
@@ -42,12 +43,33 @@ export function isSingleKey({ gte, lt }: KeyRange): boolean {
   return lt !== undefined && compareKeys(keyAfter(gte), lt) === 0
 }
 
-/** One shard if all keys of the range have the same hash tag; otherwise all shards. */
-export function shardsOfRange(slots: SlotMap, range: KeyRange): readonly number[] {
+export function slotOfKey(key: Uint8Array): number {
+  return slotOf(key, 0, key.length)
+}
+
+/** Undefined unless all keys of the range have the same hash tag. */
+export function slotOfRange(range: KeyRange): number | undefined {
   const prefix = commonPrefix(range)
   const tagStart = prefix.indexOf(openingBrace) + 1
   const hasTag = tagStart > 0 && prefix.indexOf(closingBrace, tagStart) > tagStart
-  return hasTag || isSingleKey(range) ? [slots.shardOfKey(prefix)] : slots.shards
+  return hasTag || isSingleKey(range) ? slotOfKey(prefix) : undefined
+}
+
+export interface Target {
+  readonly shard: number
+  /** For the call: the shard refuses it if the map that chose the shard is stale. */
+  readonly slots: readonly number[]
+}
+
+/** The shard of a slot, or without one all shards. */
+export function targetsOf(map: SlotMap, slot: number | undefined): Target[] {
+  if (slot !== undefined) return [{ shard: map.shardOfSlot(slot), slots: [slot] }]
+  return map.shards.map((shard) => ({ shard, slots: [map.lastSlotOf(shard)] }))
+}
+
+/** Until it is swept after a split, a shard also holds keys of other slots, which no reply may show. */
+export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number = bytes.length): boolean {
+  return shard.ownership === undefined || shard.owns(slotOf(bytes, start, end))
 }
 
 export function mergePages(pages: readonly Page[], { reverse, limit }: Scan): Page {

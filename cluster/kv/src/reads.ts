@@ -1,9 +1,11 @@
 /** Reads of one shard at one state. Results are copies; the header of a Redis collection is never returned as a value. */
 
 import { type At, copyKey, copyValue, latest, type RecordView } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner, Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { dataKeyspace, type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
+import { ownsKey } from './ranges.ts'
 
 /** By record tag; see docs/decisions/redis-types.md. */
 const typeNames = ['string', 'hash', 'list', 'set', 'zset', 'stream']
@@ -27,10 +29,11 @@ export function getEntry(owner: ShardOwner, key: Uint8Array, at: At): Entry | un
   return record && toEntry(key, record)
 }
 
-export function scanPage(owner: ShardOwner, { range, reverse, limit, keysOnly }: Scan, at: At): Page {
+export function scanPage(shard: Shard, { range, reverse, limit, keysOnly }: Scan, at: At): Page {
   const entries: Entry[] = []
   let bytes = 0
-  for (const record of owner.range(dataKeyspace, { ...range, reverse, at, expected: limit + 1 })) {
+  for (const record of shard.store.owner.range(dataKeyspace, { ...range, reverse, at, expected: limit + 1 })) {
+    if (!ownsKey(shard, record.bytes, record.keyStart, record.keyStart + record.keyBytes)) continue
     if (entries.length === limit || bytes >= replyBytesMax) return { entries, hasMore: true }
     const entry = toEntry(copyKey(record), record, keysOnly)
     bytes += entry.key.length + entry.value.length

@@ -16,6 +16,11 @@ const formatVersion = 1
 const keyBytes = 18
 const offsets = { fingerprint: 1, revision: 9, deleted: 17, failedCondition: 21, end: 25 } as const
 
+/** Undefined for a write that needs none. */
+export function receiptOf(write: Write): Receipt | undefined {
+  return write.idempotency && write.mutations.length > 0 ? new Receipt(write, write.idempotency) : undefined
+}
+
 export class Receipt {
   readonly #key = Buffer.alloc(keyBytes)
   readonly #fingerprint: Buffer

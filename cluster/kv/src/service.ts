@@ -3,7 +3,9 @@
 import { OrbitError } from '@orbitkv/base'
 import { type At, type Change, latest, published } from '@orbitkv/engine'
 import { type Call, toPlainError } from '@orbitkv/routing'
-import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { type LockedSlots, type Service, type ServiceDefinition, type Shard, sweepKeys } from '@orbitkv/shard'
+import type { Participant, Vote } from '@orbitkv/transactions'
+import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { kvErrors } from './errors.ts'
 import {
   dataKeyspace,
@@ -17,9 +19,11 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
+import { ownsKey, slotOfKey, slotOfRange } from './ranges.ts'
 import { getEntry, historyPage, scanPage, stateAt } from './reads.ts'
+import { receiptKeyspace } from './receipt.ts'
 import { WatchTable } from './watch-table.ts'
-import { applyWrite } from './writes.ts'
+import { append, applyWrite } from './writes.ts'
 
 /** Named as in Redis keyspace notifications. */
 export interface KeyEvent {
@@ -33,10 +37,15 @@ export interface KvServiceOptions {
 }
 
 export function kvService(options: KvServiceOptions = {}): ServiceDefinition {
-  return { name: serviceName, onFollowers: true, start: (shard) => new KvService(shard, options) }
+  return {
+    name: serviceName,
+    onFollowers: true,
+    slotKeyspaces: [receiptKeyspace],
+    start: (shard) => new KvService(shard, options),
+  }
 }
 
-class KvService implements Service<KvRequest> {
+class KvService implements Service<KvRequest>, Participant<Work, Findings, void> {
   readonly #shard: Shard
   readonly #options: KvServiceOptions
   readonly #watches: WatchTable
@@ -48,19 +57,64 @@ class KvService implements Service<KvRequest> {
   }
 
   call(request: KvRequest, call: Call): unknown {
-    const { store, signal } = this.#shard
+    const { store, load } = this.#shard
     const diskReads: Promise<void>[] = []
     for (const key of keysOf(request)) {
+      load.noteKey(key, 0, key.length)
       const read = store.owner.warm?.(dataKeyspace, key, 0, key.length)
       if (read !== undefined) diskReads.push(read)
     }
-    if (diskReads.length === 0) return this.#run(request, call)
+    if (diskReads.length === 0) return this.#admit(request, call)
     // Cold keys are loaded off the event loop, so the worker's other clients do not wait for the disk.
-    return Promise.all(diskReads).then(() => {
-      signal.throwIfAborted()
-      store.owner.beginTurn()
-      return this.#run(request, call)
+    return Promise.all(diskReads).then(() => this.#resume(() => this.#admit(request, call)))
+  }
+
+  vote(work: Work): Vote<Findings> {
+    return vote(this.#shard, work)
+  }
+
+  apply(work: Work, records: readonly Change[]): void {
+    const changes = changesOf(this.#shard, work)
+    append(this.#shard.store.owner, [...changes, ...records])
+    this.#announce(changes)
+  }
+
+  /** Redis sweeps its collections. */
+  sweep(): Iterable<void> {
+    return sweepKeys(this.#shard, dataKeyspace, ({ tag }) => (tag === 0 ? [] : undefined))
+  }
+
+  /** Runs a request once no transaction that it must wait for has its keys locked. */
+  #admit(request: KvRequest, call: Call): unknown {
+    const shard = this.#shard
+    const { locks } = shard
+    const slots = request.kind === 'write' ? slotsOf(request) : (call.slots ?? [])
+    if (request.kind === 'write' && !this.#ownsAll(slots)) {
+      return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))
+    }
+    if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
+    const run = (): unknown => this.#resume(() => this.#run(request, call))
+    if (spansSlots(request)) return locks.barrier().then(run)
+    if (!readsNewestKeys(request) || locks.isFree(slots)) return this.#run(request, call)
+    return locks.acquire(slots).then((unlock) => {
+      try {
+        return run()
+      } finally {
+        unlock()
+      }
     })
+  }
+
+  #ownsAll(slots: LockedSlots): boolean {
+    const shard = this.#shard
+    if (slots !== 'all') return slots.every((slot) => shard.owns(slot))
+    return shard.router.slots.shards.length === 1 && shard.ownership === undefined
+  }
+
+  #resume(run: () => unknown): unknown {
+    this.#shard.signal.throwIfAborted()
+    this.#shard.store.owner.beginTurn()
+    return run()
   }
 
   #run(request: KvRequest, call: Call): unknown {
@@ -75,7 +129,7 @@ class KvService implements Service<KvRequest> {
       case 'batch':
         return this.#batch(request.requests, call)
       case 'scan':
-        return scanPage(store.owner, request.scan, this.#state(request.at, call))
+        return scanPage(this.#shard, request.scan, this.#state(request.at, call))
       case 'history':
         return historyPage(store, request.key, request.limit, this.#state(request.at ?? store.publishedRevision, call))
       case 'revision':
@@ -111,16 +165,19 @@ class KvService implements Service<KvRequest> {
   }
 
   #write(write: Write): WriteResult {
+    const { result, changes } = applyWrite(this.#shard, write)
+    this.#announce(changes)
+    return result
+  }
+
+  #announce(changes: readonly Change[]): void {
     const shard = this.#shard
     const { onCommit } = this.#options
-    const { result, changes } = applyWrite(shard.store.owner, write)
-    if (onCommit !== undefined && changes.length > 0) {
-      shard
-        .commit()
-        .then(() => onCommit(shard.id, changes.flatMap(eventsOf)))
-        .catch((error: unknown) => shard.reportError(error))
-    }
-    return result
+    if (onCommit === undefined || changes.length === 0) return
+    shard
+      .commit()
+      .then(() => onCommit(shard.id, changes.flatMap(eventsOf)))
+      .catch((error: unknown) => shard.reportError(error))
   }
 
   #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] {
@@ -153,7 +210,7 @@ class KvService implements Service<KvRequest> {
       case 'timeLeft':
         return leases.timeLeft(id)
       case 'keys':
-        return leases.ttl(id) === undefined ? [] : leases.keys(id)
+        return leases.ttl(id) === undefined ? [] : leases.keys(id).filter((key) => ownsKey(this.#shard, key))
     }
   }
 
@@ -178,6 +235,22 @@ function keysOf(request: KvRequest): Uint8Array[] {
   if (request.kind === 'get') return [request.key]
   if (request.kind === 'write') return request.mutations.map(({ key }) => key)
   return request.kind === 'batch' ? request.requests.flatMap(keysOf) : []
+}
+
+function slotsOf({ mutations, conditions }: Write): LockedSlots {
+  const slots = [...mutations, ...conditions].map((one) => ('key' in one ? slotOfKey(one.key) : slotOfRange(one.range)))
+  return slots.includes(undefined) ? 'all' : (slots as number[])
+}
+
+function spansSlots(request: KvRequest): boolean {
+  if (request.kind === 'revision') return request.slot === undefined
+  return request.kind === 'scan' && request.at === undefined && slotOfRange(request.scan.range) === undefined
+}
+
+function readsNewestKeys(request: KvRequest): boolean {
+  if (request.kind === 'batch') return request.requests.some(readsNewestKeys)
+  if (request.kind === 'get' || request.kind === 'scan') return request.at === undefined
+  return request.kind === 'write' || request.kind === 'revision'
 }
 
 function eventsOf({ kind, key, expiresAt }: Change): KeyEvent[] {

@@ -1,7 +1,9 @@
 /** The key-value operations of one request: routes them to shards, merges the replies and tracks the revisions seen. */
 
-import { OrbitError } from '@orbitkv/base'
-import { type CallOptions, type Router, toPlainError } from '@orbitkv/routing'
+/// <reference lib="es2024.collection" />
+
+import { hasCode, OrbitError } from '@orbitkv/base'
+import { type CallOptions, type Router, type SlotMap, toPlainError } from '@orbitkv/routing'
 import { kvErrors } from './errors.ts'
 import {
   type Entry,
@@ -19,7 +21,7 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { formatPosition, type Position, revisionOfShard } from './position.ts'
-import { mergePages, shardsOfRange } from './ranges.ts'
+import { mergePages, slotOfKey, slotOfRange, type Target, targetsOf } from './ranges.ts'
 
 export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'acknowledgement' | 'timeoutMs'> {
   /** What a read with `session` consistency must include. */
@@ -27,6 +29,8 @@ export interface SessionOptions extends Pick<CallOptions, 'consistency' | 'ackno
   /** The state that reads see, instead of the newest. */
   readonly snapshot?: Position | undefined
 }
+
+type TimedTarget = Target & Pick<CallOptions, 'timeoutMs'>
 
 export class KvSession {
   readonly #router: Router
@@ -44,87 +48,98 @@ export class KvSession {
   }
 
   get(key: Uint8Array): Promise<Entry | undefined> {
-    const shard = this.#router.slots.shardOfKey(key)
-    return this.#read(shard, { kind: 'get', key, at: this.#snapshotOf(shard) })
+    return this.#onShardOf(key, (target) => this.#read(target, { kind: 'get', key, at: this.#snapshotOf(target) }))
   }
 
-  /** Throws `kv.cross_shard` unless all keys and ranges belong to one shard. */
-  write(write: Write): Promise<WriteResult> {
-    return this.#callLeader(this.#shardOf(write), write, isRepeatable(write))
+  /** The shard of the first key runs it, and coordinates it if it spans shards. */
+  async write(write: Write): Promise<WriteResult> {
+    const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
+    const key = 'key' in first ? first.key : first.range.gte
+    const result = await this.#onShardOf(key, (to) => this.#callLeader<WriteResult>(to, write, isRepeatable(write)))
+    for (const [shard, revision] of result.revisions ?? []) this.#note(shard, revision)
+    return result
   }
 
-  /** Runs independent requests with one call per shard, in order within each. */
+  /** Runs independent requests of one key each, with one call per shard, in order within each. */
   async batch(requests: readonly (Get | Write)[]): Promise<Outcome[]> {
-    const indexesByShard = new Map<number, number[]>()
-    for (const [index, request] of requests.entries()) {
-      const shard = this.#shardOf(request)
-      const indexes = indexesByShard.get(shard) ?? []
-      indexes.push(index)
-      indexesByShard.set(shard, indexes)
+    const slots = requests.map((one) => slotOfKey(one.kind === 'get' ? one.key : one.mutations[0].key))
+    const outcomes = new Array<Outcome | undefined>(requests.length).fill(undefined)
+    const send = async (map: SlotMap, timeoutMs: number): Promise<void> => {
+      const open = [...outcomes.keys()].filter((index) => outcomes[index] === undefined)
+      const calls = Array.from(
+        Map.groupBy(open, (index) => map.shardOfSlot(slots[index])),
+        async ([shard, indexes]) => {
+          const own = indexes.map((index) => requests[index])
+          const results = await this.#batchOn({ shard, slots: indexes.map((index) => slots[index]), timeoutMs }, own)
+          for (const [i, index] of indexes.entries()) outcomes[index] = results[i]
+        },
+      )
+      // Only the requests that a shard refused may be sent again, so all calls must have ended.
+      for (const call of await Promise.allSettled(calls)) if (call.status === 'rejected') throw call.reason
     }
-    const outcomes = new Array<Outcome>(requests.length)
-    const calls = [...indexesByShard].map(async ([shard, indexes]) => {
-      const own = indexes.map((index) => requests[index] as Get | Write)
-      const results = await this.#batchOn(shard, own)
-      for (const [i, index] of indexes.entries()) outcomes[index] = results[i] as Outcome
-    })
-    await Promise.all(calls)
-    return outcomes
+    const failure = await this.#router.withSlotMap(send, this.#options.timeoutMs).catch(toOutcome)
+    return outcomes.map((outcome) => outcome ?? (failure as Outcome))
   }
 
   async scan(scan: Scan): Promise<Page> {
-    const pages = shardsOfRange(this.#router.slots, scan.range).map(async (shard) =>
-      this.#read<Page>(shard, { kind: 'scan', scan, at: this.#snapshotOf(shard) }),
-    )
-    return mergePages(await Promise.all(pages), scan)
+    const read = (to: TimedTarget) => this.#read<Page>(to, { kind: 'scan', scan, at: this.#snapshotOf(to) })
+    return mergePages(await this.#onShards(slotOfRange(scan.range), read), scan)
   }
 
   /** Versions from revision `at` backwards. */
   history(key: Uint8Array, limit: number, at?: number): Promise<Page<Version>> {
-    return this.#read(this.#router.slots.shardOfKey(key), { kind: 'history', key, limit, at })
+    return this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at }))
   }
 
   /** Names the state of the shards that hold a range, now or at a Unix time in milliseconds. It pins nothing. */
   async snapshot(range: KeyRange, time?: number): Promise<string> {
-    const { slots } = this.#router
-    const revisions = shardsOfRange(slots, range).map(
-      async (shard) => [shard, await this.#callLeader<number>(shard, { kind: 'revision', time })] as const,
-    )
-    return formatPosition(slots, new Map(await Promise.all(revisions)))
+    const slot = slotOfRange(range)
+    const ask = async (to: TimedTarget) =>
+      [to.shard, await this.#callLeader<number>(to, { kind: 'revision', time, slot })] as const
+    return this.#router.withSlotMap(async (map, timeoutMs) => {
+      const revisions = targetsOf(map, slot).map((target) => ask({ ...target, timeoutMs }))
+      return formatPosition(map, new Map(await Promise.all(revisions)))
+    }, this.#options.timeoutMs)
   }
 
   /** A lease exists on every shard under the same id, so that any key can be attached to it. */
   lease<Value>(request: LeaseRequest): Promise<Value[]> {
-    return Promise.all(this.#router.slots.shards.map((shard) => this.#callLeader<Value>(shard, request)))
+    return this.#onShards(undefined, (target) => this.#callLeader<Value>(target, request))
   }
 
   stats(shard: number): Promise<ShardStats> {
-    return this.#read(shard, { kind: 'stats' })
+    return this.#read({ shard, slots: [], timeoutMs: this.#options.timeoutMs }, { kind: 'stats' })
   }
 
-  async #batchOn(shard: number, own: readonly (Get | Write)[]): Promise<Outcome[]> {
+  async #batchOn(target: TimedTarget, own: readonly (Get | Write)[]): Promise<Outcome[]> {
     try {
-      const at = this.#snapshotOf(shard)
+      const at = this.#snapshotOf(target)
       const requests = at === undefined ? own : own.map((one) => (one.kind === 'get' ? { ...one, at } : one))
-      if (requests.every(({ kind }) => kind === 'get')) return await this.#read(shard, { kind: 'batch', requests })
-      return await this.#callLeader(shard, { kind: 'batch', requests }, requests.every(isRepeatable))
+      if (requests.every(({ kind }) => kind === 'get')) return await this.#read(target, { kind: 'batch', requests })
+      return await this.#callLeader(target, { kind: 'batch', requests }, requests.every(isRepeatable))
     } catch (error) {
-      if (!(error instanceof OrbitError)) throw error
-      return own.map(() => ({ error: toPlainError(error) }))
+      if (hasCode(error, 'routing.wrong_shard')) throw error
+      return new Array(own.length).fill(toOutcome(error))
     }
   }
 
-  #shardOf(request: Get | Write): number {
-    const { slots } = this.#router
-    if (request.kind === 'get') return slots.shardOfKey(request.key)
-    const shards = [...request.mutations, ...request.conditions].flatMap((part) =>
-      'key' in part ? slots.shardOfKey(part.key) : shardsOfRange(slots, part.range),
+  #onShardOf<Value>(key: Uint8Array, call: (target: TimedTarget) => Promise<Value>): Promise<Value> {
+    const slot = slotOfKey(key)
+    return this.#router.withSlotMap(
+      (map, timeoutMs) => call({ shard: map.shardOfSlot(slot), slots: [slot], timeoutMs }),
+      this.#options.timeoutMs,
     )
-    if (shards.some((shard) => shard !== shards[0])) throw kvErrors.cross_shard()
-    return shards[0] ?? slots.shardOfSlot(0)
   }
 
-  #snapshotOf(shard: number): number | undefined {
+  /** On the shard of a slot, or without one on all. The call must be idempotent. */
+  #onShards<Value>(slot: number | undefined, call: (target: TimedTarget) => Promise<Value>): Promise<Value[]> {
+    return this.#router.withSlotMap(
+      (map, timeoutMs) => Promise.all(targetsOf(map, slot).map(async (target) => call({ ...target, timeoutMs }))),
+      this.#options.timeoutMs,
+    )
+  }
+
+  #snapshotOf({ shard }: Target): number | undefined {
     const { snapshot } = this.#options
     if (snapshot === undefined) return undefined
     const revision = revisionOfShard(snapshot, this.#router.slots, shard)
@@ -132,23 +147,39 @@ export class KvSession {
     return revision
   }
 
-  #read<Value>(shard: number, request: KvRequest): Promise<Value> {
-    const { consistency, after, snapshot, timeoutMs } = this.#options
+  #read<Value>(target: TimedTarget, request: KvRequest): Promise<Value> {
+    const { consistency, after, snapshot } = this.#options
     const floor = snapshot ?? (consistency === 'session' ? after : undefined)
-    const minRevision = floor && revisionOfShard(floor, this.#router.slots, shard)
-    return this.#call(shard, request, { consistency, minRevision, timeoutMs, idempotent: true })
+    const minRevision = floor && revisionOfShard(floor, this.#router.slots, target.shard)
+    return this.#call(target, request, { consistency, minRevision, idempotent: true })
   }
 
-  #callLeader<Value>(shard: number, request: KvRequest, idempotent = true): Promise<Value> {
-    const { acknowledgement, timeoutMs } = this.#options
-    return this.#call(shard, request, { acknowledgement, timeoutMs, idempotent })
+  #callLeader<Value>(target: TimedTarget, request: KvRequest, idempotent = true): Promise<Value> {
+    return this.#call(target, request, { acknowledgement: this.#options.acknowledgement, idempotent })
   }
 
-  async #call<Value>(shard: number, request: KvRequest, options: CallOptions): Promise<Value> {
-    const { value, revision } = await this.#router.call<Value>(shard, serviceName, request, options)
-    this.#seen.set(shard, Math.max(revision, this.#seen.get(shard) ?? 0))
+  async #call<Value>(
+    { shard, slots, timeoutMs }: TimedTarget,
+    request: KvRequest,
+    options: CallOptions,
+  ): Promise<Value> {
+    const { value, revision } = await this.#router.call<Value>(shard, serviceName, request, {
+      ...options,
+      slots,
+      timeoutMs,
+    })
+    this.#note(shard, revision)
     return value
   }
+
+  #note(shard: number, revision: number): void {
+    this.#seen.set(shard, Math.max(revision, this.#seen.get(shard) ?? 0))
+  }
+}
+
+function toOutcome(error: unknown): Outcome {
+  if (!(error instanceof OrbitError)) throw error
+  return { error: toPlainError(error) }
 }
 
 function isRepeatable(request: Get | Write): boolean {

@@ -5,6 +5,7 @@ import type { Shard } from '@orbitkv/shard'
 import type { WatchChange, Watcher } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { type Change, type ChangePage, dataKeyspace, type KeyRange, replyBytesMax } from './messages.ts'
+import { ownsKey } from './ranges.ts'
 import { noBytes, typeOfTag } from './reads.ts'
 
 const watchesMax = 10_000
@@ -47,7 +48,7 @@ export class WatchTable {
         throw kvErrors.watch_interrupted({ reason: 'its shard closed it' })
       }
       watch.polledAtMs = this.#shard.clock.monotonic()
-      const page = takePage(watch.watcher)
+      const page = takePage(this.#shard, watch.watcher)
       if (page !== undefined) return page
       await new Promise<void>((resolve) => {
         watch.wake = resolve
@@ -72,13 +73,15 @@ export class WatchTable {
   }
 }
 
-function takePage(watcher: Watcher): ChangePage | undefined {
+function takePage(shard: Shard, watcher: Watcher): ChangePage | undefined {
   let event = watcher.take()
   if (event === undefined) return undefined
   const changes: Change[] = []
   for (let bytes = 0; event !== undefined; event = watcher.take()) {
     if (event.kind === 'progress') continue
-    changes.push(toChange(event))
+    const previous = changes.at(-1)
+    if (ownsKey(shard, event.key)) changes.push(toChange(event))
+    else if (event.last && previous !== undefined) changes[changes.length - 1] = { ...previous, last: true }
     bytes += event.key.length + (event.value?.length ?? 0)
     if (changes.length === pageChangesMax || bytes >= replyBytesMax) break
   }

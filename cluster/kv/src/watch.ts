@@ -9,7 +9,7 @@ import type { Router } from '@orbitkv/routing'
 import { kvErrors } from './errors.ts'
 import { type Change, type ChangePage, type KeyRange, type KvRequest, serviceName } from './messages.ts'
 import { formatPosition, type Position, revisionOfShard } from './position.ts'
-import { shardsOfRange } from './ranges.ts'
+import { slotOfRange, type Target, targetsOf } from './ranges.ts'
 
 export interface WatchOptions {
   /** Unique in the cluster. */
@@ -29,20 +29,21 @@ export interface WatchStep {
 export async function* watchRange(router: Router, options: WatchOptions): AsyncGenerator<WatchStep> {
   const { id, range, after, signal } = options
   const { slots } = router
-  const shards = shardsOfRange(slots, range)
+  const targets = targetsOf(slots, slotOfRange(range))
+  const shards = targets.map(({ shard }) => shard)
   const revisions = new Map<number, number>()
   // A poll consumes its changes, so a repeated one would leave a gap.
-  const call = async <Value>(shard: number, request: KvRequest): Promise<Value> =>
-    (await router.call<Value>(shard, serviceName, request, { idempotent: request.kind !== 'poll' })).value
-  const open = async (shard: number): Promise<void> => {
+  const call = async <Value>(shard: number, request: KvRequest, slots?: readonly number[]): Promise<Value> =>
+    (await router.call<Value>(shard, serviceName, request, { idempotent: request.kind !== 'poll', slots })).value
+  const open = async ({ shard, slots: owned }: Target): Promise<void> => {
     const revision = after && revisionOfShard(after, slots, shard)
     if (after !== undefined && revision === undefined) throw kvErrors.bad_token({ name: 'cursor' })
-    revisions.set(shard, await call(shard, { kind: 'watch', id, range, after: revision }))
+    revisions.set(shard, await call(shard, { kind: 'watch', id, range, after: revision }, owned))
   }
   const advance = (shard: number, revision: number): string => formatPosition(slots, revisions.set(shard, revision))
   const polls = new Polls((shard) => call(shard, { kind: 'poll', id }), signal)
   try {
-    await Promise.all(shards.map(open))
+    await Promise.all(targets.map(open))
     yield { cursor: formatPosition(slots, revisions) }
     for (const shard of shards) polls.start(shard)
     for (let unfinishedShard: number | undefined; ; ) {

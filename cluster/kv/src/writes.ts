@@ -7,6 +7,7 @@
 import { hasCode } from '@orbitkv/base'
 import { compareKeys } from '@orbitkv/bytes'
 import { type Change, copyValue, deleteChange, putChange } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import {
   type Condition,
@@ -17,19 +18,22 @@ import {
   type Write,
   type WriteResult,
 } from './messages.ts'
+import { revisionOfShard } from './position.ts'
+import { ownsKey } from './ranges.ts'
 import { findRecord, refuseCollection } from './reads.ts'
-import { Receipt } from './receipt.ts'
+import { receiptOf } from './receipt.ts'
 
 const outOfSpace = ['engine.full', 'engine.store_full', 'engine.index_full', 'store.cache_full']
 
 /** Returns the result and the changes to user keys; a repeated write makes none. */
-export function applyWrite(owner: ShardOwner, write: Write): { result: WriteResult; changes: readonly Change[] } {
-  const { conditions, mutations, idempotency } = write
-  const receipt = idempotency !== undefined && mutations.length > 0 ? new Receipt(write, idempotency) : undefined
+export function applyWrite(shard: Shard, write: Write): { result: WriteResult; changes: readonly Change[] } {
+  const { owner } = shard.store
+  const { conditions, mutations } = write
+  const receipt = receiptOf(write)
   const recorded = receipt?.find(owner)
   if (recorded !== undefined) return { result: recorded, changes: [] }
 
-  const failedCondition = conditions.findIndex((condition) => !holds(owner, condition))
+  const failedCondition = conditions.findIndex((condition) => !holds(shard, condition))
   const failed = conditions[failedCondition]
   const changes = failed === undefined ? toChanges(owner, mutations) : []
   const revision = failed === undefined ? owner.revision + Math.min(changes.length, 1) : revisionOf(owner, failed)
@@ -46,14 +50,14 @@ export function applyWrite(owner: ShardOwner, write: Write): { result: WriteResu
   return { result, changes }
 }
 
-function append(owner: ShardOwner, changes: readonly Change[]): void {
+export function append(owner: ShardOwner, changes: readonly Change[]): void {
   if (changes.length === 0) return
   owner.endBatch()
   owner.write(changes)
   owner.endBatch()
 }
 
-function toChanges(owner: ShardOwner, mutations: readonly Mutation[]): Change[] {
+export function toChanges(owner: ShardOwner, mutations: readonly Mutation[]): Change[] {
   const changes: Change[] = []
   for (const mutation of lastPerKey(mutations)) {
     const record = findRecord(owner, mutation.key)
@@ -72,12 +76,13 @@ function lastPerKey(mutations: readonly Mutation[]): Iterable<Mutation> {
   return new Map(mutations.map((mutation) => [Buffer.from(mutation.key).toString('latin1'), mutation])).values()
 }
 
-function revisionOf(owner: ShardOwner, condition: Condition): number {
+export function revisionOf(owner: ShardOwner, condition: Condition): number {
   return 'key' in condition ? (findRecord(owner, condition.key)?.revision ?? 0) : 0
 }
 
-function holds(owner: ShardOwner, condition: Condition): boolean {
-  return 'key' in condition ? keyMatches(owner, condition) : rangeMatches(owner, condition)
+export function holds(shard: Shard, condition: Condition): boolean {
+  if ('key' in condition) return keyMatches(shard.store.owner, condition)
+  return countUnchanged(shard, condition) === condition.count
 }
 
 function keyMatches(owner: ShardOwner, { key, revisionIn, revisionNotIn, value }: KeyCondition): boolean {
@@ -88,10 +93,16 @@ function keyMatches(owner: ShardOwner, { key, revisionIn, revisionNotIn, value }
   return record?.tag === 0 && record.valueBytes === value.length && compareKeys(copyValue(record), value) === 0
 }
 
-function rangeMatches(owner: ShardOwner, { range, count, revisionMax }: RangeCondition): boolean {
+/** The shard's keys in the range, or -1 if it is clear from this shard alone that the range has changed. */
+export function countUnchanged(shard: Shard, condition: RangeCondition): number {
+  const revisionMax =
+    'snapshot' in condition
+      ? (revisionOfShard(condition.snapshot, shard.router.slots, shard.id) ?? 0)
+      : condition.revisionMax
   let found = 0
-  for (const record of owner.range(dataKeyspace, range)) {
-    if (++found > count || record.revision > revisionMax) return false
+  for (const { bytes, keyStart, keyBytes, revision } of shard.store.owner.range(dataKeyspace, condition.range)) {
+    if (!ownsKey(shard, bytes, keyStart, keyStart + keyBytes)) continue
+    if (++found > condition.count || revision > revisionMax) return -1
   }
-  return found === count
+  return found
 }

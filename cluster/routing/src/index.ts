@@ -4,5 +4,12 @@ export type * from './call.ts'
 export { Channel, type ChannelMessage, type ChannelOptions } from './channel.ts'
 export { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'
 export { type CallOptions, Router } from './router.ts'
-export { etcdShard, type SlotAssignment, SlotMap, type SlotMapData, serviceShardMin } from './slot-map.ts'
+export {
+  etcdShard,
+  type SlotAssignment,
+  SlotMap,
+  type SlotMapData,
+  serviceShardMin,
+  shardCountMax,
+} from './slot-map.ts'
 export { type SlotRange, shardOfSlot, slotCount, slotOf, slotsOfShard } from './slots.ts'

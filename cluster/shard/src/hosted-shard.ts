@@ -22,6 +22,8 @@ import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
 
 const sweepGapMs = 10
 
+type CommitLevel = Acknowledgement | 'sync'
+
 export interface ShardHostOptions {
   readonly clock: Clock
   readonly router: Router
@@ -50,7 +52,7 @@ export class HostedShard implements Shard {
   readonly #onError: ShardHostOptions['onError']
   readonly #lifetime = new AbortController()
   /** The commits that calls of the current turn share. */
-  readonly #nextCommits = new Map<Acknowledgement, Promise<void>>()
+  readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
 
   constructor(id: number, store: Store, { role, epoch }: ShardRole, options: ShardHostOptions) {
     this.id = id
@@ -143,7 +145,11 @@ export class HostedShard implements Shard {
     }
   }
 
-  commit(acknowledgement: Acknowledgement = 'quorum'): Promise<void> {
+  sync(): Promise<void> {
+    return this.commit(this.epoch === 0 ? 'sync' : 'quorum')
+  }
+
+  commit(acknowledgement: CommitLevel = 'quorum'): Promise<void> {
     let commit = this.#nextCommits.get(acknowledgement)
     if (commit === undefined) {
       commit = this.clock.turn().then(() => {
@@ -201,14 +207,15 @@ export class HostedShard implements Shard {
     for (const service of [...this.services.values()].reverse()) service.stop?.()
   }
 
-  #settle(acknowledgement: Acknowledgement): Promise<void> {
+  #settle(acknowledgement: CommitLevel): Promise<void> {
     return new Promise((resolve, reject) => {
       this.signal.throwIfAborted()
       const done = (error?: Error): void => {
         if (error === undefined) resolve()
         else reject(this.signal.aborted ? this.signal.reason : error)
       }
-      this.store.owner.settle(done, undefined, acknowledgement)
+      if (acknowledgement === 'sync') this.store.owner.settle(done, 'always')
+      else this.store.owner.settle(done, undefined, acknowledgement)
     })
   }
 }

@@ -5,6 +5,7 @@
  * in arrival order. Work that takes no lock must check `isFree` and run in the same step, or else queue like the rest.
  */
 
+import { assert } from '@orbitkv/base'
 import { routingErrors } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
 
@@ -49,22 +50,18 @@ export class SlotLocks {
 
   /** Fails with `routing.locked`, or with `routing.not_leader` once the table is closed. */
   acquire(slots: LockedSlots): Promise<Unlock> {
-    return new Promise((resolve, reject) => {
-      if (this.#isClosed) throw routingErrors.not_leader({ shard: this.#shard })
-      if (this.#waiting.size >= waitersMax) throw routingErrors.overloaded({ max: waitersMax })
-      const sinceMs = this.#clock.monotonic()
-      const predecessors = this.#predecessorsOf(slots)
-      // Behind a holder that is stuck, every request would wait in vain, and delay what is pipelined after it.
-      for (const earlier of predecessors) if (sinceMs - earlier.sinceMs >= lockWaitMsMax) throw this.#locked()
-      const request: Request = { slots, successors: [], predecessors: predecessors.size, sinceMs }
-      for (const earlier of predecessors) earlier.successors.push(request)
-      if (slots === 'all') this.#lastOfAll = request
-      else for (const slot of slots) this.#lastBySlot.set(slot, request)
-      if (predecessors.size === 0) return resolve(this.#unlockOf(request))
-      const timer = this.#clock.after(lockWaitMsMax, () => this.#endWait(request)?.reject(this.#locked()))
-      request.waiter = { resolve, reject, timer }
-      this.#waiting.add(request)
-    })
+    return this.#request(slots, this.#predecessorsOf(slots))
+  }
+
+  /** Resolves once all that is held or requested now has been released. It delays nobody, and fails as `acquire` does. */
+  async barrier(): Promise<undefined> {
+    await this.#request([], this.#predecessorsOf('all'))
+  }
+
+  /** Locks slots that are free. */
+  take(slots: LockedSlots): Unlock {
+    assert(this.isFree(slots), 'a slot has one holder')
+    return this.#unlockOf(this.#enqueue(slots, new Set()))
   }
 
   /** Refuses those who wait and those who ask later. Locks that are held stay held. */
@@ -72,6 +69,34 @@ export class SlotLocks {
     this.#isClosed = true
     for (const request of this.#waiting)
       this.#endWait(request)?.reject(routingErrors.not_leader({ shard: this.#shard }))
+  }
+
+  #request(slots: LockedSlots, predecessors: ReadonlySet<Request>): Promise<Unlock> {
+    return new Promise((resolve, reject) => {
+      if (this.#isClosed) throw routingErrors.not_leader({ shard: this.#shard })
+      if (this.#waiting.size >= waitersMax) throw routingErrors.overloaded({ max: waitersMax })
+      // Behind a holder that is stuck, every request would wait in vain, and delay what is pipelined after it.
+      const stuckSinceMs = this.#clock.monotonic() - lockWaitMsMax
+      for (const earlier of predecessors) if (earlier.sinceMs <= stuckSinceMs) throw this.#locked()
+      const request = this.#enqueue(slots, predecessors)
+      if (predecessors.size === 0) return resolve(this.#unlockOf(request))
+      const timer = this.#clock.after(lockWaitMsMax, () => this.#endWait(request)?.reject(this.#locked()))
+      request.waiter = { resolve, reject, timer }
+      this.#waiting.add(request)
+    })
+  }
+
+  #enqueue(slots: LockedSlots, predecessors: ReadonlySet<Request>): Request {
+    const request: Request = {
+      slots,
+      successors: [],
+      predecessors: predecessors.size,
+      sinceMs: this.#clock.monotonic(),
+    }
+    for (const earlier of predecessors) earlier.successors.push(request)
+    if (slots === 'all') this.#lastOfAll = request
+    else for (const slot of slots) this.#lastBySlot.set(slot, request)
+    return request
   }
 
   #predecessorsOf(slots: LockedSlots): Set<Request> {

@@ -32,6 +32,8 @@ export interface Shard extends ShardRole {
   service(name: string): Service | undefined
   /** Resolves once everything written so far has committed. For writes outside a call, such as from a timer. */
   commit(acknowledgement?: Acknowledgement): Promise<void>
+  /** As `commit`, and on disk even where the store acknowledges writes before it syncs them. */
+  sync(): Promise<void>
   /** Logs a failure that has no caller to report it to. */
   reportError(error: unknown): void
 }

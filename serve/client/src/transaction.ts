@@ -1,5 +1,5 @@
 /**
- * Optimistic transactions. Reads come from a snapshot and writes are buffered. The commit is one conditional request,
+ * Optimistic transactions. Reads come from a snapshot of each shard and writes are buffered. The commit is one conditional request,
  * which succeeds only if every key and range that was read is unchanged. The server holds no state in between.
  */
 
@@ -17,9 +17,10 @@ import {
   toBuffer,
 } from './encoding.ts'
 import { clientErrors, ServerError } from './errors.ts'
-import { BaseReader, type Remote, RemoteSnapshot } from './reader.ts'
+import { BaseReader, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
-import type { Bytes, Entry, ExpiryOptions, Query, RangeOptions, Transaction, TransactOptions } from './types.ts'
+import { ShardSnapshots } from './shard-snapshots.ts'
+import type { Bytes, Entry, ExpiryOptions, RangeOptions, Transaction, TransactOptions } from './types.ts'
 
 /** Keys are held as Latin-1 strings here, which compare as their bytes do. */
 interface Interval {
@@ -30,7 +31,7 @@ interface Interval {
 interface RangeRead {
   walked: Interval
   count: number
-  revisionMax: number
+  readonly snapshot: string
 }
 
 export async function transact<Result>(
@@ -47,6 +48,10 @@ export async function transact<Result>(
     let result: Result
     try {
       result = await run(tx)
+    } catch (error) {
+      // The function may have failed only because it saw different shards at different times.
+      if (await tx.hasReadConsistently()) throw error
+      continue
     } finally {
       tx.end()
     }
@@ -68,13 +73,14 @@ class RemoteTransaction extends BaseReader implements Transaction {
   readonly #writes = new Map<string, Operation>()
   readonly #keyReads = new Map<string, { revision: number } | { exists: true }>()
   readonly #rangeReads: RangeRead[] = []
-  #snapshot: Promise<RemoteSnapshot> | undefined
+  readonly #snapshots: ShardSnapshots
   #isEnded = false
 
   constructor(remote: Remote, options: TransactOptions) {
     super()
     this.#remote = remote
     this.#options = options
+    this.#snapshots = new ShardSnapshots(remote, options)
   }
 
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void {
@@ -91,10 +97,11 @@ class RemoteTransaction extends BaseReader implements Transaction {
     this.#assertOpen()
     const name = nameOf(key)
     if (this.#writes.has(name)) return this.#ownEntry(name)
-    const snapshot = await this.#snapshotFor({ key: keyOf(name) })
+    const snapshot = await this.#snapshots.ofKey(keyOf(name))
     try {
       const entry = await snapshot.getEntry(keyOf(name), this.#options)
-      this.#keyReads.set(name, { revision: entry?.revision ?? 0 })
+      // The first read is the one to validate, should a later one have seen a newer snapshot.
+      if (!this.#keyReads.has(name)) this.#keyReads.set(name, { revision: entry?.revision ?? 0 })
       return entry
     } catch (error) {
       if (hasCode(error, 'kv.wrong_type')) this.#keyReads.set(name, { exists: true })
@@ -122,9 +129,16 @@ class RemoteTransaction extends BaseReader implements Transaction {
 
   /** False after a conflict. */
   async commit(): Promise<boolean> {
-    const hasOneShard = this.#rangeReads.length === 0
-    // Reads of one shard's snapshot are serializable as they are.
-    if (this.#writes.size === 0 && hasOneShard) return true
+    if (this.#writes.size === 0 && this.#snapshots.isSerializable) return true
+    return this.#send([...this.#writes.values()])
+  }
+
+  /** False only if the reads are known to have changed. */
+  async hasReadConsistently(): Promise<boolean> {
+    return this.#snapshots.isSerializable || this.#send([]).catch(() => true)
+  }
+
+  async #send(operations: readonly Operation[]): Promise<boolean> {
     const encode = (name: string): unknown => encodeBytes(keyOf(name), 'key')
     const conditions = [
       ...Array.from(this.#keyReads, ([name, state]) => ({ key: encode(name), ...state })),
@@ -133,7 +147,7 @@ class RemoteTransaction extends BaseReader implements Transaction {
         ...seen,
       })),
     ]
-    const body = { conditions, operations: [...this.#writes.values()] }
+    const body = { conditions, operations }
     try {
       await this.#remote.transport.write({ method: 'POST', path: '/v1/txn', body }, this.#options)
       return true
@@ -163,23 +177,16 @@ class RemoteTransaction extends BaseReader implements Transaction {
   /** Only the part of the range that was walked counts as read. */
   async *#stored(options: RangeOptions): AsyncIterable<Entry> {
     const whole = intervalOf(options)
-    const snapshot = await this.#snapshotFor({ gte: keyOf(whole.gte), lt: whole.lt && keyOf(whole.lt) })
-    const read: RangeRead = { walked: whole, count: 0, revisionMax: 0 }
+    const snapshot = await this.#snapshots.ofRange({ gte: keyOf(whole.gte), lt: whole.lt && keyOf(whole.lt) })
+    const read: RangeRead = { walked: whole, count: 0, snapshot: snapshot.token }
     this.#rangeReads.push(read)
     for await (const entry of snapshot.range({ ...options, ...this.#options })) {
       const name = nameOf(entry.key)
       read.walked = options.reverse === true ? { ...whole, gte: name } : { ...whole, lt: `${name}\0` }
       read.count++
-      read.revisionMax = Math.max(read.revisionMax, entry.revision)
       yield entry
     }
     read.walked = whole
-  }
-
-  /** The first read decides the shard. */
-  #snapshotFor(bounds: Query): Promise<RemoteSnapshot> {
-    this.#snapshot ??= RemoteSnapshot.take(this.#remote, bounds, this.#options)
-    return this.#snapshot
   }
 
   #ownEntry(name: string): Entry | undefined {

@@ -127,7 +127,7 @@ export interface BatchBuilder {
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): this
   delete(key: Bytes): this
   readonly size: number
-  /** Writes all or nothing, and resolves to the revision. Fails with `kv.cross_shard`. */
+  /** Writes all or nothing, and resolves to the revision on the shard of the first key. */
   commit(options?: WriteOptions): Promise<number>
 }
 

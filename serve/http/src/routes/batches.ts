@@ -1,7 +1,16 @@
 /** Several operations in one request: independent ones in a batch, atomic ones in a transaction. */
 
 import { OrbitError } from '@orbitkv/base'
-import { type Condition, type Get, kvErrors, type Mutation, type Outcome, toKeyRange, type Write } from '@orbitkv/kv'
+import {
+  type Condition,
+  type Get,
+  kvErrors,
+  type Mutation,
+  type Outcome,
+  parsePosition,
+  toKeyRange,
+  type Write,
+} from '@orbitkv/kv'
 import { fromPlainError, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import * as v from 'valibot'
@@ -55,8 +64,9 @@ const conditionSchema = v.union(
     v.strictObject({ key: bytes, exists: v.boolean() }),
     v.strictObject({ key: bytes, value: bytes }),
     v.strictObject({ range: v.strictObject(boundFields), count: integer(), revisionMax: integer() }),
+    v.strictObject({ range: v.strictObject(boundFields), count: integer(), snapshot: v.string() }),
   ],
-  'expected key with one of revision, etag, exists or value; or range with count and revisionMax',
+  'expected key with one of revision, etag, exists or value; or range with count and one of revisionMax or snapshot',
 )
 
 type Operation = v.InferOutput<typeof operationSchema>
@@ -166,7 +176,8 @@ function admitCondition(caller: Caller, condition: v.InferOutput<typeof conditio
   if ('range' in condition) {
     const range = toKeyRange(condition.range)
     authorizeRange(caller, 'orbit.range', range)
-    return { ...condition, range }
+    if ('revisionMax' in condition) return { ...condition, range }
+    return { range, count: condition.count, snapshot: parsePosition(condition.snapshot, 'snapshot') }
   }
   const { key } = condition
   caller.authorize('get', key)

@@ -6,10 +6,12 @@ import { redisKeyspace, stringTag } from '../collections/keyspaces.ts'
 import { type Call, type CommandSpec, lookAhead, lookUp, typeName } from '../core/command.ts'
 import { numberAt } from '../core/read-arguments.ts'
 import { readCursor } from '../core/scan.ts'
+import { isLeftOver } from '../core/shard.ts'
 import { deleteKey, writeAll } from '../core/writes.ts'
 import { CommandError, syntaxError } from '../protocol/command-error.ts'
 import { latin1 } from '../protocol/text.ts'
 
+const randomTriesMax = 100
 const keyspace = { group: 'generic', categories: ['keyspace'] } as const
 const everyArgument = (...flags: string[]) => [{ first: 1, last: -1, step: 1, flags }]
 const sumOfShards = ['request_policy:multi_shard', 'response_policy:agg_sum']
@@ -121,11 +123,7 @@ export const keyCommands: readonly CommandSpec[] = [
     complexity: 'O(1)',
     summary: 'Any key.',
     syntax: '',
-    run: (call) => {
-      const record = call.owner.random(redisKeyspace)
-      if (record === undefined) call.reply.null()
-      else call.reply.bulk(record.bytes, record.keyStart, record.keyStart + record.keyBytes)
-    },
+    run: randomKey,
   },
   {
     ...keyspace,
@@ -141,6 +139,18 @@ export const keyCommands: readonly CommandSpec[] = [
     run: (call) => call.reply.integer(call.owner.count(redisKeyspace)),
   },
 ]
+
+function randomKey({ owner, reply, server }: Call): void {
+  for (let tries = 0; tries < randomTriesMax; tries++) {
+    const record = owner.random(redisKeyspace)
+    if (record === undefined) break
+    const { bytes, keyStart, keyBytes } = record
+    if (isLeftOver(server.shard, bytes, keyStart, keyStart + keyBytes)) continue
+    reply.bulk(bytes, keyStart, keyStart + keyBytes)
+    return
+  }
+  reply.null()
+}
 
 function deleteKeys(call: Call): void {
   const { arguments: found, collections, reply } = call
@@ -191,7 +201,12 @@ function listKeys(call: Call): void {
 }
 
 /** Adds to the keys that will be replied, which have to fit a reply. */
-function collectKey({ scratch, limits }: Call, { bytes, keyStart, keyBytes }: RecordView, wayOut: string): void {
+function collectKey(
+  { scratch, limits, server }: Call,
+  { bytes, keyStart, keyBytes }: RecordView,
+  wayOut: string,
+): void {
+  if (isLeftOver(server.shard, bytes, keyStart, keyStart + keyBytes)) return
   scratch.keys.add(bytes, keyStart, keyStart + keyBytes)
   if (scratch.keys.bytesUsed > limits.outputBytesMax) {
     throw new CommandError(`ERR the keys that match take more than the reply limit (outputBytesMax); ${wayOut}`)

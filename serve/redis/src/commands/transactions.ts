@@ -100,7 +100,7 @@ function exec(call: Call): void {
   const { transaction } = session
   if (transaction === undefined) throw new CommandError('ERR EXEC without MULTI')
   session.transaction = undefined
-  const isChanged = hasChanged(call)
+  const isChanged = hasChanged(call.databases, session.watched)
   session.watched = undefined
   if (transaction.isBroken) {
     throw new CommandError('EXECABORT Transaction discarded because of previous errors.')

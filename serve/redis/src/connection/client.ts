@@ -8,6 +8,7 @@
 import type { User } from '@orbitkv/access'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
+import type { SlotLocks } from '@orbitkv/shard'
 import { ourselves, stranger } from '../access/people.ts'
 import type { RedisLimits } from '../config.ts'
 import type { Subscriptions } from '../core/channels.ts'
@@ -49,6 +50,14 @@ export interface ClientHost {
  */
 const laneParts = 16
 
+/** A command's wait for slot locks. */
+export interface LockWait {
+  readonly locks: SlotLocks
+  /** `missed`: it has to ask again. */
+  state: 'granted' | 'refused' | 'missed'
+  release: () => void
+}
+
 interface Waiting {
   readonly chunk: SliceSource
   readonly start: number
@@ -75,6 +84,9 @@ export class Client implements Session, GateClient, HoleClient {
   revisions: Map<number, number> | undefined
   isChangingUsers = false
   deferred: Arguments | undefined
+  lockWait: LockWait | undefined
+  /** The version of the slot map by which its commands under way were routed. */
+  slotMapVersion = 0
   readonly held: GateClient['held'] = []
   /** The shard that a lane is bound to. */
   shard: LocalShard | undefined

@@ -54,7 +54,7 @@ export interface BlockingHost {
   release(session: Session): void
 }
 
-const tooManyBlocked = 'ERR max number of blocked clients reached. Try again once some are served.'
+export const tooManyBlocked = 'ERR max number of blocked clients reached. Try again once some are served.'
 
 export class Blocking {
   readonly #host: BlockingHost

@@ -188,8 +188,6 @@ export interface CommandRouter {
   takes(command: Command, call: Call): boolean
   /** A command of a transaction waits for EXEC; what it throws breaks the transaction. */
   queues(command: Command, call: Call): void
-  /** Nothing is watched any more, and no transaction is under way. */
-  forgets(session: Session): void
   /** Why a command of a script or transaction cannot run on this shard; undefined if it can. */
   refusal(command: Command, call: Call): string | undefined
 }

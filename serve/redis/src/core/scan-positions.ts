@@ -24,16 +24,23 @@ export class ScanPositions {
   /** In the order of their making, which is the order in which they go. */
   readonly #places = new Map<number, Uint8Array>()
   #bytes = 0
-  /** What a scan of all keys is told at the end of a shard: the number of the next, 0 after the last. */
-  readonly ended: number
-  /** A cursor tells the shard it is of: it is the rest when divided by the number of shards. */
+  readonly #shard: number
+  /** A cursor tells the shard it is of: it is the rest when divided by this. */
   readonly #step: number
+  readonly #shardCount: () => number
   #next: number
 
-  constructor(nowMs: number, shard = 0, shardCount = 1) {
-    this.ended = (shard + 1) % shardCount
-    this.#step = shardCount
-    this.#next = Math.ceil((nowMs * cursorsPerMs + 1) / shardCount) * shardCount + shard
+  /** Where shards can split, `step` is the most that there can be. */
+  constructor(nowMs: number, shard = 0, step = 1, shardCount = (): number => step) {
+    this.#shard = shard
+    this.#step = step
+    this.#shardCount = shardCount
+    this.#next = Math.ceil((nowMs * cursorsPerMs + 1) / step) * step + shard
+  }
+
+  /** What a scan of all keys is told at the end of a shard: the number of the next, 0 after the last. */
+  get ended(): number {
+    return (this.#shard + 1) % this.#shardCount()
   }
 
   /** Remembers the last key that was returned; `key` is kept. */

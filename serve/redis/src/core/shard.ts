@@ -1,5 +1,7 @@
 /** A shard as commands and routing see it. server/redis-shard.ts builds one for each role and epoch. */
 
+import { slotOf } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
 import type { Owner, StoreStats } from '@orbitkv/store'
 import type { Databases } from './databases.ts'
 
@@ -12,6 +14,18 @@ export interface LocalShard {
   readonly owner: Owner
   readonly databases: Databases
   readonly publishedRevision: number
+  /** Undefined for a server that was started on a bare store. */
+  readonly hosted: Shard | undefined
+}
+
+/** Whether a split has moved the key to another shard, and this copy is only waiting to be deleted. */
+export function isLeftOver({ hosted }: LocalShard, key: Uint8Array, start: number, end: number): boolean {
+  return hosted?.ownership?.isSwept === false && !hosted.owns(slotOf(key, start, end))
+}
+
+/** Whether a map in which the shard's slots end at `lastSlot` knows of the shard's latest split. */
+export function endsAt({ hosted }: LocalShard, lastSlot: number): boolean {
+  return (hosted?.ownership?.last ?? lastSlot) === lastSlot
 }
 
 const summed = [

@@ -32,7 +32,7 @@ export type Spread =
   | { readonly kind: 'here' }
   /** Where its one key is; the usual case, apart so that it is quick. */
   | { readonly kind: 'key'; readonly place: number }
-  /** Where its keys are, which have to be of one slot. */
+  /** Where its keys are. They must share a slot, except for WATCH, MSET, MSETNX and blocking pops. */
   | { readonly kind: 'keys' }
   /** Each key where it is; the replies become one. */
   | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'by_place' }
@@ -46,6 +46,4 @@ export type Spread =
   | { readonly kind: 'barrier' }
   | { readonly kind: 'publish' }
   | { readonly kind: 'exec' }
-  /** Ends what EXEC would run. */
-  | { readonly kind: 'discard' }
   | { readonly kind: 'refused'; readonly error: string }

@@ -12,6 +12,7 @@ import { PendingChanges } from '../collections/pending.ts'
 import { Arguments } from '../protocol/arguments.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Call, Command } from './command.ts'
+import type { Databases } from './databases.ts'
 
 interface Queued {
   readonly command: Command
@@ -49,23 +50,29 @@ export function keepArguments(found: Arguments): Arguments {
 /** Watched keys of a connection, behind a character for their database, each with the revision that it had; 0 where there was none. */
 export type Watched = Map<string, number>
 
+export function nameOf(database: number, key: Uint8Array, start: number, end: number): string {
+  return String.fromCharCode(database) + latin1(key, start, end)
+}
+
 export function watchKey(call: Call, place: number): void {
   const { arguments: found, session } = call
   const start = found.start(place)
   const end = found.end(place)
   session.watched ??= new Map()
-  const name = String.fromCharCode(session.database) + latin1(found.bytes, start, end)
+  const name = nameOf(session.database, found.bytes, start, end)
   if (!session.watched.has(name)) session.watched.set(name, revisionOf(call.owner, found.bytes, start, end))
   call.owner.endBatch()
 }
 
 /** Whether a watched key is not what it was. */
-export function hasChanged({ databases, session }: Call): boolean {
-  for (const [name, revision] of session.watched ?? []) {
-    const key = Buffer.from(name.slice(1), 'latin1')
-    if (revisionOf(databases.ownerOf(name.charCodeAt(0)), key, 0, key.length) !== revision) return true
-  }
+export function hasChanged(databases: Databases, watched: Iterable<readonly [string, number]> = []): boolean {
+  for (const [name, revision] of watched) if (revisionOfName(databases, name) !== revision) return true
   return false
+}
+
+export function revisionOfName(databases: Databases, name: string): number {
+  const key = Buffer.from(name.slice(1), 'latin1')
+  return revisionOf(databases.ownerOf(name.charCodeAt(0)), key, 0, key.length)
 }
 
 function revisionOf(owner: Owner, key: Uint8Array, start: number, end: number): number {
@@ -73,10 +80,9 @@ function revisionOf(owner: Owner, key: Uint8Array, start: number, end: number): 
 }
 
 /** Runs commands on changes that are pending over the store, whatever their database, and writes them as one batch. */
-export function runAtomically(call: Call, run: () => void): void {
+export function runAtomically(call: Call, run: () => void, changes = new PendingChanges(call.databases.base)): void {
   const { databases } = call
   const { base } = databases
-  const changes = new PendingChanges(base)
   databases.base = changes
   databases.enter(call, call.session)
   let isDone = false

@@ -18,6 +18,7 @@ import type { Databases } from '../core/databases.ts'
 import { type EventClass, readClasses, writeClasses, wrongClass } from '../core/event-classes.ts'
 import type { Log } from '../core/log.ts'
 import { deliverNow } from '../core/messages.ts'
+import { isLeftOver } from '../core/shard.ts'
 import type { ServerView } from '../core/view.ts'
 import { DatabaseWatches, type OpenWatcher } from './database-watches.ts'
 import { eventsOf } from './events.ts'
@@ -132,7 +133,12 @@ export class Notifications {
     }
     for (const { database, kind, name, key } of this.#told.splice(0)) this.#add(database, kind, name, key)
     if (this.#classes.has('m') && call.server.stats.keyspaceMisses > this.#missesBefore) this.#addMisses(command, call)
-    if (this.#waiting.length > 0 && !call.isInTransaction) this.#options.server.later(() => this.#send())
+    if (!call.isInTransaction) this.committed()
+  }
+
+  /** The commands that have ended are written. */
+  committed(): void {
+    if (this.#waiting.length > 0) this.#options.server.later(() => this.#send())
   }
 
   /** The command at hand failed; with it, where it is a transaction, all of its commands. */
@@ -186,6 +192,7 @@ export class Notifications {
     const database = this.#options.databases.databaseAt(place)
     for (const event of events) {
       if (event.kind !== 'expire' && event.kind !== 'evict') continue
+      if (isLeftOver(this.#options.server.shard, event.key, 0, event.key.length)) continue
       const isExpiry = event.kind === 'expire'
       const kind = isExpiry ? 'x' : 'e'
       const name = isExpiry ? 'expired' : 'evicted'

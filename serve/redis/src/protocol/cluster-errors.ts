@@ -2,6 +2,8 @@
 
 import { decodeText, encodeText } from '@orbitkv/bytes'
 
+export const lockedText = 'TRYAGAIN the command had no effect: a transaction across shards has kept a key locked'
+
 export function unavailableReply(cause: Error): Uint8Array {
   return errorReply('CLUSTERDOWN the command had no effect', cause)
 }
@@ -10,8 +12,9 @@ export function uncertainReply(cause: Error): Uint8Array {
   return errorReply('UNCERTAIN the command may or may not have taken effect', cause)
 }
 
-export function isUnavailable(reply: Uint8Array): boolean {
-  return decodeText(reply.subarray(0, 12)) === '-CLUSTERDOWN'
+/** Whether the reply says that the command had no effect. */
+export function isRefusal(reply: Uint8Array): boolean {
+  return /^-(CLUSTERDOWN|TRYAGAIN)/.test(decodeText(reply.subarray(0, 12)))
 }
 
 function errorReply(text: string, { message }: Error): Uint8Array {

@@ -60,7 +60,7 @@ export class Exchange implements BlockingHost {
     const { call, reply } = this.#host
     reply.end()
     const { arguments: found } = call
-    this.#runLater()
+    this.runAdded()
     call.arguments = found
     call.databases.enter(call, client)
     reply.begin(client)
@@ -79,7 +79,7 @@ export class Exchange implements BlockingHost {
         call.arguments = found
         executor.run(call)
       })
-      this.#runLater()
+      this.runAdded()
       // It may wait again: for an element, or in another pause.
       if (!client.isBlocked) this.release(client)
     }
@@ -128,7 +128,8 @@ export class Exchange implements BlockingHost {
     this.#host.runLater(client)
   }
 
-  #runLater(): void {
+  /** Does what has been added, outside any client's commands. */
+  runAdded(): void {
     while (this.#later.length > 0) for (const run of this.#later.splice(0)) run()
   }
 

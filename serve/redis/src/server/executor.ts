@@ -17,6 +17,7 @@ import type { Arguments } from '../protocol/arguments.ts'
 import { BuffersExhausted } from '../protocol/buffers.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
+import { storeErrorText } from '../protocol/store-errors.ts'
 import { warmKeys } from './cold-keys.ts'
 
 /** What a transaction does not queue. */
@@ -53,7 +54,7 @@ export class Executor implements CommandRunner {
   run(call: Call): void {
     const { arguments: found, server, session } = call
     const named = this.#index.find(found.bytes, found.starts[0] as number, found.ends[0] as number)
-    const command = named?.byName === undefined || found.count < 2 ? named : this.#subcommand(call, named)
+    const command = named?.byName === undefined || found.count < 2 ? named : this.#subcommand(found, named)
     if (command !== undefined && server.pauses.isOn && this.#isHeld(command, call)) return
     server.stats.commandsProcessed++
     if (command === undefined) {
@@ -163,7 +164,7 @@ export class Executor implements CommandRunner {
 
   runScripted(call: Call, mayWrite: boolean, mayGrow: boolean): void {
     const { arguments: found, reply, session, server } = call
-    const command = this.#find(call)
+    const command = this.find(found)
     server.stats.commandsProcessed++
     if (command === undefined) reply.error('ERR Unknown Redis command called from script')
     else if (!hasArity(command, found.count) || command.run === undefined) {
@@ -192,15 +193,14 @@ export class Executor implements CommandRunner {
 
   answerWhetherAllowed(call: Call): void {
     const { arguments: found, reply, session, server } = call
-    const command = this.#find(call)
+    const command = this.find(found)
     if (command === undefined) reply.error('ERR Invalid command passed to redis.acl_check_cmd()')
     else reply.integer(server.access.denialOf(session.user, command, found) === undefined ? 1 : 0)
   }
 
-  #find(call: Call): Command | undefined {
-    const { arguments: found } = call
+  find(found: Arguments): Command | undefined {
     const named = this.#index.find(found.bytes, found.start(0), found.end(0))
-    return named?.byName === undefined || found.count < 2 ? named : this.#subcommand(call, named)
+    return named?.byName === undefined || found.count < 2 ? named : this.#subcommand(found, named)
   }
 
   /** Lets a client that waits take something; what goes wrong becomes its reply. Returns whether it has one. */
@@ -232,7 +232,6 @@ export class Executor implements CommandRunner {
       session.transaction.isBroken = true
       reply.error(text)
     } else {
-      this.router?.forgets(session)
       session.transaction = undefined
       session.watched = undefined
       reply.error(`EXECABORT Transaction discarded because of: ${text.replace(/^ERR /, '')}`)
@@ -293,8 +292,8 @@ export class Executor implements CommandRunner {
     call.reply.error(this.#textOf(error, command))
   }
 
-  #subcommand(call: Call, container: Command): Command | undefined {
-    const name = call.arguments.text(1).toLowerCase()
+  #subcommand(found: Arguments, container: Command): Command | undefined {
+    const name = found.text(1).toLowerCase()
     return container.byName?.get(name)
   }
 
@@ -346,23 +345,4 @@ function unknownCommand({ arguments: found }: Call): string {
 
 function unknownSubcommand({ arguments: found }: Call, { name }: Command): string {
   return `ERR unknown subcommand '${found.text(1).slice(0, shownCharsMax)}'. Try ${name.toUpperCase()} HELP.`
-}
-
-/** The prefixes by which Redis clients know what kind of error it is. */
-const prefixes: Readonly<Record<string, string>> = {
-  'engine.full': 'MISCONF',
-  'engine.store_full': 'MISCONF',
-  'engine.index_full': 'OOM',
-  'store.cache_full': 'OOM',
-  'engine.poisoned': 'MISCONF',
-  'engine.closed': 'MISCONF',
-  'engine.read_only': 'READONLY',
-}
-
-/** Errors of the store that clients are told as they are; undefined for what is a fault of ours. */
-function storeErrorText(error: unknown): string | undefined {
-  if (!(error instanceof Error) || !('code' in error)) return undefined
-  const { code } = error
-  if (typeof code !== 'string' || !/^(engine|store|disk)\./.test(code)) return undefined
-  return `${prefixes[code] ?? 'ERR'} ${error.message}`
 }

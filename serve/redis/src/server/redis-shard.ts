@@ -1,5 +1,6 @@
 /** The Redis state of one shard in one role: built from the store when the role begins, discarded when it ends. */
 
+import type { Shard } from '@orbitkv/shard'
 import type { Owner, StoreStats } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
 import { Blocking } from '../core/blocking.ts'
@@ -13,6 +14,7 @@ import type { ServerView } from '../core/view.ts'
 import { ChangeStreams } from '../notifications/change-streams.ts'
 import { type ExternalKeyEvent, Notifications } from '../notifications/notifications.ts'
 import { Tracking } from '../notifications/tracking.ts'
+import { cursorStepOf, type Placement } from '../workers/placement.ts'
 import type { Exchange } from './exchange.ts'
 import type { StoreOptions } from './options.ts'
 
@@ -22,6 +24,7 @@ export interface ShardSource extends Omit<StoreOptions, 'info'> {
   readonly isLeader: boolean
   readonly stats: () => StoreStats | undefined
   readonly publishedRevision: () => number
+  readonly hosted?: Shard
 }
 
 export interface ShardEnvironment {
@@ -29,7 +32,7 @@ export interface ShardEnvironment {
   readonly limits: RedisLimits
   readonly exchange: Exchange
   /** Undefined for a server without routing. */
-  readonly shardCount: number | undefined
+  readonly placement: Placement | undefined
   /** Makes the shard current, for work outside a command. */
   readonly enter: (shard: RedisShard) => void
 }
@@ -48,11 +51,14 @@ export class RedisShard implements LocalShard {
   readonly notifications: Notifications
   readonly tracking: Tracking
   readonly changes: ChangeStreams
+  readonly hosted: Shard | undefined
+  onCollectionWritten: Databases['onReady'] = () => {}
   isStopped = false
   /** The last turn in which it was used. */
   turn = 0
 
-  constructor(source: ShardSource, { server, limits, exchange, shardCount, enter }: ShardEnvironment) {
+  constructor(source: ShardSource, { server, limits, exchange, placement, enter }: ShardEnvironment) {
+    const shardCount = (): number => placement?.slots.shards.length ?? 1
     const { id, owner, isLeader } = source
     const { clock, log } = server
     const inTurn = (run: () => void): void => {
@@ -63,6 +69,7 @@ export class RedisShard implements LocalShard {
     const databases = new Databases(owner, clock, server.compactLimits, isLeader)
     const blocking = new Blocking(exchange)
     databases.onReady = (database, key, start, end) => {
+      this.onCollectionWritten(database, key, start, end)
       if (blocking.note(database, key, start, end)) server.later(() => blocking.serveReady())
     }
     databases.onOver = (database, key) => {
@@ -74,11 +81,12 @@ export class RedisShard implements LocalShard {
     this.epoch = source.epoch
     this.isLeader = isLeader
     this.source = source
+    this.hosted = source.hosted
     this.owner = owner
     this.databases = databases
     this.blocking = blocking
-    this.scans = new ScanPositions(clock.now(), id, shardCount)
-    this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount ?? 1)
+    this.scans = new ScanPositions(clock.now(), id, placement && cursorStepOf(placement), shardCount)
+    this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount())
     this.memoryLimit.onGarbage = (place) => databases.noteGarbage(place)
     this.conditions = new Conditions(this.memoryLimit)
     this.notifications = new Notifications({ server, databases, clock, log, watch, inTurn })
@@ -90,7 +98,7 @@ export class RedisShard implements LocalShard {
       limits,
       watch,
       inTurn,
-      isSharded: shardCount !== undefined,
+      isSharded: placement !== undefined,
     })
     this.changes = new ChangeStreams({ server, clock, watch, inTurn })
   }

@@ -51,6 +51,7 @@ import { mapOf, type Placement } from '../workers/placement.ts'
 import { Executor } from './executor.ts'
 import { type MachineFacts, redisFamilies } from './families.ts'
 import type { RedisServer, ServerOptions } from './options.ts'
+import { PartRunner } from './part-runner.ts'
 import type { RedisShard, ShardSource } from './redis-shard.ts'
 import { settingsOf } from './settings.ts'
 import { Turns } from './turns.ts'
@@ -74,6 +75,7 @@ export class Server implements RedisServer, ServerView {
   readonly settings: Settings
   readonly access: Access
   readonly gate: Gate
+  readonly parts: PartRunner
   readonly tls: TlsDoor | undefined
   readonly shutdown: ServerOptions['shutdown']
   readonly backup: ServerOptions['backup']
@@ -117,6 +119,7 @@ export class Server implements RedisServer, ServerView {
     })
     this.#turns = turns
     this.gate = turns.gate
+    this.parts = new PartRunner(turns)
     this.pauses = new Pauses({ clock, limits, resume: (held) => turns.exchange.resume(held) })
     this.settings = settingsOf(this, limits, turns.shards)
     const shared = { access: this.access, stats: this.stats, clientCount: worker?.clientCount ?? new ClientCount() }
@@ -137,7 +140,7 @@ export class Server implements RedisServer, ServerView {
         (this.changes.isFollowing(session) && !this.access.allowsAlways(session.user, 'orbit.watch')) ||
         (session.isMonitor && !this.access.allowsAlways(session.user, 'monitor')) ||
         (session.tracking?.isBroadcast === true && !this.access.allowsAlways(session.user, 'client|tracking')),
-      endWait: (session) => this.#turns.router?.lanes.unblock(session as Client, true),
+      endWait: (session) => this.#turns.router?.unblock(session as Client, true),
     })
   }
 
@@ -268,7 +271,8 @@ export class Server implements RedisServer, ServerView {
   }
 
   get blockedClients(): number {
-    return this.#turns.shards.withStandIn.reduce((sum, { blocking }) => sum + blocking.count, 0)
+    const { shards, router } = this.#turns
+    return shards.withStandIn.reduce((sum, { blocking }) => sum + blocking.count, router?.blockedClients ?? 0)
   }
 
   facts(): ReturnType<ServerView['facts']> {
@@ -325,7 +329,7 @@ export class Server implements RedisServer, ServerView {
     const client = this.#connections.find(id)
     if (client?.isBlocked !== true) return false
     const shard = this.#turns.shards.withStandIn.find(({ blocking }) => blocking.isWaiting(client))
-    if (shard === undefined) return this.#turns.router?.lanes.unblock(client, isError) ?? false
+    if (shard === undefined) return this.#turns.router?.unblock(client, isError) ?? false
     this.later(() => shard.blocking.end(client, isError ? 'unblocked' : 'timeout'))
     return true
   }
@@ -350,7 +354,7 @@ export class Server implements RedisServer, ServerView {
     for (const shard of this.#turns.shards.all) shard.stopBackgroundWork()
     await this.#doors.close()
     // Who waits for an element of another shard is owed a reply, and would hold the end up until the deadline.
-    for (const client of this.#connections.clients.values()) this.#turns.router?.lanes.unblock(client, true)
+    for (const client of this.#connections.clients.values()) this.#turns.router?.unblock(client, true)
     await this.#connections.close(deadlineMs)
   }
 }

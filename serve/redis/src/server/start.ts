@@ -1,10 +1,13 @@
 /** The two ways to start a Redis server: on one store, or on the shards of a shard host. */
 
-import type { ServiceDefinition, Shard, ShardHost } from '@orbitkv/shard'
+import type { Service, ServiceDefinition, Shard, ShardHost } from '@orbitkv/shard'
+import type { Participant } from '@orbitkv/transactions'
 import type { ExternalKeyEvent } from '../notifications/notifications.ts'
 import { luaModule } from '../scripts/lua-module.ts'
 import { ClusterPlacement } from '../workers/cluster-placement.ts'
 import { type Placement, workerPlacement } from '../workers/placement.ts'
+import { type RedisRequest, serviceName, type Work } from '../workers/shard-messages.ts'
+import { CrossShardService } from './cross-shard-service.ts'
 import type { HostedRedisOptions, RedisOptions, RedisServer } from './options.ts'
 import type { ShardSource } from './redis-shard.ts'
 import { Server } from './server.ts'
@@ -30,36 +33,46 @@ export async function startRedis(options: RedisOptions): Promise<RedisServer> {
   return server
 }
 
-interface RedisService {
+interface RedisService extends Service<RedisRequest>, Participant<Work> {
   notify(events: readonly ExternalKeyEvent[]): void
-  drain(): Promise<void>
-  stop(): void
 }
 
 const services = new WeakMap<ShardHost, ServiceDefinition<RedisService>>()
 
-/** Serves the shards of a host through their role changes. The caller calls `listen`. */
+/**
+ * Serves the shards of a host through their role changes. The caller calls `listen`.
+ * Transactions across shards need the host's `transactionService`.
+ */
 export async function hostRedis(host: ShardHost, options: HostedRedisOptions): Promise<RedisServer> {
   const { worker, cluster, clock } = options
   const lua = await luaModule()
   const placement: Placement | undefined =
     cluster === undefined
-      ? worker && workerPlacement(worker, 'server-per-worker', host.router.slots)
-      : new ClusterPlacement(cluster, clock, () => server)
+      ? worker && workerPlacement(worker, 'server-per-worker', host.router)
+      : new ClusterPlacement(cluster, host.router, clock, () => server)
   const server: Server = new Server(options, options.version, lua, placement)
   const service: ServiceDefinition<RedisService> = {
-    name: 'redis',
+    name: serviceName,
     onFollowers: true,
     start(hosted) {
       const shard = server.attach(sourceOf(hosted))
+      const crossShard = new CrossShardService(hosted, shard, server.parts)
+      const stop = (): void => {
+        crossShard.endWaits()
+        server.detach(shard)
+      }
       return {
+        call: (request, call) => crossShard.call(request, call),
+        vote: (work) => crossShard.vote(work),
+        apply: (work, records) => crossShard.apply(work, records),
+        sweep: () => crossShard.sweep(),
         notify: (events) => shard.notify(events),
         drain() {
-          server.detach(shard)
+          stop()
           // Replies under way were requested before this commit, and report their own failure.
           return hosted.commit().catch(() => {})
         },
-        stop: () => server.detach(shard),
+        stop,
       }
     },
   }
@@ -74,8 +87,10 @@ export function notifyKeyEvents(host: ShardHost, shard: number, events: readonly
   if (service !== undefined) host.service(shard, service)?.notify(events)
 }
 
-function sourceOf({ id, epoch, role, store }: Shard): ShardSource {
+function sourceOf(hosted: Shard): ShardSource {
+  const { id, epoch, role, store } = hosted
   return {
+    hosted,
     id,
     epoch,
     isLeader: role === 'leader',

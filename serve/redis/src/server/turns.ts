@@ -104,12 +104,8 @@ export class Turns implements ClientHost, ExchangeHost {
       server,
       limits,
       exchange: this.exchange,
-      shardCount: placement?.slots.shards.length,
-      enter: (shard) => {
-        this.openTurn()
-        this.#select(shard)
-        this.isGated = true
-      },
+      placement,
+      enter: (shard) => this.enterShard(shard),
     })
     this.shard = this.shards.home
     const { owner, scans, databases } = this.shard
@@ -199,6 +195,13 @@ export class Turns implements ClientHost, ExchangeHost {
     // With a router, each command is gated on the shard that it turns out to use.
     this.isGated = this.router === undefined
     this.hold(client, 'quorum')
+  }
+
+  /** Makes a shard current, for work outside a connection's commands. */
+  enterShard(shard: RedisShard): void {
+    this.openTurn()
+    this.#select(shard)
+    this.isGated = true
   }
 
   hold(client: Client, level: AckLevel): void {

@@ -1,16 +1,16 @@
 /**
  * Lanes between the nodes of a cluster. Protocol: docs/formats/redis-lane-v1.md
  *
- * Invariant: no command is sent before the other node has confirmed that it leads the shard, so a lane that fails to open
- * has run nothing.
+ * Invariant: no command is sent before the other node has confirmed that it leads the shard with the slots that the
+ * opener expects, so a lane that fails to open has run nothing. A split ends the shard's lanes.
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import type { SlotMap } from '@orbitkv/routing'
+import type { Router, SlotMap } from '@orbitkv/routing'
 import { loopback } from '@orbitkv/routing/streams'
 import type { Clock, Connection } from '@orbitkv/runtime'
 import { type ClusterMap, leaderOf } from '../core/cluster-map.ts'
-import type { LocalShard } from '../core/shard.ts'
+import { endsAt, type LocalShard } from '../core/shard.ts'
 import { latin1 } from '../protocol/text.ts'
 import { type LaneConnection, NotRun } from './lane.ts'
 import { PendingConnection } from './pending-connection.ts'
@@ -42,12 +42,14 @@ export class ClusterPlacement implements Placement {
   readonly isCluster = true
   readonly self = wholeServer
   readonly workers = [wholeServer]
+  readonly router: Router
   readonly #cluster: RedisCluster
   readonly #clock: Clock
   readonly #server: () => LaneServer
   readonly #nodeIds: string[] = []
 
-  constructor(cluster: RedisCluster, clock: Clock, server: () => LaneServer) {
+  constructor(cluster: RedisCluster, router: Router, clock: Clock, server: () => LaneServer) {
+    this.router = router
     this.#cluster = cluster
     this.#clock = clock
     this.#server = server
@@ -75,14 +77,17 @@ export class ClusterPlacement implements Placement {
   connect(target: number, waitMs: number): LaneConnection {
     const pending = new PendingConnection(this.#clock)
     pending.setTimer(waitMs, () => pending.close(new NotRun()))
+    const lastSlot = this.slots.lastSlotOf(target)
     // Not at once: the caller is in the middle of a command.
-    void Promise.resolve().then(() => this.#open(pending, target))
+    void Promise.resolve().then(() => this.#open(pending, target, lastSlot))
     return pending
   }
 
-  async #open(pending: PendingConnection, target: number): Promise<void> {
+  async #open(pending: PendingConnection, target: number, lastSlot: number): Promise<void> {
     while (pending.isPending) {
-      if (target === wholeServer || this.#server().localShard(target)?.isLeader === true) {
+      // The commands that wait were routed before a split.
+      if (lastSlot !== this.slots.lastSlotOf(target)) return pending.close(new NotRun())
+      if (this.#serves(target, lastSlot)) {
         const [ours, theirs] = loopback()
         this.#server().acceptLane(theirs, target)
         pending.establish(ours)
@@ -91,12 +96,13 @@ export class ClusterPlacement implements Placement {
       const map = this.map()
       const node =
         target < 0 ? this.#nodeIds[wholeServer - 1 - target] : map.shards.find(({ id }) => id === target)?.leader
-      if (node !== undefined && node !== map.self) await this.#dial(pending, node, Math.max(target, wholeServer))
+      if (node !== undefined && node !== map.self)
+        await this.#dial(pending, node, Math.max(target, wholeServer), lastSlot)
       if (pending.isPending) await this.#clock.sleep(retryMs)
     }
   }
 
-  async #dial(pending: PendingConnection, node: string, shard: number): Promise<void> {
+  async #dial(pending: PendingConnection, node: string, shard: number, lastSlot: number): Promise<void> {
     const stream = await this.#cluster.openStream(node).catch(() => undefined)
     if (stream === undefined) return
     await new Promise<void>((resolve) => {
@@ -108,8 +114,13 @@ export class ClusterPlacement implements Placement {
         } else stream.destroy()
         resolve()
       })
-      sendLine(stream, `lane 1 ${shard}`)
+      sendLine(stream, `lane 1 ${shard} ${lastSlot}`)
     })
+  }
+
+  #serves(target: number, lastSlot: number): boolean {
+    const shard = this.#server().localShard(target)
+    return target === wholeServer || (shard?.isLeader === true && endsAt(shard, lastSlot))
   }
 
   #isStale(node: string, shard: number, epoch: number): boolean {
@@ -129,9 +140,9 @@ export class ClusterPlacement implements Placement {
 
   #accept(stream: Connection): void {
     this.#readLine(stream, (line) => {
-      const target = Number(/^lane 1 (-1|\d+)$/.exec(line)?.[1])
+      const [, target, lastSlot] = Array.from(/^lane 1 (-1|\d+) (-1|\d+)$/.exec(line) ?? [], Number)
       const shard = this.#server().localShard(target)
-      if (target === wholeServer || shard?.isLeader === true) {
+      if (this.#serves(target, lastSlot)) {
         this.#server().acceptLane(stream, target)
         sendLine(stream, String(shard?.epoch ?? 0))
       } else stream.destroy()

@@ -5,13 +5,14 @@
 
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
-import { KiB, MiB } from '@orbitkv/base'
+import { KiB, MiB, Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { Router, SlotMap } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import { type AckLevel, EngineStore, storeConfig } from '@orbitkv/store'
+import { transactionService } from '@orbitkv/transactions'
 import type { RedisServer } from '../server/options.ts'
 import { TestClient } from '../server/server-suite.ts'
 import { hostRedis } from '../server/start.ts'
@@ -41,6 +42,7 @@ export class TestCluster {
   /** The levels that leaders were asked for. */
   readonly levels: AckLevel[] = []
   readonly #slots = SlotMap.even(2)
+  readonly #random = new Random(1)
   readonly #errors: unknown[] = []
 
   static async start(context: TestContext, seed = 1): Promise<TestCluster> {
@@ -126,8 +128,9 @@ export class TestCluster {
     const { clock, shards } = this
     const slots = this.#slots
     const network = this.network.host(name)
-    const router = new Router({ slots, locate: () => undefined }, clock)
+    const router = new Router({ slots, locate: (id) => this.nodes[shards[id].leader ?? '']?.host }, clock)
     const host = new ShardHost({ clock, router, onError: (error) => this.#errors.push(error) })
+    host.register(transactionService({ randomUint32: () => this.#random.uint32() }))
     let accept: (connection: Connection) => void
     const peer = await network.listen({ host: name, port: 7390 }, (connection) => accept(connection))
     const nodes = () =>

@@ -133,7 +133,7 @@ test('when a leader falls silent, reads move to the next one and writes are repo
   assert.match(await ask(writer, 'INCR s', 5000), /^-UNCERTAIN .*did not reply in time/)
 })
 
-test('a leader change ends watches and waits', async (t) => {
+test('a leader change keeps watches and ends waits', async (t) => {
   const cluster = await TestCluster.start(t)
   for (const name of ['a', 'c']) {
     const [watcher, waiter] = [await cluster.connect(name), await cluster.connect(name)]
@@ -141,7 +141,10 @@ test('a leader change ends watches and waits', async (t) => {
     await ask(waiter, 'BLPOP {s}q 0', 5000)
     await cluster.handOver(0)
     assert.equal(await ask(watcher, 'PING'), '+PONG')
-    assert.equal(await ask(watcher, 'WATCH {s}2; MULTI; SET s 1; EXEC; GET s'), '+OK +OK +QUEUED *-1 $-1')
+    assert.equal(await ask(watcher, 'WATCH {s}2; MULTI; SET s 1; EXEC'), '+OK +OK +QUEUED *1 +OK')
+    await ask(watcher, 'WATCH s; SET s 2')
+    await cluster.handOver(0)
+    assert.equal(await ask(watcher, 'MULTI; SET s 3; EXEC; GET s'), '+OK +QUEUED *-1 2')
     assert.match(replies(waiter), /^-UNBLOCKED/)
     await ask(waiter, 'BLPOP {s}q 0')
     await ask(watcher, 'RPUSH {s}q x')
@@ -191,10 +194,13 @@ test('a follower answers every kind of read as its leader does', async (t) => {
 
 test('a lane opens only for a known version and a shard that the node leads', async (t) => {
   const cluster = await TestCluster.start(t)
-  for (const line of ['lane 1 0\n', 'lane 1 1\n', 'lane 2 0\n', 'lane 1', 'x'.repeat(1000)]) {
+  for (const line of ['lane 1 0 8191\n', 'lane 1 1 16383\n', 'lane 2 0 8191\n', 'lane 1', 'x'.repeat(1000)]) {
     const [stream] = await Promise.all([cluster.network.host('c').connect(cluster.nodes.a.peer), cluster.pass(100)])
     const peer = new TestClient(stream, cluster.pass)
-    assert.deepEqual([await peer.say(line, 2500), peer.isClosed], line === 'lane 1 0\n' ? ['1\n', false] : ['', true])
+    assert.deepEqual(
+      [await peer.say(line, 2500), peer.isClosed],
+      line === 'lane 1 0 8191\n' ? ['1\n', false] : ['', true],
+    )
     if (peer.isClosed) continue
     await peer.call('INCR', 's')
     await cluster.handOver(0)

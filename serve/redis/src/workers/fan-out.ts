@@ -1,6 +1,9 @@
 /** Commands that go to several shards or servers, and whose replies are merged into one. */
 
+/// <reference lib="es2024.collection" />
+
 import { encodeText } from '@orbitkv/bytes'
+import { slotOf } from '@orbitkv/routing'
 import { denialsWanted } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { slowCommandsWanted } from '../commands/slowlog.ts'
@@ -8,12 +11,12 @@ import type { Client } from '../connection/client.ts'
 import type { Sink } from '../connection/hole.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { MergeKind } from '../core/spread.ts'
-import { isUnavailable, uncertainReply } from '../protocol/cluster-errors.ts'
-import type { Forwarder } from './forwarder.ts'
+import { isRefusal, uncertainReply } from '../protocol/cluster-errors.ts'
+import type { Forwarder, Request } from './forwarder.ts'
 import { Gather } from './gather.ts'
 import { type Lane, nobodyWaits } from './lane.ts'
 import type { Lanes } from './lanes.ts'
-import { elementsOf, isError, list, mergeReplies } from './merge.ts'
+import { inKeyOrder, mergeReplies } from './merge.ts'
 import type { Placement } from './placement.ts'
 
 type Merge = (replies: readonly Uint8Array[]) => Uint8Array
@@ -32,15 +35,45 @@ export class FanOut {
     this.#forwarder = forwarder
   }
 
-  /** Sends each shard its own keys, given as argument indexes. */
-  split(command: Command, call: Call, keysByShard: ReadonlyMap<number, number[]>, kind: 'agg_sum' | 'by_place'): void {
-    const keys = [...keysByShard.values()]
-    const merge: Merge = kind === 'by_place' ? (replies) => inKeyOrder(replies, keys) : mergerOf(kind, call)
-    this.#toShards(command, call, [...keysByShard.keys()], keys, merge)
+  /** Sends each shard its own keys, of a command whose arguments are all keys. */
+  split({ isWrite }: Command, call: Call, kind: 'agg_sum' | 'by_place', whole: Sink): void {
+    const client = call.session as Client
+    const found = this.#forwarder.retain(call.arguments)
+    const sum = mergerOf('agg_sum', call)
+    const send = (places: readonly number[], sink: Sink): void => {
+      const slots = places.map((place) => slotOf(found.bytes, found.start(place), found.end(place)))
+      const groups = [...Map.groupBy(places.keys(), (i) => this.#placement.slots.shardOfSlot(slots[i]))]
+      const order = (): number[][] => groups.map(([, indexes]) => indexes.map((i) => i + 1))
+      const merge: Merge = kind === 'by_place' ? (replies) => inKeyOrder(replies, order()) : sum
+      const gather = gatherShards(groups.length, isWrite, sink, merge)
+      for (const [part, [shard, indexes]] of groups.entries()) {
+        const own = indexes.map((i) => places[i])
+        const request: Request = {
+          shard,
+          slots: indexes.map((i) => slots[i]),
+          isWrite,
+          needsUser: false,
+          write: (lane, to) => lane.send(found, to, own),
+          divide: (to) => send(own, to),
+        }
+        this.#forwarder.send(client, request, gather.part(part))
+      }
+    }
+    send(
+      Array.from({ length: found.count - 1 }, (_, i) => i + 1),
+      whole,
+    )
   }
 
-  toAllShards(command: Command, call: Call, kind: MergeKind): void {
-    this.#toShards(command, call, this.#placement.slots.shards, [], mergerOf(kind, call))
+  toAllShards({ isWrite }: Command, call: Call, kind: MergeKind): void {
+    const client = call.session as Client
+    const found = this.#forwarder.retain(call.arguments)
+    const { shards } = this.#placement.slots
+    const gather = gatherShards(shards.length, isWrite, this.#forwarder.reserve(client), mergerOf(kind, call))
+    const write = (lane: Lane, sink: Sink): void => lane.send(found, sink)
+    for (const [i, shard] of shards.entries()) {
+      this.#forwarder.send(client, { shard, isWrite, needsUser: false, write }, gather.part(i))
+    }
   }
 
   /** To the servers of this process. Later commands may depend on it, so it runs alone. */
@@ -78,25 +111,6 @@ export class FanOut {
     return !isCluster
   }
 
-  #toShards(
-    { isWrite }: Command,
-    call: Call,
-    shards: readonly number[],
-    keys: readonly number[][],
-    merge: Merge,
-  ): void {
-    const client = call.session as Client
-    const found = this.#forwarder.retain(call.arguments)
-    const gather = new Gather(shards.length, this.#forwarder.reserve(client), (replies) => {
-      const merged = merge(replies)
-      return isWrite && isUnavailable(merged) ? uncertainReply(new Error('not every shard was reached')) : merged
-    })
-    for (const [i, shard] of shards.entries()) {
-      const write = (lane: Lane, sink: Sink): void => lane.send(found, sink, keys[i])
-      this.#forwarder.send(client, { shard, isWrite, needsUser: false, write }, gather.part(i))
-    }
-  }
-
   #toServers(call: Call, targets: readonly number[], sink: Sink, merge: Merge): void {
     const gather = new Gather(targets.length, sink, merge)
     for (const [i, target] of targets.entries())
@@ -122,12 +136,9 @@ function mergerOf(kind: MergeKind, call: Call): Merge {
   return (replies) => mergeReplies(kind, replies, (below) => random.below(below), entriesMax)
 }
 
-function inKeyOrder(replies: readonly Uint8Array[], keys: readonly (readonly number[])[]): Uint8Array {
-  const failed = replies.find(isError)
-  if (failed !== undefined) return failed
-  const elements: Uint8Array[] = []
-  for (const [i, reply] of replies.entries()) {
-    for (const [j, element] of elementsOf(reply).entries()) elements[keys[i]![j]! - 1] = element
-  }
-  return list(0x2a, elements)
+function gatherShards(count: number, isWrite: boolean, sink: Sink, merge: Merge): Gather {
+  return new Gather(count, sink, (replies) => {
+    const merged = merge(replies)
+    return isWrite && isRefusal(merged) ? uncertainReply(new Error('not every shard was reached')) : merged
+  })
 }

@@ -6,6 +6,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
+import type { SlotMap } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
@@ -20,6 +21,7 @@ import { laneCommand } from './lane-command.ts'
 import type { Lanes } from './lanes.ts'
 import { integerOf } from './merge.ts'
 import type { Placement } from './placement.ts'
+import { commonShard } from './routed-keys.ts'
 
 export interface ForwarderOptions {
   readonly placement: Placement
@@ -34,6 +36,10 @@ export interface ForwarderOptions {
 
 export interface Request {
   readonly shard: number
+  /** Of its keys, by which it follows a split. Undefined if it is about the whole shard. */
+  readonly slots?: readonly number[] | undefined
+  /** Sends it anew after a split has divided its keys. Without this it fails then. */
+  readonly divide?: (sink: Sink) => void
   readonly isWrite: boolean
   /** It runs further commands, whose permissions can only be checked where they run. */
   readonly needsUser: boolean
@@ -83,12 +89,13 @@ export class Forwarder {
     const { protocol, database, acknowledgement, writesSent, user, revisions } = client
     const mode = { protocol, database, acknowledgement }
     const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
-    const attempt = (to: Sink): void => {
-      const lane = request.lane ?? this.#lanes.shared(request.shard, mode)
+    const map = placement.slots
+    const attempt = (to: Sink, shard: number): void => {
+      const lane = request.lane ?? this.#lanes.shared(shard, mode)
       const isRestricted = request.needsUser && !user.allowsAll
       if (isRestricted) lane.say([laneCommand, 'USER', user.name], nobodyWaits)
       if (revisions === undefined) request.write(lane, to)
-      else writeWithRevision(lane, request, to, revisions)
+      else writeWithRevision(lane, { ...request, shard }, to, revisions)
       if (isRestricted) lane.say([laneCommand, 'USER'], nobodyWaits)
     }
     let hasReplyBegun = false
@@ -101,16 +108,24 @@ export class Forwarder {
         const wasNotRun = error instanceof NotRun
         // A repeated read must not see a write that the client sent after it.
         const isRepeatable = wasNotRun || (!request.isWrite && client.writesSent === writesSent)
+        const mayRetry = isRepeatable && request.lane === undefined && clock.monotonic() < deadlineMs
+        const shard = shardAfterSplits(request, map, placement.slots)
         if (hasReplyBegun || client.isClosed || this.#lanes.isClosed) sink.fail(error)
-        else if (isRepeatable && request.lane === undefined && clock.monotonic() < deadlineMs) attempt(retrying)
+        else if (mayRetry && shard !== undefined) attempt(retrying, shard)
+        else if (mayRetry && request.divide !== undefined) request.divide(sink)
         else {
           const reply = request.isWrite && !wasNotRun ? uncertainReply(error) : unavailableReply(error)
           sink.feed(reply, 0, reply.length, true)
         }
       },
     }
-    attempt(placement.isCluster ? retrying : sink)
+    attempt(placement.isCluster ? retrying : sink, request.shard)
   }
+}
+
+function shardAfterSplits({ shard, slots }: Request, before: SlotMap, now: SlotMap): number | undefined {
+  if (before.lastSlotOf(shard) === now.lastSlotOf(shard)) return shard
+  return slots && commonShard(now, slots)
 }
 
 /** Asks for the shard's revision after the request, and records it before the client gets its reply. */

@@ -59,8 +59,6 @@ export class Lane {
   #hasAnnounced = false
   /** Its shard has cut it, as it does with who waited when its store failed: the next command needs another lane. */
   isClosed = false
-  /** Its current command may wait indefinitely. */
-  mayBlock = false
   /** How long it has waited for a reply, as counted by lanes.ts. */
   silentMs = 0
   #isInReply = false

@@ -1,6 +1,6 @@
 /**
  * The lanes of one server. Connections with the same protocol version, database and acknowledgement level share a lane to
- * each target. WATCH and blocking commands need state at the other end, so they use a private lane.
+ * each target. Blocking commands need state at the other end, so they use a private lane.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -68,18 +68,16 @@ export class Lanes implements LaneHost {
   }
 
   /** The client must have no command under way, which this lane could overtake. */
-  private(client: Client, shard: number, mayBlock = false): Lane {
+  private(client: Client, shard: number): Lane {
     const lanes = this.#private.get(client) ?? new Map<number, PrivateLane>()
     this.#private.set(client, lanes)
     const known = lanes.get(shard)?.lane
     if (known !== undefined && !known.isClosed) {
-      known.mayBlock = mayBlock
       switchMode(known, {}, client)
       return known
     }
     const { placement, limits } = this.#options
     const own = { lane: new Lane(placement.connect(shard, limits.clusterTimeoutMs), this), remoteId: '0' }
-    own.lane.mayBlock = mayBlock
     lanes.set(shard, own)
     switchMode(own.lane, defaultMode, client)
     const id = new Gather(1, nobodyWaits, ([reply]) => {
@@ -157,9 +155,8 @@ export class Lanes implements LaneHost {
   #closeStalled(): void {
     const { clock, limits } = this.#options
     this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())
-    const privates = [...this.#private.values()].flatMap((lanes) => [...lanes.values()].map(({ lane }) => lane))
-    for (const lane of [...this.#shared.values(), ...privates]) {
-      lane.silentMs = lane.isBusy && !lane.mayBlock ? lane.silentMs + stallCheckMs : 0
+    for (const lane of [...this.#shared.values()]) {
+      lane.silentMs = lane.isBusy ? lane.silentMs + stallCheckMs : 0
       if (lane.silentMs > limits.clusterTimeoutMs + stallCheckMs)
         lane.close(new Error('the leader did not reply in time'))
     }

@@ -165,3 +165,14 @@ function joined(like: Uint8Array, text: string): Uint8Array {
   const bytes = encodeText(isVerbatim ? `txt:${text}` : text)
   return Buffer.concat([encodeText(`${isVerbatim ? '=' : '$'}${bytes.length}\r\n`), bytes, encodeText('\r\n')])
 }
+
+/** Puts the elements of several arrays at the places, counted from 1, that their keys had. */
+export function inKeyOrder(replies: readonly Uint8Array[], keys: readonly (readonly number[])[]): Uint8Array {
+  const failed = replies.find(isError)
+  if (failed !== undefined) return failed
+  const elements: Uint8Array[] = []
+  for (const [i, reply] of replies.entries()) {
+    for (const [j, element] of elementsOf(reply).entries()) elements[keys[i]![j]! - 1] = element
+  }
+  return list(0x2a, elements)
+}

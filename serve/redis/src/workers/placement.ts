@@ -1,6 +1,6 @@
 /** Where shards and other servers are, and how to reach them. A target is a shard id, or a number that stands for a server. */
 
-import { SlotMap } from '@orbitkv/routing'
+import { type Router, SlotMap, shardCountMax } from '@orbitkv/routing'
 import type { Connection } from '@orbitkv/runtime'
 import type { ClientCount } from '../connection/client-count.ts'
 import type { ClusterMap } from '../core/cluster-map.ts'
@@ -11,6 +11,8 @@ export interface Placement {
   /** Whether shards have replicas and change leaders. */
   readonly isCluster: boolean
   readonly slots: SlotMap
+  /** Reaches the shards' services. Without it no command can span shards. */
+  readonly router: Router | undefined
   /** This server. */
   readonly self: number
   /** The servers of this process. */
@@ -37,19 +39,26 @@ export interface WorkerOptions {
 export function workerPlacement(
   { shard, topology, connect }: WorkerOptions,
   layout: 'server-per-shard' | 'server-per-worker',
-  slots: SlotMap = SlotMap.even(topology().shardCount),
+  router?: Router,
 ): Placement {
+  const slots = router?.slots ?? SlotMap.even(topology().shardCount)
   const workers = layout === 'server-per-shard' ? slots.shards : topology().workers.map(({ shards }) => shards[0]!)
   const peers = workers.filter((other) => other !== shard)
   return {
     isCluster: false,
     slots,
+    router,
     self: shard,
     workers,
     peers: () => peers,
     connect,
     map: () => mapOf(topology(), slots, shard),
   }
+}
+
+/** A SCAN cursor modulo this is its shard, however many shards a split adds meanwhile. */
+export function cursorStepOf({ isCluster, slots }: Placement): number {
+  return isCluster ? shardCountMax : slots.shards.length
 }
 
 export function mapOf({ workers }: Topology, slots: SlotMap, ownShard: number): ClusterMap {

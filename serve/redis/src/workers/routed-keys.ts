@@ -1,22 +1,43 @@
 /** Which arguments of a command are keys, for who decides where it runs. */
 
-import { slotOf } from '@orbitkv/routing'
+import { type SlotMap, slotOf } from '@orbitkv/routing'
 import type { Command, KeySpec } from '../core/command.ts'
+import type { Session } from '../core/session.ts'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { parseInteger } from '../protocol/numbers.ts'
 
 export const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot"
 
-/** The slot that all keys share, or undefined without keys. Throws CROSSSLOT. */
-export function slotOfKeys(command: Command, found: Arguments): number | undefined {
-  let slot: number | undefined
-  for (const place of placesOfKeys(command, command.keys ?? [], found) ?? []) {
-    const its = slotOf(found.bytes, found.start(place), found.end(place))
-    if (slot !== undefined && its !== slot) throw new CommandError(crossSlot)
-    slot = its
+/** The slot of each key, in order. The channel of SPUBLISH is no key here. */
+export function slotsOfKeys(command: Command, found: Arguments): number[] {
+  if (command.spread?.kind === 'publish' || command.spread?.kind === 'here') return []
+  const places = placesOfKeys(command, command.keys ?? [], found) ?? []
+  return places.map((place) => slotOf(found.bytes, found.start(place), found.end(place)))
+}
+
+/** Of the queued commands and then the watched keys; it may stop once it has `enough`. */
+export function slotsOfTransaction({ transaction, watched }: Session, enough = Number.POSITIVE_INFINITY): number[] {
+  const slots: number[] = []
+  for (const { command, arguments: found } of transaction?.commands ?? []) {
+    for (const slot of slotsOfKeys(command, found)) if (slots.push(slot) >= enough) return slots
   }
-  return slot
+  for (const name of watched?.keys() ?? []) if (slots.push(slotOfText(name.slice(1))) >= enough) break
+  return slots
+}
+
+export function slotOfText(key: string): number {
+  return slotOf(Buffer.from(key, 'latin1'), 0, key.length)
+}
+
+export function isOneSlot(slots: readonly number[]): boolean {
+  return slots.every((slot) => slot === slots[0])
+}
+
+/** Undefined unless one shard has all the slots. */
+export function commonShard(map: SlotMap, slots: readonly number[]): number | undefined {
+  const shard = map.shardOfSlot(slots[0])
+  return slots.every((slot) => map.shardOfSlot(slot) === shard) ? shard : undefined
 }
 
 /** Places of the keys; undefined where the arguments are wrong, which the command itself will say. */

@@ -6,22 +6,25 @@
  */
 
 import { slotCount, slotOf } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
 import type { AckLevel } from '@orbitkv/store'
 import type { Client } from '../connection/client.ts'
 import type { Sink } from '../connection/hole.ts'
 import { leaderOf } from '../core/cluster-map.ts'
 import type { Call, Command, CommandRouter } from '../core/command.ts'
-import type { Session } from '../core/session.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import { CrossShardRequests } from './cross-shard.ts'
 import { FanOut } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
+import { replyRevisions } from './lane-command.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
-import type { Placement } from './placement.ts'
-import { placesOfKeys, slotOfKeys } from './routed-keys.ts'
-import { aboutAllShards, changesConnection, runsOtherCommands, spreadOf } from './spread.ts'
+import { waitsForLocks } from './lock-waits.ts'
+import { cursorStepOf, type Placement } from './placement.ts'
+import { commonShard, crossSlot, isOneSlot, placesOfKeys, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
+import { aboutAllShards, changesConnection, popsFromAnyKey, runsOtherCommands, spreadOf } from './spread.ts'
 import { RoutedTransactions } from './transactions.ts'
 
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
@@ -31,12 +34,15 @@ export interface RouterOptions extends ForwarderOptions, LanesOptions {
   use(client: Client, shard: LocalShard, level: AckLevel | undefined): void
 }
 
+const scriptKeyPlace = 3
+
 export class Router implements CommandRouter {
   readonly lanes: Lanes
   readonly #options: RouterOptions
   readonly #placement: Placement
   readonly #forwarder: Forwarder
   readonly #fanOut: FanOut
+  readonly #crossShard: CrossShardRequests | undefined
   readonly #transactions: RoutedTransactions
 
   constructor(options: RouterOptions) {
@@ -45,28 +51,58 @@ export class Router implements CommandRouter {
     this.lanes = new Lanes(options)
     this.#forwarder = new Forwarder(options, this.lanes)
     this.#fanOut = new FanOut(options.placement, this.lanes, this.#forwarder)
+    const { router } = options.placement
+    const forwarder = this.#forwarder
+    this.#crossShard = router && new CrossShardRequests({ ...options, router, forwarder })
     this.#transactions = new RoutedTransactions({
       placement: options.placement,
-      lanes: this.lanes,
-      forwarder: this.#forwarder,
+      forwarder,
+      fanOut: this.#fanOut,
+      crossShard: this.#crossShard,
       useLeader: (client, shard, isWrite) => this.#useLeader(client, shard, isWrite),
       redirect: (slot) => this.#redirect(slot),
     })
     for (const command of options.commands) command.spread = spreadOf(command)
   }
 
+  /** Clients whose pop waits on several shards. */
+  get blockedClients(): number {
+    return this.#crossShard?.blockedClients ?? 0
+  }
+
   takes(command: Command, call: Call): boolean {
     const client = call.session as Client
-    const isWrite = command.mayWrite || (command.name === 'exec' && client.transaction?.mayWrite === true)
-    if (client.isLane) {
-      // MULTI and the commands that set up a lane reveal nothing, and must not raise the level of the writes beside them.
-      const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
-      if (client.shard !== undefined)
-        this.#options.use(client, client.shard, isSetup ? undefined : levelOf(client, isWrite))
-      return false
+    const { lockWait } = client
+    if (lockWait !== undefined) {
+      client.lockWait = undefined
+      lockWait.release()
     }
+    if (client.isLane ? this.#takesFromLane(command, call) : this.#takesFromClient(command, call)) return true
+    const { hosted } = call.server.shard
+    if (hosted === undefined) return false
+    if (this.#placement.isCluster && lockWait === undefined) noteLoad(hosted, command, call)
+    return (lockWait !== undefined || !hosted.locks.isEmpty) && waitsForLocks(hosted, command, call, lockWait)
+  }
+
+  #takesFromLane(command: Command, call: Call): boolean {
+    const client = call.session as Client
+    // MULTI and the commands that set up a lane reveal nothing, and must not raise the level of the writes beside them.
+    const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
+    if (client.shard !== undefined)
+      this.#options.use(client, client.shard, isSetup ? undefined : levelOf(client, mayWrite(command, client)))
+    if (command.name !== 'watch') return false
+    replyRevisions(call)
+    return true
+  }
+
+  #takesFromClient(command: Command, call: Call): boolean {
+    const client = call.session as Client
     client.lastCommand = command
-    if (isWrite) client.noteWrite()
+    const { version } = this.#placement.slots
+    // After a split it could overtake an earlier command that is still on its way to the old shard.
+    if (client.slotMapVersion !== version && this.#forwarder.defersUntilIdle(client, call.arguments)) return true
+    client.slotMapVersion = version
+    if (mayWrite(command, client)) client.noteWrite()
     const spread = command.spread as Spread
     if (spread.kind === 'key') {
       const { bytes, starts, ends } = call.arguments
@@ -81,8 +117,9 @@ export class Router implements CommandRouter {
     this.#transactions.queue(command, call)
   }
 
-  forgets(session: Session): void {
-    this.#transactions.discard(session as Client)
+  /** Ends a wait on other shards, with an error or as a timeout. False if the client has none. */
+  unblock(client: Client, isError: boolean): boolean {
+    return this.#crossShard?.unblock(client, isError) === true || this.lanes.unblock(client, isError)
   }
 
   refusal(command: Command, call: Call): string | undefined {
@@ -93,9 +130,9 @@ export class Router implements CommandRouter {
     const { arguments: found, server, session } = call
     const { shard } = server
     for (const place of placesOfKeys(command, command.keys ?? [], found) ?? []) {
-      const owner = this.#placement.slots.shardOfKey(found.bytes, found.start(place), found.end(place))
-      if (owner !== shard.id || !shard.isLeader)
-        return 'ERR Script attempted to access a non local key in a cluster node'
+      const slot = slotOf(found.bytes, found.start(place), found.end(place))
+      const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
+      if (!isOwned || !shard.isLeader) return 'ERR Script attempted to access a non local key in a cluster node'
     }
     // A script that declared no keys has not passed the gate yet.
     if (isOfKeys && !server.isGated) this.#options.use(session as Client, shard, 'quorum')
@@ -106,7 +143,7 @@ export class Router implements CommandRouter {
   /** The connection has closed. */
   forget(client: Client): void {
     this.lanes.forget(client)
-    this.#transactions.discard(client)
+    this.#crossShard?.unblock(client, true)
   }
 
   #spread(command: Command, call: Call, spread: Exclude<Spread, { kind: 'key' }>): boolean {
@@ -117,11 +154,8 @@ export class Router implements CommandRouter {
         return false
       case 'barrier':
         return this.#forwarder.defersUntilIdle(call.session as Client, found)
-      case 'keys': {
-        const slot = slotOfKeys(command, found)
-        if (slot === undefined) return false
-        return command.name === 'watch' ? this.#transactions.watch(call, slot) : this.#toSlot(command, call, slot)
-      }
+      case 'keys':
+        return command.name === 'watch' ? this.#transactions.watch(command, call) : this.#toKeys(command, call)
       case 'split':
         return this.#split(command, call, spread.merge)
       case 'all':
@@ -133,52 +167,62 @@ export class Router implements CommandRouter {
       case 'publish':
         return this.#fanOut.publish(call)
       case 'cursor':
-        return this.#toLeader(command, call, cursorShard(found.text(1), slots.shards.length))
+        return this.#toLeader(command, call, cursorShard(found.text(1), this.#placement))
       case 'slot': {
         const slot = Number(found.text(spread.place))
         return (
           Number.isInteger(slot) &&
           slot >= 0 &&
           slot < slotCount &&
-          this.#toLeader(command, call, slots.shardOfSlot(slot))
+          this.#toLeader(command, call, slots.shardOfSlot(slot), slot)
         )
       }
       case 'exec':
         return this.#transactions.exec(call)
-      case 'discard':
-        // DISCARD without MULTI is an error that leaves the watch in place.
-        if (command.name !== 'discard' || call.session.transaction !== undefined) this.forgets(call.session)
-        return false
       case 'refused':
         throw new CommandError(spread.error)
     }
   }
 
   #split(command: Command, call: Call, merge: 'agg_sum' | 'by_place'): boolean {
-    const found = call.arguments
-    const keysByShard = new Map<number, number[]>()
-    let slot = 0
-    for (let i = 1; i < found.count; i++) {
-      slot = slotOf(found.bytes, found.start(i), found.end(i))
-      const shard = this.#placement.slots.shardOfSlot(slot)
-      const keys = keysByShard.get(shard)
-      if (keys === undefined) keysByShard.set(shard, [i])
-      else keys.push(i)
-    }
-    if (keysByShard.size === 1) return this.#toSlot(command, call, slot)
-    this.#fanOut.split(command, call, keysByShard, merge)
+    const slots = slotsOfKeys(command, call.arguments)
+    if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
+    const client = call.session as Client
+    const shard = commonShard(this.#placement.slots, slots)
+    if (shard !== undefined && this.#useReplica(command, client, shard, slots)) return false
+    if (shard !== undefined && this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
+    this.#fanOut.split(command, call, merge, this.#forwarder.reserve(client))
+    return true
+  }
+
+  #toKeys(command: Command, call: Call): boolean {
+    const { arguments: found } = call
+    const slots = slotsOfKeys(command, found)
+    if (slots.length === 0) return false
+    if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
+    const isMset = command.name === 'mset' || command.name === 'msetnx'
+    if (this.#crossShard === undefined || !(isMset || popsFromAnyKey.has(command.name)))
+      throw new CommandError(crossSlot)
+    // The command itself reports this error.
+    if (isMset && found.count % 2 === 0) return false
+    const client = call.session as Client
+    const shard = commonShard(this.#placement.slots, slots)
+    if (shard !== undefined) return this.#toLeader(command, call, shard, slots)
+    if (this.#forwarder.defersUntilIdle(client, found)) return true
+    if (isMset) this.#crossShard.mset(command, call, slots[0])
+    else this.#crossShard.pop(command, call)
     return true
   }
 
   #toSlot(command: Command, call: Call, slot: number): boolean {
     const client = call.session as Client
     const shard = this.#placement.slots.shardOfSlot(slot)
-    if (client.consistency !== 'strong' && this.#useReplica(command, client, shard)) return false
+    if (client.consistency !== 'strong' && this.#useReplica(command, client, shard, [slot])) return false
     if (this.#options.limits.clusterRedirects) this.#redirect(slot)
-    return this.#toLeader(command, call, shard)
+    return this.#toLeader(command, call, shard, slot)
   }
 
-  #toLeader(command: Command, call: Call, shard: number): boolean {
+  #toLeader(command: Command, call: Call, shard: number, slots?: number | readonly number[]): boolean {
     const client = call.session as Client
     if (this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
     const forwarder = this.#forwarder
@@ -191,13 +235,11 @@ export class Router implements CommandRouter {
     }
     if (mayBlock && forwarder.defersUntilIdle(client, call.arguments)) return true
     const found = forwarder.retain(call.arguments)
-    const lane = mayBlock ? this.lanes.private(client, shard, true) : undefined
+    const lane = mayBlock ? this.lanes.private(client, shard) : undefined
     const sink = mayBlock ? forwarder.reserveAndBlock(client) : forwarder.reserve(client)
-    forwarder.send(
-      client,
-      { shard, isWrite, needsUser, lane, write: (to: Lane, its: Sink) => to.send(found, its) },
-      sink,
-    )
+    const write = (to: Lane, its: Sink): void => to.send(found, its)
+    const request = { shard, slots: typeof slots === 'number' ? [slots] : slots, isWrite, needsUser, lane, write }
+    forwarder.send(client, request, sink)
     return true
   }
 
@@ -205,17 +247,21 @@ export class Router implements CommandRouter {
   #useLeader(client: Client, id: number, isWrite: boolean): LocalShard | undefined {
     const shard = this.#options.shards.get(id)
     if (shard === undefined || !shard.isLeader) return undefined
+    const ownership = shard.hosted?.ownership
+    // This node's map may not show the shard's latest split yet.
+    if (ownership !== undefined && this.#placement.slots.shardOfSlot(ownership.last + 1) === id) return undefined
     if (client.hasForwarded && this.lanes.find(id, client)?.mayBeOvertaken === true) return undefined
     this.#options.use(client, shard, levelOf(client, isWrite))
     return shard
   }
 
   /** Selects the local replica for a session or eventual read, if its committed state is recent enough. */
-  #useReplica(command: Command, client: Client, id: number): boolean {
+  #useReplica(command: Command, client: Client, id: number, slots: readonly number[]): boolean {
     const shard = this.#options.shards.get(id)
     if (shard === undefined || !this.#placement.isCluster || !isReplicaRead(command)) return false
+    if (client.consistency === 'strong' || !slots.every((slot) => shard.hosted?.owns(slot))) return false
     // A read after WATCH must be no older than the watch.
-    if (this.#transactions.isWatching(client)) return false
+    if (client.watched !== undefined) return false
     const { publishedRevision } = shard
     // On a leader, commands would see uncommitted writes.
     if (shard.isLeader && shard.owner.revision > publishedRevision) return false
@@ -249,7 +295,20 @@ function isReplicaRead({ flags, group, name, mayBlock, mayWrite }: Command): boo
   return !mayWrite && !mayBlock && group !== 'scripting' && flags.includes('readonly') && !name.endsWith('scan')
 }
 
-/** A cursor modulo the number of shards is its shard. */
-function cursorShard(text: string, shardCount: number): number {
-  return /^\d{1,20}$/.test(text) ? Number(BigInt(text) % BigInt(shardCount)) : 0
+function mayWrite(command: Command, { transaction }: Client): boolean {
+  return command.mayWrite || (command.name === 'exec' && transaction?.mayWrite === true)
+}
+
+/** A command counts for its first key. */
+function noteLoad({ load }: Shard, { name, keyRange }: Command, { arguments: found, session }: Call): void {
+  if (name === 'exec') for (const slot of slotsOfTransaction(session, 1)) load.noteSlot(slot)
+  const place = keyRange?.first ?? (name.startsWith('eval') ? scriptKeyPlace : found.count)
+  if (place >= found.count) return
+  load.noteSlot(slotOf(found.bytes, found.start(place), found.end(place)))
+  load.noteKey(found.bytes, found.start(place), found.end(place))
+}
+
+function cursorShard(text: string, placement: Placement): number {
+  if (!/^\d{1,20}$/.test(text)) return 0
+  return Number(BigInt(text) % BigInt(cursorStepOf(placement))) % placement.slots.shards.length
 }

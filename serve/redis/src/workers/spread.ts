@@ -5,6 +5,7 @@
 
 import type { Command } from '../core/command.ts'
 import type { MergeKind, Spread } from '../core/spread.ts'
+import type { Arguments } from '../protocol/arguments.ts'
 
 const here: Spread = { kind: 'here' }
 const shards = (merge: MergeKind): Spread => ({ kind: 'all', of: 'shards', merge })
@@ -49,9 +50,6 @@ const exceptions: Readonly<Record<string, Spread>> = {
   ssubscribe: here,
   sunsubscribe: here,
   exec: { kind: 'exec' },
-  discard: { kind: 'discard' },
-  unwatch: { kind: 'discard' },
-  reset: { kind: 'discard' },
   'cluster|countkeysinslot': { kind: 'slot', place: 2 },
   'cluster|getkeysinslot': { kind: 'slot', place: 2 },
   swapdb: refused('SWAPDB', 'it could not be one step on all of them'),
@@ -77,6 +75,22 @@ const splits: Readonly<Record<string, 'agg_sum' | 'by_place'>> = {
 }
 
 const merges: ReadonlySet<string> = new Set<MergeKind>(['all_succeeded', 'agg_sum', 'agg_min', 'agg_logical_and'])
+
+/** Blocking pops whose keys may be on several shards. */
+export const popsFromAnyKey: ReadonlySet<string> = new Set([
+  'blpop',
+  'brpop',
+  'bzpopmin',
+  'bzpopmax',
+  'blmpop',
+  'bzmpop',
+])
+
+/** For a command that can be divided into one for each shard: the arguments that go with a key. Otherwise 0. */
+export function argumentsPerKey({ name, spread }: Command, { count }: Arguments): number {
+  if (spread?.kind === 'split') return 1
+  return name === 'mset' && count % 2 === 1 ? 2 : 0
+}
 
 export function spreadOf(command: Command): Spread {
   const exception = exceptions[command.fullName]

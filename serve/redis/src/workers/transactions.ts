@@ -1,72 +1,70 @@
 /**
  * WATCH, MULTI and EXEC with several shards. Commands are queued at the connection's worker, and sent together at EXEC.
  *
- * Invariants: all keys of a transaction, watched ones included, are in one slot. A watch does not survive its leader or its
- * lane: EXEC then reports a conflict.
+ * A watch is the revision that its key had, kept here and compared where the key is at EXEC. It therefore survives a change
+ * of leader and a split.
  */
 
+import { encodeText } from '@orbitkv/bytes'
 import type { Client } from '../connection/client.ts'
 import type { Sink } from '../connection/hole.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
-import type { Transaction } from '../core/transaction.ts'
+import { nameOf, type Transaction } from '../core/transaction.ts'
 import { CommandError } from '../protocol/command-error.ts'
+import type { CrossShardRequests } from './cross-shard.ts'
+import type { FanOut } from './fan-out.ts'
 import type { Forwarder } from './forwarder.ts'
-import { Lane, nobodyWaits } from './lane.ts'
-import type { Lanes } from './lanes.ts'
+import { Gather } from './gather.ts'
+import { type Lane, nobodyWaits } from './lane.ts'
+import { laneCommand } from './lane-command.ts'
+import { elementsOf, integerOf, isError } from './merge.ts'
 import type { Placement } from './placement.ts'
-import { crossSlot, slotOfKeys } from './routed-keys.ts'
-import { aboutAllShards, notInTransactions, runsOtherCommands } from './spread.ts'
+import { commonShard, crossSlot, isOneSlot, slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
+import { aboutAllShards, argumentsPerKey, notInTransactions, runsOtherCommands } from './spread.ts'
 
 export interface TransactionRouting {
   readonly placement: Placement
-  readonly lanes: Lanes
   readonly forwarder: Forwarder
+  readonly fanOut: FanOut
+  /** Without it, all keys of a transaction must be in one slot. */
+  readonly crossShard: CrossShardRequests | undefined
   readonly useLeader: (client: Client, shard: number, isWrite: boolean) => LocalShard | undefined
   readonly redirect: (slot: number) => void
 }
 
-interface Pin {
-  readonly slot: number
-  /** What holds the watched keys. */
-  watcher: Lane | LocalShard | undefined
-}
+const ok = encodeText('+OK\r\n')
 
 /** `watch` and `exec` return false if the command is to run here. */
 export class RoutedTransactions {
   readonly #routing: TransactionRouting
-  readonly #pins = new Map<Client, Pin>()
 
   constructor(routing: TransactionRouting) {
     this.#routing = routing
   }
 
-  isWatching(client: Client): boolean {
-    return this.#pins.get(client)?.watcher !== undefined
-  }
-
-  watch({ arguments: found, reply, session }: Call, slot: number): boolean {
-    const { forwarder, lanes, placement, useLeader } = this.#routing
-    const client = session as Client
+  watch(command: Command, call: Call): boolean {
+    const { forwarder, fanOut, placement, useLeader } = this.#routing
+    const { arguments: found } = call
+    const client = call.session as Client
     // The command itself reports this error.
     if (client.transaction !== undefined) return false
     if (forwarder.defersUntilIdle(client, found)) return true
-    const pin = this.#pin(client, slot)
-    if (isLost(pin)) {
-      reply.ok()
-      return true
-    }
-    const shard = placement.slots.shardOfSlot(slot)
-    const local = pin.watcher instanceof Lane ? undefined : useLeader(client, shard, false)
-    if (local !== undefined) {
-      pin.watcher = local
-      return false
-    }
-    const lane = lanes.private(client, shard)
-    pin.watcher = lane
-    const write = (to: Lane, sink: Sink): void => to.send(found, sink)
-    forwarder.send(client, { shard, isWrite: false, needsUser: false, lane, write }, forwarder.reserveAndBlock(client))
+    const slots = slotsOfKeys(command, found)
+    this.#admit(client, slots)
+    const shard = commonShard(placement.slots, slots)
+    if (shard !== undefined && useLeader(client, shard, false) !== undefined) return false
+    const names = slots.map((_, i) => nameOf(client.database, found.bytes, found.start(i + 1), found.end(i + 1)))
+    const recorded = new Gather(1, forwarder.reserveAndBlock(client), ([reply]) => {
+      if (isError(reply)) return reply
+      client.watched ??= new Map()
+      for (const [i, revision] of elementsOf(reply).entries()) {
+        if (!client.watched.has(names[i])) client.watched.set(names[i], integerOf(revision))
+      }
+      return ok
+    })
+    fanOut.split(command, call, 'by_place', recorded.part(0))
     return true
   }
 
@@ -79,66 +77,48 @@ export class RoutedTransactions {
     }
     if (spread.kind === 'refused') throw new CommandError(spread.error)
     if (spread.kind === 'all' || spread.kind === 'cursor') throw new CommandError(aboutAllShards(command))
-    const slot = spread.kind === 'publish' ? undefined : slotOfKeys(command, call.arguments)
-    if (slot !== undefined) this.#pin(call.session as Client, slot)
+    const slots = slotsOfKeys(command, call.arguments)
+    if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0) throw new CommandError(crossSlot)
+    this.#admit(call.session as Client, slots)
   }
 
   exec(call: Call): boolean {
-    const { forwarder, lanes, placement, useLeader } = this.#routing
+    const { crossShard, forwarder, placement, useLeader } = this.#routing
     const client = call.session as Client
-    const { transaction } = client
-    const pin = this.#pins.get(client)
-    if (transaction === undefined || pin === undefined) return false
-    if (pin.watcher !== undefined && forwarder.defersUntilIdle(client, call.arguments)) return true
-    const shard = placement.slots.shardOfSlot(pin.slot)
-    const isWatchedRemotely = pin.watcher instanceof Lane
+    const { transaction, watched } = client
+    if (transaction === undefined || transaction.isBroken) return false
+    const slots = slotsOfTransaction(client)
+    if (slots.length === 0) return false
+    const shard = commonShard(placement.slots, slots)
     const isWrite = transaction.mayWrite
-    if (
-      transaction.isBroken ||
-      (!isWatchedRemotely && !isLost(pin) && useLeader(client, shard, isWrite) !== undefined)
-    ) {
-      this.discard(client)
-      return false
-    }
+    if (shard !== undefined && useLeader(client, shard, isWrite) !== undefined) return false
+    if (shard === undefined && forwarder.defersUntilIdle(client, call.arguments)) return true
     client.transaction = undefined
     client.watched = undefined
     const denial = denialOf(call, transaction)
-    if (denial !== undefined || isLost(pin)) {
-      this.discard(client)
-      if (denial !== undefined) throw new CommandError(denial)
-      call.reply.nullArray()
+    if (denial !== undefined) throw new CommandError(denial)
+    if (shard === undefined) {
+      crossShard!.exec(client, slots[0], transaction, watched)
       return true
     }
-    this.#pins.delete(client)
     const write = (to: Lane, sink: Sink): void => {
+      if (watched !== undefined) to.say([laneCommand, 'WATCHED', ...[...watched].flat().map(String)], nobodyWaits)
       to.say(['MULTI'], nobodyWaits)
       for (const queued of transaction.commands) to.send(queued.arguments, nobodyWaits)
       to.say(['EXEC'], sink)
     }
     const needsUser = transaction.commands.some(({ command }) => runsOtherCommands(command))
-    const lane = isWatchedRemotely ? lanes.private(client, shard) : undefined
-    const sink = isWatchedRemotely ? forwarder.reserveAndBlock(client) : forwarder.reserve(client)
-    forwarder.send(client, { shard, isWrite, needsUser, lane, write }, sink)
+    forwarder.send(client, { shard, slots, isWrite, needsUser, write }, forwarder.reserve(client))
     return true
   }
 
-  discard(client: Client): void {
-    const watcher = this.#pins.get(client)?.watcher
-    if (watcher instanceof Lane && !watcher.isClosed) watcher.say(['UNWATCH'], nobodyWaits)
-    this.#pins.delete(client)
+  #admit(client: Client, slots: readonly number[]): void {
+    if (slots.length === 0) return
+    if (this.#routing.crossShard === undefined && !isOneSlot([...slots, ...slotsOfTransaction(client, 1)])) {
+      throw new CommandError(crossSlot)
+    }
+    if (isOneSlot(slots)) this.#routing.redirect(slots[0])
   }
-
-  #pin(client: Client, slot: number): Pin {
-    const pin = this.#pins.get(client) ?? { slot, watcher: undefined }
-    if (pin.slot !== slot) throw new CommandError(crossSlot)
-    this.#routing.redirect(slot)
-    this.#pins.set(client, pin)
-    return pin
-  }
-}
-
-function isLost({ watcher }: Pin): boolean {
-  return watcher instanceof Lane ? watcher.isClosed : watcher?.isStopped === true
 }
 
 /** Permissions may have changed since the commands were queued. */

@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { Random } from '@orbitkv/base'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { Router, SlotMap, shardOfSlot, slotOf } from '@orbitkv/routing'
 import type { Doorbell } from '@orbitkv/routing/streams'
@@ -11,6 +12,7 @@ import { Crossing, newRings } from '@orbitkv/routing/streams'
 import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { ShardHost } from '@orbitkv/shard'
 import { type Durability, EngineStore, storeConfig } from '@orbitkv/store'
+import { transactionService } from '@orbitkv/transactions'
 import type { RedisLimits } from '../config.ts'
 import { ClientCount } from '../connection/client-count.ts'
 import { dealShards, type Topology } from '../core/topology.ts'
@@ -50,6 +52,7 @@ const turnMs = 0.01
 export async function startTestWorkers(options: TestWorkersOptions = {}): Promise<TestWorkers> {
   const { seed = 1, workers = 2, shards = workers, limits = {}, durability = 'always' } = options
   const clock = new SimulatedClock()
+  clock.turn = () => clock.sleep(turnMs)
   const disks = options.disks ?? Array.from({ length: shards }, (_, i) => new SimulatedDisk({ seed: seed + i }))
   const network = new SimulatedNetwork({ clock, seed })
   const dealt = dealShards(shards, workers)
@@ -76,13 +79,20 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
   const fronts: RedisServer[] = []
   const stores: EngineStore[] = []
   const servers: RedisServer[] = []
+  const hosts: ShardHost[] = []
+  const random = new Random(seed)
   describe()
   const later = (run: () => void): void => void clock.after(turnMs, run)
   for (const [worker, owned] of dealt.entries()) {
     const doorbell = (other: number): Doorbell => bells[worker]?.[other] as Doorbell
     const crossing = new Crossing({ worker, shards: dealt, rings, doorbell, later })
-    const router = new Router({ slots: SlotMap.even(shards), locate: () => undefined }, clock)
+    const router = new Router(
+      { slots: SlotMap.even(shards), locate: (shard) => hosts.find((one) => one.shard(shard)) },
+      clock,
+    )
     const host = new ShardHost({ clock, router, onError: assert.ifError })
+    host.register(transactionService({ randomUint32: () => random.uint32() }))
+    hosts.push(host)
     const own: RedisServer[] = []
     const optionsOf = (shard: number): ServerOptions => ({
       network: network.host(`worker-${worker}`),

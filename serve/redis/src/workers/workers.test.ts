@@ -67,7 +67,7 @@ test('commands on many keys go to each of them, and what could not be one step i
     assert.equal(await client.call('EXISTS', ...keys, ...keys), ':12\r\n')
     assert.equal(await client.call('TOUCH', ...keys, 'absent'), ':6\r\n')
     assert.equal(await client.call('DBSIZE'), ':6\r\n')
-    assert.match(await client.call('MSET', keys[0] as string, '1', keys[1] as string, '2'), /^-CROSSSLOT /)
+    assert.match(await client.call('MSET', keys[0] as string, '1', keys[1] as string, '2'), /^\+OK/)
     assert.match(await client.call('RENAME', keys[0] as string, keys[1] as string), /^-CROSSSLOT /)
     assert.equal(await client.call('MSET', '{a}1', '1', '{a}2', '2'), '+OK\r\n')
     assert.equal(await client.call('RENAME', '{a}1', '{a}3'), '+OK\r\n')
@@ -122,7 +122,7 @@ test('a transaction on one slot runs where the slot is, with what it watches', (
       await say(['UNWATCH'], ['WATCH', key], ['MULTI'], ['INCR', key], ['EXEC']),
       '+OK\r\n+OK\r\n+OK\r\n+QUEUED\r\n*1\r\n:21\r\n',
     )
-    const crossed = await say(['MULTI'], ['INCR', key], ['INCR', workers.keyOf(0)], ['EXEC'])
+    const crossed = await say(['MULTI'], ['INCR', key], ['RENAME', key, workers.keyOf(0)], ['EXEC'])
     assert.match(crossed, /^\+OK\r\n\+QUEUED\r\n-CROSSSLOT [^\r]*\r\n-EXECABORT /)
     assert.match(await say(['MULTI'], ['DBSIZE'], ['EXEC']), /-CROSSSLOT [^\r]*\r\n-EXECABORT /)
     assert.equal(await client.call('GET', key), '$2\r\n21\r\n')

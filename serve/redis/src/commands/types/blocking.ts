@@ -54,7 +54,7 @@ function blocking({ tag, timeoutPlace, keys, take, nothing }: Waiter): (call: Ca
   })
 }
 
-function timeoutAt(call: Call, place: number): number {
+export function timeoutAt(call: Call, place: number): number {
   const seconds = doubleAt(call, place, 'ERR timeout is not a float or out of range')
   const ms = Math.ceil(seconds * 1000)
   if (ms < 0 || ms >= timeoutMsEnd) throw new CommandError('ERR timeout is negative')

@@ -1,0 +1,145 @@
+/** Conditional writes whose keys or ranges span shards: this service's side of two-phase commit. */
+
+import type { Change } from '@orbitkv/engine'
+import { type Acknowledgement, routingErrors, type SlotMap } from '@orbitkv/routing'
+import type { Shard } from '@orbitkv/shard'
+import { storeErrors } from '@orbitkv/store'
+import { checkSize, coordinate, type Decision, type Part, type Vote } from '@orbitkv/transactions'
+import { kvErrors } from './errors.ts'
+import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
+import { revisionOfShard } from './position.ts'
+import { slotOfKey, slotOfRange } from './ranges.ts'
+import { receiptOf } from './receipt.ts'
+import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.ts'
+
+/** One shard's share of a write. Conditions keep their index in the whole. */
+export interface Work {
+  readonly conditions: (readonly [index: number, condition: Condition])[]
+  readonly mutations: Mutation[]
+}
+
+export interface Findings extends WriteResult {
+  /** This shard's keys in each range condition, by index. */
+  readonly counts: readonly (readonly [index: number, count: number])[]
+}
+
+/** About what the log adds to a key and value. */
+const recordOverheadBytes = 64
+
+export async function writeAcrossShards(
+  shard: Shard,
+  write: Write,
+  acknowledgement: Acknowledgement,
+  apply: (work: Work, records: readonly Change[]) => void,
+): Promise<WriteResult> {
+  const { owner } = shard.store
+  const parts = partsOf(shard, write)
+  const receipt = receiptOf(write)
+  const decide = (votes: readonly Vote<Findings>[], records?: readonly Change[]): Decision<WriteResult> => {
+    // Another copy of the request may have been decided while this one waited.
+    const recorded = receipt?.find(owner)
+    if (recorded !== undefined) return { isCommitted: false, value: recorded }
+    const value = records === undefined ? votes.at(-1)!.value : tally(write, votes, owner.revision + 1)
+    const receipts = receipt === undefined ? [] : [receipt.toChange(value, owner.now())]
+    const isCommitted = records !== undefined && value.failedCondition < 0
+    if (isCommitted) apply(parts.get(shard.id)!.work, [...records, ...receipts])
+    else append(owner, receipts)
+    return { isCommitted, value }
+  }
+  const recorded = receipt?.find(owner)
+  const outcome = recorded
+    ? undefined
+    : await coordinate(shard, { service: serviceName, parts, acknowledgement, decide })
+  const { revision, deleted, failedCondition } = recorded ?? outcome!.value
+  if (failedCondition >= 0) return { revision, deleted, failedCondition }
+  const revisions = outcome?.isCommitted
+    ? Array.from(outcome.results, ([id, reply]) => [id, reply.revision] as const)
+    : await Promise.all([...parts.keys()].map((id) => revisionAfterTransactions(shard, id)))
+  return { revision, deleted, failedCondition, revisions }
+}
+
+export function vote(shard: Shard, { conditions, mutations }: Work): Vote<Findings> {
+  const { owner, leases } = shard.store
+  const counts: [number, number][] = []
+  for (const [index, condition] of conditions) {
+    const count = 'range' in condition ? countUnchanged(shard, condition) : undefined
+    if (count === undefined ? !holds(shard, condition) : count < 0) {
+      const value = { revision: revisionOf(owner, condition), deleted: 0, failedCondition: index, counts }
+      return { canCommit: false, value }
+    }
+    if (count !== undefined) counts.push([index, count])
+  }
+  const changes = toChanges(owner, mutations)
+  let partBytes = 0
+  for (const { kind, key, value, lease } of changes) {
+    partBytes += key.length + value.length + recordOverheadBytes
+    checkSize(shard, { keyBytes: key.length, valueBytes: value.length, partBytes })
+    if (kind === 'put' && lease !== 0 && leases.ttl(lease) === undefined) throw storeErrors.no_such_lease({ id: lease })
+  }
+  const deleted = changes.filter(({ kind }) => kind === 'delete').length
+  return { canCommit: true, value: { revision: 0, deleted, failedCondition: -1, counts } }
+}
+
+/** A key whose lease has ended since the vote is deleted, as if it had been written just before. */
+export function changesOf({ store }: Shard, { mutations }: Work): Change[] {
+  const hasLostLease = (one: Mutation): boolean => one.op === 'put' && !!one.lease && !store.leases.ttl(one.lease)
+  return toChanges(
+    store.owner,
+    mutations.map((one) => (hasLostLease(one) ? { op: 'delete', key: one.key } : one)),
+  )
+}
+
+function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Part<Work>> {
+  const map = shard.router.slots
+  const parts = new Map<number, { slots: number[] | 'all'; lastSlot: number; work: Work }>()
+  const workOn = (id: number, slot: number | undefined): Work => {
+    const lastSlot = map.lastSlotOf(id)
+    const part = parts.get(id) ?? { slots: [], lastSlot, work: { conditions: [], mutations: [] } }
+    if (id === shard.id && !shard.owns(slot ?? lastSlot))
+      throw routingErrors.wrong_shard({ shard: id, slot: slot ?? lastSlot })
+    if (slot === undefined) part.slots = 'all'
+    else if (part.slots !== 'all') part.slots.push(slot)
+    parts.set(id, part)
+    return part.work
+  }
+  for (const mutation of mutations) {
+    const slot = slotOfKey(mutation.key)
+    workOn(map.shardOfSlot(slot), slot).mutations.push(mutation)
+  }
+  for (const [index, condition] of conditions.entries()) {
+    const slot = 'key' in condition ? slotOfKey(condition.key) : slotOfRange(condition.range)
+    if (slot === undefined) checkComparable(map, condition)
+    for (const id of slot === undefined ? map.shards : [map.shardOfSlot(slot)]) {
+      workOn(id, slot).conditions.push([index, condition])
+    }
+  }
+  return parts
+}
+
+/** Each shard has revisions of its own, so one `revisionMax` says nothing about a range over several. */
+function checkComparable(map: SlotMap, condition: Condition): void {
+  const isCovered = (id: number): boolean =>
+    'snapshot' in condition && revisionOfShard(condition.snapshot, map, id) !== undefined
+  if (!map.shards.every(isCovered)) throw kvErrors.cross_shard()
+}
+
+/** Adds up the votes of shards that all agree. A range must have as many keys on all of them together as were read. */
+function tally({ conditions }: Write, votes: readonly Vote<Findings>[], revision: number): WriteResult {
+  const counts = new Map<number, number>()
+  for (const [index, count] of votes.flatMap(({ value }) => value.counts)) {
+    counts.set(index, count + (counts.get(index) ?? 0))
+  }
+  const failedCondition = conditions.findIndex((one, index) => 'range' in one && counts.get(index) !== one.count)
+  if (failedCondition >= 0) return { revision: 0, deleted: 0, failedCondition }
+  return { revision, deleted: votes.reduce((sum, { value }) => sum + value.deleted, 0), failedCondition }
+}
+
+/** For a repeated request, whose first copy has committed: its session must include the write on every shard. */
+async function revisionAfterTransactions({ router }: Shard, id: number): Promise<readonly [number, number]> {
+  const request: KvRequest = { kind: 'revision', time: undefined }
+  try {
+    return [id, (await router.call<number>(id, serviceName, request, { idempotent: true })).value]
+  } catch {
+    throw routingErrors.outcome_unknown({ reason: `shard ${id} has not confirmed the transaction yet` })
+  }
+}

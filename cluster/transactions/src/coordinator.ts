@@ -1,0 +1,147 @@
+/**
+ * The coordinating side of two-phase commit, on the leader of one of a transaction's shards.
+ *
+ * 1. Parts are locked in the order of their shards, so transactions cannot deadlock.
+ * 2. The coordinator's own work and the decision are one batch. Its part needs no prepare record: if it loses its locks
+ *    with its role, it can no longer decide either.
+ * 3. A transaction that is neither running here nor has a decision never commits (presumed abort).
+ * 4. `prepare` is sent once. A repetition could arrive after the part was applied, and be applied again.
+ */
+
+import { hasCode } from '@orbitkv/base'
+import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
+import type { Shard, Unlock } from '@orbitkv/shard'
+import { participantOf } from './participant.ts'
+import { type Message, type Outcome, type Part, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
+import { append, type Decided, decisionChange, decisionDelete, dependencyChanges, readDecisions } from './records.ts'
+
+const retryMs = 500
+const lostReplyCodes = ['routing.outcome_unknown', 'routing.timeout', 'store.leadership_lost']
+
+export class Coordinator {
+  readonly #shard: Shard
+  readonly #idPrefix: string
+  #count = 0
+  /** Transactions that may still commit, or that have a decision record. */
+  readonly #known = new Set<string>()
+  /** Decisions that some participant may not have applied, and that nobody is sending. */
+  #unsent: Decided[]
+  #retryAtMs = 0
+  /** Decisions that all have applied, and the revisions that include them. */
+  #applied: string[] = []
+  readonly #appliedRevisions = new Map<number, number>()
+
+  constructor(shard: Shard, idPrefix: string) {
+    this.#shard = shard
+    this.#idPrefix = idPrefix
+    this.#unsent = readDecisions(shard.store.owner)
+    for (const { id } of this.#unsent) this.#known.add(id)
+  }
+
+  async run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
+    const id = `${this.#idPrefix}.${(++this.#count).toString(36)}`
+    const { owner } = this.#shard.store
+    const votes: Vote<VoteValue>[] = []
+    /** The other shards that may have prepared, with the revision of their record. */
+    const prepared = new Map<number, number>()
+    let unlock: Unlock | undefined
+    let decided: Decided | undefined
+    let value: Value
+    this.#known.add(id)
+    try {
+      for (const [shard, part] of [...plan.parts].sort(([a], [b]) => a - b)) {
+        if (shard === this.#shard.id) {
+          unlock = await this.#shard.locks.acquire(part.slots)
+          this.#resume()
+          votes.push(participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>)
+        } else {
+          prepared.set(shard, 0)
+          const { value: vote, revision } = await this.#prepare<VoteValue>(shard, id, plan.service, part)
+          prepared.set(shard, revision)
+          votes.push(vote)
+        }
+        if (!votes.at(-1)?.canCommit) break
+      }
+      this.#resume()
+      const participants = [...prepared.keys()]
+      const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
+      const decision = plan.decide(votes, votes.at(-1)?.canCommit ? records : undefined)
+      value = decision.value
+      if (decision.isCommitted) decided = { id, participants, revision: owner.revision }
+    } finally {
+      unlock?.()
+      if (decided === undefined) this.#abort(id, prepared.keys())
+    }
+    const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement))
+    return { isCommitted: decided !== undefined, value, results: results ?? new Map() }
+  }
+
+  /** Those of the transactions that will never commit. */
+  aborted(ids: readonly string[]): string[] {
+    return ids.filter((id) => !this.#known.has(id))
+  }
+
+  tick(): void {
+    const { clock } = this.#shard
+    this.#forgetApplied()
+    if (this.#unsent.length === 0 || clock.monotonic() < this.#retryAtMs) return
+    this.#retryAtMs = clock.monotonic() + retryMs
+    // One that fails is queued again.
+    for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
+  }
+
+  #resume(): void {
+    this.#shard.signal.throwIfAborted()
+    this.#shard.store.owner.beginTurn()
+  }
+
+  async #prepare<Value>(shard: number, id: string, service: string, part: Part): Promise<Step<Vote<Value>>> {
+    const { router, id: coordinator } = this.#shard
+    const message: Message = { kind: 'prepare', id, coordinator, service, slots: part.slots, work: part.work }
+    const slots = part.slots === 'all' ? [part.lastSlot!] : part.slots
+    try {
+      return (await router.call<Step<Vote<Value>>>(shard, serviceName, message, { slots })).value
+    } catch (error) {
+      // Whatever became of the part, the transaction does not commit.
+      throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error
+    }
+  }
+
+  #abort(id: string, shards: Iterable<number>): void {
+    const { router, signal } = this.#shard
+    this.#known.delete(id)
+    if (signal.aborted) return
+    // A participant that misses this will inquire.
+    for (const shard of shards) router.call(shard, serviceName, { kind: 'abort', id } satisfies Message).catch(() => {})
+  }
+
+  async #commit<Result>(decided: Decided, level: Acknowledgement): Promise<Map<number, Reply<Result | undefined>>> {
+    const { id, revision, participants } = decided
+    const message: Message = { kind: 'commit', id, revision }
+    const options = { idempotent: true, acknowledgement: level === 'all' ? level : 'quorum' } as const
+    const send = (shard: number) => this.#shard.router.call<Step<Result>>(shard, serviceName, message, options)
+    try {
+      await this.#shard.sync()
+      const replies = await Promise.all(participants.map(send))
+      this.#applied.push(id)
+      for (const [i, shard] of participants.entries()) {
+        this.#appliedRevisions.set(shard, Math.max(replies[i].value.revision, this.#appliedRevisions.get(shard) ?? 0))
+      }
+      return new Map(participants.map((shard, i) => [shard, replies[i].value]))
+    } catch (error) {
+      this.#unsent.push(decided)
+      const cause = (error as { code?: string }).code ?? (error as Error).message
+      throw routingErrors.outcome_unknown({ reason: `not every shard has confirmed the transaction yet (${cause})` })
+    }
+  }
+
+  #forgetApplied(): void {
+    const { owner } = this.#shard.store
+    if (this.#applied.length === 0) return
+    const ids = this.#applied
+    // If the batch is refused, the records stay for the next leader.
+    this.#applied = []
+    append(owner, [...ids.map(decisionDelete), ...dependencyChanges(owner, this.#appliedRevisions)])
+    for (const id of ids) this.#known.delete(id)
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * The participating side of two-phase commit: the parts that a shard has prepared for other shards' transactions.
+ *
+ * A prepared part holds its locks, on every later leader too, until the batch that applies or aborts it.
+ */
+
+/// <reference lib="es2024.collection" />
+
+import { routingErrors } from '@orbitkv/routing'
+import type { Shard, Unlock } from '@orbitkv/shard'
+import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
+import { append, dependencyChanges, type Prepared, preparedChanges, preparedDeletes, readPrepared } from './records.ts'
+
+/** A part that is this old is probably left over from a coordinator that stopped. */
+const inquireAfterMs = 500
+
+interface Held {
+  readonly part: Prepared
+  readonly unlock: Unlock
+  readonly sinceMs: number
+}
+
+export function participantOf(shard: Shard, service: string): Participant {
+  const participant = shard.service(service) as Partial<Participant> | undefined
+  if (participant?.apply === undefined) throw routingErrors.no_such_service({ shard: shard.id, service })
+  return participant as Participant
+}
+
+export class PreparedParts {
+  readonly #shard: Shard
+  readonly #chunkBytes: number
+  /** Oldest first. */
+  readonly #held = new Map<string, Held>()
+  /** Coordinators that have not answered yet. */
+  readonly #inquired = new Set<number>()
+
+  constructor(shard: Shard, chunkBytes: number) {
+    this.#shard = shard
+    this.#chunkBytes = chunkBytes
+    for (const part of readPrepared(shard.store.owner)) {
+      this.#held.set(part.id, { part, unlock: shard.locks.take(part.slots), sinceMs: Number.NEGATIVE_INFINITY })
+    }
+  }
+
+  async prepare(message: Prepare): Promise<Step<Vote>> {
+    const { store, locks, signal, clock } = this.#shard
+    const unlock = await locks.acquire(message.slots)
+    let vote: Vote
+    try {
+      signal.throwIfAborted()
+      store.owner.beginTurn()
+      vote = participantOf(this.#shard, message.service).vote(message.work)
+      if (!vote.canCommit) return { value: vote, revision: 0 }
+      const changes = preparedChanges(message, this.#chunkBytes)
+      append(store.owner, changes)
+      this.#held.set(message.id, { part: { ...message, chunks: changes.length }, unlock, sinceMs: clock.monotonic() })
+    } finally {
+      if (!this.#held.has(message.id)) unlock()
+    }
+    return this.#durable(vote)
+  }
+
+  /** Idempotent, but only the first call returns the result. */
+  commit(id: string, decisionRevision: number): Promise<Step<unknown>> {
+    const held = this.#held.get(id)
+    if (held === undefined) return this.#durable(undefined)
+    const { service, work, coordinator } = held.part
+    const dependency = dependencyChanges(this.#shard.store.owner, [[coordinator, decisionRevision]])
+    const result = participantOf(this.#shard, service).apply(work, [...preparedDeletes(held.part), ...dependency])
+    this.#release(held)
+    return this.#durable(result)
+  }
+
+  abort(id: string): void {
+    const held = this.#held.get(id)
+    if (held === undefined) return
+    append(this.#shard.store.owner, preparedDeletes(held.part))
+    this.#release(held)
+  }
+
+  /** Asks about old parts. Committed ones need no asking: their coordinator sends the decision until it is applied. */
+  tick(): void {
+    const oldMs = this.#shard.clock.monotonic() - inquireAfterMs
+    const old: Prepared[] = []
+    for (const { part, sinceMs } of this.#held.values()) {
+      if (sinceMs > oldMs) break
+      if (!this.#inquired.has(part.coordinator)) old.push(part)
+    }
+    for (const [coordinator, parts] of Map.groupBy(old, (part) => part.coordinator)) {
+      this.#inquired.add(coordinator)
+      this.#inquire(coordinator, parts)
+        .catch((error: unknown) => this.#shard.reportError(error))
+        .finally(() => this.#inquired.delete(coordinator))
+    }
+  }
+
+  async #inquire(coordinator: number, parts: readonly Prepared[]): Promise<void> {
+    const { router, signal, store } = this.#shard
+    const message: Message = { kind: 'inquire', ids: parts.map(({ id }) => id) }
+    // Without an answer, the next tick asks again.
+    const reply = await router.call<string[]>(coordinator, serviceName, message, { idempotent: true }).catch(() => {})
+    if (signal.aborted || !reply?.value.length) return
+    store.owner.beginTurn()
+    for (const id of reply.value) this.abort(id)
+    await this.#shard.commit()
+  }
+
+  #release({ part, unlock }: Held): void {
+    this.#held.delete(part.id)
+    unlock()
+  }
+
+  /** In a cluster the host holds the reply until a quorum has synced. A lone store may be set to sync later than that. */
+  async #durable<Value>(value: Value): Promise<Step<Value>> {
+    const { revision } = this.#shard.store.owner
+    if (this.#shard.epoch === 0) await this.#shard.sync()
+    return { value, revision }
+  }
+}

@@ -1,0 +1,72 @@
+/** What a service supplies to take part in transactions, and the messages between shards. */
+
+import type { Change } from '@orbitkv/engine'
+import type { Acknowledgement, Reply } from '@orbitkv/routing'
+import type { LockedSlots } from '@orbitkv/shard'
+
+export const serviceName = 'transactions'
+
+/** What one shard does in a transaction. `work` is plain data, which is stored until the transaction ends. */
+export interface Part<Work = unknown> {
+  readonly slots: LockedSlots
+  /** With `all`: the shard's last slot in the map that the part was made by, which the shard must still own. */
+  readonly lastSlot?: number
+  readonly work: Work
+}
+
+export interface Vote<Value = unknown> {
+  readonly canCommit: boolean
+  readonly value: Value
+}
+
+/** Implemented by a service. Both methods run under the part's locks, perhaps on different leaders. */
+export interface Participant<Work = unknown, Value = unknown, Result = unknown> {
+  /** Writes nothing. It must refuse or throw for whatever would make `apply` fail for good. */
+  vote(work: Work): Vote<Value>
+  /** Writes the work and `records` as one batch, or throws with nothing written and is called again later. */
+  apply(work: Work, records: readonly Change[]): Result
+}
+
+export interface Decision<Value> {
+  readonly isCommitted: boolean
+  readonly value: Value
+}
+
+export interface Plan<Work, VoteValue, Value> {
+  /** The name of the service that is the `Participant` on every shard. */
+  readonly service: string
+  /** By shard, the coordinator's included. */
+  readonly parts: ReadonlyMap<number, Part<Work>>
+  readonly acknowledgement: Acknowledgement
+  /**
+   * Takes the place of the coordinator's `apply`. `records` is undefined if a shard refused, whose vote is then the last.
+   * To commit, it must write `records` in the batch of its own work.
+   */
+  decide(votes: readonly Vote<VoteValue>[], records: readonly Change[] | undefined): Decision<Value>
+}
+
+export interface Outcome<Value, Result> extends Decision<Value> {
+  /** What `apply` returned on the other shards; undefined where a reply was lost. Empty after an abort. */
+  readonly results: ReadonlyMap<number, Reply<Result | undefined>>
+}
+
+export interface Prepare extends Part {
+  readonly kind: 'prepare'
+  readonly id: string
+  readonly coordinator: number
+  readonly service: string
+}
+
+export type Message =
+  | Prepare
+  /** `revision` is that of the decision. */
+  | { readonly kind: 'commit'; readonly id: string; readonly revision: number }
+  | { readonly kind: 'abort'; readonly id: string }
+  /** To a coordinator, which returns the ids that will never commit. */
+  | { readonly kind: 'inquire'; readonly ids: readonly string[] }
+
+/** The reply to `prepare` and to `commit`. `revision` includes what the step wrote. */
+export interface Step<Value> {
+  readonly value: Value
+  readonly revision: number
+}

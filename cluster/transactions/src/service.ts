@@ -1,0 +1,82 @@
+/** The transaction service of a shard's leader, and the way in for the services that use it. */
+
+import { MiB } from '@orbitkv/base'
+import { defaultLimits, engineErrors, userKeyBytesMax } from '@orbitkv/engine'
+import { routingErrors } from '@orbitkv/routing'
+import type { RandomUint32 } from '@orbitkv/runtime'
+import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { randomId } from '@orbitkv/transport'
+import { Coordinator } from './coordinator.ts'
+import { PreparedParts } from './participant.ts'
+import { type Message, type Outcome, type Plan, serviceName } from './protocol.ts'
+
+export interface TransactionServiceOptions {
+  readonly randomUint32: RandomUint32
+  /** As the stores were opened with. */
+  readonly valueBytesMax?: number
+}
+
+/** Leaves room in a batch for what a store and a service add to a part. */
+const partBytesMax = 32 * MiB
+
+/** Register it before the services that use it, so that prepared parts are locked before anything is served. */
+export function transactionService(options: TransactionServiceOptions): ServiceDefinition {
+  return { name: serviceName, start: (shard) => new TransactionService(shard, options) }
+}
+
+/**
+ * Runs a transaction with this shard as its coordinator. After `routing.outcome_unknown` it takes effect on all shards or on
+ * none; after any other error, on none.
+ */
+export function coordinate<Work, VoteValue, Value, Result>(
+  shard: Shard,
+  plan: Plan<Work, VoteValue, Value>,
+): Promise<Outcome<Value, Result>> {
+  return serviceOf(shard).coordinator.run(plan)
+}
+
+/** For a vote: throws the error with which the store would refuse sizes like these, when it would be too late. */
+export function checkSize(shard: Shard, sizes: { keyBytes?: number; valueBytes?: number; partBytes?: number }): void {
+  const { keyBytes = 0, valueBytes = 0, partBytes = 0 } = sizes
+  const { valueBytesMax } = serviceOf(shard)
+  if (keyBytes > userKeyBytesMax) throw engineErrors.key_too_large({ bytes: keyBytes, max: userKeyBytesMax })
+  if (valueBytes > valueBytesMax) throw engineErrors.value_too_large({ bytes: valueBytes, max: valueBytesMax })
+  if (partBytes > partBytesMax)
+    throw engineErrors.batch_too_large({ size: partBytes, unit: 'bytes', max: partBytesMax })
+}
+
+function serviceOf(shard: Shard): TransactionService {
+  const service = shard.service(serviceName)
+  if (service instanceof TransactionService) return service
+  throw routingErrors.no_such_service({ shard: shard.id, service: serviceName })
+}
+
+class TransactionService implements Service<Message> {
+  readonly coordinator: Coordinator
+  readonly valueBytesMax: number
+  readonly #parts: PreparedParts
+
+  constructor(shard: Shard, { randomUint32, valueBytesMax = defaultLimits.valueBytesMax }: TransactionServiceOptions) {
+    this.valueBytesMax = valueBytesMax
+    this.coordinator = new Coordinator(shard, randomId(randomUint32).slice(0, 16))
+    this.#parts = new PreparedParts(shard, valueBytesMax)
+  }
+
+  call(message: Message): unknown {
+    switch (message.kind) {
+      case 'prepare':
+        return this.#parts.prepare(message)
+      case 'commit':
+        return this.#parts.commit(message.id, message.revision)
+      case 'abort':
+        return this.#parts.abort(message.id)
+      case 'inquire':
+        return this.coordinator.aborted(message.ids)
+    }
+  }
+
+  tick(): void {
+    this.#parts.tick()
+    this.coordinator.tick()
+  }
+}

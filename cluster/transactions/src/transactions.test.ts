@@ -1,0 +1,134 @@
+/** Two-phase commit over real stores: every cut of their histories, and the stored format. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { Random } from '@orbitkv/base'
+import { type Change, putChange } from '@orbitkv/engine'
+import { logConfig, openLogEngine } from '@orbitkv/engine-log'
+import { Router, SlotMap } from '@orbitkv/routing'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type Shard, ShardHost } from '@orbitkv/shard'
+import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
+import { consistentCut, coordinate, resolveTransactions, transactionService } from './index.ts'
+import { decisionChange, dependencyChanges, preparedChanges, readDecisions, readPrepared } from './records.ts'
+
+const slots = SlotMap.even(3)
+
+/** Each part writes the name of its transaction as a key. */
+function marks(shard: Shard) {
+  const apply = (name: string, records: readonly Change[]): void =>
+    shard.store.owner.write([putChange(0, Buffer.from(name), Buffer.from('x')), ...records])
+  const call = (work: string) =>
+    coordinate(shard, {
+      service: 'marks',
+      parts: new Map(slots.shards.map((id) => [id, { slots: [slots.lastSlotOf(id) - (Number(work) % 3)], work }])),
+      acknowledgement: 'quorum',
+      decide: (_, records) => ({ isCommitted: true, value: apply(work, records!) }),
+    })
+  return { vote: () => ({ canCommit: true, value: 0 }), apply, call }
+}
+
+async function openStores(context: TestContext, clock: SimulatedClock): Promise<Map<number, Store>> {
+  const stores = new Map<number, Store>()
+  for (const id of slots.shards) {
+    const disk = new SimulatedDisk({ seed: id })
+    const config = logConfig.parse({ segmentBytes: 65_536, zeroAheadBytes: 8192, reserveBytes: 0 })
+    const engine = await openLogEngine('/data', { disk, clock, config })
+    stores.set(id, new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({}) }))
+  }
+  context.after(() => Promise.all([...stores.values()].map((store) => store.close())))
+  return stores
+}
+
+function serve(stores: Map<number, Store>, clock: SimulatedClock, random: Random): ShardHost {
+  const router = new Router({ slots, locate: () => host }, clock)
+  const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
+  host.register(transactionService({ randomUint32: () => random.uint32(), valueBytesMax: 64 }))
+  host.register({ name: 'marks', start: marks })
+  for (const [id, store] of stores) host.attach(id, store)
+  return host
+}
+
+async function restore(
+  context: TestContext,
+  clock: SimulatedClock,
+  from: Map<number, Store>,
+  cut: Map<number, number>,
+) {
+  const stores = await openStores(context, clock)
+  for (const [id, { owner }] of stores) {
+    for (const { revision, records } of from.get(id)!.owner.changes(0)) {
+      if (revision > cut.get(id)!) break
+      owner.endBatch()
+      owner.write(
+        Array.from(records, ({ keyspace, kind, bytes, keyStart, keyBytes, valueStart, valueBytes }) => {
+          const [key, value] = [
+            bytes.slice(keyStart, keyStart + keyBytes),
+            bytes.slice(valueStart, valueStart + valueBytes),
+          ]
+          return Object.assign(putChange(keyspace, key, value), { kind })
+        }),
+      )
+    }
+  }
+  return stores
+}
+
+test('from a consistent cut, recovery leaves every transaction on all shards or on none', async (context) => {
+  const clock = new SimulatedClock()
+  const random = new Random(1)
+  const original = await openStores(context, clock)
+  const host = serve(original, clock, random)
+  const calls = Array.from({ length: 15 }, (_, i) =>
+    clock.sleep(10 * i - 10 * (i % 5)).then(() => host.router.call(i % 3, 'marks', String(i))),
+  )
+  await Promise.all([...calls, clock.advanceAwaiting(1000)])
+  host.stop()
+  const totals = { committed: 0, aborted: 0, refused: 0 }
+  for (let round = 0; round < 12; round++) {
+    const wanted = new Map(Array.from(original, ([id, { owner }]) => [id, random.between(1, owner.revision)]))
+    const cut = consistentCut(original, wanted)
+    if (round < 3 && slots.shards.some((id) => cut.get(id) !== wanted.get(id))) {
+      await assert.rejects(resolveTransactions(await restore(context, clock, original, wanted)), {
+        code: 'transaction.inconsistent_cut',
+      })
+      totals.refused++
+    }
+    const stores = await restore(context, clock, original, cut)
+    // A promoted replica recovers without it.
+    if (round % 2 === 0) {
+      const { committed, aborted } = await resolveTransactions(stores)
+      totals.committed += committed
+      totals.aborted += aborted
+    }
+    const recovering = serve(stores, clock, random)
+    await clock.advanceAwaiting(1000)
+    const [first, ...others] = Array.from(stores.values(), (store) =>
+      Array.from(store.range(), ({ key }) => String(key)),
+    )
+    for (const keys of others) assert.deepEqual(keys, first)
+    for (const { store, locks } of recovering.shards) {
+      assert.deepEqual([readPrepared(store.owner), readDecisions(store.owner), locks.isEmpty], [[], [], true])
+    }
+    recovering.stop()
+  }
+  assert.ok(Object.values(totals).every(Boolean), JSON.stringify(totals))
+})
+
+test('the records have the bytes of version 1', async (context) => {
+  const { owner } = (await openStores(context, new SimulatedClock())).get(0)!
+  const changes = [
+    ...preparedChanges({ kind: 'prepare', id: 'a.1', coordinator: 1, service: 's', slots: 'all', work: null }, 1024),
+    decisionChange('a.1', [2]),
+    ...dependencyChanges(owner, [[2, 7]]),
+  ]
+  const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
+  assert.deepEqual(
+    changes.map(({ keyspace, key, value }) => `${keyspace} ${hex(key)} ${hex(value)}`),
+    [
+      '289 612e3100000000 010a04000000070b000000636f6f7264696e61746f7205000000000000f03f0707000000736572766963650701000000730705000000736c6f74730703000000616c6c0704000000776f726b02',
+      '290 612e31 010901000000050000000000000040',
+      '291 0002 0000000000000007',
+    ],
+  )
+})

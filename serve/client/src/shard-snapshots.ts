@@ -1,0 +1,64 @@
+/** The snapshots that a transaction reads from. Each shard's is taken when it is first needed, and then kept. */
+
+import { slotCount, slotOf } from '@orbitkv/routing'
+import { type Remote, RemoteSnapshot } from './reader.ts'
+import type { CallOptions, Query } from './types.ts'
+
+export class ShardSnapshots {
+  readonly #remote: Remote
+  readonly #options: CallOptions
+  /** The parts of a snapshot token, each `FIRST-LAST.REVISION`. */
+  readonly #parts: string[] = []
+  readonly #slotsRead = new Set<number>()
+  #hasReadRange = false
+  #lastTaken: Promise<unknown> = Promise.resolve()
+
+  constructor(remote: Remote, options: CallOptions) {
+    this.#remote = remote
+    this.#options = options
+  }
+
+  /**
+   * Whether the reads so far are serializable without validation. Those of one shard need not be, since it may have applied
+   * transactions on different slots in another order than their other shards did.
+   */
+  get isSerializable(): boolean {
+    return (!this.#hasReadRange && this.#slotsRead.size <= 1) || this.#hasOneShard
+  }
+
+  ofKey(key: Uint8Array): Promise<RemoteSnapshot> {
+    const slot = slotOf(key, 0, key.length)
+    this.#slotsRead.add(slot)
+    return this.#extend({ key }, () => this.#covers(slot))
+  }
+
+  ofRange(bounds: Query): Promise<RemoteSnapshot> {
+    this.#hasReadRange = true
+    return this.#extend(bounds, () => this.#hasOneShard)
+  }
+
+  get #hasOneShard(): boolean {
+    return this.#parts.some((part) => part.startsWith(`0-${slotCount - 1}.`))
+  }
+
+  #covers(slot: number): boolean {
+    return this.#parts.map(slotsOf).some(([first, last]) => first <= slot && slot <= last)
+  }
+
+  /** One at a time, so that concurrent reads of a shard share its snapshot. */
+  #extend(bounds: Query, isCovered: () => boolean): Promise<RemoteSnapshot> {
+    const extended = this.#lastTaken.then(async () => {
+      if (!isCovered()) {
+        const { token } = await RemoteSnapshot.take(this.#remote, bounds, this.#options)
+        for (const part of token.split(',')) if (!this.#covers(slotsOf(part)[0])) this.#parts.push(part)
+      }
+      return new RemoteSnapshot(this.#remote, this.#parts.join(','))
+    })
+    this.#lastTaken = extended.catch(() => {})
+    return extended
+  }
+}
+
+function slotsOf(part: string): number[] {
+  return part.split(/[-.]/, 2).map(Number)
+}

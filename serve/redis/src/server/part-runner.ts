@@ -1,0 +1,134 @@
+/**
+ * Runs one shard's part of a transaction, which has no connection here, and returns its replies as bytes.
+ *
+ * Other shards may have committed by then, so the part must not fail as a whole for what it contains. A command that passes
+ * a size limit gets an error reply instead, like any command that fails inside EXEC. Never called while a command runs.
+ */
+
+import { encodeText } from '@orbitkv/bytes'
+import type { Change } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
+import { checkSize } from '@orbitkv/transactions'
+import { ourselves, stranger } from '../access/people.ts'
+import { PendingChanges } from '../collections/pending.ts'
+import type { GateClient } from '../connection/gate.ts'
+import type { Call, Command } from '../core/command.ts'
+import type { Session } from '../core/session.ts'
+import { runAtomically } from '../core/transaction.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { BuffersExhausted } from '../protocol/buffers.ts'
+import { OutputLimitReached, ReplyWriter } from '../protocol/reply.ts'
+import { argumentsOf, type Work } from '../workers/shard-messages.ts'
+import { runsOtherCommands } from '../workers/spread.ts'
+import { nobody } from './nobody.ts'
+import type { RedisShard } from './redis-shard.ts'
+import type { Turns } from './turns.ts'
+
+const tooLarge = encodeText('-ERR the reply takes more than the limit (outputBytesMax)\r\n')
+const recordOverheadBytes = 64
+
+export class PartRunner {
+  readonly #turns: Turns
+  #reply: ReplyWriter<Session> | undefined
+
+  constructor(turns: Turns) {
+    this.#turns = turns
+  }
+
+  /** The command was found once already, where it was queued. */
+  readonly find = (found: Arguments): Command => this.#turns.executor.find(found) as Command
+
+  /** Writes what the commands change and `records` as one batch. */
+  run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
+    const { call, exchange } = this.#turns
+    const { reply } = call
+    const { notifications, owner } = shard
+    const changes = new LimitedChanges(hosted, records)
+    let replies: Uint8Array[] = []
+    this.#turns.enterShard(shard)
+    call.session = sessionOf(work)
+    call.isInTransaction = true
+    owner.endBatch()
+    try {
+      const runAll = (): void => {
+        replies = this.#runCommands(call, work)
+      }
+      runAtomically(call, runAll, changes)
+      call.isInTransaction = false
+      notifications.committed()
+    } catch (error) {
+      call.isInTransaction = false
+      notifications.failed(call)
+      throw error
+    } finally {
+      owner.endBatch()
+      call.reply = reply
+      exchange.runAdded()
+    }
+    return replies
+  }
+
+  #runCommands(call: Call, { commands, user }: Work): Uint8Array[] {
+    const { pool, limits } = this.#turns
+    const { server, session } = call
+    this.#reply ??= new ReplyWriter(pool, limits, server.stats)
+    call.reply = this.#reply
+    let bytes = 0
+    return commands.map((words) => {
+      call.arguments = argumentsOf(words)
+      const command = this.find(call.arguments)
+      const isRestricted = user !== undefined && runsOtherCommands(command)
+      session.user = isRestricted ? (server.access.users.get(user) ?? stranger) : ourselves
+      const reply = this.#runCommand(command, call)
+      bytes += reply.length
+      return bytes > limits.outputBytesMax ? tooLarge : reply
+    })
+  }
+
+  #runCommand(command: Command, call: Call): Uint8Array {
+    const writer = this.#reply as ReplyWriter<Session>
+    const { slices } = writer
+    writer.begin(call.session)
+    try {
+      call.executor.runQueued(command, call)
+      writer.end()
+      const parts = Array.from({ length: slices.count }, (_, i) =>
+        slices.chunks[i].bytes.subarray(slices.starts[i], slices.ends[i]),
+      )
+      // Not a view of Node's shared pool, all of which would be cloned for another thread.
+      return new Uint8Array(parts.length === 1 ? parts[0] : Buffer.concat(parts))
+    } catch (error) {
+      writer.end()
+      if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) return tooLarge
+      throw error
+    } finally {
+      slices.cutBack(0, 0)
+    }
+  }
+}
+
+/** The shard host holds the replies until they commit, so the gate has none of this session to deliver. */
+function sessionOf({ database, protocol }: Work): Session & GateClient {
+  return { ...nobody, database, protocol, isLane: true, held: [], deliver: () => {}, fail: () => {} }
+}
+
+/** Refuses each write that the store would refuse later, together with the whole batch. */
+class LimitedChanges extends PendingChanges {
+  readonly #shard: Shard
+
+  constructor(shard: Shard, records: readonly Change[]) {
+    super(shard.store.owner)
+    this.#shard = shard
+    super.write(records)
+  }
+
+  override write(changes: readonly Change[]): void {
+    let partBytes = this.batchBytes
+    for (const { keyStart, keyEnd, valueStart, valueEnd } of changes) {
+      const [keyBytes, valueBytes] = [keyEnd - keyStart, valueEnd - valueStart]
+      partBytes += keyBytes + valueBytes + recordOverheadBytes
+      checkSize(this.#shard, { keyBytes, valueBytes, partBytes })
+    }
+    super.write(changes)
+  }
+}

@@ -1,0 +1,131 @@
+/** MULTI, MSET and blocking pops over several shards, on simulated workers. */
+
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { Random } from '@orbitkv/base'
+import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import type { TestClient } from '../server/server-suite.ts'
+import { startTestWorkers, type TestWorkersOptions } from './workers-suite.ts'
+
+async function start(context: TestContext, options: TestWorkersOptions = {}) {
+  const workers = await startTestWorkers({ shards: 4, ...options })
+  context.after(async () => {
+    await workers.close()
+    assert.deepEqual(workers.log, [])
+  })
+  const keys = [0, 1, 2, 3].map((shard) => workers.keyOf(shard))
+  return { workers, keys, client: await workers.connect(0), other: await workers.connect(1) }
+}
+
+/** The reply to EXEC, on one line. */
+async function exec(client: TestClient, ...commands: string[][]): Promise<string> {
+  await client.call('MULTI')
+  for (const command of commands) assert.equal(await client.call(...command), '+QUEUED\r\n')
+  return flat(await client.call('EXEC'))
+}
+
+function flat(reply: string): string {
+  return reply
+    .replace(/\$\d+\r\n/g, '')
+    .trim()
+    .replaceAll('\r\n', ' ')
+}
+
+test('a transaction divides its commands among shards and keeps the order of replies', async (context) => {
+  const { keys, client } = await start(context)
+  const [a, b, c, d] = keys
+  const reply = await exec(
+    client,
+    ['MSET', d, '4', a, '1', c, '3'],
+    ['INCR', c],
+    ['PING'],
+    ['LPUSH', a, 'x'],
+    ['MGET', c, b, d, a],
+    ['DEL', a, b, d],
+  )
+  assert.match(reply, /^\*6 \+OK :4 \+PONG -WRONGTYPE .* \*4 4 \$-1 4 1 :2$/)
+  assert.equal(flat(await client.call('MSETNX', a, '1', c, '1')), ':0')
+  assert.equal(flat(await client.call('MSETNX', a, '1', d, '1')), ':1')
+  assert.match(await client.call('MSET', a, '1', d), /^-ERR wrong number of arguments/)
+  assert.match(await client.call('EVAL', 'return 1', '2', a, d), /^-CROSSSLOT/)
+})
+
+test('a value that one shard would refuse keeps all shards unchanged', async (context) => {
+  const { keys, client } = await start(context)
+  const large = 'x'.repeat(1024 * 1024)
+  assert.match(await client.call('MSET', keys[0], '1', keys[3], `${large}x`), /^-ERR the value has 1048577 bytes/)
+  assert.equal(flat(await client.call('EXISTS', ...keys)), ':0')
+  // A value that grows too large fails its own command, and leaves no lock behind.
+  assert.match(
+    await exec(client, ['SET', keys[0], '1'], ['SET', keys[3], large], ['APPEND', keys[3], 'x']),
+    /^\*3 \+OK \+OK -ERR/,
+  )
+  assert.equal(flat(await client.call('STRLEN', keys[3])), `:${large.length}`)
+})
+
+test('a change to a watched key on any shard aborts the transaction', async (context) => {
+  const { keys, client, other } = await start(context)
+  for (const changed of [...keys, undefined]) {
+    await client.call('WATCH', ...keys)
+    if (changed !== undefined) await other.call('SET', changed, 'theirs')
+    assert.equal(await exec(client, ['INCR', '{a}n'], ['INCR', '{b}n']), changed ? '*-1' : '*2 :1 :1')
+  }
+})
+
+test('a pop takes from the first key that has an element, waits on all, and can be ended', async (context) => {
+  const { workers, keys, client, other } = await start(context)
+  await other.call('RPUSH', keys[3], 'late')
+  await other.call('RPUSH', keys[1], 'early')
+  assert.equal(flat(await client.call('BLPOP', ...keys, '1')), `*2 ${keys[1]} early`)
+  assert.equal(flat(await client.call('BLMPOP', '1', '4', ...keys, 'LEFT')), `*2 ${keys[3]} *1 late`)
+  assert.equal(await client.call('BRPOP', ...keys, '0.01'), '*-1\r\n')
+  assert.match(await client.call('BRPOP', ...keys, '-1'), /^-ERR timeout is negative/)
+
+  await client.call('BZPOPMIN', ...keys, '0')
+  await workers.pass(10_000)
+  assert.match(await other.call('INFO', 'clients'), /blocked_clients:1/)
+  await exec(other, ['ZADD', keys[2], '1', 'm'], ['SET', workers.keyOf(0, 'other'), '1'])
+  assert.equal(flat(client.received), `*3 ${keys[2]} m 1`)
+
+  const id = flat(await client.call('CLIENT', 'ID')).slice(1)
+  await client.call('BLPOP', ...keys, '0')
+  assert.equal(await other.call('CLIENT', 'UNBLOCK', id, 'ERROR'), ':1\r\n')
+  assert.match(client.received, /^-UNBLOCKED/)
+
+  await client.call('BLPOP', ...keys, '0')
+  client.connection.destroy()
+  await workers.pass(10)
+  await other.call('RPUSH', keys[0], 'kept')
+  await workers.pass(10)
+  assert.equal(await other.call('LLEN', keys[0]), ':1\r\n')
+})
+
+for (const durability of ['always', 'none'] as const) {
+  test(`transfers keep their sum for readers and through a power cut, with durability ${durability}`, async () => {
+    for (let seed = 1; seed <= 3; seed++) {
+      const random = new Random(seed)
+      const disks = [0, 1, 2, 3].map((i) => new SimulatedDisk({ seed: 4 * seed + i }))
+      const before = await startTestWorkers({ seed, shards: 4, disks, durability })
+      const keys = [0, 1, 2, 3].map((shard) => before.keyOf(shard))
+      const sumOf = async (client: TestClient, ms: number): Promise<number> => {
+        const reply = await client.say(`MULTI\r\nMGET ${keys.join(' ')}\r\nEXEC\r\n`, ms)
+        assert.match(flat(reply), /^\+OK \+QUEUED \*1 \*4 /)
+        return flat(reply)
+          .split(' ')
+          .slice(4)
+          .reduce((sum, one) => sum + (Number(one) || 0), 0)
+      }
+      const [reader, ...writers] = await Promise.all([0, 1, 0, 1, 0].map((worker) => before.connect(worker)))
+      const transfer = (): string =>
+        `MULTI\r\nDECRBY ${random.pick(keys)} 7\r\nINCRBY ${random.pick(keys)} 7\r\nEXEC\r\n`
+      for (const writer of writers) writer.send(Array.from({ length: 300 }, transfer).join(''))
+      await before.pass(2)
+      assert.equal(await sumOf(reader, random.between(500, 800) / 100), 0)
+      assert.ok(writers.every(({ received }) => received.includes('*2') && !/\n-/.test(received)))
+      for (const disk of disks) disk.crash({ mode: 'random' })
+      const after = await startTestWorkers({ seed: seed + 100, shards: 4, disks, durability })
+      assert.equal(await sumOf(await after.connect(1), 2000), 0, `seed ${seed}`)
+      await after.close()
+    }
+  })
+}

@@ -1,0 +1,71 @@
+/** Divides a transaction among the shards of its keys, and puts their replies back together. */
+
+import type { SlotMap } from '@orbitkv/routing'
+import type { Command } from '../core/command.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { inKeyOrder, mergeReplies } from './merge.ts'
+import { slotOfText, slotsOfKeys } from './routed-keys.ts'
+import { argumentsOf, type Words, type Work } from './shard-messages.ts'
+import { argumentsPerKey } from './spread.ts'
+
+/** Where a command, or the part of it with the keys at `places`, has its reply. */
+interface Piece {
+  readonly shard: number
+  readonly index: number
+  readonly places: readonly number[]
+}
+
+export class Division {
+  readonly parts = new Map<number, { readonly slots: number[]; readonly work: Work }>()
+  readonly #whole: Work
+  readonly #commands: { readonly command: Command; readonly pieces: readonly Piece[] }[] = []
+
+  /** Commands without keys run on the shard `home`. */
+  constructor(whole: Work, map: SlotMap, home: number, find: (found: Arguments) => Command) {
+    this.#whole = whole
+    this.#partOf(home)
+    for (const watched of whole.watched) {
+      const slot = slotOfText(watched[0].slice(1))
+      const { slots, work } = this.#partOf(map.shardOfSlot(slot))
+      slots.push(slot)
+      work.watched.push(watched)
+    }
+    for (const words of whole.commands) {
+      const found = argumentsOf(words)
+      const command = find(found)
+      const slots = slotsOfKeys(command, found)
+      const shards = slots.map((slot) => map.shardOfSlot(slot))
+      for (const [i, shard] of shards.entries()) this.#partOf(shard).slots.push(slots[i])
+      const step = argumentsPerKey(command, found)
+      const pieces = step > 0 ? this.#divide(words, shards, step) : [this.#add(shards[0] ?? home, words, [])]
+      this.#commands.push({ command, pieces })
+    }
+  }
+
+  merge(repliesOf: (shard: number) => readonly Uint8Array[]): Uint8Array[] {
+    return this.#commands.map(({ command: { spread }, pieces }) => {
+      const replies = pieces.map(({ shard, index }) => repliesOf(shard)[index])
+      if (replies.length === 1) return replies[0]
+      const kind = spread?.kind === 'split' ? spread.merge : 'all_succeeded'
+      const places = pieces.map((piece) => piece.places)
+      return kind === 'by_place' ? inKeyOrder(replies, places) : mergeReplies(kind, replies, () => 0)
+    })
+  }
+
+  #divide(words: Words, shardByKey: readonly number[], step: number): Piece[] {
+    return [...new Set(shardByKey)].map((shard) => {
+      const places = shardByKey.flatMap((its, i) => (its === shard ? 1 + i * step : []))
+      return this.#add(shard, [words[0], ...places.flatMap((place) => words.slice(place, place + step))], places)
+    })
+  }
+
+  #add(shard: number, words: Words, places: readonly number[]): Piece {
+    return { shard, index: this.#partOf(shard).work.commands.push(words) - 1, places }
+  }
+
+  #partOf(shard: number): { readonly slots: number[]; readonly work: Work } {
+    const part = this.parts.get(shard) ?? { slots: [], work: { ...this.#whole, commands: [], watched: [] } }
+    this.parts.set(shard, part)
+    return part
+  }
+}

@@ -1,0 +1,53 @@
+/** What a connection's worker asks of the Redis service of a shard. Arguments and keys travel as Latin-1 strings. */
+
+import { Arguments } from '../protocol/arguments.ts'
+import type { ProtocolVersion } from '../protocol/reply.ts'
+import { latin1 } from '../protocol/text.ts'
+
+export const serviceName = 'redis'
+
+export type Words = readonly string[]
+
+/** A transaction, or one shard's part of it. Parts are stored: see docs/formats/transactions-v1.md. */
+export interface Work {
+  readonly database: number
+  readonly protocol: ProtocolVersion
+  /** Whose permissions apply inside scripts; undefined for all. Those of the commands themselves have been checked. */
+  readonly user: string | undefined
+  readonly commands: Words[]
+  /** As `Watched`. */
+  readonly watched: [name: string, revision: number][]
+}
+
+export interface ExecResult {
+  /** One for each command. Undefined if nothing ran: for `refusal`, or else because a watched key has changed. */
+  readonly replies?: readonly Uint8Array[]
+  readonly refusal?: string | undefined
+  /** Of the other shards. */
+  readonly revisions?: readonly (readonly [shard: number, revision: number])[]
+}
+
+/** Returns once one of the keys may exist, or after a while. It replaces the waiter's earlier request. */
+export interface Await {
+  readonly kind: 'await'
+  readonly waiter: string
+  readonly database: number
+  readonly keys: Words
+}
+
+export type RedisRequest = { readonly kind: 'exec'; readonly work: Work } | Await
+
+export function wordsOf(found: Arguments): string[] {
+  return Array.from({ length: found.count }, (_, place) => latin1(found.bytes, found.start(place), found.end(place)))
+}
+
+export function argumentsOf(words: Words): Arguments {
+  const found = new Arguments()
+  found.bytes = new Uint8Array(Buffer.from(words.join(''), 'latin1'))
+  let end = 0
+  for (const { length } of words) {
+    found.add(end, end + length)
+    end += length
+  }
+  return found
+}
