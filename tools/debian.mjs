@@ -22,6 +22,9 @@ const needs = [
   { command: 'etcd', debian: 'etcd-server', why: 'coordinates test clusters; our etcd API is compared with it' },
   { command: 'etcdctl', debian: 'etcd-client', why: 'a client in the tests' },
   { command: 'chromium', debian: 'chromium', why: 'runs the console in the tests' },
+  { file: '/usr/lib/python3/dist-packages/celery', debian: 'python3-celery', why: 'a client in the tests' },
+  { file: '/usr/lib/python3/dist-packages/redis', debian: 'python3-redis', why: 'a client in the tests' },
+  { file: '/usr/lib/python3/dist-packages/rq', debian: 'python3-rq', why: 'a client in the tests' },
   { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
   { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
 ]

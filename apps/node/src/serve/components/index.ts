@@ -9,6 +9,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./store-warnings.ts'),
     import('../../monitoring/thresholds.ts'),
     config.text('backup.target') !== '' && import('./backup.ts'),
+    import('./transactions.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.text('actors.module') !== '' && import('./actors.ts'),
