@@ -68,7 +68,7 @@ async function steps(target: string, folder: string, env: Record<string, string>
 
   const again = await orbit(first, options)
   assert.equal(again.code, 4)
-  assert.match(again.stderr, /first holds a store; restore to a new or an empty folder \(backup\.not_empty\)/)
+  assert.match(again.stderr, /first holds a store; restore to a new or empty directory \(backup\.not_empty\)/)
   const beyond = await orbit(['restore', ...from, '--at', '999', '--data', 'none'], options)
   assert.match(
     beyond.stderr,
@@ -128,7 +128,7 @@ test('wrong use is named', async (context) => {
   const cases: readonly (readonly [readonly string[], number, RegExp])[] = [
     [['backup'], 2, /name it with --to TARGET.*cli\.no_backup_target/],
     [['restore', '--data', 'x'], 2, /name it with --from TARGET/],
-    [['restore', '--from', 'b', '--at', 'yesterday'], 2, /--at yesterday is no moment/],
+    [['restore', '--from', 'b', '--at', 'yesterday'], 2, /--at yesterday is neither a revision nor a time/],
     [['restore', '--from', 'b', '--at', '2026-11-21T12:00:00'], 2, /cli\.bad_moment/],
     [['restore', '--from', 'b'], 4, /there is no backup in the folder b \(backup\.none\)/],
     [['backup', '--to', 'b'], 4, /cli\.no_store/],

@@ -1,7 +1,9 @@
 /** The doors to backup and restore: what they hand through, refuse by name, and do when the store closes. */
 
 import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
 import { test } from 'node:test'
+import { promisify } from 'node:util'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { open, restore, type Store } from './index.ts'
 import { read, smallSegments, storeTest } from './store-suite.ts'
@@ -22,7 +24,7 @@ storeTest('a backup is full at first, then incremental, and restores to any of i
   const second = await store.backup('/backups', { key, progress: (done) => seen.push(done) })
   assert.deepEqual([first.kind, first.revision, second.kind, second.revision], ['full', 1, 'incremental', 2])
   assert.ok(second.bytesCopied < first.bytesCopied && second.sequence > first.sequence)
-  assert.match(first.because, /none before it/)
+  assert.match(first.because, /no earlier backup/)
   assert.equal(seen.at(-1), second.bytesCopied)
   assert.equal((await store.backup('/backups', { key, kind: 'full' })).kind, 'full')
 
@@ -110,4 +112,16 @@ test('a store in memory is backed up as well', async () => {
   const restored = await openAt('/restored', disk, clock)
   assert.equal(read(restored, 'k'), 'v')
   await restored.close()
+})
+
+test('a script stays alive until its rate-limited backup has ended', async () => {
+  const source = `
+    import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+    import { open } from './index.ts'
+    const store = await open('/store', { disk: new SimulatedDisk() })
+    for (let i = 0; i < 6; i++) await store.put('k' + i, Buffer.alloc(1_000_000, i))
+    const { kind } = await store.backup('/backup', { bytesPerSecond: 10e6 })
+    process.stdout.write(kind)`
+  const args = ['--conditions=orbit-source', '--input-type=module', '--eval', source]
+  assert.equal((await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })).stdout, 'full')
 })

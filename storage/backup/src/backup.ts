@@ -92,7 +92,8 @@ class Backup {
     const given = this.#options.chain
     const chain = given !== undefined && given.storeId === storeId ? given : await Chain.read(vault, storeId)
     const { newest } = chain
-    if (newest === undefined) return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : 'there is none before it')
+    if (newest === undefined)
+      return this.#make(chain, 'full', 'gap', kind === 'full' ? '' : 'there is no earlier backup')
     const how = continuation(disk, newest.end, this.#hold)
     if (kind === 'full') {
       // The old chain's log ends where the new one's begins, so that every moment between the two can be restored.
@@ -104,7 +105,7 @@ class Backup {
     if (how === 'diverged') return this.#make(chain, 'full', 'gap', 'the store went back behind the last backup')
     if (kind === 'incremental') return this.#make(chain, 'incremental', how, '')
     if (how === 'gap') {
-      return this.#make(chain, 'incremental', how, 'compaction took log that had not been copied')
+      return this.#make(chain, 'incremental', how, 'compaction removed log that had not been archived')
     }
     if (!this.#hasNews(newest)) return { manifest: undefined, because: '', chain }
     return this.#make(chain, 'archive', how, '')

@@ -3,42 +3,42 @@
 import { defineErrors } from '@orbitkv/base'
 
 export const backupErrors = defineErrors('backup', {
-  bad_key: { retry: 'no', text: 'the key for encryption is not 32 bytes, as 64 hexadecimal digits or as base64' },
-  needs_key: { retry: 'no', text: '{object} in {where} is encrypted; give the key with which it was made' },
-  wrong_key: {
-    retry: 'no',
-    text: '{object} in {where} cannot be decrypted: the key is another one, or the bytes are damaged',
-  },
-  not_encrypted: { retry: 'no', text: '{object} in {where} is not encrypted, and a key was given' },
+  bad_key: { retry: 'no', text: 'the encryption key must be 32 bytes, as 64 hexadecimal digits or base64' },
+  needs_key: { retry: 'no', text: '{object} in {where} is encrypted; supply its key' },
+  wrong_key: { retry: 'no', text: 'cannot decrypt {object} in {where}: the key is wrong or the object is damaged' },
+  not_encrypted: { retry: 'no', text: '{object} in {where} is not encrypted, but a key was given' },
   newer_format: {
     retry: 'no',
-    text: '{object} in {where} has format {found}, this version reads up to {known}; use a newer OrbitKV',
+    text: '{object} in {where} has format {found}, but this version reads up to {known}; upgrade OrbitKV',
   },
   damaged: { retry: 'no', text: '{object} in {where} is damaged: {problem}; run `orbit backup verify`' },
   missing: {
     retry: 'no',
-    text: 'of {file} bytes {from} to {to} are in no backup in {where}; restore to another moment',
+    text: 'bytes {from} to {to} of {file} are missing from {where}; restore another point in time',
   },
   none: { retry: 'no', text: 'there is no backup in {where}' },
-  no_such_store: { retry: 'no', text: 'there is no backup of the store {store} in {where}; it has {stores}' },
+  no_such_store: { retry: 'no', text: 'there is no backup of {store} in {where}; it has {stores}' },
   which_store: {
     retry: 'no',
-    text: '{where} has backups of several stores, {stores}; say which (--store ID, storeId)',
+    text: '{where} has backups of several stores ({stores}); choose one with --store ID or storeId',
   },
-  not_covered: {
-    retry: 'no',
-    text: '{asked} cannot be restored from {where}, which has {ranges}',
-  },
-  not_empty: { retry: 'no', text: '{path} holds {found}; restore to a new or an empty folder' },
-  no_room: { retry: 'later', text: 'restoring takes {needBytes} bytes and {path} has {freeBytes} free' },
+  not_covered: { retry: 'no', text: '{asked} cannot be restored from {where}, which has {ranges}' },
+  not_empty: { retry: 'no', text: '{path} holds {found}; restore to a new or empty directory' },
+  no_room: { retry: 'later', text: 'the restore needs {needBytes} bytes, but {path} has {freeBytes} free' },
   conflict: {
     retry: 'now',
-    text: 'another backup of this store to {where} ended meanwhile, as number {sequence}; nothing was changed',
+    text: 'a concurrent backup of this store to {where} finished first, as number {sequence}; nothing was changed',
   },
-  stopped: { retry: 'later', text: 'the backup was stopped; what it copied will be used by the next one' },
+  stopped: { retry: 'later', text: 'the backup was stopped; the next one reuses what it copied' },
   source_damaged: {
     retry: 'no',
-    text: '{file} is damaged at byte {offset}: {problem}; it was not backed up, earlier backups stand: run `orbit verify`, then restore or repair',
+    text: '{file} is damaged at byte {offset}: {problem}; earlier backups are intact: run `orbit verify`, then restore or repair',
   },
-  source_short: { retry: 'no', text: '{file} ends at byte {offset}, before its {bytes} bytes; run `orbit verify`' },
+  source_short: { retry: 'no', text: '{file} is truncated at byte {offset} of {bytes}; run `orbit verify`' },
+  shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },
+  needs_time: {
+    retry: 'no',
+    text: '{where} has several shards, each with its own revisions; give --at a time, or restore one shard with --from TARGET/{directory}',
+  },
+  request_failed: { retry: 'later', text: 'the backup on {url} failed: {reason}' },
 })

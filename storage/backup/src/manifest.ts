@@ -70,7 +70,7 @@ export interface Manifest {
   readonly bytesTotal: number
 }
 
-const problemOfShape = 'it is no manifest'
+const problemOfShape = 'it is not a manifest'
 
 /** What is wrong with what was read as the manifest of a name; undefined where nothing is. Names of files are made from it. */
 export function problemOf(value: unknown, key: string): string | undefined {

@@ -9,7 +9,8 @@
 import { dirname } from 'node:path'
 import { MiB } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { restoreStore, storeFilePath } from '@orbitkv/engine-log'
+import { type CommittedBatch, shardsFileName } from '@orbitkv/engine'
+import { decodeSegment, restoreStore, storeFilePath } from '@orbitkv/engine-log'
 import { type Clock, type Disk, type DiskFile, makeDurableDirectory, type RandomUint32 } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
@@ -53,69 +54,97 @@ export interface RestoreReport {
   readonly files: number
 }
 
+/** A store whose files are in place, but whose log can still be cut. */
+export interface StagedRestore {
+  /** The batches of its log up to the moment, oldest first. */
+  batches(): Generator<CommittedBatch>
+  /** Makes it a store, without the batches after `revisionMax`. */
+  finish(revisionMax?: number): Promise<RestoreReport>
+}
+
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
-  const { vault, disk, clock, randomUint32, path, moment, revisionStep = revisionStepDefault } = options
+  const { vault, moment } = options
   const storeId = await pickStore(vault, options.storeId)
   const plan = planRestore(await vault.manifests(storeId), moment, vault.where)
-  await claimFolder(disk, path)
+  return (await stageRestore(plan, options)).finish()
+}
+
+/** Downloads the files of a plan. */
+export async function stageRestore(plan: RestorePlan, options: RestoreOptions): Promise<StagedRestore> {
+  const { disk, clock, randomUint32, path, moment, revisionStep = revisionStepDefault } = options
+  await claimDirectory(disk, path)
+  for (const kind of ['log', 'sorted'] as const) {
+    const directory = dirname(storeFilePath(path, kind, 1))
+    await makeDurableDirectory(disk, directory)
+    for (const name of disk.list(directory)) disk.remove(`${directory}/${name}`)
+  }
   const freeBytes = disk.freeBytes(path)
   if (freeBytes < plan.bytes) throw backupErrors.no_room({ path, needBytes: plan.bytes, freeBytes })
   await new FileWriter(plan, options).run()
-  const revisionNext = plan.revisionSeen + revisionStep
-  const state = await restoreStore(path, {
-    disk,
-    clock,
-    randomUint32,
-    storeId,
-    contents: plan.base.contents,
-    revisionNext,
-    ...(moment !== undefined && 'revision' in moment ? { revisionMax: moment.revision } : {}),
-    ...(moment !== undefined && 'time' in moment ? { timeMax: moment.time } : {}),
-  })
-  disk.remove(`${path}/${markerName}`)
-  await disk.syncDirectory(path)
-  const { revision, time } = state
-  const counts = { bytes: plan.bytes, files: plan.files.length }
-  return { sourceId: storeId, storeId: state.storeId, revision, time, revisionNext, ...counts }
+  const limit = { revision: Number.POSITIVE_INFINITY, time: Number.POSITIVE_INFINITY, ...moment }
+  return {
+    *batches() {
+      const numbers = plan.files.flatMap(({ file }) => (file.kind === 'log' ? file.number : []))
+      for (const number of numbers.sort((a, b) => a - b)) {
+        for (const batch of decodeSegment(disk, storeFilePath(path, 'log', number))) {
+          if (batch.revision > limit.revision || batch.time > limit.time) return
+          yield batch
+        }
+      }
+    },
+    async finish(revisionMax = limit.revision) {
+      const revisionNext = plan.revisionSeen + revisionStep
+      const { storeId, revision, time } = await restoreStore(path, {
+        disk,
+        clock,
+        randomUint32,
+        storeId: plan.storeId,
+        contents: plan.base.contents,
+        revisionNext,
+        revisionMax,
+        timeMax: limit.time,
+      })
+      await releaseDirectory(disk, path)
+      const counts = { bytes: plan.bytes, files: plan.files.length }
+      return { sourceId: plan.storeId, storeId, revision, time, revisionNext, ...counts }
+    },
+  }
 }
 
 /** The store that is meant; the only one there is where none is named. */
 export async function pickStore(vault: Vault, wanted: string | undefined): Promise<string> {
-  const stores = await vault.stores()
-  const { where } = vault
-  const [only] = stores
-  if (only === undefined) throw backupErrors.none({ where })
-  if (wanted === undefined) {
-    if (stores.length > 1) throw backupErrors.which_store({ where, stores: stores.join(', ') })
-    return only
-  }
-  if (!stores.includes(wanted)) {
-    throw backupErrors.no_such_store({ store: wanted, where, stores: stores.join(', ') })
-  }
-  return wanted
+  return chooseId(await vault.stores(), wanted, vault.where)
 }
 
-/** Makes the folder one whose restore has not ended; what an earlier such restore left goes. */
-async function claimFolder(disk: Disk, path: string): Promise<void> {
-  const marker = `${path}/${markerName}`
-  if (disk.exists(path)) {
-    const names = disk.list(path)
-    if (names.includes('orbit.json')) throw backupErrors.not_empty({ path, found: 'a store' })
-    if (names.length > 0 && !names.includes(markerName)) throw backupErrors.not_empty({ path, found: names[0] })
+export function chooseId(ids: readonly string[], wanted: string | undefined, where: string): string {
+  const stores = ids.join(', ')
+  if (ids.length === 0) throw backupErrors.none({ where })
+  if (wanted === undefined && ids.length > 1) throw backupErrors.which_store({ where, stores })
+  if (wanted !== undefined && !ids.includes(wanted)) throw backupErrors.no_such_store({ store: wanted, where, stores })
+  return wanted ?? ids[0]
+}
+
+/** Marks a directory as being restored. It must be absent, empty, or left by an interrupted restore. */
+export async function claimDirectory(disk: Disk, path: string): Promise<void> {
+  const names = disk.exists(path) ? disk.list(path) : []
+  if (names.includes('orbit.json') || names.includes(shardsFileName)) {
+    throw backupErrors.not_empty({ path, found: 'a store' })
   }
-  const folders = [storeFilePath(path, 'log', 1), storeFilePath(path, 'sorted', 1)].map((file) => dirname(file))
-  for (const folder of [path, ...folders]) {
-    await makeDurableDirectory(disk, folder)
-    // The mark is there before anything else is, and what else there is was marked.
-    if (folder === path && !disk.exists(marker)) await writeMarker(disk, path, marker)
-    else if (folder !== path) for (const name of disk.list(folder)) disk.remove(`${folder}/${name}`)
-  }
+  if (names.includes(markerName)) return
+  if (names.length > 0) throw backupErrors.not_empty({ path, found: names[0] })
+  await makeDurableDirectory(disk, path)
+  await writeMarker(disk, path, `${path}/${markerName}`)
+}
+
+export async function releaseDirectory(disk: Disk, path: string): Promise<void> {
+  disk.remove(`${path}/${markerName}`)
+  await disk.syncDirectory(path)
 }
 
 async function writeMarker(disk: Disk, path: string, marker: string): Promise<void> {
   const file = disk.open(marker, 'create')
   try {
-    const text = encodeText('A restore to this folder has not ended. Run it again.\n')
+    const text = encodeText('A restore to this directory was interrupted. Run it again.\n')
     file.write(text, 0, text.length, 0)
     await file.sync()
   } finally {

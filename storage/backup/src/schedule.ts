@@ -12,6 +12,7 @@ import type { Clock, Disk, Timer } from '@orbitkv/runtime'
 import { type BackupReport, type BackupSource, backUp } from './backup.ts'
 import type { Chain } from './chain.ts'
 import type { BackupConfig } from './config.ts'
+import { backupErrors } from './errors.ts'
 import type { BackupKind } from './manifest.ts'
 import { pruneBackups } from './prune.ts'
 import type { Vault } from './vault.ts'
@@ -83,6 +84,19 @@ export class BackupSchedule {
     this.#letGo()
   }
 
+  /** Makes a backup now, after any that is being copied. Rejects if it fails. */
+  async request(kind: 'full' | 'incremental'): Promise<BackupReport> {
+    while ((this.#running ?? this.#copying) !== undefined) await (this.#running ?? this.#copying)
+    if (this.#stop.signal.aborted) throw backupErrors.stopped()
+    return this.#startCopy(kind)
+  }
+
+  /** After `stop`: archives the rest of the log, without a rate limit. */
+  async archiveRest(signal: AbortSignal): Promise<void> {
+    const options = { ...this.#common, bytesPerSecond: 0, signal, chain: this.#chain }
+    this.#tellMade(await backUp(this.#options.source, { ...options, kind: 'archive' }))
+  }
+
   /** When the log was last copied, or found to be so, milliseconds since 1970. */
   get copiedAt(): number {
     return this.#copiedAt
@@ -103,9 +117,15 @@ export class BackupSchedule {
     await this.#archive()
     const kind = this.#kindDue()
     if (kind === undefined || this.#copying !== undefined || this.#stop.signal.aborted) return
-    this.#copying = this.#copy(kind).finally(() => {
+    void this.#startCopy(kind)
+  }
+
+  #startCopy(kind: BackupKind): Promise<BackupReport> {
+    const copy = this.#copy(kind)
+    this.#copying = this.#trying(() => copy).finally(() => {
       this.#copying = undefined
     })
+    return copy
   }
 
   /** Copies the newest part of the log; all of the store where there is no backup yet. */
@@ -139,18 +159,19 @@ export class BackupSchedule {
     })
   }
 
-  #copy(kind: BackupKind): Promise<void> {
+  async #copy(kind: BackupKind): Promise<BackupReport> {
     const { source, clock } = this.#options
-    return this.#trying(async () => {
-      this.#copied?.close()
-      this.#copied = source.snapshot(pinName)
-      this.#copyBegunAt = clock.now()
-      const exclusive = <Result>(run: () => Promise<Result>): Promise<Result> => this.#exclusive(run)
-      const report = await backUp(source, { ...this.#common, kind, chain: this.#chain, exclusive })
-      this.#chain = report.chain
-      this.#tellMade(report)
-      if (report.manifest?.kind === 'full') await this.#prune(report.manifest.storeId)
-    })
+    const startedAt = clock.now()
+    this.#copied?.close()
+    this.#copied = source.snapshot(pinName)
+    this.#copyBegunAt = startedAt
+    const exclusive = <Result>(run: () => Promise<Result>): Promise<Result> => this.#exclusive(run)
+    const report = await backUp(source, { ...this.#common, kind, chain: this.#chain, exclusive })
+    this.#chain = report.chain
+    this.#copiedAt = Math.max(this.#copiedAt, startedAt)
+    this.#tellMade(report)
+    if (report.manifest?.kind === 'full') await this.#prune(report.manifest.storeId)
+    return report
   }
 
   get #common(): { vault: Vault; disk: Disk; clock: Clock; bytesPerSecond: number; signal: AbortSignal } {
@@ -158,7 +179,7 @@ export class BackupSchedule {
     return { vault, disk, clock, bytesPerSecond: config.bytesPerSecond, signal: this.#stop.signal }
   }
 
-  async #trying(work: () => Promise<void>): Promise<void> {
+  async #trying(work: () => Promise<unknown>): Promise<void> {
     try {
       await work()
       this.failure = ''

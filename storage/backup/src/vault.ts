@@ -10,6 +10,7 @@ import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
 import {
+  dataPrefix,
   formatVersion,
   type Manifest,
   manifestKey,
@@ -19,6 +20,7 @@ import {
   problemOf,
   storeKey,
 } from './manifest.ts'
+import { isMember, memberKey, type SetMember, setsPrefix } from './sets.ts'
 
 /** Manifests read at once. */
 const readsAtOnce = 8
@@ -70,17 +72,34 @@ export class Vault {
     return found
   }
 
+  /** The member records of every backup set here. */
+  async members(): Promise<SetMember[]> {
+    const members: SetMember[] = []
+    for await (const key of this.objects.list(setsPrefix)) {
+      const member = await this.#readJson(key)
+      if (!isMember(member, key)) {
+        throw backupErrors.damaged({ object: key, where: this.where, problem: 'it is not a member record' })
+      }
+      members.push(member)
+    }
+    return members
+  }
+
+  async writeMember(member: SetMember, signal?: AbortSignal): Promise<void> {
+    const key = memberKey(member)
+    const body = await this.#seal(key, encodeText(`${JSON.stringify({ format: formatVersion, ...member })}\n`))
+    await this.objects.put(key, body, signal === undefined ? {} : { signal })
+  }
+
+  /** Deletes all backups of a store, newest manifest first, so that whatever a crash leaves is complete. */
+  async removeStore(storeId: string): Promise<void> {
+    const keys = (await this.manifestKeys(storeId)).reverse()
+    for await (const key of this.objects.list(dataPrefix(storeId))) keys.push(key)
+    for (const key of [...keys, storeKey(storeId)]) await this.objects.delete(key)
+  }
+
   async readManifest(key: string): Promise<Manifest> {
-    const text = decodeText(await this.#open(key, await this.objects.get(key)))
-    let manifest: Manifest
-    try {
-      manifest = JSON.parse(text) as Manifest
-    } catch (error) {
-      throw backupErrors.damaged({ object: key, where: this.where, problem: 'it is no JSON' }, error)
-    }
-    if (manifest?.format > formatVersion) {
-      throw backupErrors.newer_format({ object: key, where: this.where, found: manifest.format, known: formatVersion })
-    }
+    const manifest = (await this.#readJson(key)) as Manifest
     const problem = problemOf(manifest, key)
     if (problem !== undefined) throw backupErrors.damaged({ object: key, where: this.where, problem })
     return manifest
@@ -121,9 +140,23 @@ export class Vault {
       throw backupErrors.damaged({ object: key, where: this.where, problem })
     }
     if (crc32c(0, bytes, 0, bytes.length) !== piece.crc32c) {
-      throw backupErrors.damaged({ object: key, where: this.where, problem: 'it is not what was copied' })
+      throw backupErrors.damaged({ object: key, where: this.where, problem: 'checksum mismatch' })
     }
     return bytes
+  }
+
+  async #readJson(key: string): Promise<unknown> {
+    const text = decodeText(await this.#open(key, await this.objects.get(key)))
+    let value: { format: number }
+    try {
+      value = JSON.parse(text)
+    } catch (error) {
+      throw backupErrors.damaged({ object: key, where: this.where, problem: 'it is not JSON' }, error)
+    }
+    if (value?.format > formatVersion) {
+      throw backupErrors.newer_format({ object: key, where: this.where, found: value.format, known: formatVersion })
+    }
+    return value
   }
 
   async #seal(key: string, bytes: Uint8Array): Promise<Uint8Array> {

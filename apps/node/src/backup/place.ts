@@ -1,8 +1,8 @@
-/** Where backups lie, from what the command line and the configuration say: the object store, and the key if there is one. */
+/** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
 import { readFileSync } from 'node:fs'
-import { type BackupConfig, backupConfig, parseKey, Vault } from '@orbitkv/backup'
-import { openObjects, s3Config } from '@orbitkv/objects'
+import { type BackupConfig, backupConfig, parseKey, Vault, type VaultOptions } from '@orbitkv/backup'
+import { FolderObjects, type ObjectStore, openObjects, s3Config } from '@orbitkv/objects'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings, s3Settings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
@@ -15,20 +15,75 @@ export interface PlaceOptions {
   readonly clock: Clock
 }
 
-/** The place that `backup.target` names; `flag` is what names it on the command line. */
-export async function openVault({ config, env, clock }: PlaceOptions, flag: string): Promise<Vault> {
-  const target = config.text('backup.target')
-  if (target === '') throw cliErrors.no_backup_target({ flag })
-  const valueOf = (path: string): unknown => config.get(path)
-  const s3 = s3Config.parse(s3Settings(valueOf))
-  const parts = { clock, randomUint32: realRandomUint32 }
-  const objects = await openObjects(target, { disk: realDisk(), ...parts, s3 })
-  const key = readKey(config, env)
-  return new Vault({ objects, ...parts, ...(key === undefined ? {} : { key }) })
+/** A target: its top level, and a directory for each shard. */
+export class Repository {
+  readonly top: Vault
+  readonly #target: string
+  readonly #parts: Omit<VaultOptions, 'objects'>
+
+  private constructor(target: string, objects: ObjectStore, parts: Omit<VaultOptions, 'objects'>) {
+    this.#target = target
+    this.#parts = parts
+    this.top = new Vault({ ...parts, objects })
+  }
+
+  /** `flag` is what names the target on the command line. */
+  static async open({ config, env, clock }: PlaceOptions, flag: string): Promise<Repository> {
+    const target = config.text('backup.target')
+    if (target === '') throw cliErrors.no_backup_target({ flag })
+    const s3 = s3Config.parse(s3Settings((path) => config.get(path)))
+    const key = readKey(config, env)
+    const parts = { clock, randomUint32: realRandomUint32, ...(key === undefined ? {} : { key }) }
+    return new Repository(target, await openObjects(target, { disk: realDisk(), ...parts, s3 }), parts)
+  }
+
+  get where(): string {
+    return this.top.where
+  }
+
+  at(directory: string): Vault {
+    if (directory === '') return this.top
+    // A directory has a lock of its own, so that shards do not wait for each other.
+    const objects = this.#target.startsWith('s3://')
+      ? underPrefix(this.top.objects, directory)
+      : new FolderObjects(`${this.#target}/${directory}`, { disk: realDisk(), ...this.#parts })
+    return new Vault({ ...this.#parts, objects })
+  }
+
+  close(): void {
+    this.top.objects.close()
+  }
 }
 
 export function scheduleConfig(config: Configuration): BackupConfig {
   return backupConfig.parse(backupSettings((path) => config.get(path)))
+}
+
+/** Retries and rate limits wait on timers that do not keep the process alive. */
+export async function staysAlive<Result>(work: () => Promise<Result>): Promise<Result> {
+  const alive = setInterval(() => undefined, 2 ** 30)
+  try {
+    return await work()
+  } finally {
+    clearInterval(alive)
+  }
+}
+
+function underPrefix(objects: ObjectStore, directory: string): ObjectStore {
+  const prefix = `${directory}/`
+  return {
+    where: `${prefix} of ${objects.where}`,
+    put: (key, ...rest) => objects.put(prefix + key, ...rest),
+    get: (key, ...rest) => objects.get(prefix + key, ...rest),
+    getRange: (key, ...rest) => objects.getRange(prefix + key, ...rest),
+    head: (key, ...rest) => objects.head(prefix + key, ...rest),
+    delete: (key, ...rest) => objects.delete(prefix + key, ...rest),
+    sweep: (key, ...rest) => objects.sweep(prefix + key, ...rest),
+    async *list(start, ...rest) {
+      for await (const key of objects.list(prefix + start, ...rest)) yield key.slice(prefix.length)
+    },
+    close: () => {},
+  }
 }
 
 /** From a file or the environment, never from the command line, which others can see. */

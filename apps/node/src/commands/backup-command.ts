@@ -1,10 +1,7 @@
-/** The commands `orbit backup` and `orbit restore`, as data (see catalogue.ts); what they do is in backup.ts and restore.ts. */
+/** The commands `orbit backup` and `orbit restore`, as data (see catalogue.ts); backup.ts and restore.ts run them. */
 
 import type { Command, Flag } from '../args/command.ts'
 import { commonFlags, dataFlag } from './flags.ts'
-
-const targets =
-  'A folder, or s3://BUCKET/PREFIX; settings of [persistence.s3] may follow, as in ?endpoint=http://127.0.0.1:9000.'
 
 const targetFlag = (name: string): Flag => ({
   name,
@@ -12,7 +9,7 @@ const targetFlag = (name: string): Flag => ({
   value: 'TARGET',
   configKey: 'backup.target',
   completes: 'folder',
-  help: targets,
+  help: 'A directory, or s3://BUCKET/PREFIX. Keys of [persistence.s3] may follow, as in ?endpoint=http://127.0.0.1:9000.',
 })
 
 const keyFileFlag: Flag = {
@@ -21,42 +18,41 @@ const keyFileFlag: Flag = {
   value: 'FILE',
   configKey: 'backup.key_file',
   completes: 'file',
-  help: 'A file with the key of encrypted backups, 32 bytes as 64 hexadecimal digits or base64; ORBIT_BACKUP_KEY may hold the key itself.',
+  help: 'File with the encryption key: 32 bytes as hexadecimal or base64. ORBIT_BACKUP_KEY may hold the key instead.',
 }
 
 const storeFlag: Flag = {
   name: 'store',
   kind: 'text',
   value: 'ID',
-  help: 'Which store, where the target has backups of several; `orbit backup list` shows them.',
+  help: 'The store, sharded directory or cluster to use if the target has several; see `orbit backup list`.',
 }
 
 export const backupCommand: Command = {
   name: 'backup',
-  summary: 'back a store up, and look after its backups',
+  summary: 'make, list, verify or prune backups',
   description: [
-    'Without an action, or with `now`, copies the store in a folder: everything the first time and with --full, and else what is new since the last backup. `list` shows what there is, `verify` reads every byte of it and names what is damaged or missing, `prune` removes what no moment within --keep needs.',
-    'A running server has its folder to itself, and makes its backups by itself: set backup.target in orbit.toml.',
-    'With a key, objects are encrypted (AES-256-GCM) before they leave. Without that key they are lost: keep it elsewhere.',
+    '`now` backs up every shard of a data directory: in full the first time, then incrementally. With --url, a running server or cluster backs itself up to its own backup.target.',
+    '`list` shows the backups, `verify` checks every byte of them, and `prune` deletes those that no point within --keep needs.',
+    'With a key, objects are encrypted (AES-256-GCM) before upload. They cannot be restored without it.',
   ],
-  operands: [
-    {
-      name: 'ACTION',
-      help: 'What to do; now if it is left out.',
-      required: false,
-      choices: ['now', 'list', 'verify', 'prune'],
-    },
-  ],
+  operands: [{ name: 'ACTION', help: 'Default: now.', required: false, choices: ['now', 'list', 'verify', 'prune'] }],
   flags: [
     dataFlag,
+    {
+      name: 'url',
+      kind: 'text',
+      value: 'URL',
+      help: 'A running server or any node of a cluster, as redis://[USER@]HOST:PORT or rediss://. The password is read from ORBIT_REDIS_PASSWORD.',
+    },
     targetFlag('to'),
-    { name: 'full', kind: 'switch', help: 'Copies everything anew, leaning on no earlier backup.' },
+    { name: 'full', kind: 'switch', help: 'Make a full backup, which depends on no earlier one.' },
     {
       name: 'rate',
       kind: 'bytes',
       value: 'BYTES',
       configKey: 'backup.bytes_per_second',
-      help: 'Copies at most so much a second, such as 50MiB.',
+      help: 'Limit in bytes per second, such as 50MiB.',
     },
     {
       name: 'keep',
@@ -64,18 +60,19 @@ export const backupCommand: Command = {
       value: 'TIME',
       default: '30d',
       configKey: 'backup.keep',
-      help: '`prune`: any moment of this time stays restorable.',
+      help: 'Retention period for `prune`.',
     },
     keyFileFlag,
     storeFlag,
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit backup --to /mnt/backup', does: 'the folder ./data; run it again for what is new' },
-    { line: 'orbit backup --data /var/lib/orbit --to s3://bucket/orbit', does: 'to S3' },
-    { line: 'orbit backup list --to /mnt/backup', does: 'what there is' },
-    { line: 'orbit backup verify --to /mnt/backup --json', does: 'for a weekly job' },
-    { line: 'orbit backup prune --to /mnt/backup --keep 14d', does: 'two weeks are enough' },
+    { line: 'orbit backup --to /mnt/backup', does: 'back up ./data' },
+    { line: 'orbit backup --data /var/lib/orbit --to s3://bucket/orbit', does: 'back up to S3' },
+    { line: 'orbit backup --url redis://127.0.0.1:7379', does: 'back up a running server' },
+    { line: 'orbit backup list --to /mnt/backup', does: 'list the backups' },
+    { line: 'orbit backup verify --to /mnt/backup --json', does: 'check them from a weekly job' },
+    { line: 'orbit backup prune --to /mnt/backup --keep 14d', does: 'keep two weeks' },
   ],
   exits: ['store', 'damage', 'network'],
   drains: true,
@@ -83,11 +80,10 @@ export const backupCommand: Command = {
 
 export const restoreCommand: Command = {
   name: 'restore',
-  summary: 'make a store of a backup, as it was at any moment',
+  summary: 'restore a backup to any point in time',
   description: [
-    'Makes the store anew in a folder that is empty or not there, as it was at a revision or at a time, or as it last was. What was copied is checked on the way, and the store is opened once at the end.',
-    'The new store has an id of its own, and its revisions go on a thousand million above all that the backups know, so that no client sees them go back. It begins its own backups, also at the same target.',
-    'A restore that was interrupted leaves a folder that is no store: run it again.',
+    'Restores a store, a sharded directory or a cluster into a new or empty directory, and verifies it. If it is interrupted, run it again.',
+    'A restored store has a new id, and its revisions continue a billion above the highest in the backups, so clients never see them decrease.',
   ],
   operands: [],
   flags: [
@@ -98,17 +94,17 @@ export const restoreCommand: Command = {
       kind: 'text',
       value: 'TIME|REVISION',
       default: 'the newest state',
-      help: 'A time as 2026-11-21T12:00:00Z, with its zone, or a revision as a number.',
+      help: 'A time with its zone, such as 2026-11-21T12:00:00Z, or for a single store a revision.',
     },
     keyFileFlag,
     storeFlag,
     ...commonFlags,
   ],
   examples: [
-    { line: 'orbit restore --from /mnt/backup --data ./restored', does: 'the newest state' },
+    { line: 'orbit restore --from /mnt/backup --data ./restored', does: 'restore the newest state' },
     {
       line: 'orbit restore --from s3://bucket/orbit --at 2026-11-21T11:59:00Z --data ./restored',
-      does: 'as it was before the accident',
+      does: 'restore an earlier state',
     },
   ],
   exits: ['store', 'damage', 'network'],

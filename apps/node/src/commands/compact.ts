@@ -1,21 +1,24 @@
-/** `orbit compact`: rewrites a folder in the order of keys, without garbage and without history. */
+/** `orbit compact`: rewrites a data directory in key order, without garbage and without history. */
 
 import { formatBytes } from '@orbitkv/base'
+import { etcdShard } from '@orbitkv/routing'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { openFolder } from '../targets/open-target.ts'
+import { readDirectory, total } from '../targets/directory.ts'
+import { eachStore } from '../targets/open-target.ts'
 
 export async function compact(context: Context): Promise<number> {
   const { output, json } = context
-  const store = await openFolder(context, 'change')
-  try {
-    const bytesBefore = store.stats().logBytes
-    await store.compact()
-    const bytesAfter = store.stats().logBytes
-    if (json) await output.json({ path: store.path, bytesBefore, bytesAfter })
-    else await output.lines([`${store.path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} now`])
-    return exitCodes.ok.code
-  } finally {
-    await store.close()
-  }
+  const directory = await readDirectory(context.config)
+  const { path } = directory
+  const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {
+    const before = store.stats().logBytes
+    // Only etcd's own Compact call may drop its history.
+    await store.compact({ keepHistory: shard === etcdShard })
+    return { before, after: store.stats().logBytes }
+  })
+  const [bytesBefore, bytesAfter] = [total(sizes, 'before'), total(sizes, 'after')]
+  if (json) await output.json({ path, bytesBefore, bytesAfter })
+  else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} now`])
+  return exitCodes.ok.code
 }

@@ -1,26 +1,67 @@
-/** `orbit repair`: makes a sound store of a damaged folder, in another folder. */
+/** `orbit repair`: salvages a damaged data directory into a new one. */
 
+import { constants, copyFile, mkdir, open, readdir, stat } from 'node:fs/promises'
+import { basename } from 'node:path'
 import { formatBytes, hasCode } from '@orbitkv/base'
+import { engineErrors } from '@orbitkv/engine'
 import { realDisk } from '@orbitkv/runtime'
 import { type Lost, type RepairReport, repairStore } from 'orbitkv'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { jsonFromBytes } from '../formats/encoding.ts'
-import { folderInUse } from '../targets/open-target.ts'
+import { type DataDirectory, pathOf, readDirectory, total } from '../targets/directory.ts'
+import { folderInUse, lockDirectory } from '../targets/open-target.ts'
 import { counted, shortText } from '../terminal/text.ts'
 
 export async function repair(context: Context): Promise<number> {
-  const { args, config, output, json, clock } = context
-  if (config.text('persistence.backend') === 'memory') throw cliErrors.memory_backend()
-  const path = config.text('persistence.mmap.data_dir')
+  const { args, config, output, json } = context
+  const directory = await readDirectory(config, { isDamaged: true })
+  const { path } = directory
   const target = args.text('to') ?? `${path.replace(/\/+$/, '')}.repaired`
-  const dryRun = args.on('dry-run')
-  const report = await run(context, path, () => repairStore(path, { disk: realDisk(), clock, target, dryRun }))
+  const lock = directory.sharded && lockDirectory(context, path)
+  const report = await repairDirectory(context, directory, target).finally(() => lock?.release())
   const isSound = report.faults.length === 0
   if (json) await output.json(document(path, target, report))
   else await tell(context, path, target, report)
   return isSound || report.isWritten ? exitCodes.ok.code : exitCodes.damage.code
+}
+
+/** Repairs the damaged stores and copies the others, so that the target can replace the whole directory. */
+async function repairDirectory(context: Context, directory: DataDirectory, target: string): Promise<RepairReport> {
+  const { path, stores } = directory
+  const disk = realDisk()
+  const [found] = disk.exists(target) && stores.length > 1 ? disk.list(target) : []
+  if (found !== undefined) throw engineErrors.not_a_store({ path: target, found })
+  const reports: RepairReport[] = []
+  for (const store of stores) {
+    const options = { disk, clock: context.clock, target: pathOf(target, store), dryRun: context.args.on('dry-run') }
+    reports.push(await run(context, pathOf(path, store), () => repairStore(pathOf(path, store), options)))
+  }
+  const repaired = stores.filter((_, index) => reports[index].isWritten).map((store) => store.directory)
+  if (repaired.length > 0) {
+    const isStore = (name: string): boolean => stores.some((store) => store.directory === name)
+    const isRepaired = (name: string): boolean => repaired.includes(isStore(name) ? name : '')
+    for (const name of disk.list(path)) if (!isRepaired(name)) await copyDurably(`${path}/${name}`, `${target}/${name}`)
+    await disk.syncDirectory(target)
+  }
+  return {
+    faults: reports.flatMap(({ faults }) => faults),
+    lost: reports.flatMap(({ lost }) => lost),
+    batchesKept: total(reports, 'batchesKept'),
+    recordsKept: total(reports, 'recordsKept'),
+    isWritten: repaired.length > 0,
+  }
+}
+
+async function copyDurably(source: string, target: string): Promise<void> {
+  if (/^lock(\.|$)/.test(basename(source))) return
+  if ((await stat(source)).isDirectory()) {
+    await mkdir(target)
+    for (const name of await readdir(source)) await copyDurably(`${source}/${name}`, `${target}/${name}`)
+  } else await copyFile(source, target, constants.COPYFILE_FICLONE)
+  const file = await open(target)
+  await file.sync().finally(() => file.close())
 }
 
 async function run({ args }: Context, path: string, work: () => Promise<RepairReport>): Promise<RepairReport> {

@@ -1,80 +1,64 @@
-/** `orbit restore`: makes a store of a backup, and opens it once, so that it is known to be one. */
+/** `orbit restore`: restores a store, a sharded directory or a cluster, and opens each store once to check it. */
 
-import { type Moment, restore as restoreBackup } from '@orbitkv/backup'
+import type { Moment } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
-import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
-import { openVault } from '../backup/place.ts'
+import { pickSet } from '../backup/catalog.ts'
+import { Repository, staysAlive } from '../backup/place.ts'
+import { type RestoredStore, restoreSet } from '../backup/restore-set.ts'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { openFolder } from '../targets/open-target.ts'
+import { pathOf, total } from '../targets/directory.ts'
+import { eachStore } from '../targets/open-target.ts'
 import { counted, thousands } from '../terminal/text.ts'
-import { byteProgress, staysAlive } from './backup.ts'
+import { byteProgress, timeText } from './backup-output.ts'
 
 export async function restore(context: Context): Promise<number> {
   const { args, config, clock, output, json } = context
   if (config.text('persistence.backend') === 'memory') throw cliErrors.memory_backend()
   const path = config.text('persistence.mmap.data_dir')
   const moment = momentOf(args.text('at'))
-  const vault = await openVault(context, '--from')
   const startedMs = clock.monotonic()
-  try {
-    const storeId = args.text('store')
-    const progress = byteProgress(context, `restoring ${path}`)
-    const report = await staysAlive(() =>
-      restoreBackup({
-        vault,
-        disk: realDisk(),
-        clock,
-        randomUint32: realRandomUint32,
-        path,
-        moment,
-        ...(storeId === undefined ? {} : { storeId }),
-        progress: (done, total) => progress.update(done, total),
-      }),
-    )
-    progress.finish()
-    const keys = await countKeys(context)
-    const { revision, time, revisionNext, bytes, files } = report
-    const at = time === 0 ? null : new Date(time).toISOString()
-    if (json) {
-      const seconds = (clock.monotonic() - startedMs) / 1000
-      const stores = { from: report.sourceId, store: report.storeId }
-      await output.json({
-        path,
-        target: vault.where,
-        ...stores,
-        revision,
-        time: at,
-        revisionNext,
-        keys,
-        bytes,
-        files,
-        seconds,
-      })
-    } else {
-      const state = `revision ${thousands(revision)}${at === null ? '' : ` of ${at}`}`
-      await output.lines([
-        `${output.styles.good('restored')}: ${path} from ${vault.where}, ${state}, ${counted(keys, 'key')}, ${formatBytes(bytes)}; it goes on from revision ${thousands(revisionNext)}`,
-      ])
-    }
+  const repository = await Repository.open(context, '--from')
+  const target = repository.where
+  const progress = byteProgress(context, `restoring ${path}`)
+  const stores = await staysAlive(async () => {
+    const set = await pickSet(repository, args.text('store'))
+    return restoreSet({ repository, set, moment, path, clock, progress: progress.update })
+  }).finally(() => repository.close())
+  progress.finish()
+  const keys = await countKeys(context, path, stores)
+  if (json) {
+    const all = stores.map((store, index) => documentOf(store, keys[index]))
+    const totals = { keys: total(all, 'keys'), bytes: total(all, 'bytes'), files: total(all, 'files') }
+    const seconds = (clock.monotonic() - startedMs) / 1000
+    const { directory: _, ...first } = all[0]
+    await output.json({ path, target, ...first, ...totals, ...(all.length > 1 ? { stores: all } : {}), seconds })
     return exitCodes.ok.code
-  } finally {
-    vault.objects.close()
   }
+  const line = (store: RestoredStore, index: number): string => {
+    const state = `revision ${thousands(store.revision)}${store.time === 0 ? '' : ` of ${timeText(store.time)}`}`
+    return `${output.styles.good('restored')}: ${pathOf(path, store)} from ${target}, ${state}, ${counted(keys[index], 'key')}, ${formatBytes(store.bytes)}; it continues from revision ${thousands(store.revisionNext)}`
+  }
+  await output.lines(stores.map(line))
+  return exitCodes.ok.code
 }
 
-/** Opening reads and checks all of it. */
-async function countKeys(context: Context): Promise<number> {
-  const store = await openFolder(context, 'change')
-  try {
-    const { keysLive, details } = store.stats()
-    const { readOnly = '' } = details
-    if (readOnly !== '') throw cliErrors.restored_damaged({ path: store.path, reason: String(readOnly) })
-    return keysLive
-  } finally {
-    await store.close()
-  }
+function documentOf(
+  { directory, sourceId, storeId, revision, time, revisionNext, bytes, files }: RestoredStore,
+  keys: number,
+): { directory: string; keys: number; bytes: number; files: number } {
+  const state = { from: sourceId, store: storeId, revision, time: timeText(time), revisionNext }
+  return { directory, ...state, keys, bytes, files }
+}
+
+/** Opening a store reads and checks all of it. */
+function countKeys(context: Context, path: string, stores: readonly RestoredStore[]): Promise<number[]> {
+  return eachStore(context, { path, stores }, 'change', async (store) => {
+    const { status, reason } = store.health
+    if (status !== 'ok') throw cliErrors.restored_damaged({ path: store.path, reason })
+    return store.stats().keysLive
+  })
 }
 
 /** A revision is a number; a time says its zone, since a guess would restore the wrong state. */

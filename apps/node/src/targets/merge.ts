@@ -20,12 +20,13 @@ interface Head<Item> {
 /** Pages end where a source has to be asked for more, so that nobody waits for what is here already. */
 export async function* mergeOrdered<Item extends Keyed>(
   sources: readonly AsyncIterable<readonly Item[]>[],
+  isReversed = false,
 ): AsyncGenerator<readonly Item[]> {
   const heads = sources.map((source): Head<Item> => ({ source: source[Symbol.asyncIterator](), page: [], place: 0 }))
   const areThere = await Promise.all(heads.map(turnPage))
   /** In the order of their next keys. */
   const queue: Head<Item>[] = []
-  for (const [i, head] of heads.entries()) if (areThere[i] === true) insert(queue, head)
+  for (const [i, head] of heads.entries()) if (areThere[i] === true) insert(queue, head, isReversed)
   let merged: Item[] = []
   for (let head = queue.shift(); head !== undefined; head = queue.shift()) {
     merged.push(head.page[head.place++] as Item)
@@ -34,7 +35,7 @@ export async function* mergeOrdered<Item extends Keyed>(
       merged = []
       if (!(await turnPage(head))) continue
     }
-    insert(queue, head)
+    insert(queue, head, isReversed)
   }
 }
 
@@ -49,13 +50,14 @@ async function turnPage<Item>(head: Head<Item>): Promise<boolean> {
   }
 }
 
-function insert<Item extends Keyed>(queue: Head<Item>[], head: Head<Item>): void {
+function insert<Item extends Keyed>(queue: Head<Item>[], head: Head<Item>, isReversed: boolean): void {
   const key = nextKey(head)
   let low = 0
   let high = queue.length
   while (low < high) {
     const middle = (low + high) >>> 1
-    if (compareKeys(nextKey(queue[middle] as Head<Item>), key) < 0) low = middle + 1
+    const order = compareKeys(nextKey(queue[middle] as Head<Item>), key)
+    if (isReversed ? order > 0 : order < 0) low = middle + 1
     else high = middle
   }
   queue.splice(low, 0, head)

@@ -1,13 +1,16 @@
 /** Opens what a client command works on: the server of --url, else the folder of --data and the configuration. */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
+import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { Backend, Durability, OpenOptions, Store } from 'orbitkv'
 import type { Arguments } from '../args/parse.ts'
+import { etcdDirectory } from '../config/etcd-keys.ts'
 import { storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { credentialsOf } from './credentials.ts'
+import type { DataDirectory, StorePlace } from './directory.ts'
 import { FolderTarget } from './folder.ts'
 import { ServerTarget } from './server.ts'
 import type { Target } from './target.ts'
@@ -43,13 +46,54 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const { config, clock, env } = context
   const url = serverOf(context)
   if (url !== undefined) return ServerTarget.connect(url, clock, credentialsOf(env))
-  return new FolderTarget(await openFolder(context, purpose), config.number('store.value_bytes_max'))
+  const valueBytesMax = config.number('store.value_bytes_max')
+  const { path, stores, sharded } = await (await import('./directory.ts')).readDirectory(config)
+  if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)
+  const { ShardedTarget } = await import('./sharded.ts')
+  const open = async (shard: number): Promise<FolderTarget> => {
+    const place = stores.find((store) => store.shard === shard)
+    return new FolderTarget(await openFolder(context, purpose, place), valueBytesMax)
+  }
+  return new ShardedTarget({ path, slots: sharded.slots, valueBytesMax, open })
 }
 
-/** Opens the folder of the configuration in this process. */
-export async function openFolder({ args, config }: Pick<Context, 'args' | 'config'>, purpose: Purpose): Promise<Store> {
+/** Runs `use` on each store of a directory in turn. A sharded one stays locked throughout unless it is only read. */
+export async function eachStore<Result>(
+  context: Pick<Context, 'args' | 'config'>,
+  { path, stores, sharded }: DataDirectory,
+  purpose: Purpose,
+  use: (store: Store, place: StorePlace) => Promise<Result>,
+): Promise<Result[]> {
+  const lock = sharded !== undefined && purpose !== 'read' ? lockDirectory(context, path) : undefined
+  const results: Result[] = []
+  try {
+    for (const place of stores) {
+      const store = await openFolder(context, purpose, place)
+      results.push(await use(store, place).finally(() => store.close()))
+    }
+    return results
+  } finally {
+    lock?.release()
+  }
+}
+
+export function lockDirectory({ args }: Pick<Context, 'args'>, path: string): DiskLock {
+  try {
+    return realDisk().lock(`${path}/lock`)
+  } catch (error) {
+    throw hasCode(error, 'disk.locked') ? folderInUse(path, args, error) : error
+  }
+}
+
+/** Opens the configured data directory, or one store inside it, in this process. */
+export async function openFolder(
+  { args, config }: Pick<Context, 'args' | 'config'>,
+  purpose: Purpose,
+  { directory }: Pick<StorePlace, 'directory'> = { directory: '' },
+): Promise<Store> {
   if (config.text('persistence.backend') === 'memory') throw cliErrors.memory_backend()
-  const path = config.text('persistence.mmap.data_dir')
+  const root = config.text('persistence.mmap.data_dir')
+  const path = directory === '' ? root : `${root}/${directory}`
   // Only here: a command for a server starts in half the time without a storage engine.
   const { open } = await import('orbitkv')
   const { backend, ...options } = storeOptions(config)
@@ -59,12 +103,13 @@ export async function openFolder({ args, config }: Pick<Context, 'args' | 'confi
     return await open(path, {
       ...options,
       ...(isChosen && { backend }),
+      ...(directory === etcdDirectory ? (await import('@orbitkv/etcd')).etcdStoreOptions : {}),
       createIfMissing: purpose === 'create',
       readOnly: purpose === 'read',
     })
   } catch (error) {
     if (purpose !== 'create' && hasCode(error, 'disk.not_found')) throw cliErrors.no_store({ path }, error)
-    if (hasCode(error, 'disk.locked')) throw folderInUse(path, args, error)
+    if (hasCode(error, 'disk.locked')) throw folderInUse(root, args, error)
     throw error
   }
 }

@@ -1,0 +1,85 @@
+/**
+ * Backup sets: the stores that make up one sharded directory or cluster. Spec: docs/formats/backup-v1.md
+ *
+ * Each shard is backed up to its own directory of the target. A member record at the top ties a store to its set. It is
+ * written before the store's first backup, so a restore can tell which shards are missing. A replicated shard has one
+ * member for each replica that has led it.
+ */
+
+import { isComplete, type Manifest } from './manifest.ts'
+import { type Moment, planRestore, type RestorePlan } from './plan.ts'
+import type { Vault } from './vault.ts'
+
+export interface SetMember {
+  readonly set: string
+  readonly shard: number
+  /** Inside the target, and inside a restored directory. */
+  readonly directory: string
+  readonly storeId: string
+  /** The slot map when the record was written. Absent if the set's keys are in one store at the top. */
+  readonly slots?: {
+    readonly version: number
+    readonly ranges: readonly { readonly first: number; readonly last: number; readonly shard: number }[]
+  }
+}
+
+export const setsPrefix = 'sets/'
+
+export function memberKey({ set, shard, storeId }: SetMember): string {
+  return `${setsPrefix}${set}-${shard}-${storeId}`
+}
+
+/** The directory becomes a path, so it must be a plain name. */
+export function isMember(value: unknown, key: string): value is SetMember {
+  const member = Object(value) as SetMember
+  const hasSlots = member.slots === undefined || Array.isArray(member.slots?.ranges)
+  const hasDirectory = typeof member.directory === 'string' && /^[a-z][a-z0-9-]*$/.test(member.directory)
+  return hasSlots && hasDirectory && Number.isSafeInteger(member.shard) && memberKey(member) === key
+}
+
+/** Plans the restore of one shard from the backups of its replicas, which share log positions. */
+export function planShard(replicas: readonly (readonly Manifest[])[], moment: Moment, where: string): RestorePlan {
+  const endOf = (manifests: readonly Manifest[]): number => Math.max(...manifests.map(({ end }) => end.position))
+  const newestFirst = replicas.filter((manifests) => manifests.some(isComplete)).sort((a, b) => endOf(b) - endOf(a))
+  // A replica whose backups end before the moment may lack the last writes up to it.
+  const reaching = newestFirst.filter((manifests) => manifests.some(({ end }) => reaches(end, moment)))
+  let failure: unknown
+  for (const manifests of reaching.length > 0 ? reaching : [newestFirst[0] ?? []]) {
+    try {
+      return planRestore(manifests, moment, where)
+    } catch (error) {
+      failure ??= error
+    }
+  }
+  throw failure
+}
+
+function reaches(end: Manifest['end'], moment: Moment): boolean {
+  if (moment === undefined) return false
+  return 'revision' in moment ? end.revision >= moment.revision : end.time > moment.time
+}
+
+/**
+ * Deletes the backups of a shard's former leaders once another replica's full backup covers every moment from `keepFrom`
+ * on. `vault` is the shard's and `members` are its records in `top`. Resolves to the members that remain.
+ */
+export async function removeSuperseded(
+  { top, vault }: { readonly top: Vault; readonly vault: Vault },
+  members: readonly SetMember[],
+  keepFrom: number,
+): Promise<SetMember[]> {
+  const manifests = await Promise.all(members.map(({ storeId }) => vault.manifests(storeId)))
+  const anchors = manifests.flat().filter(({ kind, finishedAt }) => kind === 'full' && finishedAt <= keepFrom)
+  const anchorAt = Math.max(0, ...anchors.map(({ startedAt }) => startedAt))
+  const remaining: SetMember[] = []
+  for (const [index, member] of members.entries()) {
+    const own = manifests[index]
+    // A member without a manifest may be making its first backup.
+    if (own.length === 0 || own.some(({ finishedAt }) => finishedAt >= anchorAt)) remaining.push(member)
+    else {
+      await vault.removeStore(member.storeId)
+      await top.objects.delete(memberKey(member))
+    }
+  }
+  return remaining
+}
