@@ -19,9 +19,8 @@ test('a sharded directory', async (t) => {
   const keysIn = async (data: string, ...args: string[]) =>
     (await ok('scan', '--keys-only', '--data', data, ...args)).trimEnd().split('\n')
   const refusal = async (...args: string[]) => (await orbit(args, { folder })).stderr
-  const metricsPort = await freePort()
-  const ports = ['--etcd-port', String(await freePort()), '--metrics-port', String(metricsPort)]
-  const env = { ORBIT_BACKUP_TARGET: join(folder, 'backups'), ORBIT_MONITORING_ENABLED: 'true' }
+  const ports = ['--etcd-port', String(await freePort())]
+  const env = { ORBIT_BACKUP_TARGET: join(folder, 'backups'), ORBIT_DEBUG: '1' }
   const server = await startServer(['--data', 'data', '--workers', '2', '--shards', '3', ...ports], { folder, env })
   t.after(() => server.stop())
   const client = await RawClient.connect(server.port)
@@ -38,7 +37,8 @@ test('a sharded directory', async (t) => {
     assert.deepEqual(directories, ['shard-000', 'shard-001', 'shard-002', 'etcd'])
     await ok('restore', '--from', 'backups', '--data', 'online')
     assert.deepEqual(await keysIn('online'), keys)
-    const metrics = await (await fetch(`http://127.0.0.1:${metricsPort}/metrics`)).text()
+    const [page] = await server.run.says(/http:\/\/[\d.:]+\/metrics/, 'stderr')
+    const metrics = await (await fetch(page)).text()
     assert.equal(metrics.match(/^orbit_backup_age_seconds\{shard="\d+"\} [\d.]+$/gm)?.length, 4)
     assert.match(await refusal('backup', '--to', 'other'), /--url.*cli\.folder_in_use/)
     assert.match(await refusal('backup', '--url', server.url, '--to', 'other'), /cli\.flags_conflict/)
