@@ -69,19 +69,19 @@ export const cliErrors = defineErrors('cli', {
   },
   no_backup_target: {
     retry: 'no',
-    text: 'where backups are is not said; name it with {flag} TARGET, or set backup.target in orbit.toml',
+    text: 'no backup target is set; name it with {flag} TARGET, or set backup.target in orbit.toml',
   },
   bad_moment: {
     retry: 'no',
-    text: '--at {given} is no moment; write a revision as a number, or a time with its zone as 2026-11-21T12:00:00Z',
+    text: '--at {given} is neither a revision nor a time; write a number, or a time with its zone such as 2026-11-21T12:00:00Z',
   },
   backup_damaged: {
     retry: 'no',
-    text: '{faults} faults in the backups in {target}; make a new one with `orbit backup --full`, and restore from what is sound',
+    text: '{faults} damaged or missing objects in {target}; make a new backup with `orbit backup --full`',
   },
   restored_damaged: {
     retry: 'no',
-    text: 'what was restored to {path} is damaged ({reason}); run `orbit backup verify`, and restore another moment',
+    text: 'the restored store {path} is damaged ({reason}); run `orbit backup verify`, and restore another point in time',
   },
   folder_in_use: {
     retry: 'later',

@@ -41,8 +41,12 @@ export function hasShards(disk: Disk, path: string): boolean {
   return disk.exists(`${path}/${shardsFileName}`)
 }
 
+export function shardName(shard: number): string {
+  return `shard-${String(shard).padStart(3, '0')}`
+}
+
 export function shardPath(path: string, shard: number): string {
-  return `${path}/shard-${String(shard).padStart(3, '0')}`
+  return `${path}/${shardName(shard)}`
 }
 
 /**
