@@ -167,10 +167,7 @@ test('a source that is still written to at the cut-over is told, and the same co
   run.interrupt()
   const { code, stderr } = await run.finished
   assert.notEqual(code, 0)
-  assert.match(
-    stderr,
-    /is still being written: the last comparison found 1 keys? that differed.*cli\.source_still_written/,
-  )
+  assert.match(stderr, /is still being written: 1 keys? differed.*cli\.source_still_written/)
   proxy.before = async () => {}
   assert.equal((await importJson(args, folder)).mended, 0)
   assert.equal(await assertEqual(target.client, source.client), 2)
@@ -187,7 +184,7 @@ test('a source that comes back empty is not followed, and what was copied stays'
   proxy.cut()
   const { code, stderr } = await run.finished
   assert.equal(code, 7, stderr)
-  assert.match(stderr, /has restarted and has no keys now, while 100 were copied.*--restart \(cli\.source_emptied\)/)
+  assert.match(stderr, /restarted empty after 100 keys were copied.*--restart \(cli\.source_emptied\)/)
   assert.ok((await keysOf(target.client)) >= 100)
 })
 
@@ -212,7 +209,7 @@ test('a node of a Redis Cluster is refused', { skip }, async (context) => {
   const args = ['import', `redis://127.0.0.1:${node.port}`, '--data', 'store']
   const { code, stderr } = await runInProcess(args, { folder })
   assert.equal(code, 7)
-  assert.match(stderr, /is a node of a Redis Cluster.*\(cli\.source_cluster\)/)
+  assert.match(stderr, /is a Redis Cluster node.*\(cli\.source_cluster\)/)
 })
 
 test('by TLS: an authority that is known by NODE_EXTRA_CA_CERTS, and one that is not', {

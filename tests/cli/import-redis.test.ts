@@ -38,7 +38,7 @@ test(`a Redis comes over with every type and time, into a folder and into a serv
   await importJson(args, folder)
   const refused = await runInProcess(['import', ...args], { folder })
   assert.equal(refused.code, 7)
-  assert.match(refused.stderr, /has 7\d\d keys already.*--replace \(cli\.target_not_empty\)/)
+  assert.match(refused.stderr, /already has 7\d\d keys.*--replace \(cli\.target_not_empty\)/)
   await target.client.pipeline([
     ['SET', 'only here', 'x'],
     ['SADD', 'text', 'another type'],
@@ -245,7 +245,7 @@ test('passwords: right by the address and by the variable, wrong and missing tol
   for (const url of [source.url, source.url.replace('//', '//:wrong@')]) {
     const { code, stderr } = await importInto(url, 'three')
     assert.equal(code, 7)
-    assert.match(stderr, /refuses the password or the user \((NOAUTH|WRONGPASS).*\(cli\.source_password\)/)
+    assert.match(stderr, /rejected the credentials \((NOAUTH|WRONGPASS).*\(cli\.source_password\)/)
     assert.doesNotMatch(stderr, /wrong@/)
   }
 })
@@ -289,12 +289,12 @@ test('values that the store cannot take are named, and skipped only when asked',
   for (const document of documents) assert.deepEqual(differences(document, schemas.rejectedKey.fields), [])
   const problemOf = (key: string) => documents.find((document) => document.key === key)?.problem ?? ''
   assert.equal(documents.length, 5)
-  assert.match(problemOf('big'), /^the value has 2000000 bytes, the most is 1048576/)
+  assert.match(problemOf('big'), /^the value has 2000000 bytes, the limit is 1048576/)
   assert.match(problemOf('big list'), /^an element has 2000000 bytes/)
   assert.equal(problemOf('long field'), '', 'a hash field may be longer than a key')
   assert.match(problemOf('big stream'), /^an entry has 2000001 bytes/)
   assert.match(problemOf('k'.repeat(9000)), /^the key has 9000 bytes/)
-  assert.match(problemOf('\0orbit\0mine'), /^the key begins like those that orbit keeps for itself/)
+  assert.match(problemOf('\0orbit\0mine'), /^the key has the reserved prefix/)
 })
 
 test('one database of several, an empty one, and a Redis as the target', { skip }, async (context) => {
@@ -321,11 +321,11 @@ test('addresses that are none, and servers that are none, are refused by name', 
   const { port } = silent.address() as net.AddressInfo
   for (const [args, code, message] of [
     [['redis://'], 2, /\(cli\.source_address\)/],
-    [['redis://host/notes'], 2, /\/notes is no number of a database/],
+    [['redis://host/notes'], 2, /\/notes is not a database number/],
     [['redis://127.0.0.1:1'], 6, /nothing answers at redis:\/\/127\.0\.0\.1:1/],
     [[`redis://127.0.0.1:${port}`], 6, /does not speak the Redis protocol/],
-    [['redis://127.0.0.1:1', '--key', 'id'], 2, /--key says nothing about the format redis/],
-    [['a.csv', '--follow'], 2, /--follow says nothing about the format csv/],
+    [['redis://127.0.0.1:1', '--key', 'id'], 2, /--key does not apply to the format redis/],
+    [['a.csv', '--follow'], 2, /--follow does not apply to the format csv/],
   ] as const) {
     const finished = await runInProcess(['import', ...args, '--data', 'store'], { folder })
     assert.equal(finished.code, code, finished.stderr)

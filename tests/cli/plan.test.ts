@@ -108,10 +108,10 @@ test('all faults are told at once, a line each, and as one document', async () =
   assert.equal(stdout, '')
   const lines = stderr.trimEnd().split('\n')
   assert.equal(lines.length, 6, stderr)
-  assert.ok(lines.includes('fault  --keys: data.keys = "0": must be at least 1 key'), stderr)
+  assert.ok(lines.includes('error  --keys: data.keys = "0": must be at least 1 key'), stderr)
   assert.match(stderr, /did you mean cost\.support\?/)
   assert.match(stderr, /did you mean nvme-4c-32g\?|did you mean nvme-16c-128g\?|there are nvme-4c-32g/)
-  assert.match(lines.at(-1) as string, /^orbit: there is no plan: 5 faults, told above; .*\(cli\.plan_faults\)$/)
+  assert.match(lines.at(-1) as string, /^orbit: invalid plan: 5 errors, listed above; .*\(cli\.plan_faults\)$/)
   const json = await orbit([...wrong, '--json'])
   const { error } = JSON.parse(json.stderr) as { error: { code: string; message: string; exit: number } }
   assert.equal(error.code, 'cli.plan_faults')
@@ -144,8 +144,8 @@ test('files that are none, or not right, and flags', async (context) => {
     [[...flags, '--set', 'consistency.read_copies=1'], 7, /R 1 \+ W 2 must be more than the 3 copies/],
     [[...flags, '--set', '5'], 2, /write ID=VALUE/],
     [[...flags, '--simulate', '--target', '2'], 2, /--target 2: must be a share/],
-    [['a.toml', 'b.toml'], 2, /takes no further argument b\.toml/],
-    [[...flags, '--svg', 'bad.toml'], 7, /bad\.toml exists already; .*\(cli\.plan_exists\)/],
+    [['a.toml', 'b.toml'], 2, /unexpected argument b\.toml/],
+    [[...flags, '--svg', 'bad.toml'], 7, /bad\.toml already exists; .*\(cli\.plan_exists\)/],
   ]
   for (const [args, exit, text] of cases) {
     const { code, stderr, stdout } = await orbit(['plan', ...args], { folder: path })
@@ -182,7 +182,7 @@ test('the dialogue asks again until an answer can be used, writes the file, and 
   assert.equal((await orbitOk(['plan', 'shop.toml'], { folder: path })).stdout, stdout, 'the file is the same plan')
   const again = await orbit(['plan', 'init', 'shop.toml'], { folder: path, input: '' })
   assert.equal(again.code, 7)
-  assert.match(again.stderr, /^orbit: shop\.toml exists already/, 'told before anything is asked')
+  assert.match(again.stderr, /^orbit: shop\.toml already exists/, 'told before anything is asked')
   const ended = await orbit(['plan', 'init', 'other.toml'], { folder: path, input: '5M\n' })
   assert.equal(ended.code, 7)
   assert.match(ended.stderr, /\(cli\.plan_unfinished\)/)

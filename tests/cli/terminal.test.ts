@@ -94,5 +94,5 @@ test('help and errors are in colour', { skip }, async (context) => {
   assert.match((await onTerminal(['help'], folder.path)).text, colour)
   const { code, text } = await onTerminal(['gett'], folder.path)
   assert.equal(code, 2)
-  assert.ok(text.startsWith(`${escape}[31morbit:${escape}[39m there is no command gett`), text)
+  assert.ok(text.startsWith(`${escape}[31morbit:${escape}[39m unknown command gett`), text)
 })

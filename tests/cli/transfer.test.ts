@@ -161,7 +161,7 @@ test('a faulty record stops the import with file, line and column; what came bef
   assert.equal(failed.code, 7)
   assert.match(
     failed.stderr,
-    /^orbit: people\.csv:4:8: there is a quote inside a field [^\n]*--on-error skip \(cli\.bad_record\)\n$/,
+    /^orbit: people\.csv:4:8: there is a quote inside an unquoted field[^\n]*--on-error skip \(cli\.bad_record\)\n$/,
   )
   writeFileSync(file, 'id,name\n1,"Ada\nLovelace"\n2,Grace\n3,Edith\n')
   const summary = await importJson(['people.csv', '--key', 'id', '--value', 'name', '--data', 'store'], folder.path)
@@ -195,7 +195,7 @@ test('skipped records are counted and kept with their places', async (context) =
   assert.equal(`${rejects.map(({ record }) => record).join('\n')}\n`, bad)
 })
 
-test('a byte order mark, CRLF, semicolons, a missing end: all read; UTF-16 is refused by name', async (context) => {
+test('a byte order mark, CRLF, semicolons, a missing end: all read', async (context) => {
   const folder = temporaryFolder(context)
   writeFileSync(join(folder.path, 'a.csv'), '\ufeffid;name\r\n1;Ada\r\n2;"Gr;ace"')
   await importJson(['a.csv', '--key', 'id', '--value', 'name', '--delimiter', ';', '--data', 'store'], folder.path)
@@ -206,10 +206,6 @@ test('a byte order mark, CRLF, semicolons, a missing end: all read; UTF-16 is re
       ['2', 'Gr;ace'],
     ],
   )
-  writeFileSync(join(folder.path, 'b.csv'), Buffer.from('\ufeffid,name\n1,Ada\n', 'utf16le'))
-  const { code, stderr } = await orbit(['import', 'b.csv', '--key', 'id', '--data', 'store'], { folder: folder.path })
-  assert.equal(code, 7)
-  assert.match(stderr, /b\.csv is UTF-16; convert it to UTF-8 \(cli\.not_utf8_file\)/)
 })
 
 test('mistakes in flags and files are named before anything is stored', async (context) => {
@@ -224,15 +220,15 @@ test('mistakes in flags and files are named before anything is stored', async (c
   }
   await fails(['import', 'a.csv'], 2, /no columns key and value; name the key with --key COLUMN \(columns: id, name\)/)
   await fails(['import', 'a.csv', '--key', 'nobody'], 2, /no column nobody; its columns are id, name/)
-  await fails(['import', 'a.csv', '--value', 'name'], 2, /--value says nothing without --key/)
+  await fails(['import', 'a.csv', '--value', 'name'], 2, /--value requires --key/)
   await fails(['import', 'a.csv', '--key', 'id', '--delimiter', '::'], 2, /must be one ASCII character/)
   await fails(['import', 'none.csv', '--key', 'id'], 7, /none\.csv cannot be read \(ENOENT\)/)
   await fails(['import', '.', '--format', 'csv', '--key', 'id'], 7, /\. cannot be read \(EISDIR\)/)
-  await fails(['import', 'a.txt'], 2, /say one of --format csv, --format ndjson, /)
+  await fails(['import', 'a.txt'], 2, /set --format to one of csv, tsv, /)
   await fails(['import', '-', '--format', 'csv', '--restart'], 2, /--restart needs a file/)
   await fails(['import', 'empty.csv', '--key', 'id'], 7, /empty\.csv:1:1: there is no header line/)
   await fails(['import', 'twice.csv', '--key', 'a'], 7, /the header names "a" twice/)
-  await fails(['export', 'a.csv'], 7, /a\.csv exists already; continue it with --resume, or replace it with --force/)
+  await fails(['export', 'a.csv'], 7, /a\.csv already exists; continue it with --resume, or replace it with --force/)
   await fails(['export', 'a.csv', '--resume'], 2, /no columns key and value/)
   await fails(['export', '/nowhere/a.csv'], 7, /\/nowhere\/a\.csv cannot be written \(ENOENT\)/)
   assert.equal(readFileSync(join(folder.path, 'a.csv'), 'utf8'), 'id,name\n1,Ada\n')
@@ -318,7 +314,7 @@ test('an interrupted import says how to go on; other options and a changed file 
   )
   const terminated = await interrupted([], folder.path, 'SIGTERM')
   assert.equal(terminated.code, 143, terminated.stderr)
-  assert.match(terminated.stderr, /^continuing big\.csv after record [\d,]+\norbit: told to stop; /)
+  assert.match(terminated.stderr, /^continuing big\.csv after record [\d,]+\norbit: terminated; /)
 
   assert.ok(
     ![...(await orbitOk(['scan', '--keys-only', '--limit', '3', '--data', 'store'], options)).stdout].includes('\0'),
@@ -341,7 +337,7 @@ test('an interrupted import says how to go on; other options and a changed file 
   assert.equal(refused.code, 7)
   assert.match(
     refused.stderr,
-    /big\.csv is not the file whose import was interrupted \(its first [\d,]+ records differ\); .*\(cli\.file_changed\)/,
+    /big\.csv changed since its import was interrupted \(its first [\d,]+ records differ\); .*\(cli\.file_changed\)/,
   )
   writeFileSync(file, original.subarray(0, 100))
   const shorter = await orbit(['import', 'big.csv', '--key', 'id', '--value', 'text', '--data', 'store'], options)

@@ -61,7 +61,7 @@ test('values of configuration keys stay as they are written', () => {
 test('every mistake is one line that names it and the way out', () => {
   assert.equal(
     message(() => command('gte')),
-    'cli.unknown_command there is no command gte; did you mean `orbit get`?',
+    'cli.unknown_command unknown command gte; did you mean `orbit get`?',
   )
   assert.match(
     message(() => command('zzzzzz')),
@@ -117,7 +117,7 @@ test('every mistake is one line that names it and the way out', () => {
   )
   assert.match(
     message(() => parse('import f --format cvs')),
-    /must be one of csv, ndjson, level, lmdb, redis, etcd; did you mean csv\?/,
+    /must be one of csv, tsv, ndjson, json, level, lmdb, redis, etcd; did you mean csv\?/,
   )
   assert.match(
     message(() => parse('put k')),
@@ -125,7 +125,7 @@ test('every mistake is one line that names it and the way out', () => {
   )
   assert.match(
     message(() => parse('get a b')),
-    /^cli\.extra_argument get takes no further argument b/,
+    /^cli\.extra_argument unexpected argument b for get/,
   )
   assert.match(
     message(() => parse('completion bsh')),

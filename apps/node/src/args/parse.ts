@@ -6,6 +6,7 @@
  * them, together with the file and the environment (config/load.ts).
  */
 
+import { parseArgs } from 'node:util'
 import { assert, nearest, parseBytes, parseDuration } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { type Command, type Flag, valueLabel } from './command.ts'
@@ -85,29 +86,23 @@ export function parseArguments(
 ): Arguments {
   const operands: Operand[] = []
   const values = new Map<string, string | number | true>()
+  const options = Object.fromEntries(
+    command.flags.map(({ name, kind }) => [name, { type: kind === 'switch' ? 'boolean' : 'string' } as const]),
+  )
   let literal = false
-  for (let i = 0; i < args.length; i++) {
-    const arg = args[i] as string
-    if (literal || arg === '-' || !arg.startsWith('-')) {
-      operands.push({ text: arg, literal })
-    } else if (arg === '--') {
-      literal = true
-    } else {
-      const equals = arg.indexOf('=')
-      const spelled = equals < 0 ? arg : arg.slice(0, equals)
-      const flag = findFlag(command, spelled)
-      if (values.has(flag.name)) throw cliErrors.flag_twice({ flag: `--${flag.name}` })
-      if (flag.kind === 'switch') {
-        if (equals >= 0) throw cliErrors.flag_takes_no_value({ flag: `--${flag.name}` })
-        values.set(flag.name, true)
-      } else {
-        const text = equals < 0 ? args[++i] : arg.slice(equals + 1)
-        if (text === undefined) {
-          throw cliErrors.flag_needs_value({ flag: `--${flag.name}`, value: valueLabel(flag), command: command.name })
-        }
-        values.set(flag.name, parseValue(command, flag, `--${flag.name}`, text))
-      }
-    }
+  // Not strict: our errors suggest the nearest flag, and a value may begin with a dash.
+  for (const token of parseArgs({ args: [...args], options, strict: false, tokens: true }).tokens) {
+    if (token.kind === 'option-terminator') literal = true
+    if (token.kind === 'positional') operands.push({ text: token.value, literal })
+    if (token.kind !== 'option') continue
+    // As typed, since the tokenizer splits `-abc` into three.
+    const flag = findFlag(command, (args[token.index] as string).split('=', 1)[0] as string)
+    const name = `--${flag.name}`
+    if (values.has(flag.name)) throw cliErrors.flag_twice({ flag: name })
+    if (flag.kind === 'switch' && args[token.index]?.includes('=')) throw cliErrors.flag_takes_no_value({ flag: name })
+    if (flag.kind === 'switch') values.set(flag.name, true)
+    else if (token.value !== undefined) values.set(flag.name, parseValue(command, flag, name, token.value))
+    else throw cliErrors.flag_needs_value({ flag: name, value: valueLabel(flag), command: command.name })
   }
   const typed = new Set(values.keys())
   for (const flag of command.flags) {
@@ -179,7 +174,7 @@ function parseNumber(kind: Flag['kind'], text: string): number | undefined {
 }
 
 function expected(kind: Flag['kind']): string {
-  if (kind === 'bytes') return 'must be an amount of bytes such as 64KiB'
+  if (kind === 'bytes') return 'must be a size such as 64KiB'
   if (kind === 'duration') return 'must be a duration such as 500ms, 30s or 1h'
   return 'must be a whole number'
 }

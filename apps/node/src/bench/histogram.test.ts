@@ -19,7 +19,7 @@ test('the ends: nothing recorded, nothing at all, an hour', () => {
   assert.equal(new Histogram().percentile(0.5), 0)
   const histogram = new Histogram()
   histogram.record(0)
-  assert.equal(histogram.percentile(0.5), 0.01)
+  assert.equal(histogram.percentile(0.5), 0.001)
   histogram.record(3_600_000_000)
   assert.ok(histogram.percentile(1) >= 3_500_000_000)
 })

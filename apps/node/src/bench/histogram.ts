@@ -1,37 +1,20 @@
-/**
- * Latencies in buckets that grow by a hundredth of their size: a percentile is right to 1 %, memory is fixed.
- * From 0.01 µs to beyond an hour.
- */
+/** Latencies in microseconds, to three significant digits, on Node's HDR histogram. */
 
-const smallestMicroseconds = 0.01
-const growth = 1.01
-const buckets = 2700
-const logGrowth = Math.log(growth)
+import { createHistogram } from 'node:perf_hooks'
 
 export class Histogram {
-  readonly #counts = new Uint32Array(buckets)
-  #total = 0
+  readonly #nanoseconds = createHistogram()
 
   get count(): number {
-    return this.#total
+    return this.#nanoseconds.count
   }
 
   record(microseconds: number): void {
-    const bucket =
-      microseconds <= smallestMicroseconds ? 0 : Math.ceil(Math.log(microseconds / smallestMicroseconds) / logGrowth)
-    const index = Math.min(bucket, buckets - 1)
-    this.#counts[index] = (this.#counts[index] as number) + 1
-    this.#total++
+    this.#nanoseconds.record(Math.max(1, Math.round(microseconds * 1000)))
   }
 
-  /** The latency that `share` (0 to 1) of all stay at or below; 0 where nothing was recorded. */
+  /** `share` is above 0 and at most 1. Returns 0 if nothing was recorded. */
   percentile(share: number): number {
-    const wanted = Math.ceil(this.#total * share)
-    let seen = 0
-    for (let bucket = 0; bucket < buckets; bucket++) {
-      seen += this.#counts[bucket] as number
-      if (seen >= wanted && seen > 0) return smallestMicroseconds * growth ** bucket
-    }
-    return 0
+    return this.count === 0 ? 0 : this.#nanoseconds.percentile(share * 100) / 1000
   }
 }

@@ -11,10 +11,11 @@ import { stoppedError } from '../interrupts.ts'
 import { withTarget } from '../targets/open-target.ts'
 import type { ScanRange, Target } from '../targets/target.ts'
 import { Progress } from '../terminal/progress.ts'
-import { counted } from '../terminal/text.ts'
+import { counted, escapeText } from '../terminal/text.ts'
 import { findEnd, type Kept } from '../transfer/export.ts'
 import { type ExportSink, openLines, openParquet } from '../transfer/export-sink.ts'
 import { exportFormatOf } from '../transfer/format.ts'
+import { notExported } from '../transfer/not-exported.ts'
 import type { Format } from '../transfer/records.ts'
 import { fileSource } from '../transfer/source.ts'
 import { rangeOf } from './range-flags.ts'
@@ -32,7 +33,7 @@ export async function exportFile(context: Context): Promise<number> {
   const startedAt = clock.monotonic()
   const path = resolve(context.folder, file)
   if (format === 'parquet' && args.on('resume')) {
-    throw cliErrors.flag_not_here({ flag: '--resume', what: 'the format parquet, whose files cannot be continued' })
+    throw cliErrors.flag_not_here({ flag: '--resume', what: 'the format parquet, which cannot be resumed' })
   }
   const kept = args.on('resume') && format !== 'parquet' ? await keptOf(file, path, format) : undefined
   const plan = { file, path, output, replaces: args.on('force') }
@@ -41,7 +42,7 @@ export async function exportFile(context: Context): Promise<number> {
     try {
       const { records, finished } = await exportInto(context, { file, range, kept: kept ?? nothingKept }, target, sink)
       await sink.finish(finished)
-      return { target: target.label, records, finished, left_out: target.keysLeftOut }
+      return { target: target.label, records, finished, left_out: target.keysLeftOut, notes: await notExported(target) }
     } finally {
       await sink.close()
     }
@@ -55,10 +56,11 @@ export async function exportFile(context: Context): Promise<number> {
       `exported ${counted(summary.records, 'record')} of ${summary.target} to ${toOutput ? 'standard output' : file} in ${seconds} s`,
     )
     if (summary.left_out > 0) notes.line(`${counted(summary.left_out, 'key')} without a plain value left out`)
+    for (const note of summary.notes) notes.line(escapeText(note))
   }
   if (summary.finished) return exitCodes.ok.code
   if (format === 'parquet') throw stoppedError(interrupts, `nothing is in ${file}, run the same command again`)
-  const next = toOutput ? 'standard output cannot be continued' : 'the same command with --resume continues it'
+  const next = toOutput ? 'standard output cannot be resumed' : 'the same command with --resume continues it'
   throw stoppedError(interrupts, `${counted(summary.records, 'record')} in ${file}, ${next}`)
 }
 

@@ -57,6 +57,7 @@ export async function importEtcd(context: Context): Promise<number> {
     stored: keys,
     resumed_at: 0,
     rejects_file: null,
+    notes: ['users, roles and history are not imported'],
     seconds: Math.round(clock.monotonic() - startedMs) / 1000,
   }
   if (context.json) await output.json(summary)

@@ -45,13 +45,13 @@ interface Plan {
 }
 
 export async function importFolder(context: Context, format: 'level' | 'lmdb', path: string): Promise<number> {
-  const { args, notes, output, json, interrupts } = context
+  const { args, output, json, interrupts } = context
   const name = args.operand(0) as string
   const database = args.text('database')
   if (!(await isThere(path))) throw cliErrors.file_missing({ file: name, reason: 'ENOENT' })
-  const source = format === 'level' ? await openLevel(name, path) : await openLmdb(name, path, database)
+  const source =
+    format === 'level' ? await openLevel(name, path, interrupts.signal) : await openLmdb(name, path, database)
   try {
-    if (!json) for (const left of source.passedOver) notes.line(`${name}: left out ${left}`)
     const onError = args.text('on-error') ?? 'stop'
     const options = [`--format ${format}`, ...(database === undefined ? [] : [`--database ${database}`])]
     const rejects = rejectsPathOf(context, name)
@@ -132,6 +132,7 @@ async function importInto(context: Context, plan: Plan, source: FolderSource, ta
       resumed_at: place.records,
       ...result.counts,
       rejects_file: result.counts.rejected > 0 ? (rejects?.path ?? null) : null,
+      notes: source.notes,
       seconds: Math.round(clock.monotonic() - startedAt) / 1000,
     }
   } finally {

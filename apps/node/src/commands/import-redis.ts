@@ -43,7 +43,7 @@ export async function importRedis(context: Context): Promise<number> {
   }
   if (mended === 0) return exitCodes.ok.code
   if (args.on('follow')) throw cliErrors.source_still_written({ source: file, mended })
-  if (!json) notes.line(`${file} was written to meanwhile; with --follow the copy goes on until nothing differs`)
+  if (!json) notes.line(`${file} changed during the import; --follow keeps copying until nothing differs`)
   return exitCodes.ok.code
 }
 
@@ -103,6 +103,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
     rejected,
     expired,
     rejects_file: rejected > 0 ? (rejects?.current.path ?? null) : null,
+    notes: result.otherDatabases.map((keys) => `not imported: ${keys}`),
     verified,
     mended,
     followed: result.followed,
@@ -191,7 +192,7 @@ function redisLines(summary: RedisSummary): string[] {
   lines.push(
     mended === 0
       ? `verified: ${counted(verified, 'key')} compared, ${file} and ${target} are equal`
-      : `${counted(verified, 'key')} compared, of which ${thousands(mended)} differed and were brought over again`,
+      : `${counted(verified, 'key')} compared, of which ${thousands(mended)} differed and were copied again`,
   )
   return lines
 }

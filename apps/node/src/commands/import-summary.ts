@@ -3,7 +3,7 @@
 import { resolve } from 'node:path'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
-import { counted, thousands } from '../terminal/text.ts'
+import { counted, escapeText, thousands } from '../terminal/text.ts'
 import type { ImportCounts } from '../transfer/progress-record.ts'
 
 export const noCounts: ImportCounts = { stored: 0, replaced: 0, rejected: 0, expired: 0 }
@@ -17,6 +17,8 @@ export interface ImportSummary extends ImportCounts {
   readonly resumed_at: number
   readonly rejects_file: string | null
   readonly seconds: number
+  /** What was detected or left out. */
+  readonly notes: readonly string[]
 }
 
 /** Where rejects go; undefined: the first one ends the import. `name` is the source's. */
@@ -31,8 +33,8 @@ export function rejectsPathOf({ args, folder }: Context, name: string): string |
 export function summaryLines(summary: ImportSummary, unit: string): string[] {
   const { file, target, records, stored, replaced, rejected, expired, rejects_file, seconds } = summary
   const lines = [`imported ${thousands(stored)} of ${counted(records, unit)} of ${file} into ${target} in ${seconds} s`]
-  if (replaced > 0) lines.push(`${thousands(replaced)} took the place of an earlier value of their key`)
-  if (expired > 0) lines.push(`${thousands(expired)} had expired and were left out`)
-  if (rejected > 0) lines.push(`${thousands(rejected)} were wrong; they are in ${rejects_file}`)
-  return lines
+  if (replaced > 0) lines.push(`${thousands(replaced)} replaced an earlier value`)
+  if (expired > 0) lines.push(`${thousands(expired)} skipped as expired`)
+  if (rejected > 0) lines.push(`${thousands(rejected)} rejected; see ${rejects_file}`)
+  return [...lines, ...summary.notes].map(escapeText)
 }

@@ -5,7 +5,7 @@ import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { type ImportFormat, importFormatOf } from '../transfer/format.ts'
 
-const files: readonly ImportFormat[] = ['csv', 'ndjson']
+const files: readonly ImportFormat[] = ['csv', 'tsv', 'ndjson', 'json']
 const redisOnly: readonly ImportFormat[] = ['redis']
 /** Which sources a flag says something about; those that are not here hold for all. */
 const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
@@ -14,6 +14,8 @@ const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   separator: files,
   value: files,
   delimiter: files,
+  encoding: files,
+  'header-line': ['csv', 'tsv'],
   database: ['lmdb'],
   follow: redisOnly,
   replace: redisOnly,

@@ -33,7 +33,8 @@ import { mustBeNew, writeNewFile } from '../plan/files.ts'
 import { helmValues } from '../plan/helm-values.ts'
 import { gatherSources } from '../plan/sources.ts'
 import { planToml } from '../plan/toml.ts'
-import { figurePrefixes, figuresOf, terminalLines, variedFigures, variedSection } from '../plan/views.ts'
+import { escapeSection, figurePrefixes, figuresOf, terminalLines, variedFigures, variedSection } from '../plan/views.ts'
+import { escapeText } from '../terminal/text.ts'
 
 const initFile = 'plan.toml'
 
@@ -84,14 +85,15 @@ async function show(context: Context, request: PlanRequest): Promise<void> {
   if (svg !== undefined)
     writeNewFile(svg, folder, chartToSvg(varied?.chart ?? growthChart(made, years)), args.on('force'))
   if (json) return output.json(planDocument({ plan: made, scenarios, years, varied, forecast }))
-  const sections = sectionsOf(context, { made, scenarios, years, varied, forecast })
+  const sections = sectionsOf(context, { made, scenarios, years, varied, forecast }).map(escapeSection)
+  const title = escapeText(headline(made))
   if (args.on('markdown')) {
     const chart = varied === undefined ? '' : `\n\`\`\`\n${chartToText(varied.chart)}\n\`\`\`\n`
-    return output.text(markdownOf(headline(made), sections) + chart)
+    return output.text(markdownOf(title, sections) + chart)
   }
   const widthColumns = Math.min(Math.max(context.notes.columns, 60), 110)
   const chart = varied === undefined ? [] : ['', ...chartToText(varied.chart, { widthColumns }).trimEnd().split('\n')]
-  return output.lines([output.styles.accent(headline(made)), ...terminalLines(sections, output.styles), ...chart])
+  return output.lines([output.styles.accent(title), ...terminalLines(sections, output.styles), ...chart])
 }
 
 interface Shown {
@@ -151,8 +153,8 @@ function mustPlan(context: Context, request: PlanRequest): Plan {
 
 /** All faults at once: a line each for people, one message for programs. */
 function refuse({ notes, json }: Context, faults: readonly InputFault[]): Error {
-  const lines = faults.map(inputFaultLine)
+  const lines = faults.map((fault) => escapeText(inputFaultLine(fault)))
   if (json || lines.length === 1) return cliErrors.plan_faults({ faults: lines.join('; ') })
-  for (const line of lines) notes.line(`${notes.styles.bad('fault')}  ${line}`)
-  return cliErrors.plan_faults({ faults: `${lines.length} faults, told above` })
+  for (const line of lines) notes.line(`${notes.styles.bad('error')}  ${line}`)
+  return cliErrors.plan_faults({ faults: `${lines.length} errors, listed above` })
 }

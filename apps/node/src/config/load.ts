@@ -5,12 +5,13 @@
  * is dropped silently: an unknown key is a fault, a key of a later version is a note. Reads the one file, changes nothing.
  */
 
-import { readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { assert, nearest } from '@orbitkv/base'
-import { parse as parseToml, TomlError } from 'smol-toml'
 import type { Arguments } from '../args/parse.ts'
 import { cliErrors } from '../errors.ts'
+import { readDocument } from '../formats/document.ts'
+import { escapeText } from '../terminal/text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import type { ConfigKey } from './key.ts'
 import { configKeys, otherVariables, relationFaults } from './keys.ts'
@@ -98,8 +99,11 @@ export interface ConfigInput {
 export function loadConfig({ env, folder, args }: ConfigInput): Configuration {
   const reading = new Reading()
   const file = readFile(args.text('config'), folder)
-  if (file !== undefined)
-    readTable(reading, file.table, '', (path) => ({ kind: 'file', label: labelInFile(file.path, file.text, path) }))
+  if (file !== undefined) {
+    const lines = linesOfKeys(file.text)
+    const labelOf = (path: string) => (lines.has(path) ? `${file.path}:${lines.get(path)}` : file.path)
+    readTable(reading, file.table, '', (path) => ({ kind: 'file', label: labelOf(path) }))
+  }
   readEnvironment(reading, env)
   for (const { flag, raw } of args.overrides())
     reading.set(flag.configKey, raw, { kind: 'flag', label: `--${flag.name}` })
@@ -113,7 +117,7 @@ export function faultsLine(faults: readonly ConfigFault[]): string {
 
 export function faultLine({ key, value, origin, fault }: ConfigFault): string {
   const given = value === undefined ? '' : ` = ${JSON.stringify(value)}`
-  return `${origin.label}: ${key}${given}: ${fault}`
+  return escapeText(`${origin.label}: ${key}${given.slice(0, 200)}: ${fault}`)
 }
 
 class Reading {
@@ -156,6 +160,14 @@ class Reading {
         origin,
         note: `this version does not act upon it; it waits for ${key.later}`,
       }))
+    const bucket = this.#values.get('persistence.s3.bucket') as EffectiveValue
+    const usesS3 = [...this.#values.values()].some(
+      ({ value }) => typeof value === 'string' && value.startsWith('s3://'),
+    )
+    if (bucket.value !== '' && !usesS3 && this.#values.get('backup.target')?.value === '') {
+      const note = 'no backup.target is set, so nothing is backed up to this bucket; set it to "s3://"'
+      notes.push({ key: bucket.key.path, origin: bucket.origin, note })
+    }
     return new Configuration(file, this.#faults, notes, this.#values)
   }
 }
@@ -169,22 +181,13 @@ interface ConfigFile {
 /** The file that is named must be there; the standard one may be missing. */
 function readFile(named: string | undefined, folder: string): ConfigFile | undefined {
   const path = named ?? defaultConfigFile
-  let text: string
-  try {
-    text = readFileSync(resolve(folder, path), 'utf8')
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException
-    if (named === undefined && code === 'ENOENT') return undefined
-    throw cliErrors.no_config_file({ path, reason: code ?? message }, error)
-  }
-  try {
-    return { path, text, table: parseToml(text) }
-  } catch (error) {
-    if (!(error instanceof TomlError)) throw error
-    // The parser's message goes on with a picture of the line; its first line says it all.
-    const problem = (error.message.split('\n', 1)[0] as string).replace('Invalid TOML document: ', '')
-    throw cliErrors.config_syntax({ path, line: error.line, column: error.column, problem }, error)
-  }
+  const absolute = resolve(folder, path)
+  if (named === undefined && !existsSync(absolute)) return undefined
+  const { text, value } = readDocument(absolute, 'TOML', {
+    unreadable: (reason, cause) => cliErrors.no_config_file({ path, reason }, cause),
+    syntax: (where, cause) => cliErrors.config_syntax({ path, line: 1, column: 1, ...where }, cause),
+  })
+  return { path, text, table: value as ConfigFile['table'] }
 }
 
 function readTable(
@@ -276,21 +279,18 @@ function readEnvironment(reading: Reading, env: Readonly<Record<string, string |
   }
 }
 
-/** `orbit.toml:12`, as far as the line of a key can be found by its section and name. */
-function labelInFile(file: string, text: string, path: string): string {
-  let sectionPath = ''
+/** The line of each section and key, as far as it can be found without parsing. */
+function linesOfKeys(text: string): Map<string, number> {
+  const lines = new Map<string, number>()
+  let section = ''
   for (const [index, line] of text.split('\n').entries()) {
-    const header = /^\s*\[\s*([^[\]]+?)\s*\]/.exec(line)
-    if (header !== null) {
-      sectionPath = (header[1] as string).replaceAll(/["'\s]/g, '')
-      if (sectionPath === path) return `${file}:${index + 1}`
-      continue
-    }
+    const header = /^\s*\[([^[\]]+)\]/.exec(line)?.[1]?.replaceAll(/["'\s]/g, '')
     const name = /^\s*([\w."'-]+)\s*=/.exec(line)?.[1]?.replaceAll(/["']/g, '')
-    if (name !== undefined && (sectionPath === '' ? name : `${sectionPath}.${name}`) === path)
-      return `${file}:${index + 1}`
+    section = header ?? section
+    const path = header ?? (section === '' || name === undefined ? name : `${section}.${name}`)
+    if (path !== undefined && !lines.has(path)) lines.set(path, index + 1)
   }
-  return file
+  return lines
 }
 
 function isTable(value: unknown): value is Record<string, unknown> {

@@ -57,7 +57,7 @@ test('another delimiter', () => {
 test('text after a closing quote is named with line and column, and the next line is read', () => {
   assert.deepEqual(parse('a,b\n"x"y,z\nc,d\n'), [
     ['a', 'b'],
-    '2:4 there is text after a closing quote; a quote inside a field is written twice ["x"y,z]',
+    '2:4 there is text after a closing quote; double a quote inside a field ["x"y,z]',
     ['c', 'd'],
   ])
 })
@@ -65,7 +65,7 @@ test('text after a closing quote is named with line and column, and the next lin
 test('a quote inside an unquoted field is named, and its neighbours are read', () => {
   assert.deepEqual(parse('ok\n5" pipe\nok\n'), [
     ['ok'],
-    '2:2 there is a quote inside a field that is not quoted; quote the field and write the quote twice [5" pipe]',
+    '2:2 there is a quote inside an unquoted field; quote the field and double the quote [5" pipe]',
     ['ok'],
   ])
 })
@@ -73,12 +73,12 @@ test('a quote inside an unquoted field is named, and its neighbours are read', (
 test('columns count characters, and lines inside a record count', () => {
   assert.deepEqual(
     parse('"ä\nöü"x\nb\n')[0],
-    '2:4 there is text after a closing quote; a quote inside a field is written twice ["ä]',
+    '2:4 there is text after a closing quote; double a quote inside a field ["ä\nöü"x]',
   )
 })
 
 test('a quote that is never closed is named where it opens', () => {
-  assert.deepEqual(parse('a,b\nc,"d\ne,f\n'), [['a', 'b'], '2:3 a quote is opened and never closed [c,"d]', ['e', 'f']])
+  assert.deepEqual(parse('a,b\nc,"d\ne,f\n'), [['a', 'b'], '2:3 a quote is opened and never closed [c,"d\ne,f\n]'])
 })
 
 test('bytes that are no UTF-8 are a problem and never replaced', () => {
@@ -95,6 +95,14 @@ test('bytes that are no UTF-8 are a problem and never replaced', () => {
   assert.deepEqual(found[2], ['b'])
 })
 
+test('text inside the quotes of a malformed record never becomes a record', () => {
+  for (const bad of ['\xff,"a\n9,x\n"', '"a\xff\n9,x\n"', '5" pipe,"a\n9,x\n"', '"a"b,"a\n9,x\n"']) {
+    const [problem, ...rest] = parse(Buffer.from(`${bad}\n2,b\n`, 'latin1'))
+    assert.equal(typeof problem, 'string')
+    assert.deepEqual(rest, [['2', 'b']])
+  }
+})
+
 test('a record over the limit is a problem, and memory stays bounded', () => {
   const block = Buffer.alloc(1024 * 1024, 'x')
   const parser = new CsvParser()
@@ -108,7 +116,8 @@ test('a record over the limit is a problem, and memory stays bounded', () => {
     parsed = parser.next(window)
   }
   assert.ok(isProblem(parsed))
-  assert.match(parsed.problem, /more than 32\.0 MiB; a quote may be missing/)
+  assert.match(parsed.problem, /larger than 32\.0 MiB/)
+  assert.ok(parsed.isFatal)
   assert.ok(blocks * block.length <= recordBytesMax + block.length)
 })
 

@@ -40,12 +40,12 @@ const surrogate = /\p{Surrogate}/u
 /** What `jsonFromBytes` made, back to bytes; or what is wrong with it. */
 export function bytesFromJson(json: unknown): Uint8Array | { readonly fault: string } {
   if (typeof json === 'string') {
-    return surrogate.test(json) ? { fault: 'has half of a surrogate pair, which is no text' } : encodeText(json)
+    return surrogate.test(json) ? { fault: 'has half of a surrogate pair' } : encodeText(json)
   }
   const fields = typeof json === 'object' && json !== null ? Object.entries(json) : []
   const [name, value] = fields[0] ?? []
   if (fields.length !== 1 || name !== 'base64' || typeof value !== 'string') {
-    return { fault: 'must be a text, or {"base64": "…"} for bytes' }
+    return { fault: 'must be a string, or {"base64": "…"} for bytes' }
   }
   return fromBase64(value) ?? { fault: 'is not base64' }
 }

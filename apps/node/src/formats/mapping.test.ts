@@ -77,19 +77,21 @@ test('what export writes as CSV: text, base64, expiry; columns in any order', ()
 test('what export writes as NDJSON, and nothing that would be lost', () => {
   assert.equal(json({}, '{"key":"k","value":{"base64":"/w=="},"expires_at":5}'), 'k = \xff until 5')
   assert.match(json({}, '{"key":"k"}'), /has no "key" and "value"/)
-  assert.match(json({}, '{"key":1,"value":"v"}'), /"key" must be a text/)
+  assert.match(json({}, '{"key":1,"value":"v"}'), /"key" must be a string/)
   assert.match(json({}, '{"key":"k","value":{"base64":"/w="}}'), /"value" is not base64/)
-  assert.match(json({}, '{"key":"k","value":{"base64":"/w==","more":1}}'), /"value" must be a text/)
+  assert.match(json({}, '{"key":"k","value":{"base64":"/w==","more":1}}'), /"value" must be a string/)
   assert.match(json({}, '{"key":"k","value":"\\ud800"}'), /half of a surrogate pair/)
   assert.match(json({}, '{"key":"k","value":"v","color":"red"}'), /has "color" besides/)
   assert.match(json({}, '{"key":"k","value":"v","expires_at":-1}'), /"expires_at" is not a time/)
 })
 
-test('fields of other objects: the line as it stands is the value, numbers in keys are exact or refused', () => {
+test('fields of other objects: the line as it stands is the value, numbers keep their digits', () => {
   assert.equal(json({ key: 'id' }, '{"id":12, "x":1.50}'), '12 = {"id":12, "x":1.50}')
   assert.equal(json({ key: 'id,b' }, '{"id":"x","b":true}'), 'x:true = {"id":"x","b":true}')
   assert.equal(json({ key: 'id', value: 'v' }, '{"id":"x","v":"text"}'), 'x = text')
-  assert.match(json({ key: 'id' }, '{"id":12345678901234567890}'), /too large a number to be exact/)
-  assert.match(json({ key: 'id' }, '{"id":{}}'), /must be a text or a number/)
-  assert.match(json({ key: 'toString' }, '{"id":1}'), /must be a text or a number/)
+  const tricky = '{"x":{"id":1},"y":"\\"id\\":2\\\\","id":3, "\\u0069d" : 12345678901234567890 ,"v":[1.0, {"a":"]"}]}'
+  assert.equal(json({ key: 'id', value: 'v' }, tricky), '12345678901234567890 = [1.0, {"a":"]"}]')
+  assert.equal(json({ key: 'id', value: 'id' }, '{"ID":7.0}'), '7 = 7.0')
+  assert.match(json({ key: 'id' }, '{"id":{}}'), /must be a string or a number/)
+  assert.match(json({ key: 'toString' }, '{"id":1}'), /is missing/)
 })

@@ -7,7 +7,11 @@
 
 import { encodeText } from '@orbitkv/bytes'
 import { cliErrors } from '../errors.ts'
+import { counted } from '../terminal/text.ts'
+import { unescapeCell } from './csv.ts'
+import { findColumn, isBlankRow } from './dialect.ts'
 import { bytesFromJson, fromBase64 } from './encoding.ts'
+import { memberText } from './json-text.ts'
 import type { JsonRecord } from './ndjson.ts'
 
 export interface Entry {
@@ -39,72 +43,117 @@ export interface MappingFlags {
 const rowDigits = 10
 const rowName = 'row'
 
-/** The mapping of a CSV file with these columns. Errors: `cli.key_needed`, `cli.no_key_column`. */
-export function csvMapping(file: string, columns: readonly string[], flags: MappingFlags): Mapping<readonly string[]> {
-  const place = (column: string): number => {
-    const index = columns.indexOf(column)
-    if (index < 0) throw cliErrors.no_key_column({ file, column, columns: columns.join(', ') })
+const exportedColumns = ['key', 'value', 'encoding', 'expires_at']
+/** Bounds the names collected from NDJSON, where every record may have new ones. */
+const unusedNamesMax = 20
+
+/** The columns that a header must have. */
+export function wantedColumns(flags: MappingFlags): string[] {
+  const parts = keyParts(flags)
+  if (parts === undefined) return ['key', 'value']
+  const names = parts.flatMap((part) => (typeof part === 'string' || part.row ? [] : [part.column]))
+  return flags.value === undefined ? names : [...names, flags.value]
+}
+
+/**
+ * The mapping of a CSV file with this header. Columns that --value leaves out are added to `unused`. Errors:
+ * `cli.key_needed`, `cli.no_key_column`.
+ */
+export function csvMapping(
+  file: string,
+  header: readonly string[],
+  flags: MappingFlags,
+  unused = new Set<string>(),
+): Mapping<readonly string[]> {
+  const listed = header.slice(0, 100).join(', ').slice(0, 1000)
+  const indexOf = (column: string): number => {
+    const index = findColumn(header, column)
+    if (index < 0) throw cliErrors.no_key_column({ file, column, columns: listed })
     return index
   }
   const parts = keyParts(flags)
   if (parts === undefined) {
-    if (!columns.includes('key') || !columns.includes('value'))
-      throw cliErrors.key_needed({ file, columns: columns.join(', ') })
-    return exportedCsv(columns)
+    if (findColumn(header, 'key') < 0 || findColumn(header, 'value') < 0)
+      throw cliErrors.key_needed({ file, columns: listed })
+    return checkingWidth(header, exportedCsv(header))
   }
-  const keyFields = parts.map((part) =>
-    typeof part === 'string' || part.row ? part : { ...part, index: place(part.column) },
-  )
-  const valueIndex = flags.value === undefined ? undefined : place(flags.value)
-  const labels = columns.map((column) => `${JSON.stringify(column)}:`)
-  return (fields, number) => {
-    if (fields.length !== columns.length) {
-      return {
-        fault: `has ${fields.length} fields, the header has ${columns.length}`,
-        field: Math.min(fields.length, columns.length) - 1,
-      }
-    }
+  const keyFields = parts.map((part) => (typeof part === 'string' ? part : part.row ? -1 : indexOf(part.column)))
+  const valueIndex = flags.value === undefined ? undefined : indexOf(flags.value)
+  for (const [index, name] of header.entries()) {
+    if (valueIndex === undefined || index === valueIndex || keyFields.includes(index)) continue
+    if (unused.size < unusedNamesMax) unused.add(name.trim() || `column_${index + 1}`)
+  }
+  const rowJson = rowWriter(header)
+  return checkingWidth(header, (fields, number) => {
     let key = ''
-    for (const part of keyFields) {
-      if (typeof part === 'string') key += part
-      else key += part.row ? rowText(number) : (fields[(part as { index: number }).index] as string)
+    for (const part of keyFields)
+      key += typeof part === 'string' ? part : part < 0 ? rowText(number) : (fields[part] ?? '')
+    return entry(key, encodeText(valueIndex === undefined ? rowJson(fields) : (fields[valueIndex] ?? '')), 0)
+  })
+}
+
+/** A row may differ from the header only by the empty cells that spreadsheets leave at the end. */
+function checkingWidth(header: readonly string[], mapping: Mapping<readonly string[]>): Mapping<readonly string[]> {
+  const named = header.findLastIndex((name) => name.trim() !== '') + 1
+  return (fields, number) => {
+    const fits = fields.length >= named && (fields.length <= header.length || isBlankRow(fields.slice(header.length)))
+    if (fits) return mapping(fields, number)
+    return {
+      fault: `has ${counted(fields.length, 'field')}, the header has ${header.length}`,
+      field: Math.min(fields.length, header.length) - 1,
     }
-    const value = valueIndex === undefined ? rowJson(labels, fields) : (fields[valueIndex] as string)
-    return entry(key, encodeText(value), 0)
   }
 }
 
-/** The mapping of an NDJSON file. */
-export function ndjsonMapping(flags: MappingFlags): Mapping<JsonRecord> {
+/** The mapping of JSON objects. Fields that --value leaves out are added to `unused`. */
+export function ndjsonMapping(flags: MappingFlags, unused = new Set<string>()): Mapping<JsonRecord> {
   const parts = keyParts(flags)
   if (parts === undefined) return exportedJson
-  return ({ fields, text }, number) => {
+  const wanted = wantedColumns(flags)
+  return (record, number) => {
     let key = ''
     for (const part of parts) {
-      if (typeof part === 'string') {
-        key += part
-      } else if (part.row) {
-        key += rowText(number)
-      } else {
-        const found = Object.hasOwn(fields, part.column) ? fields[part.column] : undefined
-        if (typeof found !== 'string' && typeof found !== 'number' && typeof found !== 'boolean') {
-          return { fault: `${JSON.stringify(part.column)} must be a text or a number to be in a key`, field: 0 }
-        }
-        if (typeof found === 'number' && Number.isInteger(found) && !Number.isSafeInteger(found)) {
-          return {
-            fault: `${JSON.stringify(part.column)} is too large a number to be exact; write it as a text`,
-            field: 0,
-          }
-        }
-        key += String(found)
-      }
+      const text = typeof part === 'string' ? part : part.row ? rowText(number) : keyText(record, part.column)
+      if (typeof text !== 'string') return text
+      key += text
     }
-    if (flags.value === undefined) return entry(key, encodeText(text), 0)
-    const value = bytesFromJson(Object.hasOwn(fields, flags.value) ? fields[flags.value] : undefined)
-    return value instanceof Uint8Array
-      ? entry(key, value, 0)
-      : { fault: `${JSON.stringify(flags.value)} ${value.fault}`, field: 0 }
+    if (flags.value === undefined) return entry(key, encodeText(record.text), 0)
+    for (const name in record.fields) {
+      if (unused.size < unusedNamesMax && !unused.has(name) && !wanted.includes(name) && findColumn(wanted, name) < 0)
+        unused.add(name)
+    }
+    const value = valueBytes(record, flags.value)
+    return value instanceof Uint8Array ? entry(key, value, 0) : fieldFault(flags.value, value.fault)
   }
+}
+
+function fieldFault(name: string, fault: string): Unmapped {
+  return { fault: `${JSON.stringify(name)} ${fault}`, field: 0 }
+}
+
+function fieldName({ fields }: JsonRecord, wanted: string): string | undefined {
+  if (Object.hasOwn(fields, wanted)) return wanted
+  const names = Object.keys(fields)
+  return names[findColumn(names, wanted)]
+}
+
+/** Numbers keep the digits as written, which a double may not hold. */
+function keyText(record: JsonRecord, wanted: string): string | Unmapped {
+  const name = fieldName(record, wanted)
+  if (name === undefined) return fieldFault(wanted, 'is missing')
+  const found = record.fields[name]
+  if (typeof found === 'number') return memberText(record.text, name).replace(/\.0+$/, '')
+  if (typeof found === 'string' || typeof found === 'boolean') return String(found)
+  return fieldFault(wanted, 'must be a string or a number to be part of a key')
+}
+
+/** A string is its text, {"base64": …} its bytes, and any other value its JSON as written. */
+function valueBytes(record: JsonRecord, wanted: string): Uint8Array | { readonly fault: string } {
+  const name = fieldName(record, wanted)
+  const found = name === undefined ? null : record.fields[name]
+  if (name === undefined || found === null) return { fault: 'is missing or null' }
+  const isBytes = typeof found === 'string' || Object.keys(found as object).join() === 'base64'
+  return isBytes ? bytesFromJson(found) : encodeText(memberText(record.text, name))
 }
 
 /** A part of a key: text that stands as it is, a column, or the number of the record. */
@@ -135,7 +184,7 @@ function templateParts(template: string): KeyPart[] {
     else parts.push({ column: name, row: name === rowName })
   }
   if (parts.every((part) => typeof part === 'string'))
-    throw refuse('names no {COLUMN}, so that every record would have the same key')
+    throw refuse('has no {COLUMN}, so every record would have the same key')
   return parts
 }
 
@@ -143,33 +192,51 @@ function rowText(number: number): string {
   return String(number).padStart(rowDigits, '0')
 }
 
-/** The record as a JSON object in the order of its columns, whatever they are called. */
-function rowJson(labels: readonly string[], fields: readonly string[]): string {
-  let json = '{'
-  for (let i = 0; i < labels.length; i++) json += `${i === 0 ? '' : ','}${labels[i]}${JSON.stringify(fields[i])}`
-  return `${json}}`
+/** Writes a row as a JSON object in column order. Unnamed columns appear only where they hold something. */
+function rowWriter(header: readonly string[]): (fields: readonly string[]) => string {
+  const names = header.map((name) => name.trim())
+  const unnamedCount = names.filter((name) => name === '').length
+  const labels = names.map(
+    (name, i) => `${JSON.stringify(name === '' && unnamedCount > 1 ? `column_${i + 1}` : name)}:`,
+  )
+  return (fields) => {
+    let json = ''
+    for (let i = 0; i < labels.length; i++) {
+      if (names[i] !== '' || fields[i]) json += `${json === '' ? '' : ','}${labels[i]}${JSON.stringify(fields[i])}`
+    }
+    return `{${json}}`
+  }
 }
 
-function exportedCsv(columns: readonly string[]): Mapping<readonly string[]> {
-  const [key, value, encoding, expiresAt] = ['key', 'value', 'encoding', 'expires_at'].map((column) =>
-    columns.indexOf(column),
-  ) as [number, number, number, number]
+/** Without --key, the first named column that the export format has no place for. */
+export function extraColumn(header: readonly string[], flags: MappingFlags): string | undefined {
+  if (keyParts(flags) !== undefined) return undefined
+  const known = exportedColumns.map((column) => findColumn(header, column))
+  return header.find((name, index) => name.trim() !== '' && !known.includes(index))
+}
+
+const decoders = new Map<string, (cell: string) => Uint8Array | undefined>([
+  ['', encodeText],
+  ['utf8', encodeText],
+  ['base64', fromBase64],
+  ['escaped', (cell) => encodeText(unescapeCell(cell))],
+])
+
+function exportedCsv(header: readonly string[]): Mapping<readonly string[]> {
+  const [key = 0, value = 0, encoding = 0, expiresAt = 0] = exportedColumns.map((column) => findColumn(header, column))
+  const unnamed = [...header.keys()].filter((index) => header[index]?.trim() === '')
   return (fields) => {
-    if (fields.length !== columns.length) {
-      return {
-        fault: `has ${fields.length} fields, the header has ${columns.length}`,
-        field: Math.min(fields.length, columns.length) - 1,
-      }
-    }
-    const form = encoding < 0 ? '' : (fields[encoding] as string)
-    if (form !== '' && form !== 'utf8' && form !== 'base64')
-      return { fault: `encoding is ${JSON.stringify(form)}, not utf8 or base64`, field: encoding }
-    const decode = form === 'base64' ? fromBase64 : encodeText
+    const extra = unnamed.find((index) => fields[index]?.trim())
+    if (extra !== undefined) return { fault: 'has a value in an unnamed column, which would be lost', field: extra }
+    const form = fields[encoding] ?? ''
+    const decode = decoders.get(form)
+    if (decode === undefined)
+      return { fault: `encoding is ${JSON.stringify(form.slice(0, 60))}, not utf8, escaped or base64`, field: encoding }
     const keyBytes = decode(fields[key] as string)
     if (keyBytes === undefined) return { fault: 'key is not base64', field: key }
     const valueBytes = decode(fields[value] as string)
     if (valueBytes === undefined) return { fault: 'value is not base64', field: value }
-    const expiry = expiresAt < 0 || fields[expiresAt] === '' ? 0 : Number(fields[expiresAt])
+    const expiry = Number(fields[expiresAt] ?? '')
     if (!isTime(expiry)) return { fault: 'expires_at is not a time in milliseconds since 1970', field: expiresAt }
     return entry(keyBytes, valueBytes, expiry)
   }

@@ -1,25 +1,32 @@
-/**
- * NDJSON: one JSON object a line. Blank lines are passed over; whatever else is not an object is a problem with its
- * place. Lines end with LF or CRLF.
- */
+/** NDJSON: one JSON object per line. Blank lines are skipped; anything else is a problem with its position. */
 
-import { formatBytes } from '@orbitkv/base'
+import { formatBytes, KiB } from '@orbitkv/base'
 import { exactText } from '../terminal/text.ts'
-import { type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
+import { measureJson } from './json-text.ts'
+import { lineFeed, notUtf8, type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
 
-const lineFeed = 0x0a
+/** Shorter records cannot exhaust memory or time, whatever their shape. */
+const smallRecordBytes = 64 * KiB
+const depthMax = 32_768
+/** Parsing costs up to 150 bytes of memory per value. */
+export const jsonValuesMax = 600_000
 
 export interface JsonRecord {
   readonly fields: Readonly<Record<string, unknown>>
-  /** The line as it stands, without the blanks around it. */
+  /** The object as written. */
   readonly text: string
 }
 
 export class NdjsonParser implements Parser<JsonRecord> {
+  readonly #newline: number
+  readonly #valuesMax: number
   #line: number
+  #isInLongLine = false
 
-  constructor(line = 1) {
+  constructor(line = 1, newline = lineFeed, valuesMax = jsonValuesMax) {
     this.#line = line
+    this.#newline = newline
+    this.#valuesMax = valuesMax
   }
 
   get line(): number {
@@ -29,26 +36,32 @@ export class NdjsonParser implements Parser<JsonRecord> {
   next(window: Window): Parsed<JsonRecord> | undefined {
     while (window.start < window.end) {
       const { bytes, start, end } = window
-      const found = bytes.subarray(start, end).indexOf(lineFeed)
-      const tooLong = end - start > recordBytesMax
-      if (found < 0 && !window.final && !tooLong) return undefined
-      const lineEnd = found < 0 ? end : start + found
+      const lineEnd = window.find(this.#newline, start)
+      const isComplete = lineEnd < end || window.final
+      const isRest = this.#isInLongLine
+      if (!isComplete && !isRest && end - start <= recordBytesMax) return undefined
+      window.consume(Math.min(lineEnd + 1, end))
+      this.#isInLongLine = !isComplete
+      if (isRest) continue
       const raw = bytes.subarray(start, lineEnd)
       const line = this.#line++
-      window.consume(Math.min(lineEnd + 1, end))
-      if (found < 0 && tooLong && !window.final) {
-        return { problem: `the line has more than ${formatBytes(recordBytesMax)}`, line, column: 1, raw }
-      }
-      const parsed = parseLine(raw, line)
+      if (!isComplete) return { problem: `is larger than ${formatBytes(recordBytesMax)}`, line, column: 1, raw }
+      const parsed = parseObject(raw, line, this.#valuesMax)
       if (parsed !== undefined) return parsed
     }
     return undefined
   }
 }
 
-function parseLine(raw: Uint8Array, line: number): Parsed<JsonRecord> | undefined {
+/** Undefined for blank text. */
+export function parseObject(raw: Uint8Array, line: number, valuesMax: number): Parsed<JsonRecord> | undefined {
+  if (raw.length > smallRecordBytes) {
+    const { depth, values } = measureJson(raw)
+    if (depth > depthMax) return { problem: `is nested more than ${depthMax} levels deep`, line, column: 1, raw }
+    if (values > valuesMax) return { problem: `has more than ${valuesMax} JSON values`, line, column: 1, raw }
+  }
   const whole = exactText(raw)
-  if (whole === undefined) return { problem: 'is not UTF-8', line, column: 1, raw }
+  if (whole === undefined) return { ...notUtf8, line, column: 1, raw }
   const text = whole.trim()
   if (text === '') return undefined
   let fields: unknown
@@ -56,7 +69,7 @@ function parseLine(raw: Uint8Array, line: number): Parsed<JsonRecord> | undefine
     fields = JSON.parse(text)
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error
-    const column = whole.indexOf(text) + faultyChar(text) + 1
+    const column = raw.length > smallRecordBytes ? 1 : whole.indexOf(text) + faultyChar(text) + 1
     return { problem: `is not JSON (${reasonOf(error)})`, line, column, raw }
   }
   if (typeof fields !== 'object' || fields === null || Array.isArray(fields)) {

@@ -30,21 +30,11 @@ test('a window that goes on where another stood goes on with its hash', () => {
   assert.equal(window.digest(6), sha256('abcdef'))
 })
 
-test('byte order marks: that of UTF-8 is passed over, those of UTF-16 are told', () => {
-  const marked = new Window()
-  marked.add(Buffer.from('\ufeffa'))
-  assert.equal(skipByteOrderMark(marked), false)
-  assert.equal(marked.offset, 3)
-  const plain = new Window()
-  plain.add(Buffer.from('a'))
-  assert.equal(skipByteOrderMark(plain), false)
-  assert.equal(plain.offset, 0)
-  for (const mark of [
-    [0xff, 0xfe],
-    [0xfe, 0xff],
-  ]) {
-    const wide = new Window()
-    wide.add(Uint8Array.from([...mark, 0, 0x61]))
-    assert.equal(skipByteOrderMark(wide), true)
+test('a byte order mark is skipped', () => {
+  for (const [text, offset] of Object.entries({ '\ufeffa': 3, a: 0 })) {
+    const window = new Window()
+    window.add(Buffer.from(text))
+    skipByteOrderMark(window)
+    assert.equal(window.offset, offset)
   }
 })

@@ -11,6 +11,8 @@ import { assert, MiB } from '@orbitkv/base'
 /** A longer record is refused: a quote that is never closed would otherwise take the rest of the file into memory. */
 export const recordBytesMax = 32 * MiB
 
+export const lineFeed = 0x0a
+
 export class Window {
   /** What is read and not yet consumed is `bytes[start, end)`. */
   bytes: Buffer = Buffer.allocUnsafe(0)
@@ -34,17 +36,18 @@ export class Window {
     return this.#offset
   }
 
-  add(block: Uint8Array): void {
+  add(...blocks: Uint8Array[]): void {
     assert(!this.final, 'no block follows the last one')
     this.#hashTo(this.#offset)
-    const kept = this.end - this.start
-    const joined =
-      kept === 0
-        ? Buffer.from(block.buffer, block.byteOffset, block.byteLength)
-        : Buffer.concat([this.bytes.subarray(this.start, this.end), block])
-    this.bytes = joined
+    this.bytes = Buffer.concat([this.bytes.subarray(this.start), ...blocks])
     this.start = 0
-    this.end = kept + block.byteLength
+    this.end = this.bytes.length
+  }
+
+  /** The index of the next such byte, or `end`. */
+  find(byte: number, from: number): number {
+    const found = this.bytes.indexOf(byte, from)
+    return found < 0 ? this.end : found
   }
 
   /** Moves the start to `to`, an index in `bytes`. */
@@ -73,11 +76,20 @@ export type Parsed<Record> = { readonly record: Record; readonly line: number; r
 
 export interface Problem {
   readonly problem: string
+  /** Replaces the usual advice to skip the record. */
+  readonly advice?: string
+  /** The next record cannot be found, so skipping is impossible. */
+  readonly isFatal?: boolean
   readonly line: number
   /** Characters from 1 on. */
   readonly column: number
   /** The bytes that were passed over; valid until the next block. */
   readonly raw: Uint8Array
+}
+
+export const notUtf8 = {
+  problem: 'is not UTF-8',
+  advice: "name the file's encoding, such as --encoding windows-1252, or convert it to UTF-8",
 }
 
 export function isProblem<Record>(parsed: Parsed<Record>): parsed is Problem {
@@ -92,10 +104,13 @@ export interface Parser<Record> {
   next(window: Window): Parsed<Record> | undefined
 }
 
-/** Byte order marks at the start of a file: skips that of UTF-8; true for those of UTF-16. */
-export function skipByteOrderMark(window: Window): boolean {
+export function skipByteOrderMark(window: Window): void {
   const [first, second, third] = window.bytes.subarray(window.start, window.end)
-  if ((first === 0xff && second === 0xfe) || (first === 0xfe && second === 0xff)) return true
   if (first === 0xef && second === 0xbb && third === 0xbf) window.consume(window.start + 3)
-  return false
+}
+
+export function countBytes(bytes: Uint8Array, wanted: number): number {
+  let count = 0
+  for (let i = 0; i < bytes.length; i++) if (bytes[i] === wanted) count++
+  return count
 }

@@ -1,11 +1,11 @@
 /** The files of `orbit plan`: plans, presets, node kinds and bench documents, read from disk into tables. */
 
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type InputFault, type NodeKind, readKinds, type Source } from '@orbitkv/planner'
-import { parse as parseToml, TomlError } from 'smol-toml'
 import { cliErrors } from '../errors.ts'
+import { readDocument } from '../formats/document.ts'
 
 type Table = Readonly<Record<string, unknown>>
 
@@ -33,7 +33,7 @@ export function readKindFiles(
 }
 
 export function readJsonFile(path: string, folder: string): unknown {
-  return parseJson(path, readText(path, folder))
+  return readValue(path, folder, 'JSON')
 }
 
 /** To be told before somebody has answered all questions, not after. */
@@ -53,38 +53,18 @@ export function writeNewFile(path: string, folder: string, text: string, force: 
 }
 
 function readTable(path: string, folder: string): Table {
-  const text = readText(path, folder)
-  const isJson = path.toLowerCase().endsWith('.json')
-  const table = isJson ? parseJson(path, text) : parseTomlFile(path, text)
+  const table = readValue(path, folder, path.toLowerCase().endsWith('.json') ? 'JSON' : 'TOML')
   if (typeof table === 'object' && table !== null && !Array.isArray(table)) return table as Table
-  throw cliErrors.plan_syntax({ file: path, language: 'a table', problem: 'its value is none' })
+  throw cliErrors.plan_syntax({ file: path, language: 'a table', problem: 'expected a JSON object' })
 }
 
-function readText(path: string, folder: string): string {
-  try {
-    return readFileSync(resolve(folder, path), 'utf8')
-  } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException
-    throw cliErrors.file_missing({ file: path, reason: code ?? message }, error)
-  }
-}
-
-function parseTomlFile(path: string, text: string): unknown {
-  try {
-    return parseToml(text)
-  } catch (error) {
-    if (!(error instanceof TomlError)) throw error
-    const problem = (error.message.split('\n', 1)[0] as string).replace('Invalid TOML document: ', '')
-    const file = `${path}:${error.line}:${error.column}`
-    throw cliErrors.plan_syntax({ file, language: 'TOML', problem }, error)
-  }
-}
-
-function parseJson(path: string, text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error
-    throw cliErrors.plan_syntax({ file: path, language: 'JSON', problem: error.message }, error)
-  }
+function readValue(path: string, folder: string, language: 'TOML' | 'JSON'): unknown {
+  return readDocument(resolve(folder, path), language, {
+    unreadable: (reason, cause) => cliErrors.file_missing({ file: path, reason }, cause),
+    syntax: ({ problem, line, column }, cause) =>
+      cliErrors.plan_syntax(
+        { file: line === undefined ? path : `${path}:${line}:${column}`, language, problem },
+        cause,
+      ),
+  }).value
 }

@@ -14,7 +14,18 @@ import {
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import type { Styles } from '../terminal/styles.ts'
-import { table } from '../terminal/text.ts'
+import { escapeText, table } from '../terminal/text.ts'
+
+/** Titles, scenario names and node kinds come from the user's files. */
+export function escapeSection({ title, head, rows, notes, right }: Section): Section {
+  return {
+    title: escapeText(title),
+    rows: rows.map((row) => row.map(escapeText)),
+    ...(head && { head: head.map(escapeText) }),
+    ...(notes && { notes: notes.map(escapeText) }),
+    ...(right && { right }),
+  }
+}
 
 export function terminalLines(sections: readonly Section[], styles: Styles): string[] {
   return sections.flatMap(({ title, head, rows, right = [], notes = [] }) => {

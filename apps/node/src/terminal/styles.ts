@@ -1,5 +1,7 @@
 /** Colours: only on a terminal, and never where NO_COLOR is set (https://no-color.org) or the terminal is dumb. */
 
+import { styleText } from 'node:util'
+
 export interface Styles {
   bold(text: string): string
   dim(text: string): string
@@ -8,12 +10,16 @@ export interface Styles {
   bad(text: string): string
 }
 
+/** `stylesFor` has already decided that the stream takes colours. */
+const styled = (format: Parameters<typeof styleText>[0]) => (text: string) =>
+  styleText(format, text, { validateStream: false })
+
 const colored: Styles = {
-  bold: (text) => `\u001b[1m${text}\u001b[22m`,
-  dim: (text) => `\u001b[2m${text}\u001b[22m`,
-  accent: (text) => `\u001b[36m${text}\u001b[39m`,
-  good: (text) => `\u001b[32m${text}\u001b[39m`,
-  bad: (text) => `\u001b[31m${text}\u001b[39m`,
+  bold: styled('bold'),
+  dim: styled('dim'),
+  accent: styled('cyan'),
+  good: styled('green'),
+  bad: styled('red'),
 }
 
 const same = (text: string): string => text

@@ -77,9 +77,18 @@ export function escapeBytes(bytes: Uint8Array, keepLines = false): string {
   }
   return text.replace(unsafe, (char) => {
     if (keepLines && (char === '\n' || char === '\t' || char === '\\')) return char
-    const code = char.charCodeAt(0)
-    return named[char] ?? (code < 0x80 ? hexByte(code) : `\\u${code.toString(16).padStart(4, '0')}`)
+    return escapeChar(char)
   })
+}
+
+/** Escapes control characters in a message; backslashes stay, so text that is already escaped does not change. */
+export function escapeText(text: string): string {
+  return text.replace(unsafe, (char) => (char === '\\' ? char : escapeChar(char)))
+}
+
+function escapeChar(char: string): string {
+  const code = char.charCodeAt(0)
+  return named[char] ?? (code < 0x80 ? hexByte(code) : `\\u${code.toString(16).padStart(4, '0')}`)
 }
 
 function hexByte(byte: number): string {

@@ -8,15 +8,17 @@
 
 import { type FileHandle, open } from 'node:fs/promises'
 import { cliErrors } from '../errors.ts'
-import { csvLine } from '../formats/csv.ts'
+import { csvLine, escapeCell, isFormula } from '../formats/csv.ts'
 import { jsonFromBytes, textFromBytes } from '../formats/encoding.ts'
 import type { Entry } from '../formats/mapping.ts'
 import { recordBytesMax } from '../formats/window.ts'
 import { exactText } from '../terminal/text.ts'
-import { type Format, RecordReader } from './records.ts'
+import { type Format, RecordReader, recordError } from './records.ts'
 import type { FileSource } from './source.ts'
 
 const csvColumns = ['key', 'value', 'encoding', 'expires_at']
+/** Control characters that a terminal obeys and a spreadsheet drops. */
+const control = /[^\P{Cc}\t\r\n]/u
 
 /** The line before the first record; empty for NDJSON. */
 export function headerLine(format: Format): string {
@@ -31,8 +33,10 @@ export function exportLine(format: Format, { key, value, expiresAt }: Entry): st
   const expiry = expiresAt > 0 ? String(expiresAt) : ''
   const keyText = exactText(key)
   const valueText = exactText(value)
-  if (keyText !== undefined && valueText !== undefined) return csvLine([keyText, valueText, 'utf8', expiry])
-  return csvLine([textFromBytes(key, 'base64'), textFromBytes(value, 'base64'), 'base64', expiry])
+  if (keyText === undefined || valueText === undefined || control.test(keyText) || control.test(valueText))
+    return csvLine([textFromBytes(key, 'base64'), textFromBytes(value, 'base64'), 'base64', expiry])
+  if (!isFormula(keyText) && !isFormula(valueText)) return csvLine([keyText, valueText, 'utf8', expiry])
+  return csvLine([escapeCell(keyText), escapeCell(valueText), 'escaped', expiry])
 }
 
 /** What of an existing file stays: so many bytes and records, the last of which has this key. */
@@ -49,7 +53,7 @@ export async function findEnd(source: FileSource, format: Format): Promise<Kept>
     return { bytes: 0, records: 0, lastKey: undefined }
   const mapping = { key: undefined, keyTemplate: undefined, separator: ':', value: undefined }
   const reader = await RecordReader.open(
-    { file: source.name, format, delimiter: ',', mapping, valueBytesMax: undefined },
+    { file: source.name, format, delimiter: ',', headerLine: 1, mapping, valueBytesMax: undefined },
     (offset) => source.blocks(offset),
   )
   let kept: Kept = { bytes: reader.place.offset, records: 0, lastKey: undefined }
@@ -67,7 +71,7 @@ export async function findEnd(source: FileSource, format: Format): Promise<Kept>
       }
       if (await isBeginning(source, format, kept.bytes)) return kept
       if ('entry' in step) return kept
-      throw cliErrors.bad_record({ file: source.name, line: step.line, column: step.column, problem: step.problem })
+      throw recordError(source.name, { ...step, advice: 'only a file written by orbit export can be resumed' })
     }
   } finally {
     await reader.close()

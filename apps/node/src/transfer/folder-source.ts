@@ -20,8 +20,8 @@ export interface FolderSource {
   readonly state: string
   /** How much there is, in what `donePast` counts; undefined where nobody knows. */
   readonly total: number | undefined
-  /** What is in it and not read, for people. */
-  readonly passedOver: readonly string[]
+  /** What is left out or could not be checked. */
+  readonly notes: readonly string[]
   /** Entries with keys greater than `after`. */
   pages(after: Uint8Array | undefined): AsyncIterable<readonly SourceEntry[]>
   /** How much of the total is read, when so many records are, the last with this key. */

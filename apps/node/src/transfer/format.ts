@@ -5,20 +5,30 @@ import { cliErrors } from '../errors.ts'
 import { isThere } from './is-there.ts'
 import type { Format } from './records.ts'
 
-export const importFormats = ['csv', 'ndjson', 'level', 'lmdb', 'redis', 'etcd'] as const
+export const importFormats = ['csv', 'tsv', 'ndjson', 'json', 'level', 'lmdb', 'redis', 'etcd'] as const
 export type ImportFormat = (typeof importFormats)[number]
 
 export const exportFormats = ['csv', 'ndjson', 'parquet'] as const
 export type ExportFormat = (typeof exportFormats)[number]
 
 const lineEndings: Readonly<Record<string, Format>> = { csv: 'csv', ndjson: 'ndjson', jsonl: 'ndjson' }
-const importEndings: Readonly<Record<string, ImportFormat>> = { ...lineEndings, mdb: 'lmdb', lmdb: 'lmdb' }
+const importEndings: Readonly<Record<string, ImportFormat>> = {
+  ...lineEndings,
+  tsv: 'tsv',
+  tab: 'tsv',
+  json: 'json',
+  mdb: 'lmdb',
+  lmdb: 'lmdb',
+}
 const exportEndings: Readonly<Record<string, ExportFormat>> = { ...lineEndings, parquet: 'parquet' }
 
 /** Errors: `cli.unknown_format`. */
 export async function importFormatOf(name: string, path: string, flag: string | undefined): Promise<ImportFormat> {
   const found =
-    flag ?? /^(redis|etcd)s?:\/\//.exec(name)?.[1] ?? (await folderFormat(path)) ?? byEnding(name, importEndings)
+    flag ??
+    /^(redis|etcd)s?:\/\//.exec(name)?.[1] ??
+    (await folderFormat(path)) ??
+    byEnding(name.replace(/\.gz$/i, ''), importEndings)
   if (found === undefined) throw unknown(name, importFormats)
   return found as ImportFormat
 }
@@ -48,6 +58,6 @@ function byEnding<Found>(name: string, endings: Readonly<Record<string, Found>>)
 function unknown(name: string, formats: readonly string[]): Error {
   return cliErrors.unknown_format({
     file: name === '-' ? 'standard input or output' : name,
-    formats: formats.map((format) => `--format ${format}`).join(', '),
+    formats: formats.join(', '),
   })
 }

@@ -55,17 +55,14 @@ test('named databases of LMDB are left out of the main one and told, and importe
   ])
   await fillLmdb(join(folder, 'env'), main)
   await fillLmdb(join(folder, 'env'), new Map([['k', 'v']]), 'users')
-  const { stderr } = await runInProcess(['import', 'env', '--data', 'main'], { folder })
-  assert.match(stderr, /env: left out the named database users \(--database users\)/)
+  const { stdout } = await runInProcess(['import', 'env', '--data', 'main'], { folder })
+  assert.match(stdout, /not imported: the named database users \(--database users\)/)
   assert.deepEqual(await contents(join(folder, 'main')), sorted(main))
   await runInProcess(['import', 'env', '--database', 'users', '--data', 'users'], { folder })
   assert.deepEqual(await contents(join(folder, 'users')), [['k', 'v']])
   const none = await runInProcess(['import', 'env', '--database', 'nobody', '--data', 'none'], { folder })
   assert.equal(none.code, 7)
-  assert.match(
-    none.stderr,
-    /env has no database nobody; name one of those that it has: users \(cli\.no_such_database\)/,
-  )
+  assert.match(none.stderr, /env has no database nobody; it has: users \(cli\.no_such_database\)/)
 })
 
 for (const source of ['level', 'lmdb'] as const) {
@@ -79,7 +76,7 @@ for (const source of ['level', 'lmdb'] as const) {
     const args = ['import', source, '--data', 'store']
     const stopped = await runInProcess(args, { folder })
     assert.equal(stopped.code, 7)
-    assert.match(stopped.stderr, new RegExp(`${source}, key m: the value has 2000000 bytes, the most is 1048576`))
+    assert.match(stopped.stderr, new RegExp(`${source}, key m: the value has 2000000 bytes, the limit is 1048576`))
     const other = await runInProcess([...args, '--on-error', 'skip'], { folder })
     assert.match(other.stderr, /\(cli\.import_options_changed\)/)
 
@@ -114,7 +111,7 @@ test('what the store cannot take is named, and skipped only when asked', async (
   assert.equal(stopped.code, 7)
   assert.match(
     stopped.stderr,
-    /level, key \\x00orbit\\x00mine: the key begins like.*--on-error skip \(cli\.bad_entry\)/,
+    /level, key \\x00orbit\\x00mine: the key has the reserved prefix.*--on-error skip \(cli\.bad_entry\)/,
   )
   const summary = await importJson(['level', '--data', 'skipped', '--on-error', 'skip'], folder)
   assert.deepEqual([summary.records, summary.stored, summary.rejected], [5, 2, 3])
@@ -130,9 +127,9 @@ test('what the store cannot take is named, and skipped only when asked', async (
   assert.deepEqual(
     documents.map(({ problem }) => problem.replace(/\d+/g, 'N')),
     [
-      'the key begins like those that orbit keeps for itself',
-      'the value has N bytes, the most is N (store.value_bytes_max)',
-      'the key has N bytes, the most is N',
+      'the key has the reserved prefix \\xNorbit\\xN',
+      'the value has N bytes, the limit is N (store.value_bytes_max)',
+      'the key has N bytes, the limit is N',
     ],
   )
 })
@@ -149,7 +146,7 @@ test('several values under one key of LMDB are told, and not taken for one', asy
   assert.match(stderr, /env, key a: the key has several values \(dupSort\)/)
 })
 
-test('sources that are none, are in use, or are missing are refused by name and left as they are', async (context) => {
+test('sources that are invalid or missing are refused by name and left as they are', async (context) => {
   const folder = temporaryFolder(context)
   const refused = async (args: readonly string[], code: number, message: RegExp) => {
     const finished = await runInProcess(['import', ...args, '--data', 'store'], { folder })
@@ -162,23 +159,25 @@ test('sources that are none, are in use, or are missing are refused by name and 
   const before = readdirSync(folder).sort()
   await refused(['gone', '--format', 'level'], 7, /gone cannot be read \(ENOENT\).*\(cli\.file_missing\)/)
   await refused(['gone', '--format', 'lmdb'], 7, /gone cannot be read \(ENOENT\).*\(cli\.file_missing\)/)
-  await refused(['empty', '--format', 'level'], 7, /empty is no LevelDB folder: it has no file CURRENT/)
-  await refused(['empty', '--format', 'lmdb'], 7, /empty is no LMDB environment: data\.mdb cannot be read \(ENOENT\)/)
-  await refused(['notes.txt', '--format', 'lmdb'], 7, /notes\.txt is no LMDB environment: data\.mdb is something else/)
-  await refused(['old.mdb'], 7, /its data format is 1, and the package lmdb .* reads 2.*--use_data_v1=true/)
+  await refused(['empty', '--format', 'level'], 7, /empty is not a LevelDB directory: it has no CURRENT file/)
   await refused(
-    ['empty'],
-    2,
-    /the format of empty is not clear from its name; say one of --format csv, .*--format redis/,
+    ['empty', '--format', 'lmdb'],
+    7,
+    /empty is not an LMDB environment: data\.mdb cannot be read \(ENOENT\)/,
   )
-  await refused(['empty', '--format', 'level', '--key', 'id'], 2, /--key says nothing about the format level/)
-  await refused(['empty', '--format', 'level', '--database', 'x'], 2, /--database says nothing about/)
+  await refused(
+    ['notes.txt', '--format', 'lmdb'],
+    7,
+    /notes\.txt is not an LMDB environment: data\.mdb has no LMDB header/,
+  )
+  await refused(['old.mdb'], 7, /old\.mdb cannot be read: invalid page size/)
+  await refused(['empty'], 2, /cannot tell the format of empty from its name; set --format to one of csv, .*redis/)
+  await refused(['empty', '--format', 'level', '--key', 'id'], 2, /--key does not apply to the format level/)
+  await refused(['empty', '--format', 'level', '--database', 'x'], 2, /--database does not apply to/)
   assert.deepEqual(readdirSync(folder).sort(), before)
   assert.deepEqual(readdirSync(join(folder, 'empty')), [])
 
-  const level = await fillLevel(join(folder, 'level'), new Map([['a', '1']]))
-  await refused(['level'], 7, /level is open in another process.*\(cli\.source_in_use\)/)
-  await level.close()
+  await (await fillLevel(join(folder, 'level'), new Map([['a', '1']]))).close()
   writeFileSync(join(folder, 'level', 'CURRENT'), 'MANIFEST-999999\n')
   await refused(['level'], 7, /level cannot be read: .*\(cli\.source_failed\)/)
   assert.equal(existsSync(join(folder, 'store')), false)

@@ -23,6 +23,12 @@ export interface Progressed {
   readonly records: number
 }
 
+interface AnyFault {
+  readonly problem: string
+  /** Ends the import even when faults are skipped. */
+  readonly isFatal?: boolean
+}
+
 /** Where records come from. The caller may stop after any step and a later reader go on from its place. */
 export interface Records<Place extends Progressed, Fault> {
   /** Behind the last step. */
@@ -33,7 +39,7 @@ export interface Records<Place extends Progressed, Fault> {
   more(): Promise<boolean>
 }
 
-export interface ImportJob<Place extends Progressed, Fault extends { readonly problem: string }> {
+export interface ImportJob<Place extends Progressed, Fault extends AnyFault> {
   readonly reader: Records<Place, Fault>
   readonly target: Target
   readonly clock: Clock
@@ -56,7 +62,7 @@ export interface ImportResult<Place> {
 }
 
 /** Resolves once everything it took is acknowledged. Errors: those of `refuse`, and whatever the target gives. */
-export async function runImport<Place extends Progressed, Fault extends { readonly problem: string }>(
+export async function runImport<Place extends Progressed, Fault extends AnyFault>(
   job: ImportJob<Place, Fault>,
 ): Promise<ImportResult<Place>> {
   const { reader, rejects, signal } = job
@@ -111,7 +117,7 @@ export async function runImport<Place extends Progressed, Fault extends { readon
           batchBytes += entry.key.length + entry.value.length
           counts.stored++
         }
-      } else if (rejects === undefined) {
+      } else if (rejects === undefined || step.isFatal === true) {
         // What came before the fault is stored; the fault itself is met again by the next run.
         await commit()
         throw job.refuse(step)
@@ -132,7 +138,7 @@ export async function runImport<Place extends Progressed, Fault extends { readon
 }
 
 /** A pipe may stay silent for ever: being told to stop ends the wait, with undefined. */
-async function untilAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result | undefined> {
+export async function untilAborted<Result>(work: Promise<Result>, signal: AbortSignal): Promise<Result | undefined> {
   if (signal.aborted) return undefined
   let stop = () => {}
   const stopped = new Promise<undefined>((resolve) => {

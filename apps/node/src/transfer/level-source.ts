@@ -1,10 +1,23 @@
 /**
- * A LevelDB folder, through classic-level. Keys and values come as the bytes that they are, those of sublevels with
- * their prefixes (`!name!`).
+ * A LevelDB directory, read through classic-level. Keys and values are copied as bytes, with their sublevel prefixes.
  *
- * LevelDB has no way to open for reading only: it takes the folder's lock, and may tidy its files up.
+ * LevelDB writes to any directory that it opens. So it opens a temporary one, with copies of the manifest and logs and
+ * links to the tables, which it never modifies. Every file is verified first.
  */
 
+import {
+  access,
+  constants,
+  copyFile,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ClassicLevel } from 'classic-level'
 import { cliErrors } from '../errors.ts'
@@ -12,40 +25,98 @@ import { loadPeer } from '../peers.ts'
 import { pageBytesMax, pageEntriesMax } from '../targets/target.ts'
 import type { FolderSource, SourceEntry } from './folder-source.ts'
 import { isThere } from './is-there.ts'
+import { readManifest, verifyLog, verifyTable } from './level-files.ts'
 
 type Level = ClassicLevel<Uint8Array, Uint8Array>
 
 const firstKey = new Uint8Array(0)
-/** Behind every key that there is in practice: sizes are only for the progress. */
+/** After every key in practice; sizes only serve the progress display. */
 const lastKey = new Uint8Array(256).fill(0xff)
 
 /** Errors: `cli.not_that_source`, `cli.source_in_use`, `cli.source_failed`, `cli.peer_missing`. */
-export async function openLevel(name: string, path: string): Promise<FolderSource> {
+export async function openLevel(name: string, path: string, signal: AbortSignal): Promise<FolderSource> {
   const { ClassicLevel } = await loadPeer('classic-level', 'importing from LevelDB', () => import('classic-level'))
-  // Opening what is none would leave a folder with a lock file behind.
   if (!(await isThere(join(path, 'CURRENT'))))
-    throw cliErrors.not_that_source({ source: name, kind: 'LevelDB folder', problem: 'it has no file CURRENT' })
-  const level: Level = new ClassicLevel(path, { keyEncoding: 'view', valueEncoding: 'view' })
+    throw cliErrors.not_that_source({ source: name, kind: 'a LevelDB directory', problem: 'it has no CURRENT file' })
+  const scratch = await mkdtemp(join(tmpdir(), 'orbit-level-'))
+  const opened: Level[] = []
+  async function openIn(directory: string): Promise<Level> {
+    const level: Level = new ClassicLevel(directory, { keyEncoding: 'view', valueEncoding: 'view' })
+    opened.push(level)
+    await level.open()
+    return level
+  }
+  async function close(): Promise<void> {
+    for (const level of opened.toReversed()) await level.close()
+    await rm(scratch, { recursive: true, force: true })
+  }
   try {
-    await level.open({ createIfMissing: false, multithreading: false })
-    const total = await level.approximateSize(firstKey, lastKey)
-    return new LevelSource(name, level, total > 0 ? total : undefined)
+    const [lock, copy] = [join(scratch, 'lock'), join(scratch, 'copy')]
+    await Promise.all([mkdir(lock), mkdir(copy)])
+    // An empty database that shares the source's LOCK file keeps other processes out. A read-only source has none.
+    await access(join(path, 'LOCK'), constants.W_OK).then(
+      () => symlink(join(path, 'LOCK'), join(lock, 'LOCK')),
+      () => undefined,
+    )
+    await openIn(lock)
+    const notes = await verifiedCopy(path, copy, signal)
+    const level = await openIn(copy)
+    return new LevelSource(name, level, (await level.approximateSize(firstKey, lastKey)) || undefined, notes, close)
   } catch (error) {
+    await close()
     const cause = ((error as Error).cause ?? error) as NodeJS.ErrnoException
     if (cause.code === 'LEVEL_LOCKED') throw cliErrors.source_in_use({ source: name }, error)
     throw cliErrors.source_failed({ source: name, reason: cause.message }, error)
   }
 }
 
+/** Resolves to notes about writes that may be missing. */
+async function verifiedCopy(source: string, copy: string, signal: AbortSignal): Promise<string[]> {
+  const check = <Result>(file: string, verify: (path: string) => Promise<Result>): Promise<Result> =>
+    verify(join(source, file)).catch(({ code, message }: NodeJS.ErrnoException) => {
+      throw new Error(`${file}: ${code ?? message}`)
+    })
+  const files = await readdir(source)
+  const manifest = /^MANIFEST-\d+(?=\r?\n$)/.exec(await readFile(join(source, 'CURRENT'), 'latin1'))?.[0]
+  if (manifest === undefined) throw new Error('CURRENT names no manifest')
+  const { tables, logNumber } = await check(manifest, readManifest)
+  const numbered = (number: number, ending: string) => `${String(number).padStart(6, '0')}.${ending}`
+  for (const number of tables) {
+    const file = numbered(number, files.includes(numbered(number, 'sst')) ? 'sst' : 'ldb')
+    // After an interrupt the import reads nothing.
+    if (!signal.aborted) await check(file, verifyTable)
+    await symlink(join(source, file), join(copy, file))
+  }
+  const notes: string[] = []
+  const logs = files.filter((file) => /^\d+\.log$/.test(file) && Number.parseInt(file, 10) >= logNumber)
+  if (logNumber > 0 && !logs.includes(numbered(logNumber, 'log')))
+    notes.push(`${numbered(logNumber, 'log')} is missing, so the latest writes may be too`)
+  for (const file of logs) {
+    if (!(await check(file, verifyLog))) notes.push(`${file} ends with an incomplete write, which is not imported`)
+  }
+  for (const file of [manifest, ...logs]) await copyFile(join(source, file), join(copy, file))
+  await writeFile(join(copy, 'CURRENT'), `${manifest}\n`)
+  return notes
+}
+
 class LevelSource implements FolderSource {
   readonly name: string
-  // Opening writes to the folder, so that its files tell nothing of its state.
+  // Any program that opens the directory rewrites its files, so they do not identify a state.
   readonly state = ''
   readonly total: number | undefined
-  readonly passedOver = []
+  readonly notes: readonly string[]
+  readonly close: () => Promise<void>
   readonly #level: Level
 
-  constructor(name: string, level: Level, total: number | undefined) {
+  constructor(
+    name: string,
+    level: Level,
+    total: number | undefined,
+    notes: readonly string[],
+    close: () => Promise<void>,
+  ) {
+    this.notes = notes
+    this.close = close
     this.name = name
     this.#level = level
     this.total = total
@@ -72,9 +143,5 @@ class LevelSource implements FolderSource {
 
   donePast(key: Uint8Array): Promise<number> {
     return this.#level.approximateSize(firstKey, key)
-  }
-
-  close(): Promise<void> {
-    return this.#level.close()
   }
 }

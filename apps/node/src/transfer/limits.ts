@@ -12,11 +12,11 @@ export function entryProblem(
 }
 
 export function keyProblem(key: Uint8Array): string | undefined {
-  if (key.length > userKeyBytesMax) return `the key has ${key.length} bytes, the most is ${userKeyBytesMax}`
-  return isOwnKey(key) ? 'the key begins like those that orbit keeps for itself' : undefined
+  if (key.length > userKeyBytesMax) return `the key has ${key.length} bytes, the limit is ${userKeyBytesMax}`
+  return isOwnKey(key) ? 'the key has the reserved prefix \\x00orbit\\x00' : undefined
 }
 
 export function valueProblem(bytes: number, bytesMax: number | undefined): string | undefined {
   if (bytesMax === undefined || bytes <= bytesMax) return undefined
-  return `the value has ${bytes} bytes, the most is ${bytesMax} (store.value_bytes_max)`
+  return `the value has ${bytes} bytes, the limit is ${bytesMax} (store.value_bytes_max)`
 }

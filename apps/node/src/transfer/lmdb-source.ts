@@ -1,173 +1,215 @@
 /**
- * An LMDB environment, through lmdb: a folder with data.mdb, or the file by itself. Others may have it open.
- *
- * Keys and values come as the bytes that they are: what lmdb itself packed (its default encoding is MessagePack) stays
- * packed. Of a named database a key in the main one tells; such keys are not entries and are left out.
+ * An LMDB environment: a directory with data.mdb, or that file. Format 1 (LMDB 0.9) is read by lmdb-v1.ts, format 2 by the
+ * `lmdb` package. Keys and values are copied as bytes; the records of named databases are not entries.
  */
 
-import { type FileHandle, open as openFile, stat } from 'node:fs/promises'
+import { closeSync, openSync, readSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import type { RootDatabase } from 'lmdb'
+import { OrbitError } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { loadPeer } from '../peers.ts'
 import { pageBytesMax, pageEntriesMax } from '../targets/target.ts'
 import type { FolderSource, SourceEntry } from './folder-source.ts'
+import { LmdbV1File } from './lmdb-v1.ts'
 
-type Database = Pick<RootDatabase<Uint8Array, Uint8Array>, 'getRange' | 'getStats'>
-
-/**
- * The first page begins with a page header, then `u32 magic, u32 data format`, in the byte order of the machine. The
- * header has 16 bytes in format 1 (LMDB 0.9) and 24 in format 2; a build of the package lmdb reads one of them, and
- * ends the process over the other.
- */
-const magicAt = { 1: 16, 2: 24 } as const
+/** Follows the page header, which has 16 bytes in format 1 and 24 in format 2. */
 const magic = 0xbeefc0de
-/** From this patch of LMDB 0.9 on, which is what will be 1.0, the format is 2. */
+const magicAt = { 1: 16, 2: 24 } as const
+/** LMDB 0.9.90 and later write format 2. */
 const format2Patch = 90
-/** The record of a named database is of this size, and its key ends with a zero byte. */
-const namedBytes = 48
-const namedMax = 1024
+/** In format 2: the page size and the main database's flags, in each of the two meta pages. */
+const [pageBytesAt, mainFlagsAt] = [48, 100]
+/** The record of a named database, and its flags. */
+const [namedBytes, namedFlagsAt] = [48, 4]
+/** `useVersions` of the `lmdb` package, which puts 8 bytes before each value. */
+const [versionsFlag, versionBytes] = [0x100, 8]
+const incompatible = -30784
 const asBytes = { keyEncoding: 'binary', encoding: 'binary' } as const
 
-/**
- * `database` names one inside the environment; undefined is the main one. Errors: `cli.not_that_source`,
- * `cli.source_failed`, `cli.no_such_database`, `cli.peer_missing`.
- */
+interface Database {
+  readonly count: number
+  readonly hasVersions: boolean
+  entries(after: Uint8Array | undefined): Iterable<SourceEntry>
+}
+
+interface Environment {
+  readonly transaction: string
+  readonly named: readonly string[]
+  /** Undefined is the main database. */
+  database(name: string | undefined): Database
+  /** Whether what was read may mix two states. */
+  hasChanged(): boolean
+  close(): Promise<void>
+}
+
+/** Errors: `cli.not_that_source`, `cli.source_failed`, `cli.no_such_database`, `cli.peer_missing`. */
 export async function openLmdb(name: string, path: string, database: string | undefined): Promise<FolderSource> {
+  const refuse = (problem: string) => cliErrors.not_that_source({ source: name, kind: 'an LMDB environment', problem })
+  const isFile = !statSync(path).isDirectory()
+  let fd: number
+  try {
+    fd = openSync(isFile ? path : join(path, 'data.mdb'), 'r')
+  } catch (error) {
+    throw refuse(`data.mdb cannot be read (${(error as NodeJS.ErrnoException).code})`)
+  }
+  let environment: Environment | undefined
+  const close = async () => {
+    await environment?.close()
+    closeSync(fd)
+  }
+  try {
+    const head = readAt(fd, 0)
+    if (head.readUInt32LE(magicAt[1]) === magic) environment = openFormat1(fd)
+    else if (head.readUInt32LE(magicAt[2]) === magic) environment = await openFormat2(fd, path, isFile)
+    else throw refuse('data.mdb has no LMDB header')
+    if (database !== undefined && !environment.named.includes(database))
+      throw cliErrors.no_such_database({ source: name, database, databases: environment.named.join(', ') || 'none' })
+    return sourceOf(name, environment, database, close)
+  } catch (error) {
+    await close()
+    throw failure(name, error)
+  }
+}
+
+function sourceOf(
+  name: string,
+  environment: Environment,
+  wanted: string | undefined,
+  close: () => Promise<void>,
+): FolderSource {
+  const database = environment.database(wanted)
+  const others = environment.named.filter((other) => other !== wanted)
+  const mainCount = environment.database(undefined).count - environment.named.length
+  const assertUnchanged = (): void => {
+    if (!environment.hasChanged()) return
+    const reason = 'it was written to during the import (start over with --restart on an idle copy)'
+    throw cliErrors.source_failed({ source: name, reason })
+  }
+  return {
+    name,
+    state: `transaction ${environment.transaction}`,
+    total: wanted === undefined ? mainCount : database.count,
+    notes: [
+      ...others.map((other) => `not imported: the named database ${other} (--database ${other})`),
+      ...(wanted !== undefined && mainCount > 0 ? ['not imported: the main database'] : []),
+      ...(database.hasVersions ? ['not imported: the version numbers of useVersions'] : []),
+    ],
+    async *pages(after) {
+      try {
+        for (const page of pagesOf(database, after)) {
+          assertUnchanged()
+          yield page
+        }
+      } catch (error) {
+        assertUnchanged()
+        throw failure(name, error)
+      }
+    },
+    donePast: async (_key, records) => records,
+    close,
+  }
+}
+
+function* pagesOf({ entries, hasVersions }: Database, after: Uint8Array | undefined): Generator<SourceEntry[]> {
+  let page: SourceEntry[] = []
+  let pageBytes = 0
+  let last: Uint8Array | undefined
+  for (const { key, value } of entries(after)) {
+    const isRepeated = last !== undefined && Buffer.compare(last, key) === 0
+    if (isRepeated) page.push({ key, value, problem: 'the key has several values (dupSort); only the first is stored' })
+    else page.push({ key, value: hasVersions ? value.subarray(versionBytes) : value })
+    last = key
+    pageBytes += key.length + value.length
+    if (page.length < pageEntriesMax && pageBytes < pageBytesMax) continue
+    yield page
+    page = []
+    pageBytes = 0
+  }
+  if (page.length > 0) yield page
+}
+
+function openFormat1(fd: number): Environment {
+  const file = new LmdbV1File(fd)
+  const trees = new Map<string, Buffer>()
+  for (const { key, value, isDatabase } of file.entries(file.main)) if (isDatabase) trees.set(key.toString(), value)
+  return {
+    transaction: String(file.openedAt),
+    named: [...trees.keys()],
+    database(name) {
+      const tree = name === undefined ? file.main : (trees.get(name) as Buffer)
+      return {
+        count: LmdbV1File.entryCount(tree),
+        hasVersions: false,
+        // A database may have its own key order, so `after` is found by reading up to it.
+        *entries(after) {
+          let isReached = after === undefined
+          for (const entry of file.entries(tree)) {
+            if (after !== undefined && entry.key.equals(after)) isReached = true
+            else if (isReached && !entry.isDatabase) yield entry
+          }
+        },
+      }
+    },
+    hasChanged: () => file.transaction() !== file.openedAt,
+    close: async () => undefined,
+  }
+}
+
+async function openFormat2(fd: number, path: string, noSubdir: boolean): Promise<Environment> {
   const lmdb = await loadPeer('lmdb', 'importing from LMDB', () => import('lmdb'))
-  const { open, version } = lmdb as typeof lmdb & { readonly version: { readonly patch: number } }
-  const isFile = !(await stat(path)).isDirectory()
-  await checkFormat(name, isFile ? path : join(path, 'data.mdb'), version.patch < format2Patch ? 1 : 2)
-  let root: RootDatabase<Uint8Array, Uint8Array>
-  try {
-    root = open<Uint8Array, Uint8Array>({ path, noSubdir: isFile, readOnly: true, maxDbs: namedMax, ...asBytes })
-  } catch (error) {
-    throw cliErrors.source_failed({ source: name, reason: (error as Error).message }, error)
-  }
-  try {
-    const inside = namedDatabases(root)
-    if (database === undefined) return new LmdbSource(name, root, root, inside)
-    if (!inside.includes(database))
-      throw cliErrors.no_such_database({ source: name, database, databases: inside.join(', ') || 'none' })
-    return new LmdbSource(name, root, named(root, database), [])
-  } catch (error) {
-    await root.close()
-    throw error
-  }
-}
-
-/** What is no environment must not reach lmdb, which would make one of it or end the process. */
-async function checkFormat(name: string, file: string, readable: 1 | 2): Promise<void> {
-  const refuse = (problem: string, error?: unknown) =>
-    cliErrors.not_that_source({ source: name, kind: 'LMDB environment', problem }, error)
-  let handle: FileHandle
-  try {
-    handle = await openFile(file, 'r')
-  } catch (error) {
-    throw refuse(`data.mdb cannot be read (${(error as NodeJS.ErrnoException).code})`, error)
-  }
-  try {
-    const head = Buffer.alloc(32)
-    const { bytesRead } = await handle.read(head, 0, head.length, 0)
-    const format = ([1, 2] as const).find((one) => head.readUInt32LE(magicAt[one]) === magic)
-    if (bytesRead < head.length || format === undefined) throw refuse('data.mdb is something else')
-    if (format !== readable) {
-      throw refuse(
-        `its data format is ${format}, and the package lmdb as it is installed reads ${readable}: npm install lmdb --build-from-source --use_data_v1=${format === 1}`,
-      )
-    }
-  } finally {
-    await handle.close()
-  }
-}
-
-function named(root: RootDatabase<Uint8Array, Uint8Array>, database: string): Database {
-  return root.openDB<Uint8Array, Uint8Array>(database, asBytes)
-}
-
-/** The named databases of an environment: the keys of the main one that LMDB itself takes for such. */
-function namedDatabases(root: RootDatabase<Uint8Array, Uint8Array>): string[] {
-  const candidates: string[] = []
+  // Such a build would crash on this file.
+  if ((lmdb as unknown as { version: { patch: number } }).version.patch < format2Patch)
+    throw new Error('it has data format 2, but the lmdb package was built with --use_data_v1')
+  const first = readAt(fd, 0)
+  const mainFlags =
+    first.readUInt16LE(mainFlagsAt) | readAt(fd, first.readUInt32LE(pageBytesAt)).readUInt16LE(mainFlagsAt)
+  const root = lmdb.open<Buffer, Buffer>({ path, noSubdir, readOnly: true, maxDbs: 1024, ...asBytes })
+  const nameOf = (key: Buffer, value: Buffer) =>
+    value.length === namedBytes && key.length > 1 && key.at(-1) === 0
+      ? key.toString('utf8', 0, key.length - 1)
+      : undefined
+  const flagsByName = new Map<string | undefined, number>()
   for (const { key, value } of root.getRange({})) {
-    if (mayBeNamed(key, value)) candidates.push(nameOf(key))
+    const name = nameOf(key, value)
+    if (name !== undefined) flagsByName.set(name, value.readUInt16LE(namedFlagsAt))
   }
-  return candidates.filter((candidate) => isNamed(root, candidate))
-}
-
-function mayBeNamed(key: Uint8Array, value: Uint8Array): boolean {
-  return value.length === namedBytes && key.length > 1 && key.at(-1) === 0
-}
-
-function nameOf(key: Uint8Array): string {
-  return Buffer.from(key.subarray(0, -1)).toString('utf8')
-}
-
-function isNamed(root: RootDatabase<Uint8Array, Uint8Array>, candidate: string): boolean {
-  try {
-    return named(root, candidate) !== undefined
-  } catch (error) {
-    // MDB_INCOMPATIBLE: an ordinary entry that only looks like one.
-    if ((error as { code?: unknown }).code === incompatible) return false
-    throw error
-  }
-}
-
-const incompatible = -30784
-
-class LmdbSource implements FolderSource {
-  readonly name: string
-  readonly state: string
-  readonly total: number
-  readonly passedOver: readonly string[]
-  readonly #root: RootDatabase<Uint8Array, Uint8Array>
-  readonly #database: Database
-  readonly #named: ReadonlySet<string>
-
-  constructor(
-    name: string,
-    root: RootDatabase<Uint8Array, Uint8Array>,
-    database: Database,
-    namedInside: readonly string[],
-  ) {
-    const { lastTxnId } = root.getStats() as { lastTxnId: number }
-    const { entryCount } = database.getStats() as { entryCount: number }
-    this.name = name
-    this.state = `transaction ${lastTxnId}`
-    this.total = entryCount - namedInside.length
-    this.passedOver = namedInside.map((one) => `the named database ${one} (--database ${one})`)
-    this.#root = root
-    this.#database = database
-    this.#named = new Set(namedInside)
-  }
-
-  async *pages(after: Uint8Array | undefined): AsyncGenerator<readonly SourceEntry[]> {
-    const range = after === undefined ? {} : { start: after, exclusiveStart: true }
-    let page: SourceEntry[] = []
-    let pageBytes = 0
-    let last: Uint8Array | undefined
-    for (const { key, value } of this.#database.getRange(range)) {
-      if (mayBeNamed(key, value) && this.#named.has(nameOf(key))) continue
-      const isAgain = last !== undefined && Buffer.compare(last, key) === 0
-      page.push(
-        isAgain
-          ? { key, value, problem: 'the key has several values (dupSort), of which one is taken' }
-          : { key, value },
-      )
-      last = key
-      pageBytes += key.length + value.length
-      if (page.length < pageEntriesMax && pageBytes < pageBytesMax) continue
-      yield page
-      page = []
-      pageBytes = 0
+  for (const name of flagsByName.keys()) {
+    try {
+      root.openDB(name as string, asBytes)
+    } catch (error) {
+      // An ordinary entry that only looks like a database.
+      if ((error as { code?: unknown }).code !== incompatible) throw error
+      flagsByName.delete(name)
     }
-    if (page.length > 0) yield page
   }
+  return {
+    transaction: String((root.getStats() as { lastTxnId: number }).lastTxnId),
+    named: [...flagsByName.keys()] as string[],
+    database(name) {
+      const database = name === undefined ? root : root.openDB<Buffer, Buffer>(name, asBytes)
+      return {
+        count: (database.getStats() as { entryCount: number }).entryCount,
+        hasVersions: ((flagsByName.get(name) ?? mainFlags) & versionsFlag) !== 0,
+        entries: (after) =>
+          database
+            .getRange(after === undefined ? {} : { start: after, exclusiveStart: true })
+            .filter(({ key, value }) => name !== undefined || !flagsByName.has(nameOf(key, value))),
+      }
+    },
+    // The package reads in a transaction.
+    hasChanged: () => false,
+    close: () => root.close(),
+  }
+}
 
-  async donePast(_key: Uint8Array, records: number): Promise<number> {
-    return records
-  }
+function readAt(fd: number, offset: number): Buffer {
+  const bytes = Buffer.alloc(128)
+  readSync(fd, bytes, 0, bytes.length, offset)
+  return bytes
+}
 
-  async close(): Promise<void> {
-    await this.#root.close()
-  }
+function failure(source: string, error: unknown): unknown {
+  return error instanceof OrbitError
+    ? error
+    : cliErrors.source_failed({ source, reason: (error as Error).message }, error)
 }

@@ -56,7 +56,10 @@ export function decodeProgress<Record extends ProgressRecord>(
 ): Record {
   const record = JSON.parse(decodeText(value)) as Record
   if (record.version !== 1)
-    throw cliErrors.file_changed({ file, what: `its progress has version ${record.version}, written by a newer orbit` })
+    throw cliErrors.file_changed({
+      file,
+      what: `its progress has version ${record.version}, written by a newer OrbitKV`,
+    })
   if (record.options !== options) throw cliErrors.import_options_changed({ file, was: record.options })
   return record
 }

@@ -6,22 +6,41 @@
  */
 
 import type { Hash } from 'node:crypto'
+import { KiB } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { CsvParser } from '../formats/csv.ts'
-import { csvMapping, type Entry, type Mapping, type MappingFlags, ndjsonMapping } from '../formats/mapping.ts'
-import { NdjsonParser } from '../formats/ndjson.ts'
-import { isProblem, type Parser, type Problem, skipByteOrderMark, Window } from '../formats/window.ts'
+import { csvDialect, type DialectFlags, isBlankRow, jsonLayout, newlineOf } from '../formats/dialect.ts'
+import { JsonStreamParser } from '../formats/json-stream.ts'
+import {
+  csvMapping,
+  type Entry,
+  extraColumn,
+  type Mapping,
+  type MappingFlags,
+  ndjsonMapping,
+  wantedColumns,
+} from '../formats/mapping.ts'
+import { jsonValuesMax, NdjsonParser } from '../formats/ndjson.ts'
+import {
+  countBytes,
+  isProblem,
+  lineFeed,
+  type Parser,
+  type Problem,
+  recordBytesMax,
+  skipByteOrderMark,
+  Window,
+} from '../formats/window.ts'
+import { counted } from '../terminal/text.ts'
 import { entryProblem } from './limits.ts'
 
 export type Format = 'csv' | 'ndjson'
 
-export interface RecordFault {
-  readonly problem: string
-  readonly line: number
-  readonly column: number
-  /** The record as it stands; valid until the next step. */
-  readonly raw: Uint8Array
-}
+/** The dialect is detected from this much of a file, whichever comes first. */
+const sampleBytes = 64 * KiB
+const sampleLines = 50
+
+export type RecordFault = Problem
 
 export type Step = { readonly entry: Entry } | RecordFault
 
@@ -41,10 +60,9 @@ export interface Resumption {
   readonly hash: Hash
 }
 
-export interface RecordReaderOptions {
+export interface RecordReaderOptions extends DialectFlags {
   readonly file: string
   readonly format: Format
-  readonly delimiter: string
   readonly mapping: MappingFlags
   readonly valueBytesMax: number | undefined
 }
@@ -72,7 +90,7 @@ export class RecordReader {
 
   /**
    * Reads the header, if the format has one, and stands at the first record; with `from` it goes on to the place of an
-   * earlier reader. Errors: `cli.not_utf8_file`, `cli.bad_record` in the header, `cli.key_needed`,
+   * earlier reader. Errors: `cli.bad_record` in the header, `cli.key_needed`,
    * `cli.no_key_column`.
    */
   static async open(
@@ -82,13 +100,13 @@ export class RecordReader {
   ): Promise<RecordReader> {
     const blocks = blocksFrom(0)[Symbol.asyncIterator]()
     const window = new Window()
-    // A byte order mark has three bytes, and a pipe may give them one by one.
-    while (window.end - window.start < 3 && (await fill(window, blocks)));
-    if (skipByteOrderMark(window)) throw cliErrors.not_utf8_file({ file: options.file })
-    const lines =
-      options.format === 'csv'
-        ? await openCsv(options, window, blocks)
-        : bind((line) => new NdjsonParser(line), ndjsonMapping(options.mapping))
+    while (
+      window.end < sampleBytes &&
+      countBytes(window.bytes, lineFeed) < sampleLines &&
+      (await fill(window, blocks))
+    );
+    skipByteOrderMark(window)
+    const lines = options.format === 'csv' ? await openCsv(options, window, blocks) : openJson(options, window)
     if (from === undefined) return new RecordReader(options, lines, window, blocks, 0)
     await blocks.return?.()
     const rest = blocksFrom(from.place.offset)[Symbol.asyncIterator]()
@@ -99,6 +117,12 @@ export class RecordReader {
       rest,
       from.place.records,
     )
+  }
+
+  /** What was detected or left out so far. */
+  get notes(): string[] {
+    const { notes, unused } = this.#lines
+    return unused.size === 0 ? [...notes] : [...notes, `--value leaves out ${[...unused].join(', ').slice(0, 1000)}`]
   }
 
   /** Where the next record begins. */
@@ -134,41 +158,72 @@ export class RecordReader {
   }
 }
 
+export function recordError(file: string, { line, column, problem, advice }: Omit<Problem, 'raw'>): Error {
+  return cliErrors.bad_record({
+    file,
+    line,
+    column,
+    problem,
+    advice: advice ?? 'correct it, or skip such records with --on-error skip',
+  })
+}
+
+/** At least doubles the unconsumed bytes, so that a long record is copied and rescanned only a few times. */
 async function fill(window: Window, blocks: AsyncIterator<Uint8Array>): Promise<boolean> {
-  const { done, value } = await blocks.next()
-  if (done === true) window.final = true
-  else window.add(value)
-  return done !== true
+  const pending = window.end - window.start
+  const wanted = pending < sampleBytes ? 1 : Math.min(pending, recordBytesMax + 1 - pending)
+  const parts: Uint8Array[] = []
+  let isEnd = false
+  for (let bytes = 0; bytes < Math.max(wanted, 1); ) {
+    const { done, value } = await blocks.next()
+    isEnd = done === true
+    if (isEnd) break
+    parts.push(value)
+    bytes += value.length
+  }
+  if (parts.length > 0) window.add(...parts)
+  window.final = isEnd
+  return !isEnd
 }
 
 type Mapped = { readonly entry: Entry; readonly line: number; readonly raw: Uint8Array } | Problem
 
+interface Findings {
+  readonly notes: readonly string[]
+  readonly unused: ReadonlySet<string>
+}
+
 /** A parser with its mapping. */
-interface BoundParser {
+interface BoundParser extends Findings {
   readonly line: number
   next(window: Window, number: number): Mapped | undefined
-  /** The same from another line on. */
+  /** The same, for a window that starts right after a record. */
   at(line: number): BoundParser
 }
 
 function bind<Record>(
+  parser: Parser<Record>,
   again: (line: number) => Parser<Record>,
   mapping: Mapping<Record>,
-  parser: Parser<Record> = again(1),
+  findings: Findings,
 ): BoundParser {
   return {
+    ...findings,
     get line() {
       return parser.line
     },
     next(window, number) {
-      const parsed = parser.next(window)
-      if (parsed === undefined || isProblem(parsed)) return parsed
-      const { record, line, raw } = parsed
-      const mapped = mapping(record, number)
-      if (!('fault' in mapped)) return { entry: mapped, line, raw }
-      return { problem: mapped.fault, line, column: columnOf(record, mapped.field), raw }
+      for (;;) {
+        const parsed = parser.next(window)
+        if (parsed === undefined || isProblem(parsed)) return parsed
+        const { record, line, raw } = parsed
+        if (Array.isArray(record) && isBlankRow(record)) continue
+        const mapped = mapping(record, number)
+        if (!('fault' in mapped)) return { entry: mapped, line, raw }
+        return { problem: mapped.fault, line, column: columnOf(record, mapped.field), raw }
+      }
     },
-    at: (line) => bind(again, mapping, again(line)),
+    at: (line) => bind(again(line), again, mapping, findings),
   }
 }
 
@@ -178,28 +233,65 @@ function columnOf(record: unknown, field: number): number {
   return record.slice(0, Math.max(field, 0)).reduce((column: number, text: string) => column + text.length + 1, 1)
 }
 
+function sampleOf({ bytes, start }: Window): Buffer {
+  return bytes.subarray(start, start + sampleBytes)
+}
+
+function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: Window): BoundParser {
+  const sample = sampleOf(window)
+  const newline = newlineOf(sample)
+  const layout = jsonLayout(sample)
+  // A value takes at least two bytes, so whatever fits the store is accepted.
+  const valuesMax = Math.max(jsonValuesMax, valueBytesMax / 2)
+  const parser = (line: number, isResumed: boolean) =>
+    layout === 'lines'
+      ? new NdjsonParser(line, newline, valuesMax)
+      : new JsonStreamParser({ line, newline, valuesMax, isArray: layout === 'array', isResumed })
+  const unused = new Set<string>()
+  return bind(parser(1, false), (line) => parser(line, true), ndjsonMapping(mapping, unused), { notes: [], unused })
+}
+
 async function openCsv(
   options: RecordReaderOptions,
   window: Window,
   blocks: AsyncIterator<Uint8Array>,
 ): Promise<BoundParser> {
-  const { file, delimiter, mapping } = options
-  const parser = new CsvParser(delimiter)
-  let header = parser.next(window)
-  while (header === undefined && (await fill(window, blocks))) header = parser.next(window)
-  header ??= parser.next(window)
-  if (header === undefined) throw cliErrors.bad_record({ file, line: 1, column: 1, problem: 'there is no header line' })
-  if (isProblem(header))
-    throw cliErrors.bad_record({ file, line: header.line, column: header.column, problem: header.problem })
-  const columns = header.record
-  const twice = columns.find((column, index) => columns.indexOf(column) !== index)
-  if (twice !== undefined) {
-    throw cliErrors.bad_record({
-      file,
-      line: header.line,
-      column: 1,
-      problem: `the header names ${JSON.stringify(twice)} twice`,
-    })
+  const { file, mapping } = options
+  const isWhole = window.final && window.end - window.start <= sampleBytes
+  const { delimiter, newline, headerLine } = csvDialect(sampleOf(window), isWhole, wantedColumns(mapping), options)
+  for (let line = 1; line < headerLine && (window.start < window.end || !window.final); ) {
+    const end = window.find(newline, window.start)
+    const isFound = end < window.end
+    window.consume(isFound ? end + 1 : end)
+    if (isFound) line++
+    else if (!window.final) await fill(window, blocks)
   }
-  return bind((line) => new CsvParser(delimiter, line), csvMapping(file, columns, mapping), parser)
+  const parser = new CsvParser(delimiter, headerLine, newline)
+  let header = parser.next(window)
+  while (header === undefined && !window.final) {
+    await fill(window, blocks)
+    header = parser.next(window)
+  }
+  const refuse = (problem: string, advice: string) =>
+    recordError(file, { line: header?.line ?? 1, column: 1, problem, advice })
+  const otherHeader = 'correct the header, or name its line with --header-line'
+  if (header === undefined) throw refuse('there is no header line', 'add one that names the columns')
+  if (isProblem(header)) throw recordError(file, { advice: otherHeader, ...header })
+  const seen = new Set<string>()
+  for (const name of header.record.map((column) => column.trim())) {
+    if (name !== '' && seen.has(name))
+      throw refuse(`the header names ${JSON.stringify(name.slice(0, 60))} twice`, otherHeader)
+    seen.add(name)
+  }
+  const unused = new Set<string>()
+  const mapRow = csvMapping(file, header.record, mapping, unused)
+  const extra = extraColumn(header.record, mapping)
+  if (extra !== undefined)
+    throw refuse(`the column ${JSON.stringify(extra.slice(0, 60))} would be lost`, 'keep whole records with --key key')
+  const notes: string[] = []
+  if (options.headerLine === undefined && headerLine > 1)
+    notes.push(`skipped ${counted(headerLine - 1, 'line')} above the header; --header-line overrides this`)
+  if (options.delimiter === undefined && delimiter !== ',')
+    notes.push(`the delimiter is ${JSON.stringify(delimiter)}; --delimiter overrides this`)
+  return bind(parser, (line) => new CsvParser(delimiter, line, newline), mapRow, { notes, unused })
 }

@@ -13,7 +13,7 @@ const blockBytes = 256 * KiB
 export interface Source {
   /** As the command line names it. */
   readonly name: string
-  /** The size when it was opened; undefined for standard input. */
+  /** The size when it was opened; undefined for standard input and for decoded text. */
   readonly bytes: number | undefined
   /** Blocks from `offset` on, each the caller's own. */
   blocks(offset: number): AsyncIterable<Uint8Array>
@@ -60,19 +60,20 @@ export class FileSource implements Source {
     }
   }
 
-  /** The running sha256 of the first `bytes`, or of all there is where the file is shorter. */
-  async hash(bytes: number): Promise<Hash> {
-    const hash = createHash('sha256')
-    let left = bytes
-    for await (const block of this.blocks(0)) {
-      hash.update(block.length > left ? block.subarray(0, left) : block)
-      left -= Math.min(block.length, left)
-      if (left === 0) break
-    }
-    return hash
-  }
-
   async close(): Promise<void> {
     await this.#handle.close()
   }
+}
+
+/** The running sha256 of the first `bytes` of a source, and how many of them it has. */
+export async function hashPrefix(source: Source, bytes: number): Promise<{ hash: Hash; found: number }> {
+  const hash = createHash('sha256')
+  let found = 0
+  for await (const block of source.blocks(0)) {
+    const part = block.subarray(0, bytes - found)
+    hash.update(part)
+    found += part.length
+    if (found === bytes) break
+  }
+  return { hash, found }
 }

@@ -37,6 +37,7 @@ const mmap = {
   'storage.backend': 'mmap',
   'node.kind': 'i3en.4xlarge',
   'node.count': 50,
+  'node.dollars_per_month': 1000,
   'cost.storage_flat': 20_000,
   'cost.network_flat': 3000,
   'cost.load_balancers': 0,
@@ -160,7 +161,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: '100 i3en.2xlarge hold',
         stated: '5.0-6.0 PB',
         ours: worked('B', 'nodes.chosen × node.disk_bytes', (at) => [disksOf(at())]),
-        why: '2 x 1.9 TB each: 13 to 16 times too little',
+        why: '2 x 2.5 TB each (the guide says 1.9)',
       },
       {
         what: '50 i3en.4xlarge hold',
@@ -172,7 +173,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: 'machines for the disk space, i3en.2xlarge filled to 85%',
         stated: '100',
         ours: figure('nodes.by_disk'),
-        why: 'the total with logs over 3.8 TB at 85%',
+        why: 'the total with logs, over 5 TB at 85%',
       },
       {
         what: '30 nodes of 100 TB hold',

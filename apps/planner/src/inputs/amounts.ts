@@ -33,6 +33,12 @@ const timeNames: Readonly<Record<string, number>> = {
   day: 86_400,
   days: 86_400,
 }
+/** In seconds. */
+const periods = new Map([
+  ...Object.entries(timeNames),
+  ...Object.entries({ sec: 1, second: 1, minute: 60, hr: 3600, hour: 3600, week: 7 * 86_400 }),
+  ...Object.entries({ mo: 30 * 86_400, month: 30 * 86_400, y: 365 * 86_400, year: 365 * 86_400 }),
+])
 const countNames: Readonly<Record<string, number>> = {
   k: 1e3,
   thousand: 1e3,
@@ -53,22 +59,36 @@ export function readAmount(raw: unknown, unitText: string): Amount {
   const fault = { fault: `is not an amount; write a number${example(wanted, unitText)}` }
   if (typeof raw === 'bigint') return { value: Number(raw) }
   if (typeof raw === 'number') {
-    return Number.isFinite(raw) ? { value: raw } : { fault: 'is no finite number; write one' }
+    return Number.isFinite(raw) ? { value: raw } : { fault: 'must be a finite number' }
   }
-  if (typeof raw !== 'string') return fault
+  if (typeof raw !== 'string' || raw.length > 100) return fault
   const text = raw.trim().toLowerCase()
   const fraction = /^(\d+(?:\.\d+)?)\s*\/\s*(\d+(?:\.\d+)?)$/.exec(text)
   if (fraction !== null) return finite(Number(fraction[1]) / Number(fraction[2]), fault)
   const match = /^(-?)\$?\s*(-?(?:\d[\d,_]*(?:\.\d+)?|\.\d+)(?:e[+-]?\d+)?)\s*(%|[a-zµ]*)(\/[a-z/]+)?$/.exec(text)
   if (match === null) return fault
   const [, minus, digits = '', name = '', rate = ''] = match
+  if (digits.includes(',') && !/^-?[1-9]\d{0,2}(,\d{2,3})*,\d{3}([.e]|$)/.test(digits))
+    return { fault: 'has a comma that does not separate thousands; write decimals with a point, as in 1.5' }
   const number = Number(`${minus}${digits.replaceAll(/[,_]/g, '')}`)
   const factor = factorOf(name, wanted)
   if (factor === undefined) return fault
-  // A rate of operations is asked for a day, and most people know it for a second.
-  const perDay = rate === '/s' && unitText === 'op/day' ? 86_400 : 1
+  const scale = rateScale(rate, unitText)
+  if (scale === undefined) return { fault: `has the rate ${rate}, which does not fit the unit ${unitText}` }
   // 15 digits: 70% is 0.7, not 0.7000000000000001.
-  return finite(Number((number * factor * perDay).toPrecision(15)), fault)
+  return finite(Number((number * factor * scale).toPrecision(15)), fault)
+}
+
+/** Converts a rate such as `/h` to the period of the input's unit. */
+function rateScale(rate: string, unitText: string): number | undefined {
+  const own = unitText.split('/').slice(1)
+  const foreign = rate
+    .split('/')
+    .slice(1)
+    .filter((name) => !own.includes(name) && !own.includes(name.toUpperCase()))
+  if (foreign.length === 0) return 1
+  const [given, wanted] = [periods.get(foreign.join('/')), own.map((name) => periods.get(name)).find(Boolean)]
+  return given === undefined || wanted === undefined ? undefined : wanted / given
 }
 
 function finite(value: number, fault: { readonly fault: string }): Amount {

@@ -19,5 +19,5 @@ export function inputFaultLine({ field, value, origin, fault }: InputFault): str
 
 function shown(value: unknown): string {
   if (typeof value === 'bigint' || (typeof value === 'number' && !Number.isFinite(value))) return String(value)
-  return JSON.stringify(value) ?? String(value)
+  return (JSON.stringify(value) ?? String(value)).slice(0, 200)
 }

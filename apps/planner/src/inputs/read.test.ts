@@ -28,6 +28,11 @@ test('amounts are read as people write them', () => {
     ['100 billion', 'op/day', 1e11],
     ['$500', '$/node/month', 500],
     ['12h', 'day', 0.5],
+    ['1,234.5', 'key', 1234.5],
+    ['100/min', 'op/day', 144_000],
+    ['5/s', 'key/day', 432_000],
+    ['$1/h', '$/node/month', 720],
+    ['$0.02/GB/month', '$/GB/month', 0.02],
   ]
   for (const [raw, of, wanted] of cases) {
     const amount = readAmount(raw, of)
@@ -36,6 +41,10 @@ test('amounts are read as people write them', () => {
   }
   for (const [raw, of] of [
     ['x', 'key'],
+    ['1,5KB', 'B/key'],
+    ['0,500', '1'],
+    ['1.000,5', 'key'],
+    ['5/fortnight', 'op/day'],
     ['', 'key'],
     ['5 GB', 'key'],
     ['70%', 'key'],
@@ -52,8 +61,8 @@ test('amounts are read as people write them', () => {
 const bad: readonly (readonly [Readonly<Record<string, unknown>>, string, RegExp])[] = [
   [{ 'data.keys': 0 }, 'data.keys', /at least 1/],
   [{ 'data.keys': -5 }, 'data.keys', /at least 1/],
-  [{ 'data.keys': Number.NaN }, 'data.keys', /no finite number/],
-  [{ 'data.keys': Number.POSITIVE_INFINITY }, 'data.keys', /no finite number/],
+  [{ 'data.keys': Number.NaN }, 'data.keys', /a finite number/],
+  [{ 'data.keys': Number.POSITIVE_INFINITY }, 'data.keys', /a finite number/],
   [{ 'data.keys': 1e30 }, 'data.keys', /at most/],
   [{ 'data.keys': 'many' }, 'data.keys', /write a number/],
   [{ 'data.keys': [1] }, 'data.keys', /write a number/],

@@ -12,8 +12,21 @@ export interface Section {
 
 /** Sections as a Markdown page below a heading. */
 export function markdownOf(title: string, sections: readonly Section[]): string {
-  const blocks = sections.flatMap((section) => [`## ${section.title}`, ...tableOf(section), ...notesOf(section)])
-  return `${[`# ${title}`, ...blocks].join('\n\n')}\n`
+  const blocks = sections.flatMap((section) => [
+    `## ${plain(section.title)}`,
+    ...tableOf({ ...section, rows: section.rows.map((row) => row.map(plain)) }),
+    ...notesOf({ ...section, notes: section.notes?.map(plain) ?? [] }),
+  ])
+  return `${[`# ${plain(title)}`, ...blocks].join('\n\n')}\n`
+}
+
+/** Keeps text from becoming HTML, a link or emphasis. An underscore inside a word is inert. */
+function plain(text: string): string {
+  return text
+    .replace(/[\\`*[\]~]|(?<![a-z\d])_|_(?![a-z\d])/gi, '\\$&')
+    .replaceAll('&', '&amp;')
+    .replaceAll('<', '&lt;')
+    .replaceAll('>', '&gt;')
 }
 
 export function tableOf({ head, rows, right = [] }: Section): string[] {

@@ -109,7 +109,12 @@ export function headline({ inputs, values, binding }: Plan): string {
   const name = inputs.title === '' ? '' : `${inputs.title}: `
   const count = formatQuantity(valueOf(values, 'nodes.chosen'), unit('node'))
   const binds = limitsDo(binding, 'bind')
-  return `${name}${count} of ${inputs.kind}, ${inputs.backend}; ${binds}; ${shownValue('cost.month_total', values)}`
+  const cost = shownValue('cost.month_total', values)
+  const needed = valueOf(values, 'nodes.needed')
+  if (needed <= valueOf(values, 'nodes.chosen'))
+    return `${name}${count} of ${inputs.kind}, ${inputs.backend}; ${binds}; ${cost}`
+  const neededCount = formatQuantity(needed, unit('node'))
+  return `${name}needs ${neededCount} of ${inputs.kind}, ${inputs.backend}; ${binds}; node.count is too low at ${count} (${cost})`
 }
 
 /** `memory binds`, `disk operations bind`, `memory and replicas bind`. */

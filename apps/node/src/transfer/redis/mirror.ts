@@ -15,6 +15,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { cliErrors } from '../../errors.ts'
 import { isOwnKey } from '../../targets/target.ts'
 import type { KeyFault } from '../folder-records.ts'
+import { otherDatabases } from '../not-exported.ts'
 import type { SourceAddress } from './address.ts'
 import type { Door } from './door.ts'
 import { KeyEvents, readSetting, writeSetting } from './key-events.ts'
@@ -75,6 +76,8 @@ export interface Comparison {
 
 export interface MirrorResult {
   readonly finished: boolean
+  /** The source's databases that are not copied. */
+  readonly otherDatabases: readonly string[]
   /** Keys that were copied, those of earlier runs included. */
   readonly records: number
   /** Keys that changed while it followed, and were brought over again. */
@@ -96,6 +99,7 @@ export class Mirror {
   #isCopied: boolean
   #records: number
   #followed = 0
+  #otherDatabases: readonly string[] = []
   #events: KeyEvents | undefined
   /** The setting of the source before we changed it; undefined where we did not. */
   #settingBefore: string | undefined
@@ -139,7 +143,14 @@ export class Mirror {
   }
 
   #result(finished: boolean, comparison: Comparison | undefined): MirrorResult {
-    return { finished, records: this.#records, followed: this.#followed, followedBy: undefined, comparison }
+    return {
+      finished,
+      records: this.#records,
+      followed: this.#followed,
+      followedBy: undefined,
+      comparison,
+      otherDatabases: this.#otherDatabases,
+    }
   }
 
   async #connected(source: RedisSource): Promise<void> {
@@ -151,6 +162,7 @@ export class Mirror {
         throw cliErrors.source_emptied({ source: address.url, records: this.#records })
     }
     this.#runId = source.runId
+    this.#otherDatabases = otherDatabases(await source.door.text('INFO', 'keyspace'), address.database)
     this.#syncs = new KeySync(source, target, clock, valueBytesMax)
     this.#pages = new PageSync(source, target, clock, valueBytesMax)
   }

@@ -4,15 +4,14 @@
  */
 
 import { randomUUID } from 'node:crypto'
-import { redisConfig, startRedis } from '@orbitkv/redis'
-import { realNetwork } from '@orbitkv/runtime'
-import { redisSettings } from '../../config/keys.ts'
+import type { Store } from 'orbitkv'
 import type { Context } from '../../context.ts'
 import { credentialsOf } from '../../targets/credentials.ts'
+import { readDirectory } from '../../targets/directory.ts'
 import { openFolder, serverOf } from '../../targets/open-target.ts'
 import { RespClient } from '../../targets/resp.ts'
-import { version } from '../../version.ts'
 import { Door } from './door.ts'
+import { withLocalServer } from './local-server.ts'
 
 export interface RedisTarget {
   readonly door: Door
@@ -37,31 +36,30 @@ export async function withRedisTarget<Result>(
       await door.close()
     }
   }
-  const store = await openFolder(context, 'create')
-  // Nobody else on this machine is to come in meanwhile, whatever the configuration says of clients.
+  const { path, stores: places, sharded } = await readDirectory(config)
+  const stores: Store[] = []
+  // Keeps other local users out, whatever the configuration says about clients.
   const password = randomUUID()
   try {
-    const server = await startRedis({
-      owner: store.owner,
-      network: realNetwork,
-      clock,
-      port: 0,
-      limits: redisConfig.parse(redisSettings((path) => config.get(path))),
-      access: { password },
-      info: () => ({ version, store: store.stats() }),
-    })
-    try {
-      const door = new Door(await RespClient.connect(`redis://${server.address.host}:${server.address.port}`, clock))
+    if (sharded === undefined) stores.push(await openFolder(context, 'create'))
+    for (const id of sharded?.slots.shards ?? [])
+      stores.push(
+        await openFolder(
+          context,
+          'create',
+          places.find(({ shard }) => shard === id),
+        ),
+      )
+    return await withLocalServer(context, stores, password, async ({ host, port }) => {
+      const door = new Door(await RespClient.connect(`redis://${host}:${port}`, clock))
       try {
         await door.call('AUTH', password)
-        return await use({ door, label: store.path, valueBytesMax: config.number('store.value_bytes_max') })
+        return await use({ door, label: path, valueBytesMax: config.number('store.value_bytes_max') })
       } finally {
         await door.close()
       }
-    } finally {
-      await server.close()
-    }
+    })
   } finally {
-    await store.close()
+    await Promise.all(stores.map((store) => store.close()))
   }
 }

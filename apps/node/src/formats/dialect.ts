@@ -1,0 +1,132 @@
+/**
+ * Detects how a file was saved from a sample of its start: line ends, delimiter, header line and JSON layout.
+ * Flags override detection, and without evidence the answer is RFC 4180 with the header first.
+ */
+
+import { CsvParser } from './csv.ts'
+import { isProblem, lineFeed, Window } from './window.ts'
+
+/** In order of preference. */
+const delimiters = [',', ';', '\t', '|']
+const rowsMax = 50
+
+export interface DialectFlags {
+  readonly delimiter: string | undefined
+  readonly headerLine: number | undefined
+}
+
+export interface CsvDialect {
+  readonly delimiter: string
+  readonly newline: number
+  readonly headerLine: number
+}
+
+interface Row {
+  readonly line: number
+  /** Empty if the row is malformed. */
+  readonly cells: readonly string[]
+}
+
+/** CR if the first line end outside quotes is a bare CR, else LF. */
+export function newlineOf(sample: Buffer): number {
+  const text = sample.toString('latin1')
+  const first = /\r{0,2}\n|\r/.exec(text.replace(/"[^"]*"/g, '""')) ?? /\r{0,2}\n|\r/.exec(text)
+  return first?.[0] === '\r' ? 0x0d : lineFeed
+}
+
+export function jsonLayout(sample: Buffer): 'array' | 'sequence' | 'lines' {
+  const text = sample.toString('latin1').trimStart()
+  if (/^\[\s*[{\]]/.test(text)) return 'array'
+  return /^\{[ \t]*[\r\n]+\s*"/.test(text) ? 'sequence' : 'lines'
+}
+
+/** The index of a column: an exact match, else the only one that differs in case or spacing; -1 if there is none. */
+export function findColumn(header: readonly string[], name: string): number {
+  const exact = header.indexOf(name)
+  if (exact >= 0) return exact
+  for (const fold of [(text: string) => text.trim(), foldName]) {
+    const folded = header.map(fold)
+    const index = folded.indexOf(fold(name))
+    if (index >= 0) return index === folded.lastIndexOf(fold(name)) ? index : -1
+  }
+  return -1
+}
+
+function foldName(name: string): string {
+  return name
+    .normalize()
+    .toLowerCase()
+    .replace(/[\s_-]+/g, '')
+}
+
+export function isBlankRow(cells: readonly string[]): boolean {
+  return cells.every((cell) => cell.trim() === '')
+}
+
+/** `isWhole`: the sample is the entire file. `wanted`: the columns that the import needs. */
+export function csvDialect(
+  sample: Buffer,
+  isWhole: boolean,
+  wanted: readonly string[],
+  flags: DialectFlags,
+): CsvDialect {
+  const newline = newlineOf(sample)
+  // Excel's hint.
+  const declared = /^"?sep=([^"\r\n\x80-\xff])"?[\r\n]/i.exec(sample.toString('latin1', 0, 9))?.[1]
+  const given = flags.delimiter ?? declared
+  const firstLine = flags.headerLine ?? (declared === undefined ? 1 : 2)
+  const tables = (given === undefined ? delimiters : [given]).map((delimiter) => ({
+    delimiter,
+    rows: rowsOf(sample, isWhole, new CsvParser(delimiter, 1, newline)).filter(({ line }) => line >= firstLine),
+  }))
+  const byName = (rows: readonly Row[]) => (wanted.length === 0 ? -1 : headerByName(rows, wanted))
+  for (const find of [byName, headerByShape]) {
+    const candidates = tables.flatMap(({ delimiter, rows }) => {
+      const index = find(rows)
+      const header = rows[index]
+      if (header === undefined || (flags.headerLine !== undefined && index > 0)) return []
+      const width = header.cells.length
+      if (width < 2 && (find !== byName || delimiter !== (given ?? ','))) return []
+      const misfits = rows.slice(index).filter(({ cells }) => cells.length !== width).length
+      return [{ delimiter, headerLine: flags.headerLine ?? header.line, misfits }]
+    })
+    const [best] = candidates.sort((a, b) => a.misfits - b.misfits || a.headerLine - b.headerLine)
+    if (best !== undefined) return { delimiter: best.delimiter, newline, headerLine: best.headerLine }
+  }
+  return { delimiter: given ?? ',', newline, headerLine: flags.headerLine ?? tables[0]?.rows[0]?.line ?? firstLine }
+}
+
+function rowsOf(sample: Buffer, isWhole: boolean, parser: CsvParser): Row[] {
+  const window = new Window()
+  window.add(sample)
+  window.final = isWhole
+  const rows: Row[] = []
+  while (rows.length < rowsMax) {
+    const line = parser.line
+    const parsed = parser.next(window)
+    if (parsed === undefined) break
+    if (isProblem(parsed)) rows.push({ line: rows.length === 0 ? line : parsed.line, cells: [] })
+    else if (!isBlankRow(parsed.record)) rows.push({ line: parsed.line, cells: parsed.record })
+  }
+  return rows
+}
+
+const filled = ({ cells }: Row): number => cells.filter((cell) => cell.trim() !== '').length
+
+/** The first row with all wanted columns, if every row above it has fewer cells and so cannot be the header. */
+function headerByName(rows: readonly Row[], wanted: readonly string[]): number {
+  const index = rows.findIndex(({ cells }) => wanted.every((name) => findColumn(cells, name) >= 0))
+  const header = rows[index]
+  return header !== undefined && rows.slice(0, index).every((row) => filled(row) < filled(header)) ? index : -1
+}
+
+/** The first row below any titles, if it has the most common width. A title has text in its first cell only. */
+function headerByShape(rows: readonly Row[]): number {
+  const widths = rows.map(({ cells }) => cells.length)
+  const count = (width: number) => widths.filter((other) => other === width).length
+  const usual = widths.filter((width) => width > 0).toSorted((a, b) => count(b) - count(a) || b - a)[0]
+  // `name,` may as well be a header whose second column has no name.
+  const isTitle = ({ cells }: Row) => cells.length > 0 && isBlankRow(cells.slice(1)) && cells.length !== 2
+  const index = rows.findIndex((row) => !isTitle(row))
+  return widths[index] === usual || index === 0 ? index : -1
+}

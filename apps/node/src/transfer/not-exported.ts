@@ -1,0 +1,58 @@
+/** Names the data that an export leaves out, because it covers only plain values of the default keyspace. */
+
+import { existsSync, readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { hasCode } from '@orbitkv/base'
+import { decodeText } from '@orbitkv/bytes'
+import { copyValue } from '@orbitkv/engine'
+import { FolderTarget } from '../targets/folder.ts'
+import { ShardedTarget } from '../targets/sharded.ts'
+import type { Target } from '../targets/target.ts'
+import { counted } from '../terminal/text.ts'
+
+/** See docs/formats/keyspaces-v1.md and redis-collections-v2.md. */
+const directoryKeyspace = 16
+const otherDatabaseKeyspaces = Array.from({ length: 15 }, (_, i) => 65 + i)
+
+export async function notExported(target: Target): Promise<string[]> {
+  const shards =
+    target instanceof ShardedTarget ? await target.all() : target instanceof FolderTarget ? [target] : undefined
+  const parts = shards === undefined ? await onServer(target) : inDirectory(target.label, shards)
+  return parts.map((part) => `not exported: ${part}; \`orbit backup\` copies everything`)
+}
+
+/** Key counts by database, from the text of `INFO keyspace`. */
+export function otherDatabases(info: string, own: number): string[] {
+  return [...info.matchAll(/^db(\d+):keys=(\d+)/gm)]
+    .filter(([, database, keys]) => Number(database) !== own && keys !== '0')
+    .map(([, database, keys]) => `${counted(Number(keys), 'key')} in database ${database}`)
+}
+
+async function onServer(target: Target): Promise<string[]> {
+  try {
+    const { keyspace = {} } = await target.stats()
+    const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)
+    return otherDatabases(lines.join('\n'), 0)
+  } catch (error) {
+    if (!hasCode(error, 'cli.server_error') && !hasCode(error, 'cli.server_password')) throw error
+    return ['any databases other than 0 (this user may not run INFO)']
+  }
+}
+
+function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {
+  const parts = new Set<string>()
+  let otherKeys = 0
+  for (const { store } of shards) {
+    for (const keyspace of otherDatabaseKeyspaces) otherKeys += store.owner.count(keyspace)
+    for (const record of store.owner.range(directoryKeyspace, {})) {
+      const { name, keyCodec } = JSON.parse(decodeText(copyValue(record))) as { name: string; keyCodec?: string }
+      // Records of indexes have no key codec.
+      if (keyCodec !== undefined) parts.add(`the keyspace ${name}`)
+    }
+  }
+  if (otherKeys > 0) parts.add(`${counted(otherKeys, 'key')} in other Redis databases`)
+  for (const name of readdirSync(path)) {
+    if (!name.startsWith('shard-') && existsSync(join(path, name, 'orbit.json'))) parts.add(`the ${name} data`)
+  }
+  return [...parts]
+}

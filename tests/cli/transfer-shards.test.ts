@@ -1,0 +1,63 @@
+/** Import and export on a sharded directory, and what an export says about the data that it leaves out. */
+
+import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { open, utf8 } from 'orbitkv'
+import { RawClient } from '../redis/resp.ts'
+import { orbit as run, startServer, temporaryFolder } from './orbit.ts'
+
+test('a sharded directory takes files and a Redis, and exports in key order', async (context) => {
+  const folder = temporaryFolder(context).path
+  const orbit = async (line: string) => {
+    const { stdout, stderr } = await run(line.split(' '), { folder })
+    return stdout + stderr
+  }
+  for (const name of ['one', 'two']) await (await startServer(['--data', join(folder, name), '--shards', '3'])).stop()
+  const keys = Array.from({ length: 3000 }, (_, i) => `key:${String(i).padStart(4, '0')}`)
+  const lines = keys.map((key) => `${JSON.stringify({ key, value: `of ${key}` })}\n`)
+  writeFileSync(join(folder, 'in.ndjson'), lines.with(2500, 'bad\n').join(''))
+  assert.match(await orbit('import in.ndjson --data one'), /cli\.bad_record/)
+  writeFileSync(join(folder, 'in.ndjson'), lines.join(''))
+  assert.match(await orbit('import in.ndjson --data one'), /3,000 of 3,000.*after record 2,500/s)
+  assert.equal(await orbit('scan --keys-only --reverse --limit 3 --data one'), 'key:2999\nkey:2998\nkey:2997\n')
+  assert.equal((await orbit('get key:0042 --data one')).trim(), 'of key:0042')
+
+  const server = await startServer(['--data', join(folder, 'one')])
+  context.after(() => server.stop())
+  const client = await RawClient.connect(server.port)
+  for (const key of keys.slice(0, 20)) assert.deepEqual(await client.call('GET', key), { bulk: `of ${key}` })
+  await client.call('HSET', 'hash', 'field', 'value')
+  await client.call('SELECT', '3')
+  await client.call('SET', 'elsewhere', '1')
+  client.close()
+  assert.match(await orbit('import in.ndjson --data one'), /cli\.folder_in_use/)
+  assert.match(await orbit('export beside.ndjson --data one'), /1 key without.*1 key in other Redis databases/s)
+  assert.equal(readFileSync(join(folder, 'beside.ndjson'), 'utf8'), lines.join(''))
+  assert.match(await orbit(`export served.ndjson --url ${server.url}`), /not exported: 1 key in database 3/)
+
+  await orbit('put key:0000 single --data single')
+  const source = await startServer(['--data', join(folder, 'single')])
+  context.after(() => source.stop())
+  await orbit(`import in.ndjson --url ${source.url}`)
+  const writer = await RawClient.connect(source.port)
+  await writer.call('SELECT', '5')
+  await writer.call('SET', 'elsewhere', '1')
+  writer.close()
+  assert.match(
+    await orbit(`import ${source.url} --data two`),
+    /not imported: 1 key in database 5\nverified: 3,000 keys/,
+  )
+  await orbit('export two.ndjson --data two')
+  assert.equal(readFileSync(join(folder, 'two.ndjson'), 'utf8'), lines.join(''))
+})
+
+test('an export names typed keyspaces', async (context) => {
+  const folder = temporaryFolder(context).path
+  const store = await open(join(folder, 'store'))
+  await store.keyspace('users', { key: utf8, value: utf8 }).put('ada', 'x')
+  await store.close()
+  const { stdout } = await run(['export', 'out.csv', '--json', '--data', 'store'], { folder })
+  assert.match(JSON.parse(stdout).notes.join(), /not exported: the keyspace users/)
+})
