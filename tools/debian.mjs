@@ -25,6 +25,7 @@ const needs = [
   { file: '/usr/lib/python3/dist-packages/celery', debian: 'python3-celery', why: 'a client in the tests' },
   { file: '/usr/lib/python3/dist-packages/redis', debian: 'python3-redis', why: 'a client in the tests' },
   { file: '/usr/lib/python3/dist-packages/rq', debian: 'python3-rq', why: 'a client in the tests' },
+  { command: 'mdb_load', debian: 'lmdb-utils', why: 'writes LMDB 0.9 files for the import tests' },
   { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
   { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
 ]

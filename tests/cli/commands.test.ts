@@ -189,5 +189,5 @@ test('bench measures within its bounds and describes itself', async (context) =>
   )
   const again = await orbit(['bench', '--data', 'bench'], { folder: folder.path })
   assert.equal(again.code, 2)
-  assert.match(again.stderr, /bench is not empty; name a new folder for the benchmark \(cli\.folder_not_empty\)/)
+  assert.match(again.stderr, /bench is not empty; the benchmark needs a new directory \(cli\.folder_not_empty\)/)
 })

@@ -208,7 +208,7 @@ test('servers: nobody there, somebody else there, a port in use, other machines,
     )
   }
   await fails(['serve', '--backend', 'mmop'], 3, 'cli.config_faults', /did you mean mmap\?/, options)
-  await fails(['get', 'x'], 4, 'cli.memory_backend', /keeps nothing in a folder/, {
+  await fails(['get', 'x'], 4, 'cli.memory_backend', /has no data directory/, {
     ...options,
     env: { ORBIT_PERSISTENCE_BACKEND: 'memory' },
   })

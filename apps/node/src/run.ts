@@ -16,6 +16,7 @@ import { cliErrors } from './errors.ts'
 import { exitCodeOf, exitCodes } from './exit-codes.ts'
 import { type Interrupts, stoppedError } from './interrupts.ts'
 import { type Notes, type Output, silentNotes } from './terminal/output.ts'
+import { escapeText } from './terminal/text.ts'
 import { version } from './version.ts'
 
 export interface Host {
@@ -98,7 +99,7 @@ export function reportError(error: unknown, { notes, env, json }: ReportOptions)
   const exit = exitCodeOf(code)
   if (code === 'cli.output_closed') return exit
   if (json) notes.line(JSON.stringify({ error: { code, message, retry, exit } }))
-  else notes.line(`${notes.styles.bad('orbit:')} ${message} (${code})`)
+  else notes.line(`${notes.styles.bad('orbit:')} ${escapeText(message)} (${code})`)
   if ((env.ORBIT_DEBUG ?? '') !== '' && error instanceof Error) notes.line(describe(error))
   return exit
 }
@@ -112,7 +113,7 @@ function facts(error: unknown): { code: string; retry: string; message: string }
   return {
     code: codeText,
     retry: 'no',
-    message: `internal fault: ${raw}; run it again with ORBIT_DEBUG=1 and report what it prints`,
+    message: `internal error: ${raw}; run again with ORBIT_DEBUG=1 and report the output`,
   }
 }
 

@@ -6,7 +6,7 @@ import type { ConfigKey } from '../config/key.ts'
 import { type Configuration, type EffectiveValue, faultLine } from '../config/load.ts'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { table } from '../terminal/text.ts'
+import { escapeText, table } from '../terminal/text.ts'
 
 const hidden = '***'
 
@@ -52,7 +52,7 @@ function shownValue({ key, value }: EffectiveValue): string {
   if (key.isSecret && value !== '') return hidden
   if (typeof value === 'number' && key.setting.kind === 'bytes') return formatBytes(value)
   if (typeof value === 'number' && key.setting.kind === 'duration') return formatDuration(value)
-  return value === '' ? '""' : String(value)
+  return value === '' ? '""' : escapeText(String(value))
 }
 
 function configJson(config: Configuration): unknown {

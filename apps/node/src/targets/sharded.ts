@@ -48,7 +48,7 @@ export class ShardedTarget implements Target {
   }
 
   async *pages(range: ScanRange): AsyncGenerator<readonly Entry[]> {
-    const shards = await this.#all()
+    const shards = await this.all()
     let left = range.limit ?? Number.POSITIVE_INFINITY
     const sources = shards.map((shard) => shard.pages(range))
     for await (const page of mergeOrdered(sources, range.reverse === true)) {
@@ -61,7 +61,7 @@ export class ShardedTarget implements Target {
 
   async count(): Promise<number> {
     return total(
-      (await this.#all()).map(({ store }) => store.stats()),
+      (await this.all()).map(({ store }) => store.stats()),
       'keysLive',
     )
   }
@@ -78,7 +78,7 @@ export class ShardedTarget implements Target {
   }
 
   async stats(): Promise<Readonly<Record<string, unknown>>> {
-    const stats = (await this.#all()).map(({ store }) => store.stats())
+    const stats = (await this.all()).map(({ store }) => store.stats())
     return {
       path: this.label,
       ...Object.fromEntries(summed.map((name) => [name, total(stats, name)])),
@@ -97,7 +97,7 @@ export class ShardedTarget implements Target {
     return { replaced: total(await Promise.all(writes), 'replaced') }
   }
 
-  #all(): Promise<FolderTarget[]> {
+  all(): Promise<FolderTarget[]> {
     return Promise.all(this.#options.slots.shards.map((shard) => this.#shard(shard)))
   }
 
