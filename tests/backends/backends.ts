@@ -5,11 +5,16 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after } from 'node:test'
 import { lmdbTable } from '@orbitkv/engine-lmdb'
+import { lsmTable } from '@orbitkv/engine-lsm'
 import { rocksdbTable } from '@orbitkv/engine-rocksdb'
 
-export const isWholeMatrix = process.env.ORBIT_TEST_MATRIX === '1'
+export const isWholeMatrix = process.env.TEST_MATRIX === '1'
 
-export const tables = { rocksdb: rocksdbTable(), btree: lmdbTable() }
+export const tables = {
+  lsm_tree: lsmTable({ lsmMemtableBytes: 256 * 1024 }),
+  rocksdb: rocksdbTable(),
+  btree: lmdbTable(),
+}
 export const tableBackends = Object.keys(tables) as (keyof typeof tables)[]
 
 const root = mkdtempSync(join(tmpdir(), 'orbit-backends-'))

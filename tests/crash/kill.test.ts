@@ -13,7 +13,7 @@ import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { realDisk } from '@orbitkv/runtime'
-import { open } from 'orbitkv'
+import { type Backend, open } from 'orbitkv'
 import { applyBatches, counterKey, stateOf } from './history.ts'
 import { Writer, type WriterOptions } from './writer-process.ts'
 
@@ -52,6 +52,8 @@ async function killManyTimes(kills: number, options: WriterOptions): Promise<{ a
   const folder = mkdtempSync(join(tmpdir(), 'orbit-kill-'))
   const store = join(folder, 'store')
   const cache = join(folder, 'cache')
+  // Made first, so that a kill during the first opening leaves a store of the right backend.
+  if (options.backend !== undefined) await (await open(store, { backend: options.backend as Backend })).close()
   const model = new Map<string, string>()
   let last = 0
   let total = 0
@@ -85,6 +87,14 @@ describe('kill -9 under load', () => {
         const { acknowledged } = await killManyTimes(kills, { seed, native })
         context.diagnostic(`seed ${seed}: ${acknowledged} batches were acknowledged over ${kills} kills`)
         assert.ok(acknowledged >= kills, 'there was load')
+      }
+    })
+  }
+  for (const backend of ['lsm_tree', 'rocksdb', 'btree']) {
+    const kills = process.env.TEST_MATRIX === '1' ? 30 : 3
+    test(`${kills} times, on ${backend}`, async () => {
+      for (const seed of seedsFor(`kill-${backend}`, { kept: [], fresh: 1 })) {
+        await killManyTimes(kills, { seed, native: true, backend, compacts: 40 })
       }
     })
   }

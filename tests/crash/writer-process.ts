@@ -16,15 +16,20 @@ export interface WriterOptions {
   readonly ahead?: number
   /** After how many batches it compacts the store; absent: never. */
   readonly compacts?: number
+  readonly backend?: string
 }
 
 /** A writer that has started and waits to be let loose: its start costs more than what it then does. */
 export class Writer {
   readonly #child: ChildProcess
 
-  constructor(folder: string, cache: string, { seed, native, ahead = 0, compacts = 0 }: WriterOptions) {
+  constructor(
+    folder: string,
+    cache: string,
+    { seed, native, ahead = 0, compacts = 0, backend = 'mmap' }: WriterOptions,
+  ) {
     const flags = process.execArgv.filter((flag) => !flag.startsWith('--test'))
-    const args = [folder, seed, ahead, compacts].map(String)
+    const args = [folder, seed, ahead, compacts, backend].map(String)
     this.#child = spawn(process.execPath, [...flags, writerFile, ...args], {
       stdio: ['pipe', 'inherit', 'inherit', 'pipe'],
       env: { ...process.env, ORBIT_NATIVE: native ? '1' : '0', NODE_COMPILE_CACHE: cache },

@@ -1,5 +1,5 @@
 /**
- * The process that the kill tests kill: `writer.ts FOLDER SEED AHEAD COMPACTS`. It waits for a line `RUN FIRST` on its standard input, then
+ * The process that the kill tests kill: `writer.ts FOLDER SEED AHEAD COMPACTS BACKEND`. It waits for a line `RUN FIRST` on its standard input, then
  * opens the store and writes batches FIRST, FIRST + 1 … of the run, many at a time, until it is killed.
  *
  * It reports on descriptor 3, a line each, by a write that has reached the pipe before anything else is done: `opening`
@@ -12,7 +12,7 @@ import { once } from 'node:events'
 import { writeSync } from 'node:fs'
 import { flushCompileCache } from 'node:module'
 import { KiB, Random } from '@orbitkv/base'
-import { open } from 'orbitkv'
+import { type Backend, open } from 'orbitkv'
 import { batchOf } from './history.ts'
 
 const reportDescriptor = 3
@@ -21,7 +21,7 @@ const underWayMax = 24
 /** Small, so that a run goes through many segments. */
 const settings = { segmentBytes: 256 * KiB, zeroAheadBytes: 16 * KiB, reserveBytes: 64 * KiB } as const
 
-const [folder = '', seedText, aheadText, compactsText] = process.argv.slice(2)
+const [folder = '', seedText, aheadText, compactsText, backend] = process.argv.slice(2)
 const seed = Number(seedText)
 const ahead = Number(aheadText)
 const compacts = Number(compactsText)
@@ -36,7 +36,9 @@ const [line] = (await once(process.stdin, 'data')) as [Buffer]
 const [run = 0, first = 0] = line.toString().split(' ').map(Number)
 const random = new Random(seed ^ run)
 report('opening')
-const store = await open(folder, { ...settings, durability: 'always' })
+// A table is flushed, and its log reclaimed, many times in each run.
+const table = { backend: backend as Backend, checkpointBytes: 16 * KiB, historyVersionsMax: 100, garbageBytesMin: 1 }
+const store = await open(folder, { ...settings, ...(backend !== 'mmap' && table), durability: 'always' })
 const underWay = new Set<Promise<void>>()
 for (let number = first; ; number++) {
   const batch = store.batch()

@@ -6,11 +6,12 @@
 
 import { type ConfigTable, choice, config, type Values } from '@orbitkv/base'
 import { logConfig, logRelations } from '@orbitkv/engine-log/config'
+import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import { storeConfig } from '@orbitkv/store/config'
 
 /** The engines that this version has. */
-export const backends = ['mmap', 'rocksdb', 'btree', 'memory'] as const
+export const backends = ['mmap', 'lsm_tree', 'rocksdb', 'btree', 'memory'] as const
 export type Backend = (typeof backends)[number]
 
 const settings = {
@@ -21,6 +22,7 @@ const settings = {
   }),
   ...storeConfig.settings,
   ...logConfig.settings,
+  ...lsmConfig.settings,
   ...rocksdbConfig.settings,
 }
 

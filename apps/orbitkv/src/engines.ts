@@ -4,6 +4,7 @@ import { defineErrors } from '@orbitkv/base'
 import { type Engine, engineErrors, type OpenTable } from '@orbitkv/engine'
 import { logConfig, type OpenLogOptions, openLogEngine } from '@orbitkv/engine-log'
 import { backendOf, exportSnapshot } from '@orbitkv/engine-log/log'
+import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import type { Disk } from '@orbitkv/runtime'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
@@ -26,6 +27,10 @@ export function backendIn(disk: Disk, path: string): Backend | undefined {
 
 /** Undefined for a backend without a table. Throws `engine.package_missing` before any directory is made. */
 export async function tableOf(values: OpenValues): Promise<OpenTable | undefined> {
+  if (values.backend === 'lsm_tree') {
+    const { lsmTable } = await import('@orbitkv/engine-lsm')
+    return lsmTable(pick(values, lsmConfig.settings))
+  }
   if (values.backend === 'rocksdb') {
     const { loadRocksdb, rocksdbTable } = await import('@orbitkv/engine-rocksdb')
     await loadRocksdb()

@@ -174,7 +174,10 @@ class RocksdbTable implements Table {
     return {
       diskBytes: sum('total-sst-files-size', 'total-blob-file-size'),
       memoryBytes: sum('size-all-mem-tables', 'block-cache-usage', 'estimate-table-readers-mem'),
-      details: Object.fromEntries(counted.map(([name, counter]) => [name, Number(this.#db.getStat(counter))])),
+      details: {
+        rocksdbBlockCacheBytes: sum('block-cache-capacity'),
+        ...Object.fromEntries(counted.map(([name, counter]) => [name, Number(this.#db.getStat(counter))])),
+      },
     }
   }
 

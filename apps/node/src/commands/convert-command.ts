@@ -17,7 +17,7 @@ export const convertCommand: Command = {
       name: 'to',
       kind: 'choice',
       value: 'BACKEND',
-      choices: ['mmap', 'rocksdb', 'btree'],
+      choices: ['mmap', 'lsm_tree', 'rocksdb', 'btree'],
       help: 'The backend to convert to.',
     },
     ...commonFlags,

@@ -1,11 +1,12 @@
-/** The keys of `[persistence.rocksdb]`, and what a backend's section says about the data directory. */
+/** The keys of the backends' sections, and what a backend's section says about the data directory. */
 
 import { bytes, choice, flag, GiB, MiB, text } from '@orbitkv/base'
+import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { openConfig } from 'orbitkv/config'
 import { type ConfigKey, configKey } from './key.ts'
+import { lsmKeys, lsmSettings } from './lsm-keys.ts'
 
-/** The path of each backend setting, by the name that `open` takes. */
-export const backendSettingPaths = {
+const rocksdbPaths = {
   rocksdbBlockCacheBytes: 'persistence.rocksdb.block_cache_size',
   rocksdbWriteBufferBytes: 'persistence.rocksdb.write_buffer_size',
   rocksdbWriteBuffersMax: 'persistence.rocksdb.max_write_buffer_number',
@@ -14,7 +15,14 @@ export const backendSettingPaths = {
   rocksdbStatistics: 'persistence.rocksdb.enable_statistics',
 } as const
 
+/** Where each backend setting is configured, by the name that `open` takes. */
+export const backendSettingPaths: Readonly<Record<string, string>> = {
+  ...rocksdbPaths,
+  ...Object.fromEntries(Object.keys(lsmConfig.settings).map((name) => [name, 'persistence.lsm_tree'])),
+}
+
 export const backendKeys: readonly ConfigKey[] = [
+  ...lsmKeys,
   configKey(
     'persistence.rocksdb.type',
     choice({ default: 'rocksdb', choices: ['rocksdb'], why: 'the engine that this section configures' }),
@@ -30,8 +38,8 @@ export const backendKeys: readonly ConfigKey[] = [
     'persistence.rocksdb.create_if_missing',
     flag({ default: true, why: 'false makes a server refuse to start without an existing store' }),
   ),
-  ...Object.entries(backendSettingPaths).map(([name, path]) =>
-    configKey(path, openConfig.settings[name as keyof typeof backendSettingPaths]),
+  ...Object.entries(rocksdbPaths).map(([name, path]) =>
+    configKey(path, openConfig.settings[name as keyof typeof rocksdbPaths]),
   ),
   configKey(
     'persistence.rocksdb.target_file_size_base',
@@ -42,7 +50,8 @@ export const backendKeys: readonly ConfigKey[] = [
 
 /** The backends' settings by the names that `open` takes. */
 export function backendSettings(valueOf: (path: string) => unknown): Record<string, unknown> {
-  return Object.fromEntries(Object.entries(backendSettingPaths).map(([name, path]) => [name, valueOf(path)]))
+  const rocksdb = Object.entries(rocksdbPaths).map(([name, path]) => [name, valueOf(path)])
+  return { ...Object.fromEntries(rocksdb), ...lsmSettings(valueOf) }
 }
 
 const originRanks = ['default', 'file', 'environment', 'flag']

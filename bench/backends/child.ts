@@ -1,0 +1,155 @@
+/** One contestant of the backends bench in a process of its own: `child.ts NAME DIRECTORY`. */
+
+import { MiB } from '@orbitkv/base'
+import { type Backend, open } from 'orbitkv'
+import { serveSteps } from '../harness/steps.ts'
+
+const valueBytes = 100
+/** Keys per write call. */
+const batchKeys = 1000
+/** The same on every LSM tree, and small enough that the data does not fit in them. */
+const memtableBytes = 32 * MiB
+const cacheBytes = 64 * MiB
+
+interface Contestant {
+  write(keys: readonly Buffer[], values: readonly Buffer[]): Promise<unknown>
+  has(key: Buffer): boolean
+  /** Reads entries from a key on, and returns how many. */
+  scan(start: Buffer, limit: number): number
+  /** The number of keys before one. */
+  rank?(key: Buffer): number
+  /** Saves everything, and drops history and garbage. */
+  settle(): Promise<unknown>
+  close(): unknown
+}
+
+async function openStore(backend: Backend, path: string): Promise<Contestant> {
+  const store = await open(path, {
+    backend,
+    durability: 'none',
+    lsmMemtableBytes: memtableBytes,
+    lsmCacheBytes: cacheBytes,
+    rocksdbWriteBufferBytes: memtableBytes,
+    rocksdbWriteBuffersMax: 2,
+    rocksdbBlockCacheBytes: cacheBytes,
+    rocksdbCompression: 'lz4',
+    rocksdbBackgroundJobs: 2,
+    rocksdbStatistics: false,
+  })
+  return {
+    write(keys, values) {
+      const batch = store.batch()
+      for (const [i, key] of keys.entries()) batch.put(key, values[i] as Buffer)
+      return batch.commit()
+    },
+    has: (key) => store.get(key)?.length === valueBytes,
+    scan: (gte, limit) => [...store.range({ gte, limit })].length,
+    rank: (lt) => store.owner.count(0, { lt }),
+    settle: () => store.compact(),
+    close: () => store.close(),
+  }
+}
+
+/** With its write-ahead log on and unsynced, as the stores' logs are. */
+async function openRawRocksdb(path: string): Promise<Contestant> {
+  const { RocksDatabase } = await import('@harperfast/rocksdb-js')
+  RocksDatabase.config({ blockCacheSize: cacheBytes })
+  const db = RocksDatabase.open(path, {
+    encoding: 'binary',
+    keyEncoding: 'binary',
+    compression: 'lz4',
+    writeBufferSize: memtableBytes,
+    maxWriteBufferNumber: 2,
+    maxWriteBufferSizeToMaintain: 1,
+    parallelismThreads: 2,
+  })
+  return {
+    write: async (keys, values) =>
+      db.transactionSync(
+        (transaction) => {
+          for (const [i, key] of keys.entries()) transaction.putSync(key, values[i])
+        },
+        { disableSnapshot: true },
+      ),
+    has: (key) => db.getSync(key)?.length === valueBytes,
+    scan: (start, limit) => [...db.getRange({ start, limit })].length,
+    settle: () => db.flush().then(() => db.compact({ bottommost: true })),
+    close: () => db.close(),
+  }
+}
+
+const mix = (value: number): number => Math.imul(value ^ (value >>> 15), 0x2c1b3c6d) >>> 0
+
+/** 16 bytes, distinct for each index and in random order. */
+function setKey(key: Buffer, index: number): Buffer {
+  key.write('user:id:', 'latin1')
+  key.writeUInt32BE(mix(mix(index)), 8)
+  key.writeUInt32BE(index, 12)
+  return key
+}
+
+/** Half of each value is noise, so that it compresses to about half. */
+function setValue(value: Buffer, index: number): void {
+  for (let offset = 0, word = index + 1; offset < valueBytes / 2; offset += 4) {
+    word = mix(word + offset)
+    value.writeUInt32LE(word, offset)
+  }
+}
+
+const [name = '', path = ''] = process.argv.slice(2)
+const opening = name === 'raw rocksdb' ? openRawRocksdb(path) : openStore(name as Backend, path)
+const keys = Array.from({ length: batchKeys }, () => Buffer.alloc(16))
+const values = keys.map(() => Buffer.alloc(valueBytes, 'x'))
+const probe = Buffer.alloc(16)
+let draws = 0
+
+export interface Work {
+  readonly count: number
+  /** Keys that are stored before the step. */
+  readonly stored: number
+}
+
+/** Resolves to operations per second. */
+function timed(run: (contestant: Contestant, work: Work, draw: () => number) => unknown) {
+  return async (work: Work): Promise<number> => {
+    const contestant = await opening
+    const startedMs = performance.now()
+    await run(contestant, work, () => mix(mix(++draws)) % work.stored)
+    return (1000 * work.count) / (performance.now() - startedMs)
+  }
+}
+
+async function writeAll(contestant: Contestant, count: number, next: () => number): Promise<void> {
+  for (let done = 0; done < count; done += batchKeys) {
+    for (const [i, key] of keys.entries()) {
+      const index = next()
+      setKey(key, index)
+      setValue(values[i] as Buffer, index)
+    }
+    await contestant.write(keys, values)
+    // As between a server's requests.
+    await new Promise(setImmediate)
+  }
+}
+
+serveSteps({
+  insert: timed((contestant, { count, stored }) => writeAll(contestant, count, () => stored++)),
+  overwrite: timed((contestant, { count }, draw) => writeAll(contestant, count, draw)),
+  read: timed((contestant, { count }, draw) => {
+    for (let i = 0; i < count; i++) if (!contestant.has(setKey(probe, draw()))) throw new Error('a key is missing')
+  }),
+  scan: timed((contestant, { count }, draw) => {
+    for (let done = 0; done < count; ) done += contestant.scan(setKey(probe, draw()), 100)
+  }),
+  /** Of a key with about a hundredth of the keys before it. */
+  rank: timed((contestant) => {
+    setKey(probe, 0).writeUInt32BE(Math.floor(2 ** 32 / 100), 8)
+    contestant.rank?.(probe)
+  }),
+  collect: async () => {
+    await opening
+    globalThis.gc?.()
+  },
+  settle: async () => void (await (await opening).settle()),
+  close: async () => void (await (await opening).close()),
+})

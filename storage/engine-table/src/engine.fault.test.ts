@@ -1,0 +1,231 @@
+/** What is particular to the table engine: bounded work and memory, reclaiming the log, power cuts and failing tables. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { KiB, Random, seedsFor } from '@orbitkv/base'
+import { decodeText, encodeText } from '@orbitkv/bytes'
+import {
+  type Change,
+  copyKey,
+  copyValue,
+  deleteChange,
+  deleteRangeChange,
+  type Engine,
+  engineErrors,
+  latest,
+  type OpenTable,
+  putChange,
+} from '@orbitkv/engine'
+import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { fileTable } from './file-table-suite.ts'
+import { loadLibrary } from './library.ts'
+import { openTableEngine } from './open.ts'
+
+const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0 }
+const keyOf = (index: number) => String(index).padStart(6, '0')
+const put = (key: string, value: string) => putChange(0, encodeText(key), encodeText(value))
+const puts = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => put(keyOf(from + i), 'v'))
+
+function setUp(settings = {}) {
+  const disk = new SimulatedDisk()
+  const table = { gets: 0, steps: 0, failure: undefined as Error | undefined }
+  const openTable: OpenTable = async (context) => {
+    const inner = await fileTable(context)
+    return {
+      ...inner,
+      get: (...args) => (table.gets++, inner.get(...args)),
+      cursor(range) {
+        const cursor = inner.cursor(range)
+        const next = cursor.next.bind(cursor)
+        return Object.assign(cursor, { next: () => (table.steps++, next()) })
+      },
+      flush: () => (table.failure === undefined ? inner.flush() : Promise.reject(table.failure)),
+      write(batch) {
+        if (table.failure !== undefined) throw table.failure
+        inner.write(batch)
+      },
+    }
+  }
+  const open = () => openTableEngine('/store', { disk, backend: 'file', openTable, config: { ...config, ...settings } })
+  /** The engine that was cut off must not save its table afterwards. */
+  const cutPower = async (engine: Engine, options = {}, running: Promise<unknown>[] = []) => {
+    disk.crash(options)
+    table.failure = new Error('no power')
+    await Promise.allSettled([engine.close(), ...running])
+    table.failure = undefined
+  }
+  return { disk, table, open, cutPower }
+}
+
+function commit(engine: Engine, changes: Change[]): number {
+  engine.append({ changes, revision: engine.appendedRevision + 1, time: engine.appendedRevision })
+  engine.write()
+  engine.publish(engine.appendedPosition)
+  return engine.appendedRevision
+}
+
+function read(engine: Engine, key: string, at?: number): string | undefined {
+  const record = engine.get(0, encodeText(key), 0, key.length, at)
+  return record && decodeText(copyValue(record))
+}
+
+function stateOf(engine: Engine, at?: number): Map<string, string> {
+  const records = engine.range(0, at === undefined ? {} : { at })
+  return new Map(Array.from(records, (record) => [decodeText(copyKey(record)), decodeText(copyValue(record))]))
+}
+
+test('the overlay stays small without the event loop turning, also for a range delete of every key', async () => {
+  const engine = await setUp().open()
+  for (let i = 0; i < 5000; i += 50) {
+    commit(engine, puts(i, i + 50))
+    assert.ok(Number(engine.stats().details.overlayChanges) < 600)
+  }
+  const before = engine.publishedRevision
+  commit(engine, [put('a', 'gone'), deleteRangeChange(0, encodeText(keyOf(10))), put(keyOf(20), 'new')])
+  assert.ok(Number(engine.stats().details.overlayChanges) < 600)
+  for (let pass = 0; pass < 2; pass++) {
+    assert.deepEqual([engine.count(0, {}), engine.count(0, { at: before })], [11, 5000])
+    assert.deepEqual(
+      [read(engine, keyOf(20)), read(engine, keyOf(21)), read(engine, 'a')],
+      ['new', undefined, undefined],
+    )
+    assert.equal(engine.get(0, encodeText(keyOf(20)), 0, 6)?.version, 1)
+    await engine.compact()
+  }
+  assert.equal(engine.stats().details.overlayChanges, 0)
+  assert.deepEqual((await engine.verify()).faults, [])
+  await engine.close()
+})
+
+test('reads cost the same after many overwrites and deletes', async () => {
+  const { table, open } = setUp()
+  const engine = await open()
+  for (let i = 1; i <= 6000; i++) {
+    commit(engine, [put('hot', String(i)), put(keyOf(i), 'v'), deleteChange(0, encodeText(keyOf(i - 1)))])
+  }
+  await engine.compact()
+  table.gets = table.steps = 0
+  assert.equal(stateOf(engine).size, 2)
+  assert.ok(table.gets + table.steps < 10, `a scan took ${table.gets} reads and ${table.steps} steps`)
+  for (const at of [1, 63, 64, 4095, 4096, 5999]) {
+    table.gets = 0
+    assert.equal(read(engine, 'hot', at), String(at))
+    assert.ok(table.gets < 140, `revision ${at} took ${table.gets} reads`)
+  }
+  await engine.close()
+})
+
+test('absorbed segments are not read when opening, and are deleted once history lets go', async () => {
+  const { disk, open } = setUp()
+  let engine = await open()
+  for (let i = 0; i < 100; i++) commit(engine, [put(keyOf(i), 'v'.repeat(4000))])
+  const segments = () => disk.list('/store/log-00').filter((name) => name.endsWith('.log'))
+  const { length } = segments()
+  assert.equal(await engine.compact(), 0)
+  await engine.close()
+  const file = disk.open(`/store/log-00/${segments()[1]}`, 'write')
+  file.write(Uint8Array.of(1), 0, 1, 1000)
+  file.close()
+  engine = await open()
+  assert.equal(engine.health?.status, 'ok')
+  assert.equal([...engine.changes(50)].length, 50)
+  assert.throws(() => [...engine.changes(0)], { code: 'engine.corrupt' })
+  while (!engine.retain(100));
+  assert.equal(engine.reclaimableBytes, await engine.compact())
+  assert.deepEqual([length > 20, segments().length], [true, 1])
+  await engine.close()
+  engine = await open()
+  assert.deepEqual([stateOf(engine).size, engine.oldestRevision], [100, 100])
+  assert.throws(() => engine.changes(0), { code: 'engine.compacted' })
+  await engine.close()
+})
+
+test('a table on a full disk refuses puts and loses nothing; another failure poisons the engine', async () => {
+  const { table, open } = setUp()
+  let engine = await open()
+  table.failure = engineErrors.full({ path: '/store' })
+  commit(engine, puts(0, 600))
+  assert.throws(() => commit(engine, puts(600, 601)), { code: 'engine.full' })
+  commit(engine, [deleteChange(0, encodeText(keyOf(0)))])
+  table.failure = undefined
+  commit(engine, puts(600, 601))
+  table.failure = new Error('broken')
+  commit(engine, puts(601, 1201))
+  assert.deepEqual([engine.health?.status, engine.count(0, { at: latest })], ['failed', 1200])
+  assert.throws(() => commit(engine, puts(0, 1)), { code: 'engine.poisoned' })
+  await engine.close()
+  table.failure = undefined
+  engine = await open()
+  assert.equal(stateOf(engine).size, 1200)
+  await engine.close()
+})
+
+test('damage in the log that the table lacks leaves the state before it, read-only', async () => {
+  const { disk, open, cutPower } = setUp()
+  const first = await open()
+  for (let i = 1; i <= 4; i++) {
+    commit(first, [put('k', String(i).repeat(1000))])
+    await first.sync()
+  }
+  await cutPower(first)
+  const file = disk.open('/store/log-00/0000000001.log', 'write')
+  file.write(Uint8Array.of(0), 0, 1, 1800)
+  file.close()
+  const engine = await open()
+  assert.deepEqual([engine.health?.status, read(engine, 'k')?.[0]], ['damaged', '1'])
+  assert.throws(() => commit(engine, puts(0, 1)), { code: 'engine.read_only', message: /0000000001\.log/ })
+  await engine.close()
+})
+
+test('a missing library is named with its install command', async () => {
+  const name = 'no-such-library'
+  await assert.rejects(
+    loadLibrary('btree', name, () => import(name)),
+    { code: 'engine.package_missing', message: /not installed.*npm install no-such-library/ },
+  )
+})
+
+for (const seed of seedsFor('engine-table-power-cuts', { kept: [1, 2], fresh: 2 })) {
+  test(`power cuts keep what was synced, and every retained state, seed ${seed}`, async () => {
+    const random = new Random(seed)
+    const { open, cutPower } = setUp({ checkpointBytes: 32 * KiB })
+    const states = [new Map<string, string>()]
+    let synced = 0
+    for (let cut = 0; cut < 8; cut++) {
+      const engine = await open()
+      const revision = engine.publishedRevision
+      assert.ok(revision >= synced)
+      assert.equal(engine.health?.status, 'ok')
+      states.length = revision + 1
+      for (const at of [revision, random.between(engine.oldestRevision, revision)]) {
+        assert.deepEqual(stateOf(engine, at), states[at])
+      }
+      assert.equal(engine.count(0, {}), states[revision]?.size)
+      synced = revision
+      const background: Promise<unknown>[] = []
+      for (let step = random.between(1, 10); step > 0; step--) {
+        const state = new Map(states.at(-1))
+        const changes: Change[] = []
+        for (let part = 0; part < 3; part++) {
+          const from = random.below(1000)
+          if (random.chance(5)) {
+            changes.push(deleteRangeChange(0, encodeText(keyOf(from))))
+            for (const key of state.keys()) if (key >= keyOf(from)) state.delete(key)
+            continue
+          }
+          for (let i = from + random.pick([2, 50, 1400]); i > from; i--) {
+            changes.push(put(keyOf(i), `${cut}.${step}`))
+            state.set(keyOf(i), `${cut}.${step}`)
+          }
+        }
+        states[commit(engine, changes)] = state
+        if (random.chance(3)) synced = await engine.sync()
+        if (random.chance(3)) engine.retain(random.between(engine.oldestRevision, engine.publishedRevision))
+        if (random.chance(3)) background.push(engine.compact(random.pick(['garbage', 'all'] as const)).catch(() => 0))
+        for (let turns = random.below(3); turns > 0; turns--) await new Promise(setImmediate)
+        for (let ticks = random.below(40); ticks > 0; ticks--) await undefined
+      }
+      await cutPower(engine, { mode: random.pick(['random', 'prefix', 'drop-all', 'keep-all']), random }, background)
+    }
+  })
+}

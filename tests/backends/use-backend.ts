@@ -1,0 +1,13 @@
+/** Preloaded with `--import`, it makes `open` of `orbitkv` the one of open-on-backend.ts, so that existing tests run unchanged. */
+
+import { registerHooks } from 'node:module'
+
+const replacement = new URL('open-on-backend.ts', import.meta.url).href
+
+registerHooks({
+  resolve(specifier, context, next) {
+    const resolved = next(specifier, context)
+    const isOpen = resolved.url.endsWith('/apps/orbitkv/src/open.ts') && context.parentURL !== replacement
+    return isOpen ? { ...resolved, url: replacement } : resolved
+  },
+})
