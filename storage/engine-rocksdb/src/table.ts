@@ -67,8 +67,13 @@ class RocksdbTable implements Table {
     this.#config = config
     const { disk, directory } = context
     const names = disk.list(directory)
+    const hasData = names.some((name) => name.endsWith('.sst'))
+    // A kill during the very first opening leaves a database without options, which the binding refuses.
+    if (!hasData && !names.some((name) => /^OPTIONS-\d+$/.test(name))) {
+      for (const name of names) if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) disk.remove(`${directory}/${name}`)
+    }
     // RocksDB would start an empty database over the files.
-    if (!names.includes('CURRENT') && names.some((name) => name.endsWith('.sst'))) {
+    if (hasData && !names.includes('CURRENT')) {
       throw engineErrors.corrupt({ file: `${directory}/CURRENT`, offset: 0, problem: 'the file is missing' })
     }
     for (const name of names) if (name.startsWith(checkpointPrefix)) this.#removeCheckpoint(`${directory}/${name}`)

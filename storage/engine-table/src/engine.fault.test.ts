@@ -33,11 +33,18 @@ function setUp(settings = {}) {
     const inner = await fileTable(context)
     return {
       ...inner,
-      get: (...args) => (table.gets++, inner.get(...args)),
+      get(...args) {
+        table.gets++
+        return inner.get(...args)
+      },
       cursor(range) {
         const cursor = inner.cursor(range)
         const next = cursor.next.bind(cursor)
-        return Object.assign(cursor, { next: () => (table.steps++, next()) })
+        cursor.next = () => {
+          table.steps++
+          return next()
+        }
+        return cursor
       },
       flush: () => (table.failure === undefined ? inner.flush() : Promise.reject(table.failure)),
       write(batch) {

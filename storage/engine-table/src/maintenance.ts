@@ -93,6 +93,7 @@ export class Maintenance {
       .catch(() => undefined)
       .finally(() => {
         this.#isFlushQueued = false
+        if (this.#parts.applier.range !== undefined && this.flushProblem === '') this.flushSoon()
       })
   }
 
