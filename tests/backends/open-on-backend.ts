@@ -8,8 +8,7 @@ import type { OpenTable } from '@orbitkv/engine'
 import { lmdbTable } from '@orbitkv/engine-lmdb'
 import { rocksdbTable } from '@orbitkv/engine-rocksdb'
 import { realClock, realDisk } from '@orbitkv/runtime'
-import type { Backend } from 'orbitkv'
-import { open as openStore } from '../../apps/orbitkv/src/open.ts'
+import { type Backend, open as openStore } from 'orbitkv'
 
 const backend = process.env.ORBIT_PERSISTENCE_BACKEND as Backend
 const nativeTable = { rocksdb: rocksdbTable(), btree: lmdbTable() }[backend as string]

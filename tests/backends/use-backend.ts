@@ -7,7 +7,10 @@ const replacement = new URL('open-on-backend.ts', import.meta.url).href
 registerHooks({
   resolve(specifier, context, next) {
     const resolved = next(specifier, context)
-    const isOpen = resolved.url.endsWith('/apps/orbitkv/src/open.ts') && context.parentURL !== replacement
-    return isOpen ? { ...resolved, url: replacement } : resolved
+    // The replacement itself gets the original.
+    if (context.parentURL === replacement && specifier === 'orbitkv') {
+      return { ...resolved, url: new URL('open.ts', resolved.url).href }
+    }
+    return resolved.url.endsWith('/apps/orbitkv/src/open.ts') ? { ...resolved, url: replacement } : resolved
   },
 })
