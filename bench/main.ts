@@ -8,6 +8,7 @@
 
 import { parseArgs } from 'node:util'
 import { aged } from './aged/main.ts'
+import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
 import { webConsole } from './console/main.ts'
 import { engines } from './engines/main.ts'
@@ -21,7 +22,7 @@ import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
 
-const benches: readonly Bench[] = [first, engines, store, redis, aged, http, webConsole, etcd, cluster, soak]
+const benches: readonly Bench[] = [first, engines, backends, store, redis, aged, http, webConsole, etcd, cluster, soak]
 
 const usage = `usage: npm run bench -- NAME [options]
 

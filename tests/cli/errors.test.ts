@@ -198,15 +198,6 @@ test('servers: nobody there, somebody else there, a port in use, other machines,
     /nothing answers at .*ECONNREFUSED/,
   )
   await fails(['serve', '--redis-host', '0.0.0.0'], 3, 'cli.config_faults', /without redis\.requirepass/, options)
-  for (const backend of ['lsm_tree']) {
-    await fails(
-      ['serve', '--backend', backend],
-      3,
-      'cli.config_faults',
-      /is not in this version, which has mmap/,
-      options,
-    )
-  }
   await fails(['serve', '--backend', 'mmop'], 3, 'cli.config_faults', /did you mean mmap\?/, options)
   await fails(['get', 'x'], 4, 'cli.memory_backend', /has no data directory/, {
     ...options,

@@ -73,7 +73,7 @@ export const backendFlag: Flag = {
   name: 'backend',
   kind: 'choice',
   value: 'NAME',
-  choices: ['mmap', 'rocksdb', 'btree', 'memory'],
+  choices: ['mmap', 'lsm_tree', 'rocksdb', 'btree', 'memory'],
   default: 'mmap',
   configKey: 'persistence.backend',
   help: 'The storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit.',

@@ -34,9 +34,6 @@ import { httpFaults, httpKeys } from './http-keys.ts'
 import { type ConfigKey, configKey } from './key.ts'
 import { laterKeys } from './later-keys.ts'
 
-/** Backends that the design names and this version lacks. */
-const laterBackends = ['lsm_tree']
-
 /** The documents' sync modes, and the durability that each means. */
 const syncModes: Readonly<Record<string, string>> = {
   sync: 'always',
@@ -307,9 +304,7 @@ function backendSetting(): Setting<string> {
     why: 'the storage engine: mmap indexes every key in RAM, the others keep keys on disk, memory is lost on exit',
     parse(raw) {
       if (backends.some((backend) => backend === raw)) return { value: raw as string }
-      if (laterBackends.some((backend) => backend === raw))
-        return { fault: `is not in this version, which has ${backends.join(' and ')}` }
-      const near = typeof raw === 'string' ? nearest(raw, [...backends, ...laterBackends]) : undefined
+      const near = typeof raw === 'string' ? nearest(raw, backends) : undefined
       return { fault: `must be one of ${backends.join(', ')}${near === undefined ? '' : `; did you mean ${near}?`}` }
     },
   }

@@ -169,6 +169,7 @@ compaction_strategy = { type = "Leveled", size_ratio = 10.0 }
 compression = "Lz4"
 [persistence.rocksdb]
 block_cache_size = 536870912
+target_file_size_base = 268435456
 [persistence.s3]
 endpoint = "https://s3.example"
 connection_timeout = 30
@@ -188,7 +189,7 @@ peers = ["a:8080", "b:8080"]
   )
   assert.deepEqual(config.faults, [])
   const noted = config.notes.map(({ key }) => key)
-  for (const key of ['persistence.lsm_tree.compaction_strategy']) {
+  for (const key of ['persistence.rocksdb.target_file_size_base']) {
     assert.ok(noted.includes(key), key)
   }
   assert.ok(!noted.some((key) => key.startsWith('persistence.mmap.')))
