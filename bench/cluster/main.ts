@@ -5,6 +5,7 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MiB } from '@orbitkv/base'
 import { connect } from '@orbitkv/client'
+import { requestSplit, shardLoads } from '@orbitkv/cluster'
 import { rpc } from '@orbitkv/etcd'
 import { frame } from '@orbitkv/grpc'
 import { open } from 'orbitkv'
@@ -16,6 +17,7 @@ import { residentMemory } from '../harness/process-facts.ts'
 import { type Comparison, type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { ratiosOf, spreadOf } from '../harness/statistics.ts'
 import { keys, quantile, runLoad, value } from './load.ts'
+import { bytesForOpen, runTransactions, transactionSenders } from './transactions.ts'
 
 type Part = (scope: ConstructorParameters<typeof TestCluster>[0], options: BenchOptions) => Promise<Partial<Findings>>
 
@@ -74,13 +76,7 @@ const failover: Part = async (scope, { quick, rounds = quick ? 2 : 20 }) => {
 }
 
 const rebuild: Part = async (scope, { quick, keys: count = quick ? 20_000 : 1_270_000 }) => {
-  const cluster = new TestCluster(scope)
-  const store = await open(`${cluster.directory}/n1`, { durability: 'none' })
-  for (let index = 0; index < count; index++) await store.put(`key:${index}`, randomBytes(value.length))
-  await store.close()
-  await cluster.startCoordinator()
-  while (cluster.nodes.length < 3) await (await cluster.addNode()).start()
-  await cluster.untilHealthy()
+  const cluster = await seededCluster(scope, count)
   await cluster.nodes[2].wipe()
   const startedMs = performance.now()
   await cluster.nodes[2].start()
@@ -125,11 +121,61 @@ const mixed: Part = async (scope, { quick }) => {
   }
 }
 
-const parts = { writes, reads, failover, rebuild, stall, mixed }
+const transactions: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
+  const cluster = await new TestCluster(scope).start()
+  const leaders = await Promise.all([0, 1, 2].map((shard) => cluster.leaderOf(shard)))
+  const { close, ...senders } = await transactionSenders(leaders)
+  scope.after(close)
+  const comparisons: Comparison[] = []
+  for (const [name, send] of Object.entries(senders)) {
+    const label = { part: 'transactions', name: `two shards, ${name}`, other: 'one shard', bar: 0.3 }
+    comparisons.push(await compare(label, rounds, [() => runTransactions(send, 2), () => runTransactions(send, 1)]))
+  }
+  const openMiB = (await bytesForOpen(cluster, leaders[0], 10_000)) / MiB
+  return { comparisons, limits: [atMost('transactions', 'memory for 10,000 open ones', openMiB, 200, 'MiB')] }
+}
+
+/** The split lasts from its request until both shards have deleted each other's keys. */
+const split: Part = async (scope, { quick, keys: count = quick ? 10_000 : 200_000 }) => {
+  const cluster = await seededCluster(scope, count)
+  const admin = await cluster.admin()
+  const ports = [(await cluster.leaderOf(0)).ports.redis]
+  const run = (durationMs: number) => runLoad({ ...writing, ports, durationMs, writeShare: 0.3 })
+  await fill(ports)
+  const before = await run(4000)
+  await requestSplit(admin, { parent: 0, first: 8192 })
+  const startedMs = performance.now()
+  const during: number[][] = []
+  const isOver = async (): Promise<boolean> => {
+    const loads = await shardLoads(admin).catch(() => [])
+    return loads.length === 2 && loads.every(({ isSwept }) => isSwept)
+  }
+  do during.push((await run(2000)).latenciesMs)
+  while (!(await isOver()))
+  const seconds = (performance.now() - startedMs) / 1000
+  const perSecond = during.flat().length / seconds
+  const after = await run(4000)
+  const rows = [{ name: `${count} KiB`, values: [seconds, before.perSecond, perSecond, after.perSecond] }]
+  return {
+    grids: [{ part: 'split', title: '70% reads, 30% writes', columns: ['s', 'op/s before', 'during', 'after'], rows }],
+    limits: [
+      { ...atMost('split', 'share of the rate kept', perSecond / before.perSecond, 0.8, ''), isAtMost: false },
+      atMost(
+        'split',
+        'longest request',
+        during.flat().reduce((a, b) => Math.max(a, b)),
+        500,
+        'ms',
+      ),
+    ],
+  }
+}
+
+const parts = { writes, reads, failover, rebuild, stall, mixed, transactions, split }
 
 export const cluster: Bench = {
   name: 'cluster',
-  question: 'What do quorum writes, strong reads and failures cost?',
+  question: 'What do quorum writes, strong reads, transactions, splits and failures cost?',
   parts: Object.keys(parts),
   keysMin: 1000,
   async run(options) {
@@ -148,6 +194,18 @@ export const cluster: Bench = {
     }
     return joinFindings(found)
   },
+}
+
+/** One shard with so many values of 1 KiB. */
+async function seededCluster(scope: Parameters<Part>[0], count: number): Promise<TestCluster> {
+  const cluster = new TestCluster(scope)
+  const store = await open(`${cluster.directory}/n1`, { durability: 'none' })
+  for (let index = 0; index < count; index++) await store.put(`key:${index}`, randomBytes(value.length))
+  await store.close()
+  await cluster.startCoordinator()
+  while (cluster.nodes.length < 3) await (await cluster.addNode()).start()
+  await cluster.untilHealthy()
+  return cluster
 }
 
 function leaderPorts(nodes: TestCluster): Promise<number[]> {

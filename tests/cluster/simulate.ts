@@ -1,7 +1,9 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions]
+ *
+ * With --transactions the seeds run transactions across shards while shards split, and no drills.
  */
 
 import { parseArgs } from 'node:util'
@@ -12,14 +14,15 @@ const { values } = parseArgs({
     first: { type: 'string', default: '1' },
     seeds: { type: 'string', default: '5000' },
     trace: { type: 'boolean' },
+    transactions: { type: 'boolean' },
     break: { type: 'string' },
   },
 })
 if (values.break !== undefined) breakRule(values.break)
-const { randomRun } = await import('@orbitkv/simulation')
+const { randomRun, transactionRun } = await import('@orbitkv/simulation')
 const { drills, runDrill } = await import('./drills.ts')
 
-for (const [name, drill] of Object.entries(drills)) {
+for (const [name, drill] of Object.entries(values.transactions ? {} : drills)) {
   for (const seed of [1, 2]) {
     await runDrill(drill, seed).catch((error: Error) => {
       console.log(`drill "${name}" failed: ${error.message}`)
@@ -37,11 +40,13 @@ const events = {
   leaders: ': leading',
   snapshots: 'sending a snapshot',
   moves: 'has moved',
+  splits: ': split {',
+  retriedSplits: 'tried again',
   rebuilds: 'is damaged',
 }
 const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
-  const { trace, answered, failure } = await randomRun(seed)
+  const { trace, answered, failure } = await (values.transactions ? transactionRun : randomRun)(seed)
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

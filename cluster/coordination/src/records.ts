@@ -18,6 +18,19 @@ export interface ClusterRecord {
   readonly slots: SlotMapData
   /** The data directory whose standalone store these shards start from. */
   readonly seed?: { readonly directory: string; readonly shards: readonly number[] } | undefined
+  /** The split that is under way. */
+  readonly split?: SplitRecord | undefined
+}
+
+export interface SplitRecord {
+  readonly parent: number
+  readonly child: number
+  /** The child takes the parent's slots from this one on. */
+  readonly first: number
+  /** Rises whenever the parent has frozen in vain. */
+  readonly attempt: number
+  /** The child's first replicas and epoch. Written together with the slot map that contains it. */
+  readonly origin?: { readonly members: readonly string[]; readonly epoch: number } | undefined
 }
 
 export interface NodeRecord {

@@ -2,7 +2,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { type At, type Change, latest, published } from '@orbitkv/engine'
-import { type Call, toPlainError } from '@orbitkv/routing'
+import { type Call, slotCount, toPlainError } from '@orbitkv/routing'
 import { type LockedSlots, type Service, type ServiceDefinition, type Shard, sweepKeys } from '@orbitkv/shard'
 import type { Participant, Vote } from '@orbitkv/transactions'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
@@ -108,7 +108,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   #ownsAll(slots: LockedSlots): boolean {
     const shard = this.#shard
     if (slots !== 'all') return slots.every((slot) => shard.owns(slot))
-    return shard.router.slots.shards.length === 1 && shard.ownership === undefined
+    return shard.router.slots.shards.length === 1 && shard.owns(slotCount - 1)
   }
 
   #resume(run: () => unknown): unknown {

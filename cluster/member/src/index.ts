@@ -2,6 +2,7 @@
 
 export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
+export { type PlannedSplit, planRebalance, planSplit, requestSplit, shardLoads } from './admin/splits.ts'
 export {
   type ClusterStatus,
   clusterStatus,
@@ -15,3 +16,4 @@ export { ClusterClient } from './client.ts'
 export { clusterErrors } from './errors.ts'
 export { ClusterNode, type Topology } from './node.ts'
 export type * from './options.ts'
+export { isHot, type ShardLoad, type SplitThresholds } from './split/plan.ts'

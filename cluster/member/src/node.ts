@@ -20,6 +20,8 @@ import { waitFor } from './election.ts'
 import { Membership, type NodeState } from './membership.ts'
 import type { NodeOptions } from './options.ts'
 import { SharedDocuments } from './shared.ts'
+import { measure } from './split/plan.ts'
+import { Splitter } from './split/splitter.ts'
 import { Supervisor } from './supervisor.ts'
 
 export interface Topology {
@@ -84,6 +86,11 @@ export class ClusterNode implements Locator {
     this.handle('call', (call: Call) => {
       if (this.#ticks === 0) throw routingErrors.not_leader({ shard: call.shard })
       return options.host.call(call)
+    })
+    this.handle('load', (id: number) => {
+      const shard = options.host.shard(id)
+      if (shard?.role !== 'leader') throw routingErrors.not_leader({ shard: id })
+      return measure(shard)
     })
     serveVerification(this.client, (shard) => this.replica(shard))
   }
@@ -238,6 +245,8 @@ export class ClusterNode implements Locator {
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
     for (const shard of this.client.plan.keys()) this.#supervisor(shard).tick()
+    const child = this.client.config.split?.child
+    if (child !== undefined && !this.client.plan.has(child)) this.#supervisor(child).tick()
   }
 
   async #renew(): Promise<void> {
@@ -271,7 +280,11 @@ export class ClusterNode implements Locator {
       report: (level, event, fields) => report(level, event, { shard, ...fields }),
       onError: (error) => this.#warn(error),
     }
-    const supervisor = new Supervisor(this.client, context, seed)
+    const supervisor = new Supervisor(this.client, context, {
+      seed,
+      splitter: new Splitter(this.client, host, context, this.#options.split ?? { operationsPerSecond: 0, bytes: 0 }),
+      replicaOf: (other) => this.replicas.get(other),
+    })
     this.#supervisors.set(shard, supervisor)
     return supervisor
   }

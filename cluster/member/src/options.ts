@@ -4,6 +4,7 @@ import type { Coordinator } from '@orbitkv/coordination'
 import type { ReplicaStorage, Report } from '@orbitkv/replication'
 import type { Address, Clock, Network, RandomUint32 } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
+import type { SplitThresholds } from './split/plan.ts'
 
 export interface ClientOptions {
   readonly coordinator: Coordinator
@@ -40,6 +41,8 @@ export interface NodeOptions extends ClientOptions {
   /** How long a node may be down before its replicas are rebuilt elsewhere. */
   readonly replaceAfterMs: number
   readonly moveBytesPerSecond: number
+  /** Default: shards split only on request. */
+  readonly split?: SplitThresholds | undefined
   readonly report: Report
   /** The node was removed or its id was taken, and it must stop. */
   readonly onFatal: (error: Error) => void

@@ -12,12 +12,22 @@ import { elect, needsElection, raiseEpoch, type ShardScope } from './election.ts
 import { clusterErrors } from './errors.ts'
 import type { Seed } from './options.ts'
 import { nextStep } from './replica-change.ts'
+import { SplitCopy } from './split/copy.ts'
+import type { Splitter } from './split/splitter.ts'
 
 /** Replicas start elections this far apart, so that they seldom collide. */
 const staggerTicks = 2
 const backoffFactorMax = 4
 /** The preferred leader must keep up for this long before it takes over. */
 const transferTicks = 2 * electionTicks
+const copyPollMs = 10
+
+export interface SupervisorOptions {
+  readonly seed: Seed | undefined
+  readonly splitter: Splitter
+  /** This node's replica of another shard, if it is open and healthy. */
+  readonly replicaOf: (shard: number) => Replica | undefined
+}
 
 export class Supervisor implements ShardScope {
   readonly client: ClusterClient
@@ -27,7 +37,7 @@ export class Supervisor implements ShardScope {
   /** Elections that this node has started. */
   elections = 0
   readonly #context: ReplicaContext
-  readonly #seed: Seed | undefined
+  readonly #options: SupervisorOptions
   #hasFiles = false
   #step: Promise<void> | undefined
   #isStopping = false
@@ -36,13 +46,13 @@ export class Supervisor implements ShardScope {
   #leaderlessEpochs = 0
   #preferredReadyTicks = 0
 
-  constructor(client: ClusterClient, context: ReplicaContext, seed: Seed | undefined) {
+  constructor(client: ClusterClient, context: ReplicaContext, options: SupervisorOptions) {
     this.client = client
     this.shard = context.shard
     this.tickMs = context.tickMs
     this.replica = new Replica(context)
     this.#context = context
-    this.#seed = seed
+    this.#options = options
   }
 
   get #record(): ShardRecord | undefined {
@@ -101,7 +111,7 @@ export class Supervisor implements ShardScope {
   async #reconcile(): Promise<void> {
     const record = this.#record
     const { replica } = this
-    if (record === undefined) return this.#create()
+    if (record === undefined) return this.client.config.split?.child === this.shard ? this.#fork() : this.#create()
     if (!this.#isNamedIn(record)) return this.#retire()
     if (!replica.isHealthy) return this.open()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
@@ -118,13 +128,13 @@ export class Supervisor implements ShardScope {
     const { client, shard, replica } = this
     const { size, replicas, seed } = client.config
     const isSeeded = seed?.shards.includes(shard) === true
-    const isCreator = isSeeded ? this.#seed !== undefined : this.#planned[0] === this.#context.node
+    const isCreator = isSeeded ? this.#options.seed !== undefined : this.#planned[0] === this.#context.node
     if (!isCreator || client.metadata.all('nodes').size < size) return
     await client.metadata.refresh()
-    if (this.#record !== undefined) return
+    if (this.#record !== undefined || client.config.split?.child === shard) return
     await this.open()
     if (replica.epoch > 0) throw clusterErrors.coordinator_stale({ shard, epoch: replica.epoch })
-    if (isSeeded) await replica.seed(this.#seed!.read(shard))
+    if (isSeeded) await replica.seed(this.#options.seed!.read(shard))
     const record = await client.metadata.swap('shards', shard, undefined, {
       epoch: replica.status().head.epoch + 1,
       election: client.newId(),
@@ -133,6 +143,23 @@ export class Supervisor implements ShardScope {
       forming: replicas > 1,
     })
     if (record !== undefined) await elect(this, record, [])
+  }
+
+  /** Copies the parent of a split for as long as that is undecided, then starts the shard from the copies that were chosen. */
+  async #fork(): Promise<void> {
+    const { client, shard, replica } = this
+    const copy = new SplitCopy(replica, this.#context)
+    for (let { split } = client.config; split?.child === shard && !this.#isStopping; { split } = client.config) {
+      if (split.origin !== undefined) {
+        const first = { ...split.origin, election: client.newId(), learners: [], forming: false }
+        const record = await client.metadata.swap('shards', shard, undefined, first)
+        return record && elect(this, record, this.#planned)
+      }
+      const parent = this.#options.replicaOf(split.parent)
+      if (parent === undefined) return
+      if (!replica.isHealthy) await this.open()
+      else if (!(await copy.advance(split, parent.store))) await client.clock.sleep(copyPollMs)
+    }
   }
 
   async #retire(): Promise<void> {
@@ -154,6 +181,9 @@ export class Supervisor implements ShardScope {
   async #lead(record: ShardRecord, leader: Leader): Promise<void> {
     leader.setLearners(record.learners)
     if (!leader.isEstablished) return
+    // A frozen shard must thaw whatever else is to be done, and a failing split must not hold up a repair.
+    await this.#options.splitter.step(record).catch(this.#context.onError)
+    if (leader !== this.replica.leader) return
     const { client, shard } = this
     const planned = this.#planned
     const inSync = [

@@ -86,9 +86,26 @@ export class Replica implements ReplicaProtocol {
   /** Replaces the store of a replica that is not part of a shard yet. */
   seed(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     return this.#exclusively(async () => {
+      if (this.epoch > 0) throw this.#fenced()
       const staged = await this.#directory.stage(chunks)
       await this.#reopen(() => this.#directory.switchTo(staged))
     })
+  }
+
+  /** Adds batches that have committed elsewhere, up to position `limit`, to a replica that is not part of a shard yet. */
+  extend(batches: Uint8Array | undefined, limit: number): Promise<void> {
+    return this.#exclusively(async () => {
+      if (this.epoch > 0) throw this.#fenced()
+      const { log } = this.store
+      if (batches !== undefined) log.append(batches)
+      if (log.head > limit) await log.truncateAfter(limit)
+      log.commit(await log.sync())
+    })
+  }
+
+  copied(): LogHead | undefined {
+    const { head, durable } = this.store.log
+    return this.epoch > 0 || head === 0 ? undefined : { ...this.#head(), position: Math.min(head, durable) }
   }
 
   close(): Promise<void> {
@@ -241,6 +258,11 @@ export class Replica implements ReplicaProtocol {
     if (!this.isHealthy) throw this.#notReady()
     if (!admits(this.#directory.fence, fence)) throw this.#fenced()
     if (fence.election === this.#directory.fence.election) return false
+    if (this.epoch === 0 && this.store.log.head > 0 && !votersOf(fence).includes(this.id)) {
+      // A copy that the shard did not start from. Its epochs are those of another log, so truncation cannot repair it.
+      await this.#reopen(() => this.#directory.destroy())
+      throw this.#notReady()
+    }
     this.#endRole()
     await this.#directory.setFence(fence)
     this.#updateHost()

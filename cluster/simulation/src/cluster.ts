@@ -16,6 +16,7 @@ export interface SimulationOptions {
   readonly nodes?: number
   readonly shards?: number
   readonly replicas?: number
+  readonly split?: NodeOptions['split']
 }
 
 const stepMs = 100
@@ -29,6 +30,7 @@ export class SimulatedCluster implements World {
   readonly coordinator: SimulatedCoordinator
   readonly services: readonly ServiceDefinition[]
   readonly initial: NodeOptions['initial']
+  readonly split: NodeOptions['split']
   readonly machines: Machine[] = []
   /** An administrator's client, which no partition affects. */
   readonly admin: ClusterClient
@@ -39,12 +41,13 @@ export class SimulatedCluster implements World {
   readonly #invariants = new Map<number, Invariants>()
   #violation: unknown
 
-  constructor({ seed, services, nodes = 3, shards = 1, replicas = 3 }: SimulationOptions) {
+  constructor({ seed, services, nodes = 3, shards = 1, replicas = 3, split }: SimulationOptions) {
     const { clock } = this
     this.random = new Random(seed)
     this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048 })
     this.coordinator = new SimulatedCoordinator(clock, this.random)
     this.services = services
+    this.split = split
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)
     this.admin = new ClusterClient({

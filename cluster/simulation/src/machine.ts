@@ -30,6 +30,7 @@ export interface World {
   readonly coordinator: SimulatedCoordinator
   readonly services: readonly ServiceDefinition[]
   readonly initial: NodeOptions['initial']
+  readonly split: NodeOptions['split']
   onEvent(machine: Machine, event: string, fields?: Readonly<Record<string, string | number>>): void
 }
 
@@ -114,13 +115,17 @@ export class Machine {
 
   /** A client's request to this machine's router. */
   call<Value>(shard: number, service: string, request: unknown, options?: CallOptions): Promise<Reply<Value>> {
+    return this.request((router) => router.call<Value>(shard, service, request, options))
+  }
+
+  /** A client's request that makes any calls. */
+  request<Result>(run: (router: Router) => Promise<Result>): Promise<Result> {
     const { running } = this
     return new Promise((resolve, reject) => {
-      if (running === undefined) throw routingErrors.unavailable({ shard })
+      if (running === undefined) throw routingErrors.unavailable({ shard: 0 })
       this.#calls.add(reject)
       running.process.after(0.1, () => {
-        void running.host.router
-          .call<Value>(shard, service, request, options)
+        void run(running.host.router)
           .then(resolve, reject)
           .finally(() => this.#calls.delete(reject))
       })
@@ -128,7 +133,7 @@ export class Machine {
   }
 
   #nodeOptions(process: SimulatedProcess): Omit<NodeOptions, 'host' | 'onFatal'> {
-    const { coordinator, random, services, initial } = this.#world
+    const { coordinator, random, services, initial, split } = this.#world
     const { name } = this
     return {
       ...clientSettings,
@@ -142,6 +147,7 @@ export class Machine {
       advertisedHost: name,
       peers: [],
       initial,
+      split,
       serviceShards: services.flatMap(({ shard }) => shard ?? []),
       path: '/data',
       storage: simulatedStorage(process, () => random.uint32()),

@@ -13,6 +13,7 @@ export const clusterCommand: Command = {
   description: [
     '`dev` runs a coordinator and several nodes as processes on this machine, with their data in ./data-cluster. The other actions use its coordinator unless --coordinator names another.',
     '`status` shows nodes and shards. `verify` checks every replica and compares their contents. `drain` moves all replicas off a node. `remove` drains a node if it is up, then bars it from the cluster.',
+    '`split` gives half the load or data of a shard to a new one; by default it takes the busiest or else the largest. `rebalance` splits until every node can lead a shard, and waits for replicas to move. Both show the load of each shard, and hot keys.',
     '`recover` rebuilds the records of a lost or restored coordinator from the running nodes. With --accept-data-loss it also restarts shards that have lost most of their replicas.',
   ],
   operands: [
@@ -20,9 +21,9 @@ export const clusterCommand: Command = {
       name: 'ACTION',
       help: 'What to do.',
       required: true,
-      choices: ['dev', 'status', 'verify', 'drain', 'remove', 'recover'],
+      choices: ['dev', 'status', 'verify', 'drain', 'remove', 'recover', 'split', 'rebalance'],
     },
-    { name: 'NODE', help: 'The node to drain or remove.', required: false },
+    { name: 'NAME', help: 'The node to drain or remove, or the shard to split.', required: false },
   ],
   flags: [
     coordinatorFlag,
@@ -41,8 +42,10 @@ export const clusterCommand: Command = {
       name: 'wait',
       kind: 'duration',
       value: 'TIME',
-      help: 'How long `status` waits for a healthy cluster (default 0), and `drain` and `remove` for replicas to move (default 1h).',
+      help: 'How long `status` waits for a healthy cluster (default 0), and the other actions for shards to split and replicas to move (default 1h).',
     },
+    { name: 'dry-run', kind: 'switch', help: '`split`, `rebalance`: shows the plan and changes nothing.' },
+    { name: 'at', kind: 'count', value: 'SLOT', min: 1, max: 16_383, help: '`split`: first slot of the new shard.' },
     { name: 'undo', kind: 'switch', help: '`drain`: lets the node hold replicas again.' },
     {
       name: 'peers',
@@ -62,6 +65,7 @@ export const clusterCommand: Command = {
     { line: 'orbit cluster dev --nodes 3', does: 'three nodes on this machine' },
     { line: 'orbit cluster status --coordinator http://etcd:2379', does: 'nodes, leaders and lag' },
     { line: 'orbit cluster remove node-4', does: 'move its replicas away, then remove it' },
+    { line: 'orbit cluster split --dry-run', does: 'load, hot keys, and the split that would help most' },
     { line: 'orbit cluster recover --peers node-1:7390', does: 'after the coordinator lost its data' },
   ],
   exits: ['store', 'damage', 'network'],

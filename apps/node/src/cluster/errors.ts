@@ -13,5 +13,9 @@ export const nodeErrors = defineErrors('node', {
     retry: 'later',
     text: 'node {node} still holds replicas of shards {shards}; they go on moving, see orbit cluster status',
   },
+  still_splitting: {
+    retry: 'later',
+    text: 'the split or the moves after it have not ended yet; they go on, see orbit cluster status',
+  },
   start_failed: { retry: 'no', text: '{name} did not start: {reason}' },
 })

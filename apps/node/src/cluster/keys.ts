@@ -72,6 +72,18 @@ const settings: Readonly<Record<string, Setting<unknown>>> = {
     max: 100 * GiB,
     why: 'rate at which a node sends existing data to new replicas',
   }),
+  'cluster.split_operations_per_second': count({
+    default: 0,
+    min: 0,
+    max: 100_000_000,
+    why: 'load above which a shard splits; 0: never',
+  }),
+  'cluster.split_bytes': bytes({
+    default: 0,
+    min: 0,
+    max: 2 ** 53 - 1,
+    why: 'live data above which a shard splits; 0: never',
+  }),
 }
 
 export const clusterKeys: readonly ConfigKey[] = Object.entries(settings).map(([path, setting]) =>

@@ -20,6 +20,7 @@ import { devCoordinatorPort } from './command.ts'
 import { clientOptions, configuredPeers } from './connect.ts'
 import { dev } from './dev.ts'
 import { nodeErrors } from './errors.ts'
+import { rebalance, split } from './split.ts'
 import { shardName, statusLines } from './status.ts'
 
 interface Outcome {
@@ -35,6 +36,8 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
   drain,
   remove,
   recover,
+  split,
+  rebalance,
 }
 
 export async function cluster(context: Context): Promise<number> {

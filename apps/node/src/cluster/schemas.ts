@@ -30,6 +30,7 @@ export const clusterSchemas = {
     fields: {
       id: field('text', 'Cluster id.'),
       health,
+      splitting: optional('number', 'The shard that is being split.'),
       size: field('number', 'Nodes needed to form the cluster.'),
       replicas: field('number', 'Copies of each shard.'),
       nodes: list('The nodes, except removed ones.', {
@@ -80,6 +81,34 @@ export const clusterSchemas = {
     name: 'cluster drain, cluster remove',
     where,
     fields: { node, state: field('text', 'active, draining or removed.'), moved: field('number', 'Replicas moved.') },
+  },
+  clusterSplit: {
+    name: 'cluster split, cluster rebalance',
+    where,
+    fields: {
+      dryRun: field('boolean', 'Whether nothing was changed.'),
+      shards: list('The shards with slots, as measured beforehand.', {
+        id: shard,
+        first: field('number', 'Its first slot.'),
+        last: field('number', 'Its last slot.'),
+        operationsPerSecond: field('number', 'On its leader, over the last 10 to 20 s.'),
+        bytes: field('number', 'Estimated size of its live data.'),
+        hotSlot: optional('number', 'A slot with more than half of the load.'),
+        hotShare: optional('number', "That slot's share, from 0 to 1."),
+        hotKey: optional('text', 'The most used key, with escapes for bytes that are not printable.'),
+      }),
+      splits: list('The splits, in order.', {
+        parent: shard,
+        child: field('number', 'The new shard.'),
+        first: field('number', 'Its first slot.'),
+        last: field('number', 'Its last slot.'),
+      }),
+      moves: list('The replicas that `rebalance` expects to move.', {
+        shard,
+        from: field('any', 'Ids of the nodes that lose a replica.'),
+        to: field('any', 'Ids of the nodes that gain one.'),
+      }),
+    },
   },
   clusterRecover: {
     name: 'cluster recover',

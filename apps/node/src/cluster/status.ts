@@ -5,7 +5,7 @@ import { etcdShard } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { counted, table } from '../terminal/text.ts'
 
-export function statusLines({ id, health, size, replicas, nodes, shards }: ClusterStatus): string[] {
+export function statusLines({ id, health, size, replicas, nodes, shards, splitting }: ClusterStatus): string[] {
   const nodeRows = nodes.map(({ id, zone, state, live, lost, endpoints }) => [
     id,
     `${live ? 'up' : lost ? 'lost' : 'down'}${state === 'draining' ? ', draining' : ''}`,
@@ -31,6 +31,7 @@ export function statusLines({ id, health, size, replicas, nodes, shards }: Clust
     ...table([['NODE', 'STATE', 'ZONE', 'REDIS', 'HTTP', 'PEER'], ...nodeRows]),
     '',
     ...table([['SHARD', 'HEALTH', 'EPOCH', 'REVISION', 'LEADER', 'FOLLOWERS'], ...shardRows], [2, 3]),
+    ...(splitting === undefined ? [] : [`shard ${splitting} is being split`]),
     ...shards.flatMap(({ id, problem }) =>
       problem === undefined ? [] : `leader of shard ${shardName(id)}: ${problem}`,
     ),

@@ -5,7 +5,7 @@
  * effect, since that would have fenced one of them. Nothing is written unless every shard can be recovered.
  */
 
-import { coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
+import { type ClusterRecord, coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
 import { chooseLeader, type Fence, isQuorum, nodeOf, type ReplicaStatus } from '@orbitkv/replication'
 import type { Address } from '@orbitkv/runtime'
 import { type ClusterClient, voterNodes } from '../client.ts'
@@ -33,7 +33,9 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
   const { metadata } = client
   await metadata.refresh()
   const nodes = await discover(client, options.peers)
-  const config = metadata.cluster ?? nodes[0].cluster!
+  // A restored coordinator, or a node that was cut off, may have missed a split.
+  const known = [metadata.cluster ?? [], nodes.map(({ cluster }) => cluster!)].flat()
+  const [config] = known.filter(({ id }) => id === known[0].id).sort(newestFirst)
   const stranger = nodes.find(({ cluster }) => cluster?.id !== config.id)
   if (stranger !== undefined) {
     throw clusterErrors.cannot_recover({
@@ -45,6 +47,9 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
     ...config.slots.ranges.map(({ shard }) => shard),
     ...nodes.flatMap(({ replicas, record }) => [...replicas.keys(), ...record.serviceShards]),
   ])
+  // The copies of a split are no shard before their first election.
+  const child = config.split?.child ?? -1
+  if (!nodes.some(({ replicas }) => replicas.get(child)?.fence.epoch)) shards.delete(child)
   const decisions = Array.from(shards, (id) => {
     const stored = metadata.get('shards', id)
     const replicas = nodes.flatMap((node) => node.replicas.get(id) ?? [])
@@ -61,8 +66,14 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
       throw coordinatorErrors.contended({ key: `shards/${id}`, attempts: 1 })
   }
   // Last, because nodes ignore the coordinator until it has this record.
-  if (metadata.cluster === undefined) await metadata.swap('cluster', 'config', undefined, config)
+  if (metadata.cluster === undefined || newestFirst(config, metadata.cluster) < 0)
+    await metadata.swap('cluster', 'config', metadata.cluster, config)
   return decisions.map(({ id, action, fence }) => ({ id, action, nodes: voterNodes(fence) }))
+}
+
+function newestFirst(a: ClusterRecord, b: ClusterRecord): number {
+  const attempt = ({ split }: ClusterRecord): number => (split?.origin ? -1 : (split?.attempt ?? 0))
+  return b.slots.version - a.slots.version || attempt(b) - attempt(a)
 }
 
 function decide(

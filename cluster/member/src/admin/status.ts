@@ -34,17 +34,22 @@ export interface ClusterStatus {
     readonly live: boolean
   })[]
   readonly shards: readonly ShardStatus[]
+  /** The shard that is being split. */
+  readonly splitting?: number
 }
 
 export async function clusterStatus(client: ClusterClient): Promise<ClusterStatus> {
   await client.metadata.refresh()
-  const { id, size, replicas } = client.config
+  const { id, size, replicas, split } = client.config
   const shards = await Promise.all(Array.from(client.plan.keys(), (shard) => askLeader(client, shard)))
   const nodes = [...client.metadata.all('nodes').values()]
     .filter(({ state }) => state !== 'removed')
     .map(({ id, zone, state, lost, endpoints }) => ({ id, zone, state, live: client.isLive(id), lost, endpoints }))
-  const health = healthLevels[Math.max(...shards.map((shard) => healthLevels.indexOf(shard.health)))]
-  return { id, health, size, replicas, nodes, shards }
+  const health =
+    healthLevels[
+      Math.max(split ? healthLevels.indexOf('moving') : 0, ...shards.map((shard) => healthLevels.indexOf(shard.health)))
+    ]
+  return { id, health, size, replicas, nodes, shards, ...(split && { splitting: split.parent }) }
 }
 
 async function askLeader(client: ClusterClient, shard: number): Promise<ShardStatus> {

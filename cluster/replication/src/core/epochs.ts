@@ -44,3 +44,8 @@ export function commonPosition(leader: readonly EpochStart[], follower: readonly
 function isSame(a: EpochStart, b: EpochStart | undefined): boolean {
   return a.epoch === b?.epoch && a.start === b.start
 }
+
+/** The epoch of the entry at a position. */
+export function epochAt(epochs: readonly EpochStart[], position: number): number {
+  return epochs.findLast(({ start }) => start <= position)?.epoch ?? 0
+}

@@ -80,6 +80,10 @@ async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
     joinTimeoutMs: config.number('cluster.join_timeout'),
     replaceAfterMs: config.number('cluster.replace_after'),
     moveBytesPerSecond: config.number('cluster.move_bytes_per_second'),
+    split: {
+      operationsPerSecond: config.number('cluster.split_operations_per_second'),
+      bytes: config.number('cluster.split_bytes'),
+    },
     report: logger.tell,
     onFatal: worker.fail,
   }

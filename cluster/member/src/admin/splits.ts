@@ -1,0 +1,120 @@
+/** Plans and requests splits. The nodes carry a request out, whatever becomes of the client that made it. */
+
+import { MiB } from '@orbitkv/base'
+import type { ClusterRecord } from '@orbitkv/coordination'
+import { place } from '@orbitkv/placement'
+import { nodeOf } from '@orbitkv/replication'
+import { routingErrors, SlotMap, shardCountMax } from '@orbitkv/routing'
+import { type ClusterClient, voterNodes } from '../client.ts'
+import { clusterErrors } from '../errors.ts'
+import { isBusy, type ShardLoad, splitPoint } from '../split/plan.ts'
+
+export interface PlannedSplit {
+  readonly parent: number
+  readonly child: number
+  /** The slots that the child takes. */
+  readonly first: number
+  readonly last: number
+}
+
+export interface PlannedMove {
+  readonly shard: number
+  readonly from: readonly string[]
+  readonly to: readonly string[]
+}
+
+/** What the leader of each shard with slots has measured. */
+export async function shardLoads(client: ClusterClient): Promise<ShardLoad[]> {
+  await client.metadata.refresh()
+  const loads = new SlotMap(client.config.slots).shards.map(async (shard) => {
+    const leader = client.metadata.get('shards', shard)?.leader
+    if (leader === undefined) throw routingErrors.unavailable({ shard })
+    return client.call<ShardLoad>(nodeOf(leader), 'load', shard)
+  })
+  return Promise.all(loads)
+}
+
+/** By default the busiest shard whose load can be divided, or else the largest. Throws `cluster.cannot_split`. */
+export function planSplit(
+  config: ClusterRecord,
+  loads: readonly ShardLoad[],
+  wanted: { readonly shard?: number | undefined; readonly first?: number | undefined } = {},
+): PlannedSplit {
+  const [busiest] = loads.filter(isBusy).sort((a, b) => b.operationsPerSecond - a.operationsPerSecond)
+  const owner = wanted.first === undefined ? undefined : new SlotMap(config.slots).shardOfSlot(wanted.first)
+  const parent = wanted.shard ?? owner ?? (busiest ?? largest(loads)).shard
+  const load = loads.find(({ shard }) => shard === parent)
+  if (load === undefined) throw clusterErrors.cannot_split({ shard: parent, reason: 'no such shard has slots' })
+  const first = wanted.first ?? splitPoint(load, isBusy(load) ? 'load' : 'size') ?? load.slots.first
+  const { child } = withSplit({ ...config, split: undefined }, parent, first).split!
+  return { parent, child, first, last: load.slots.last }
+}
+
+/** Halves the largest shards until every node can lead one, and lists the replicas that must then move. */
+export function planRebalance(
+  client: ClusterClient,
+  loads: readonly ShardLoad[],
+): { splits: PlannedSplit[]; moves: PlannedMove[] } {
+  const { metadata, config } = client
+  const nodes = [...metadata.all('nodes').values()].filter(({ state, lost }) => state === 'active' && !lost)
+  const holders = new Map(Array.from(metadata.all('shards'), ([id, record]) => [Number(id), voterNodes(record)]))
+  const splits: PlannedSplit[] = []
+  for (let shards = loads; shards.length < Math.min(nodes.length, shardCountMax); ) {
+    const parent = largest(shards)
+    const first = splitPoint(parent, 'size') as number
+    const { last } = parent.slots
+    const child = shards.length
+    const half = { ...parent, bytes: parent.bytes / 2 }
+    shards = [
+      ...shards.filter((one) => one !== parent),
+      { ...half, slots: { first: parent.slots.first, last: first - 1 } },
+      { ...half, shard: child, slots: { first, last } },
+    ]
+    splits.push({ parent: parent.shard, child, first, last })
+    holders.set(child, holders.get(parent.shard) ?? [])
+  }
+  const plan = place([...client.plan.keys(), ...splits.map(({ child }) => child)], nodes, config.replicas)
+  const moves = Array.from(plan, ([shard, planned]) => {
+    const now = holders.get(shard) ?? []
+    return {
+      shard,
+      from: now.filter((node) => !planned.includes(node)),
+      to: planned.filter((node) => !now.includes(node)),
+    }
+  })
+  return { splits, moves: moves.filter(({ to }) => to.length > 0) }
+}
+
+/** Idempotent while that split is under way. It has ended when the cluster record no longer has a `split` with its child. */
+export async function requestSplit(
+  client: ClusterClient,
+  { parent, first }: Pick<PlannedSplit, 'parent' | 'first'>,
+): Promise<void> {
+  await client.metadata.refresh()
+  await client.metadata.update('cluster', 'config', () => {
+    const { config } = client
+    return config.split?.parent === parent && config.split.first === first ? config : withSplit(config, parent, first)
+  })
+}
+
+/** Throws `cluster.cannot_split` or `cluster.split_running`. */
+export function withSplit(config: ClusterRecord, parent: number, first: number): ClusterRecord {
+  const map = new SlotMap(config.slots)
+  const [range, another] = map.rangesOf(parent)
+  const refuse = (reason: string): Error => clusterErrors.cannot_split({ shard: parent, reason })
+  if (config.split !== undefined) throw clusterErrors.split_running({ shard: config.split.parent })
+  if (map.shards.length >= shardCountMax) throw refuse(`the cluster has ${shardCountMax} shards already`)
+  if (range === undefined || another !== undefined) throw refuse('it does not have one range of slots')
+  if (range.first === range.last) throw refuse('it has only one slot')
+  if (!Number.isInteger(first) || first <= range.first || first > range.last) {
+    throw refuse(`the new shard must begin at a slot from ${range.first + 1} to ${range.last}`)
+  }
+  return { ...config, split: { parent, child: Math.max(...map.shards) + 1, first, attempt: 1 } }
+}
+
+/** Among shards with hardly any data, the one with the most slots. */
+function largest(loads: readonly ShardLoad[]): ShardLoad {
+  const width = ({ slots }: ShardLoad): number => slots.last - slots.first
+  const size = (load: ShardLoad): number => (width(load) === 0 ? -1 : Math.floor(load.bytes / MiB))
+  return loads.toSorted((a, b) => size(b) - size(a) || width(b) - width(a))[0]
+}

@@ -1,0 +1,60 @@
+/** Decides from measurements whether and where a shard splits. Pure functions. */
+
+import type { SlotRange } from '@orbitkv/routing'
+import { type LoadReport, loadWindowMs, type Shard } from '@orbitkv/shard'
+
+export interface ShardLoad extends LoadReport {
+  readonly shard: number
+  readonly slots: SlotRange
+  /** An estimate of its live data. */
+  readonly bytes: number
+  /** Keys that an earlier split moved away no longer count in `bytes`. */
+  readonly isSwept: boolean
+}
+
+/** A shard splits by itself above either. 0 turns one off. */
+export interface SplitThresholds {
+  readonly operationsPerSecond: number
+  readonly bytes: number
+}
+
+/** With more than this share of the load in one slot, no split can halve it. */
+const hotShare = 0.5
+/** Below this, a shard's load says too little to act on or to report. */
+const operationsPerSecondMin = 100
+
+export function measure(shard: Shard): ShardLoad {
+  const { id, load, ownership, router, store } = shard
+  const { first, last } = ownership ?? router.slots.rangesOf(id)[0]
+  const { logBytes, keysLive, keysIndexed, versionsRetained, details } = store.stats()
+  const usedBytes = Math.max(0, logBytes - Number(details.reclaimableBytes ?? 0))
+  const bytes = Math.round((usedBytes * keysLive) / Math.max(1, keysIndexed + versionsRetained))
+  return { ...load.report(), shard: id, slots: { first, last }, bytes, isSwept: ownership?.isSwept ?? true }
+}
+
+/** Whether one key, or one hash tag, has most of the shard's load. */
+export function isHot({ operationsPerSecond, hotSlot }: ShardLoad): boolean {
+  return operationsPerSecond >= operationsPerSecondMin && (hotSlot?.share ?? 0) > hotShare
+}
+
+/** Whether a split can divide the shard's load. */
+export function isBusy(load: ShardLoad): boolean {
+  return load.operationsPerSecond >= operationsPerSecondMin && !isHot(load)
+}
+
+/** The first slot of the new shard. Data is spread evenly over slots, load need not be. Undefined for a single slot. */
+export function splitPoint({ slots: { first, last }, medianSlot }: ShardLoad, by: 'load' | 'size'): number | undefined {
+  if (first === last) return undefined
+  const middle = Math.ceil((first + last) / 2)
+  return Math.min(last, Math.max(first + 1, by === 'load' ? (medianSlot ?? middle) : middle))
+}
+
+export function automaticSplitPoint(
+  load: ShardLoad,
+  { operationsPerSecond, bytes }: SplitThresholds,
+): number | undefined {
+  if (!load.isSwept || load.measuredMs < loadWindowMs) return undefined
+  if (operationsPerSecond > 0 && load.operationsPerSecond > operationsPerSecond && isBusy(load))
+    return splitPoint(load, 'load')
+  return bytes > 0 && load.bytes > bytes ? splitPoint(load, 'size') : undefined
+}

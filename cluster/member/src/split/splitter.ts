@@ -1,0 +1,167 @@
+/**
+ * The parent's side of a split, run by its leader. Protocol: docs/decisions/splits.md
+ *
+ *   copies keep up -> freeze -> all copies reach the freeze -> the cluster record decides -> thaw
+ *
+ * Each step starts from the shard's ownership record and the cluster record, so a new leader resumes it. An attempt is decided
+ * by one compare-and-swap, which either publishes the new slot map or raises the attempt. The parent thaws only on seeing
+ * one of those two facts, and neither is ever taken back, so a stale copy of the record can only delay it.
+ */
+
+import type { ClusterRecord, ShardRecord, SplitRecord } from '@orbitkv/coordination'
+import { electionTicks, type LogHead, nodeOf, type ReplicaContext } from '@orbitkv/replication'
+import { SlotMap, serviceShardMin, shardCountMax } from '@orbitkv/routing'
+import type { Freeze, Ownership, Shard, ShardHost } from '@orbitkv/shard'
+import { withSplit } from '../admin/splits.ts'
+import type { ClusterClient } from '../client.ts'
+import { waitFor } from '../election.ts'
+import { automaticSplitPoint, isHot, measure, type SplitThresholds } from './plan.ts'
+
+/** Copies that are further behind would keep the shard frozen for too long. */
+const lagBatchesMax = 2000
+const frozenTicksMax = electionTicks / 2
+const pollMs = 5
+const measureTicks = 2 * electionTicks
+
+export class Splitter {
+  readonly #client: ClusterClient
+  readonly #host: ShardHost
+  readonly #context: ReplicaContext
+  readonly #thresholds: SplitThresholds
+  #ticks = 0
+  #retryAtTick = 0
+  #hotSlot: number | undefined
+
+  constructor(client: ClusterClient, host: ShardHost, context: ReplicaContext, thresholds: SplitThresholds) {
+    this.#client = client
+    this.#host = host
+    this.#context = context
+    this.#thresholds = thresholds
+  }
+
+  /** Once per tick, while this node leads the record's epoch. */
+  async step(record: ShardRecord): Promise<void> {
+    const shard = this.#host.shard(this.#context.shard)
+    if (shard?.role !== 'leader' || shard.id >= serviceShardMin) return
+    const { config, metadata } = this.#client
+    const { split } = config
+    this.#ticks++
+    if (shard.ownership?.freeze !== undefined) return this.#decide(shard, shard.ownership, record)
+    if (split?.parent !== shard.id) return this.#ticks % measureTicks === 0 ? this.#watchLoad(shard) : undefined
+    if (split.origin === undefined) return this.#begin(shard, split, record)
+    if (metadata.get('shards', split.child)?.leader === undefined) return
+    await metadata.swap('cluster', 'config', config, { ...config, split: undefined })
+  }
+
+  async #watchLoad(shard: Shard): Promise<void> {
+    const { config, metadata } = this.#client
+    const load = measure(shard)
+    const hotSlot = isHot(load) ? load.hotSlot?.slot : undefined
+    // The key itself is user data, and stays out of the log.
+    if (hotSlot !== undefined && hotSlot !== this.#hotSlot) {
+      this.#context.report('warn', 'one key or hash tag has most of the load; orbit cluster split --dry-run names it', {
+        slot: hotSlot,
+      })
+    }
+    this.#hotSlot = hotSlot
+    const first = automaticSplitPoint(load, this.#thresholds)
+    if (first === undefined || config.split !== undefined || config.slots.ranges.length >= shardCountMax) return
+    if (await metadata.swap('cluster', 'config', config, withSplit(config, shard.id, first))) {
+      this.#context.report('info', 'splitting', {
+        slot: first,
+        operationsPerSecond: load.operationsPerSecond,
+        bytes: load.bytes,
+      })
+    }
+  }
+
+  async #begin(shard: Shard, { child, first, attempt }: SplitRecord, record: ShardRecord): Promise<void> {
+    const { clock, tickMs } = this.#context
+    const { first: ownFirst, last } = shard.ownership ?? shard.router.slots.rangesOf(shard.id)[0]
+    if (last < first || record.next !== undefined || this.#ticks < this.#retryAtTick) return
+    const copies = await this.#copies(child, record)
+    if (!copies.every((copy) => copy && shard.store.log.committed - copy.position <= lagBatchesMax)) return
+    this.#retryAtTick = this.#ticks + electionTicks
+    // No transaction may be prepared across the split. One that is stuck fails the barrier, which holds nobody up.
+    await shard.locks.barrier()
+    await shard.locks.acquire('all')
+    if (shard.signal.aborted) return
+    await waitFor(clock, [this.#host.drain(shard.id)], tickMs)
+    const isSwept = shard.ownership?.isSwept ?? true
+    await this.#host.changeOwnership(shard, (position) => ({
+      first: ownFirst,
+      last,
+      isSwept,
+      freeze: { child, first, attempt, position },
+    }))
+    const frozen = this.#host.shard(shard.id)
+    if (frozen?.role === 'leader' && frozen.ownership?.freeze) await this.#decide(frozen, frozen.ownership, record)
+  }
+
+  async #decide(shard: Shard, ownership: Ownership, record: ShardRecord): Promise<void> {
+    const freeze = ownership.freeze as Freeze
+    const { metadata } = this.#client
+    const { config } = this.#client
+    const { split } = config
+    if (split?.child === freeze.child && split.attempt === freeze.attempt && split.origin === undefined) {
+      // Followers learn from this round that the freeze has committed.
+      await shard.commit()
+      const copies = await this.#copiesAt(freeze, record)
+      await metadata.swap(
+        'cluster',
+        'config',
+        config,
+        copies ? published(config, split, copies) : givenUp(config, split),
+      )
+    }
+    const { slots, split: latest } = this.#client.config
+    if (slots.ranges.some((range) => range.shard === freeze.child)) {
+      await this.#host.changeOwnership(shard, () => ({
+        first: ownership.first,
+        last: freeze.first - 1,
+        isSwept: false,
+      }))
+      this.#context.report('info', 'split', { child: freeze.child, slot: freeze.first })
+    } else if (latest?.child === freeze.child && latest.attempt > freeze.attempt) {
+      await this.#host.changeOwnership(shard, () => ({ ...ownership, freeze: undefined }))
+      this.#context.report('warn', 'a copy did not keep up; the split will be tried again', { child: freeze.child })
+    }
+  }
+
+  /** Every member must have one, so that the new shard can lose a replica from its first moment. */
+  async #copiesAt({ child, position }: Freeze, record: ShardRecord): Promise<LogHead[] | undefined> {
+    const { clock, tickMs } = this.#context
+    for (
+      const endMs = clock.monotonic() + frozenTicksMax * tickMs;
+      clock.monotonic() < endMs;
+      await clock.sleep(pollMs)
+    ) {
+      const copies = await this.#copies(child, record)
+      if (copies.every((copy) => copy?.position === position)) return copies as LogHead[]
+    }
+    return undefined
+  }
+
+  async #copies(child: number, { members }: ShardRecord): Promise<(LogHead | undefined)[]> {
+    const { clock, tickMs } = this.#context
+    const copies = members.map((): LogHead | undefined => undefined)
+    const calls = members.map(async (member, i) => {
+      copies[i] = await this.#client.replicasOf(child)(nodeOf(member), 'copied')
+    })
+    await waitFor(clock, calls, 2 * tickMs)
+    return [...copies]
+  }
+}
+
+function published(config: ClusterRecord, split: SplitRecord, copies: readonly LogHead[]): ClusterRecord {
+  const origin = { members: copies.map(({ replica }) => replica), epoch: copies[0].epoch + 1 }
+  return {
+    ...config,
+    slots: new SlotMap(config.slots).split(split.first, split.child).toJSON(),
+    split: { ...split, origin },
+  }
+}
+
+function givenUp(config: ClusterRecord, split: SplitRecord): ClusterRecord {
+  return { ...config, split: { ...split, attempt: split.attempt + 1 } }
+}
