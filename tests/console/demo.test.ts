@@ -35,6 +35,11 @@ test('orbit demo', { skip: noChromium }, async (t) => {
           .getByRole('cell', { name: /leader.* ms/ })
           .first()
           .waitFor(),
+      Actors: async () => {
+        await page.getByRole('link', { name: /^customer-1 / }).click()
+        await page.getByRole('table', { name: 'Reminders' }).waitFor()
+        assert.match(await page.getByLabel('State').inputValue(), /product:\d+/)
+      },
       Storage: () => stat('Keys', /^[1-9]/),
       Planner: () => stat('Machines', /^4 nodes/),
     }

@@ -2,7 +2,7 @@
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { extname, join } from 'node:path'
 import { stringify } from 'smol-toml'
 import { parseArguments } from '../args/parse.ts'
 import { clusterCommand } from '../cluster/command.ts'
@@ -42,6 +42,7 @@ function writeConfig(directory: string): string {
   const settings = {
     persistence: { mmap: { data_dir: directory } },
     cluster: { shards: 6 },
+    actors: { module: join(import.meta.dirname, `actors${extname(import.meta.filename)}`) },
   }
   writeFileSync(file, stringify(settings))
   return file

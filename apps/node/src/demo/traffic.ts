@@ -6,6 +6,7 @@ import type { Clock } from '@orbitkv/runtime'
 
 const products = 200
 const sessions = 100
+const customers = 40
 const tickMs = 200
 const requestMsMax = 5 * second
 /** Ticks are skipped beyond this, as when a shard has no leader. */
@@ -51,6 +52,8 @@ export class Traffic {
     const id = Math.floor(products * Math.random() ** 4)
     void this.#send('PUT', `kv/${productKey(id)}`, product(id))
     void this.#send('PUT', `kv/session:${randomInt(sessions)}?ttl=5m`, { viewing: productKey(id) })
+    const [type, actor, method] = tick % 2 === 0 ? ['cart', `customer-${1 + ((tick / 2) % customers)}`, 'add'] : ['counter', `views-${id % 10}`, 'increment']
+    void this.#send('POST', `actors/${type}/${actor}/${method}`, { args: [productKey(id)] })
   }
 
   /** Tries the next node if one is down, as a client would. Error replies show in the console. */
