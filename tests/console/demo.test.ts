@@ -41,6 +41,10 @@ test('orbit demo', { skip: noChromium }, async (t) => {
         assert.match(await page.getByLabel('State').inputValue(), /product:\d+/)
       },
       Storage: () => stat('Keys', /^[1-9]/),
+      Backups: async () => {
+        await page.getByRole('button', { name: 'Full' }).click()
+        await page.getByRole('cell', { name: 'full' }).nth(5).waitFor()
+      },
       Planner: () => stat('Machines', /^4 nodes/),
     }
     for (const [name, hasData] of Object.entries(pages)) {

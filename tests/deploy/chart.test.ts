@@ -8,6 +8,7 @@ import { connect } from '@orbitkv/client'
 import { parse, parseAllDocuments } from 'yaml'
 import { orbit, orbitOk, root, temporaryFolder } from '../cli/orbit.ts'
 import { eventually, missingEtcd } from '../cluster/harness.ts'
+import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { Containers, type Env, image, notLinux } from './containers.ts'
 import { chart, noHelm, noKubernetes, startKubernetes, tools } from './kubernetes.ts'
 
@@ -25,6 +26,10 @@ const everything = JSON.stringify({
   monitoring: { dashboard: true, labels: { release: 'prometheus' } },
   tolerations: [{ key: 'storage', operator: 'Exists' }],
 })
+
+function expand(text: string, env: Env): string {
+  return text.replace(/\$\((\w+)\)/g, (_, name) => env[name])
+}
 
 function resourcesOf(manifests: string): Resource[] {
   return parseAllDocuments(manifests).map((document) => document.toJS())
@@ -90,7 +95,7 @@ test('orbit plan --helm-values sizes the chart', { skip: noHelm }, async (t) => 
   assert.match((await orbit([...plan, '--replicas', '9', '--helm-values'])).stderr, /storage\.replicas.*at most 7/)
 })
 
-test('on a real API server', { skip: noKubernetes || missingEtcd || notLinux }, async (t) => {
+test('on a real API server', { skip: noKubernetes || missingEtcd || noMinio || notLinux }, async (t) => {
   const { helm, kubectl, port, caFile } = await startKubernetes(t)
   const get = async (name: string): Promise<Resource> => JSON.parse(await kubectl(`get ${name} -o json`))
 
@@ -103,17 +108,28 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || notLinux }, 
     }
   })
 
-  await helm('install orbit')
+  const s3 = await startS3()
+  t.after(() => s3.close())
+  const values = {
+    envSecret: 's3',
+    backup: { target: `s3://bucket/orbit?endpoint=${s3.endpoint}` },
+    config: { persistence: { s3: { region: 'us-east-1' } } },
+  }
+  await kubectl(
+    'create -f -',
+    JSON.stringify({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 's3' }, stringData: s3Env }),
+  )
+  await helm('install orbit', JSON.stringify(values))
   const secret = await get('secret/orbit')
 
   await t.test('scaling keeps the passwords and restarts no pod', async () => {
     const before = await get('statefulset/orbit')
-    await helm('upgrade orbit', 'replicaCount: 4')
+    await helm('upgrade orbit', JSON.stringify({ ...values, replicaCount: 4 }))
     assert.deepEqual((await get('statefulset/orbit')).spec, { ...before.spec, replicas: 4 })
     assert.deepEqual((await get('secret/orbit')).data, secret.data)
   })
 
-  const { items } = await get('statefulsets,configmaps,secrets')
+  const { items } = await get('statefulsets,cronjobs,configmaps,secrets')
   const stored = (kind: string, name: string) =>
     items.find((item: Resource) => item.kind === kind && item.metadata.name === name)
   const pods = ['orbit-etcd', 'orbit'].flatMap((set) => {
@@ -137,23 +153,25 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || notLinux }, 
   }))
   await kubectl('create -f -', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: machines }))
 
-  /** Does the kubelet's work: resolves variables, mounts volumes, and runs the init containers. */
+  function environmentOf(container: Resource, fields: Env = {}): Env {
+    const env: Env = { KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: String(port) }
+    const secretOf = ({ name }: Resource): Env =>
+      Object.fromEntries(Object.entries<string>(stored('Secret', name).data).map(([key, value]) => [key, atob(value)]))
+    if (container.image.startsWith('orbitkv:')) Object.assign(env, image.env)
+    for (const { configMapRef, secretRef } of container.envFrom ?? []) {
+      Object.assign(env, secretRef ? secretOf(secretRef) : stored('ConfigMap', configMapRef.name).data)
+    }
+    for (const { name, value = '', valueFrom: { fieldRef, secretKeyRef } = {} as Resource } of container.env) {
+      if (fieldRef) env[name] = fields[fieldRef.fieldPath]
+      else env[name] = secretKeyRef ? secretOf(secretKeyRef)[secretKeyRef.key] : expand(value, env)
+    }
+    return env
+  }
+
+  /** Does the kubelet's work: mounts volumes, runs the init containers, and waits for the probes. */
   async function startPod({ name, host, machine, spec }: (typeof pods)[number]) {
     const [container] = spec.containers
-    const env: Env = { KUBERNETES_SERVICE_HOST: '127.0.0.1', KUBERNETES_SERVICE_PORT: String(port) }
-    const expand = (text: string) => text.replace(/\$\((\w+)\)/g, (_, variable) => env[variable])
-    if (container.image.startsWith('orbitkv:')) Object.assign(env, image.env)
-    for (const { configMapRef } of container.envFrom ?? [])
-      Object.assign(env, stored('ConfigMap', configMapRef.name).data)
-    for (const {
-      name: variable,
-      value = '',
-      valueFrom: { fieldRef, secretKeyRef } = {} as Resource,
-    } of container.env) {
-      if (fieldRef) env[variable] = { 'metadata.name': name, 'spec.nodeName': machine }[fieldRef.fieldPath as string]!
-      else
-        env[variable] = secretKeyRef ? atob(stored('Secret', secretKeyRef.name).data[secretKeyRef.key]) : expand(value)
-    }
+    const env = environmentOf(container, { 'metadata.name': name, 'spec.nodeName': machine })
     for (const { name: volumeName, mountPath } of container.volumeMounts) {
       const { configMap, projected } = spec.volumes?.find((volume: Resource) => volume.name === volumeName) ?? {}
       const files: Env = configMap
@@ -165,7 +183,12 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || notLinux }, 
     }
     const exec = (command: string[]) => containers.run(host, command, env)
     for (const { command } of spec.initContainers ?? []) await exec(command)
-    const daemon = containers.container(host, container.command.map(expand), env, /serves|ready to serve client/)
+    const daemon = containers.container(
+      host,
+      container.command.map((word: string) => expand(word, env)),
+      env,
+      /serves|ready to serve client/,
+    )
     await daemon.start()
     for (const { httpGet } of [container.livenessProbe, container.readinessProbe].filter(Boolean)) {
       const { containerPort } = container.ports.find((one: Resource) => one.name === httpGet.port)
@@ -193,6 +216,16 @@ test('on a real API server', { skip: noKubernetes || missingEtcd || notLinux }, 
     const cluster = await status()
     assert.deepEqual(cluster.nodes.map(({ zone }: Resource) => zone).sort(), ['a', 'b', 'c', 'machine-3'])
     assert.ok(replicasOfLast(cluster) > 0)
+  })
+
+  await t.test('the CronJob backs up every shard', async () => {
+    const [job] = stored('CronJob', 'orbit-backup').spec.jobTemplate.spec.template.spec.containers
+    const command = job.command.map((word: string) => word.replace('orbit.kv.svc', pods.at(-4)!.host))
+    const { stores } = JSON.parse(await containers.run('job', [...command, '--json'], environmentOf(job)))
+    assert.deepEqual(
+      stores.map(({ kind }: Resource) => kind),
+      Array(6).fill('full'),
+    )
   })
 
   await t.test('scale-in drains the last pod, and it takes replicas again when it returns', async () => {

@@ -8,7 +8,7 @@ import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { condaProgram } from '../../tools/conda.mjs'
 import { onPath } from '../../tools/debian.mjs'
-import { root } from '../cli/orbit.ts'
+import { root, temporaryFolder } from '../cli/orbit.ts'
 import { eventually, missingEtcd } from '../cluster/harness.ts'
 import { Containers, type Env, image, notLinux } from './containers.ts'
 
@@ -38,13 +38,19 @@ test('compose refuses to start without a password', { skip }, () => {
 
 test('compose forms a cluster, and every dashboard query has data', { skip }, async (t) => {
   const password = 'for tests'
-  const services = composeServices({ PASSWORD: password, CLUSTER_SECRET: 'a secret for tests only' })
+  const folder = temporaryFolder(t).path
+  const features = { ORBIT_ACTORS_MODULE: join(root, 'apps/node/src/demo/actors.ts') }
+  const services = composeServices({
+    BACKUP_TARGET: join(folder, 'backups'),
+    PASSWORD: password,
+    CLUSTER_SECRET: 'a secret for tests only',
+  })
   const containers = new Containers(t, Object.keys(services))
   const starting = Object.entries(services).map(([name, { entrypoint, environment, volumes }]) => {
     for (const { source, target } of volumes.filter(({ type }) => type === 'bind')) {
       containers.write(name, target, readFileSync(source, 'utf8').replaceAll('_interval: 15s', '_interval: 250ms'))
     }
-    const env = entrypoint ? {} : { ...image.env, ...environment }
+    const env = entrypoint ? {} : { ...image.env, ...environment, ...features }
     return containers.container(name, entrypoint ?? image.command, env, /serves|ready to (serve|receive)/).start()
   })
   await Promise.all(starting)
@@ -54,6 +60,11 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
 
   const redis = new Redis({ host, port: 7379, password })
   t.after(() => redis.disconnect())
+  const post = async (path: string, body: object) => {
+    const init = { method: 'POST', headers: { authorization: `Bearer ${password}` }, body: JSON.stringify(body) }
+    const reply = await fetch(`http://${host}:8080/v1/${path}`, init)
+    assert.equal(reply.status, 200, await reply.text())
+  }
   const query = async (expr: string): Promise<number[]> => {
     const search = new URLSearchParams({
       query: expr.replaceAll('$job', 'orbitkv').replaceAll('$__rate_interval', '1m'),
@@ -64,6 +75,7 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
   }
   await eventually(async () => {
     for (const key of 'abcdef') await Promise.all([redis.set(key, 'x'), redis.get(key)])
+    await post('actors/counter/a/increment', { args: [] })
     for (const { title, targets } of dashboard.panels) {
       for (const { expr } of targets) assert.notDeepEqual(await query(expr), [], `${title}: ${expr}`)
     }

@@ -25,7 +25,12 @@ function BackupState({ samples }: { samples: readonly MetricSample[] }) {
   const ages = samples
     .filter(({ name }) => name === 'orbit_backup_age_seconds')
     .sort((a, b) => Number(a.labels.shard) - Number(b.labels.shard))
-  if (ages.length === 0) return <Empty>No backups are running. Set <code>backup.target</code> to a directory or an S3 bucket.</Empty>
+  if (ages.length === 0)
+    return (
+      <Empty>
+        No backups are running. Set <code>backup.target</code> to a directory or an S3 bucket.
+      </Empty>
+    )
   const ageMax = (node: string) => total(samples, 'orbit_alert_threshold', { node, signal: 'backup_age' }) ?? 0
   const rows = ages.map(({ labels: { shard, node }, value }) => [
     shardName(Number(shard)),
@@ -64,9 +69,15 @@ function BackUpNow() {
   }
   const buttons = (
     <span class="row">
-      <span class="muted" role="status">{state.isRunning ? 'Running…' : state.stores && 'Done'}</span>
-      <button type="button" aria-disabled={state.isRunning} onClick={() => start(false)}>Incremental</button>
-      <button type="button" aria-disabled={state.isRunning} onClick={() => start(true)}>Full</button>
+      <span class="muted" role="status">
+        {state.isRunning ? 'Running…' : state.stores && 'Done'}
+      </span>
+      <button type="button" aria-disabled={state.isRunning} onClick={() => start(false)}>
+        Incremental
+      </button>
+      <button type="button" aria-disabled={state.isRunning} onClick={() => start(true)}>
+        Full
+      </button>
     </span>
   )
   return (
@@ -76,7 +87,12 @@ function BackUpNow() {
         <Table
           label="Result"
           head={['Store', 'Kind', 'Revision', 'Copied']}
-          rows={state.stores.map((one) => [one.directory || 'data', one.kind, integer(one.revision), bytes(one.bytesCopied)])}
+          rows={state.stores.map((one) => [
+            one.directory || 'data',
+            one.kind,
+            integer(one.revision),
+            bytes(one.bytesCopied),
+          ])}
           right={[2, 3]}
         />
       )}

@@ -24,7 +24,12 @@ export function backupRoute(worker: WorkerContext): Route {
       isRunning = true
       try {
         const stores = (await run(body.full ? 'full' : 'incremental')).stores.map(
-          ({ directory, manifest: { kind, end, bytesCopied } }) => ({ directory, kind, revision: end.revision, bytesCopied }),
+          ({ directory, manifest: { kind, end, bytesCopied } }) => ({
+            directory,
+            kind,
+            revision: end.revision,
+            bytesCopied,
+          }),
         )
         return { json: { stores } }
       } finally {

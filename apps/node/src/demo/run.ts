@@ -42,6 +42,7 @@ function writeConfig(directory: string): string {
   const settings = {
     persistence: { mmap: { data_dir: directory } },
     cluster: { shards: 6 },
+    backup: { target: join(directory, 'backups') },
     actors: { module: join(import.meta.dirname, `actors${extname(import.meta.filename)}`) },
   }
   writeFileSync(file, stringify(settings))

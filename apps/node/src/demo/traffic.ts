@@ -52,7 +52,10 @@ export class Traffic {
     const id = Math.floor(products * Math.random() ** 4)
     void this.#send('PUT', `kv/${productKey(id)}`, product(id))
     void this.#send('PUT', `kv/session:${randomInt(sessions)}?ttl=5m`, { viewing: productKey(id) })
-    const [type, actor, method] = tick % 2 === 0 ? ['cart', `customer-${1 + ((tick / 2) % customers)}`, 'add'] : ['counter', `views-${id % 10}`, 'increment']
+    const [type, actor, method] =
+      tick % 2 === 0
+        ? ['cart', `customer-${1 + ((tick / 2) % customers)}`, 'add']
+        : ['counter', `views-${id % 10}`, 'increment']
     void this.#send('POST', `actors/${type}/${actor}/${method}`, { args: [productKey(id)] })
   }
 

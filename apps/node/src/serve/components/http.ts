@@ -3,6 +3,7 @@
 import { addStandardRoutes, HttpApi } from '@orbitkv/http'
 import { supportsSharedPorts } from '@orbitkv/runtime'
 import { httpLimits } from '../../config/http-keys.ts'
+import { backupRoute } from '../../console/backup-route.ts'
 import { fileRoutes } from '../../console/file-routes.ts'
 import { planRoute } from '../../console/plan-route.ts'
 import { statusRoutes } from '../../console/status-routes.ts'
@@ -39,7 +40,7 @@ export function start(worker: WorkerContext): Component {
     metrics: nodeMetricsCollector(worker),
   }
   addStandardRoutes(api, worker.router, info)
-  api.add(...statusRoutes(worker, info), planRoute, ...fileRoutes())
+  api.add(...statusRoutes(worker, info), backupRoute(worker), planRoute, ...fileRoutes())
   return {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts
