@@ -44,6 +44,7 @@ export async function dev(context: Context, onServing = announce): Promise<numbe
       HTTP_PORT: -1,
       MONITORING_ENABLED: false,
       BACKUP_TARGET: '',
+      ACTORS_MODULE: '',
     })
     const starting = nodes.map((node, index) =>
       node.start({
