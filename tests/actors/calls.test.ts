@@ -251,6 +251,18 @@ test('a repeated idempotency key gets the recorded reply or error, also after re
   assert.equal(await keyed('k').run(increment), 2)
 })
 
+test('a reminder that is set again for the same time makes new nested calls', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const actors = await world.open([type, Counter])
+  const again: number = script(async (ctx) => {
+    if ((await ctx.call(Counter, 'c').add(1)) < 3 && ++ctx.state.n < 9) ctx.remind('run', { at: 0, args: [again] })
+  })
+  await actors.get(type, 'a').run(again)
+  await world.pass(100)
+  assert.equal(await actors.get(Counter, 'c').read(), 3)
+})
+
 test('a message that is tried again does not repeat its nested calls', async (t) => {
   const { type, script } = scripted()
   const world = new World(t)

@@ -47,7 +47,7 @@ export async function openActors(path: string, options: OpenActorsOptions): Prom
   const store = await open(path, storeOptions)
   const host = hostStore(store, storeOptions.clock ?? realClock, onError)
   host.register(service)
-  const gateway = new ActorGateway(host.router, registry)
+  const gateway = new ActorGateway(host.router, registry, host)
   const keepAlive = setInterval(() => {}, hour)
 
   async function shutDown(): Promise<void> {

@@ -1,7 +1,7 @@
 /** The public operations on actors, over a router: checks arguments, calls the shards and merges their replies. */
 
 import { day, second } from '@orbitkv/base'
-import type { Acknowledgement, Router, SlotMap } from '@orbitkv/routing'
+import type { Acknowledgement, Call, Endpoint, Reply, Router, SlotMap } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue, encodeArguments } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
@@ -53,10 +53,13 @@ const idempotencyKeyCharsMax = 1024
 export class ActorGateway implements Actors {
   readonly #router: Router
   readonly #registry: Registry
+  readonly #onlyShard: Endpoint | undefined
   readonly #subscriptions = new Set<ActorSubscription>()
   #isClosed = false
 
-  constructor(router: Router, registry: Registry) {
+  /** `onlyShard` is the host of an embedded store. Calls to it need no routing, and their deadlines bound the wait. */
+  constructor(router: Router, registry: Registry, onlyShard?: Endpoint) {
+    this.#onlyShard = onlyShard
     this.#router = router
     this.#registry = registry
   }
@@ -82,12 +85,12 @@ export class ActorGateway implements Actors {
       args: encodeArguments(args),
       idempotency,
     } as const
-    return decodeValue(await this.#write(request, options))
+    return decodeValue((await this.#write(request, options)).value)
   }
 
   async delete(type: TypeArgument, id: string, options: GatewayCallOptions = {}): Promise<boolean> {
     const request = { kind: 'delete', ...this.#actor(type, id), idempotency: idempotencyOf(options) } as const
-    return (await this.#write(request, options)) === 'true'
+    return (await this.#write(request, options)).value === 'true'
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
@@ -132,13 +135,31 @@ export class ActorGateway implements Actors {
     for (const subscription of this.#subscriptions) subscription.close()
   }
 
-  #write(request: CallRequest | DeleteRequest, { timeout, ack }: GatewayCallOptions): Promise<string> {
+  #write(
+    request: CallRequest | DeleteRequest,
+    { timeout, ack = 'quorum' }: GatewayCallOptions,
+  ): Promise<Reply<string>> {
+    if (this.#onlyShard !== undefined && timeout === undefined) {
+      const call: Call = {
+        shard: 0,
+        service: serviceName,
+        request,
+        consistency: 'strong',
+        minRevision: 0,
+        acknowledgement: ack,
+      }
+      return this.#onlyShard.call(call) as Promise<Reply<string>>
+    }
     const timeoutMs =
       timeout === undefined
         ? 2 * this.#registry.get(request.type).timeoutMs + routingMs
         : checkInteger(timeout, 'timeout', 1, day)
     const idempotent = request.idempotency !== undefined
-    return callActor(this.#router, request, { timeoutMs, acknowledgement: ack, idempotent })
+    return this.#router.callSlot(slotOfActor(request.id), serviceName, request, {
+      timeoutMs,
+      acknowledgement: ack,
+      idempotent,
+    })
   }
 
   #pageRequest(kind: QueryRequest['kind'], type: TypeArgument, options: ViewQueryOptions): QueryRequest {

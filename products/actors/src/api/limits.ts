@@ -20,7 +20,7 @@ export const actorLimits = {
   pageActorsMax: 10_000,
   /** A shard ends a page of results, events or messages at this size. */
   pageBytesMax: 4 * MiB,
-  /** How long the reply to a call with an idempotency key is kept by default, and that of a nested call. */
+  /** How long the reply to a call with an idempotency key is kept by default, and that of a nested call without one. */
   receiptMs: 10 * minute,
   nestedReceiptMs: hour,
   /** How long an undelivered message and a dead letter are kept. */

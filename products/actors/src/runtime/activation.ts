@@ -152,12 +152,15 @@ export class Activation implements TurnHost {
     return promise
   }
 
-  #enqueue(job: Job): Promise<string> {
+  #enqueue(job: Job): string | Promise<string> {
     const { config, shard } = this.environment
     const { mailboxBytesMax } = actorLimits
+    const recorded = job.guard?.find()
+    if (recorded !== undefined) return replay(recorded)
     const chain = job.origin?.chain ?? []
     const index = chain.findIndex((actor) => labelOf(actor) === this.label)
-    if (index >= 0) throw deadlock(chain.slice(index))
+    // The chain's call may have ended without awaiting this one, and another may hold the lock.
+    if (index >= 0 && this.waits.callees.length > 0) throw deadlock(chain.slice(index))
     if (this.mailbox.waiters.length >= config.mailboxMax) {
       throw actorErrors.mailbox_full({ actor: this.label, max: config.mailboxMax })
     }

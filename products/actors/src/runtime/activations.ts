@@ -1,7 +1,7 @@
 /** The activations of one shard: created on demand, removed when idle for long or when their number reaches the limit. */
 
 import { actorErrors } from '../api/errors.ts'
-import { type ActorName, labelOf } from '../protocol.ts'
+import type { ActorName } from '../protocol.ts'
 import { Activation, type ActivationOwner } from './activation.ts'
 import { DeadlockDetector } from './deadlocks.ts'
 import type { Environment } from './environment.ts'
@@ -14,7 +14,8 @@ const deactivationsPerTickMax = 2000
 export class Activations implements ActivationOwner {
   readonly environment: Environment
   readonly totals: MailboxTotals = { calls: 0, bytes: 0 }
-  readonly #byLabel = new Map<string, Activation>()
+  size = 0
+  readonly #byType = new Map<string, Map<string, Activation>>()
   /** Those with an asynchronous job. */
   readonly #pending = new Set<Activation>()
   /** Those whose `onDeactivate` is running. They do not count against the limit, but have one of the same size. */
@@ -30,12 +31,8 @@ export class Activations implements ActivationOwner {
     this.#deadlocks = new DeadlockDetector(environment.shard)
   }
 
-  get size(): number {
-    return this.#byLabel.size
-  }
-
-  find(actor: ActorName): Activation | undefined {
-    return this.#byLabel.get(labelOf(actor))
+  find({ type, id }: ActorName): Activation | undefined {
+    return this.#byType.get(type)?.get(id)
   }
 
   /** `jobFor` must not throw. */
@@ -52,10 +49,10 @@ export class Activations implements ActivationOwner {
   onIdle(activation: Activation): void {
     this.#pending.delete(activation)
     this.#leaving.delete(activation)
-    if (!activation.isActive) this.#byLabel.delete(activation.label)
+    if (!activation.isActive) this.#remove(activation)
     else if (this.#onDrained === undefined) this.#link(activation)
     else this.#deactivate(activation)
-    if (this.#byLabel.size === 0) this.#onDrained?.()
+    if (this.size === 0) this.#onDrained?.()
   }
 
   tick(): void {
@@ -81,7 +78,7 @@ export class Activations implements ActivationOwner {
       }
       this.environment.owner.beginTurn()
       while (this.#oldest !== undefined) this.#deactivate(this.#oldest)
-      if (this.#byLabel.size === 0) resolve()
+      if (this.size === 0) resolve()
     })
   }
 
@@ -94,21 +91,26 @@ export class Activations implements ActivationOwner {
     const { registry, config } = this.environment
     const activation = new Activation(this, registry.get(type), id)
     const max = config.activationsMax
-    while (this.#byLabel.size - this.#leaving.size >= max) {
+    while (this.size - this.#leaving.size >= max) {
       if (this.#oldest === undefined || this.#leaving.size >= max) {
         throw actorErrors.overloaded({ max, what: 'busy actors' })
       }
       this.#deactivate(this.#oldest)
     }
-    this.#byLabel.set(activation.label, activation)
+    this.#byType.set(type, (this.#byType.get(type) ?? new Map()).set(id, activation))
+    this.size++
     return activation
+  }
+
+  #remove({ address }: Activation): void {
+    if (this.#byType.get(address.type)?.delete(address.id)) this.size--
   }
 
   #deactivate(activation: Activation): void {
     const { shard } = this.environment
     this.#unlink(activation)
     if (activation.type.definition.onDeactivate === undefined || shard.signal.aborted) {
-      this.#byLabel.delete(activation.label)
+      this.#remove(activation)
       return
     }
     activation.isActive = false

@@ -13,7 +13,8 @@ import {
   reminderTag,
   sequenceOf,
 } from '../storage/keys.ts'
-import type { Records, Reminder } from '../storage/records.ts'
+import type { Records } from '../storage/records.ts'
+import type { NewReminder } from './schedule.ts'
 
 const { effectsMax, effectBytesMax, outboxMax, remindersMax } = actorLimits
 
@@ -21,7 +22,7 @@ export class Effects {
   /** The empty text is a deletion. */
   readonly keys = new Map<string, string>()
   /** Undefined is a cancellation. */
-  readonly reminders = new Map<string, { readonly reminder: Reminder; readonly args: string } | undefined>()
+  readonly reminders = new Map<string, { readonly reminder: NewReminder; readonly args: string } | undefined>()
   readonly messages: { readonly target: ActorName; readonly method: string; readonly args: string }[] = []
   readonly events: { readonly name: string; readonly data: string }[] = []
   readonly #records: Records
@@ -82,7 +83,8 @@ export class Effects {
     for (const [name, change] of this.reminders) {
       const key = address.key(reminderTag + name)
       added += Number(change !== undefined) - Number(this.#records.has('timers', key))
-      const timer = change && { dueAt: Math.max(change.reminder.at, batch.now), delays: 0, reminder: change.reminder }
+      const reminder = change && { ...change.reminder, sequence: batch.nextSequence() }
+      const timer = reminder && { dueAt: Math.max(reminder.at, batch.now), delays: 0, reminder }
       batch.setTimer(key, timer, change?.args)
     }
     if (added > 0 && this.#records.count('timers', address.range(reminderTag)) + added > remindersMax) {

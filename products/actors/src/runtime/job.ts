@@ -8,6 +8,8 @@ import type { Batch } from '../storage/batch.ts'
 export interface Guard {
   /** The same in every attempt. The idempotency keys of nested calls derive from it. */
   readonly identity: string
+  /** How long the replies of its nested calls are kept, if not the default. */
+  readonly retainMs?: number
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined
   recordResult(batch: Batch, result: string): void

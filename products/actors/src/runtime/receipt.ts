@@ -17,11 +17,11 @@ export function digest(text: string): string {
 
 export class Receipt implements Guard {
   readonly identity: string
+  readonly retainMs: number
   readonly #records: Records
   readonly #address: ActorAddress
   readonly #key: Buffer
   readonly #fingerprint: string
-  readonly #retainMs: number
   readonly #isNested: boolean
 
   constructor(records: Records, address: ActorAddress, job: Job, { key, retainMs }: Idempotency) {
@@ -30,7 +30,7 @@ export class Receipt implements Guard {
     this.#address = address
     this.#key = address.key(this.identity)
     this.#fingerprint = digest(`${job.method} ${job.args}`)
-    this.#retainMs = retainMs
+    this.retainMs = retainMs
     this.#isNested = job.origin !== undefined
   }
 
@@ -43,12 +43,12 @@ export class Receipt implements Guard {
   }
 
   recordResult(batch: Batch, result: string): void {
-    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint }, result, this.#retainMs)
+    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint }, result, this.retainMs)
   }
 
   /** A delayed copy must not succeed after the caller saw the call fail. A nested call is left open for its caller's retry. */
   recordFailure(batch: Batch, error: OrbitError): void {
     if (this.#isNested) return
-    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint, error: toPlainError(error) }, '', this.#retainMs)
+    batch.put('receipts', this.#key, { fingerprint: this.#fingerprint, error: toPlainError(error) }, '', this.retainMs)
   }
 }

@@ -28,7 +28,7 @@ export class Firing implements Guard {
     this.#reminder = reminder
     this.#address = address
     this.#source = `reminder ${suffix.slice(reminderTag.length)}`
-    this.identity = `${this.#source} ${reminder.at}`
+    this.identity = `reminder ${reminder.sequence} ${reminder.at}`
   }
 
   async run(activations: Activations): Promise<void> {

@@ -7,12 +7,15 @@ import { checkInteger } from '../api/reference.ts'
 import type { ReminderOptions } from '../api/types.ts'
 import type { Reminder } from '../storage/records.ts'
 
+/** It gets its sequence number when it is written. */
+export type NewReminder = Omit<Reminder, 'sequence'>
+
 const delayMsMax = 1000 * 365 * day
 const cronCharsMax = 256
 const fields = ['method', 'args', 'after', 'at', 'every', 'cron', 'timeZone', 'late', 'grace']
 
 /** Throws `actors.bad_argument`. */
-export function reminderOf(method: string, options: ReminderOptions, now: number): Reminder {
+export function reminderOf(method: string, options: ReminderOptions, now: number): NewReminder {
   const unknown = Object.keys(options).find((field) => !fields.includes(field))
   if (unknown !== undefined) throw badOption(unknown, `one of the options ${fields.join(', ')}`)
   const { every, cron, timeZone, late = 'once', grace } = options

@@ -153,8 +153,8 @@ export class Turn {
   /** A repeated turn repeats its nested calls under the same keys, so they get their recorded replies. */
   #idempotencyOf(call: string): Idempotency | undefined {
     const { environment, address } = this.#host
-    const retainMs = actorLimits.nestedReceiptMs
     const { guard } = this.job
+    const retainMs = guard?.retainMs ?? actorLimits.nestedReceiptMs
     // Only in a cluster does the router ever repeat a call.
     if (guard === undefined)
       return environment.shard.epoch === 0 ? undefined : { key: environment.uniqueKey(), retainMs }

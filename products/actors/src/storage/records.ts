@@ -22,6 +22,8 @@ export interface Timer {
 }
 
 export interface Reminder {
+  /** Tells it from an earlier reminder of the same name and time. */
+  readonly sequence: number
   readonly method: string
   /** The scheduled time, which retries do not change. */
   readonly at: number

@@ -1,0 +1,62 @@
+/** The fault workload on a simulated cluster. Run it for many seeds with `node tools/run.mjs tests/actors/simulated.ts FIRST COUNT`. */
+
+import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
+import { Random } from '@orbitkv/base'
+import { routingErrors } from '@orbitkv/routing'
+import { injectFaults, SimulatedCluster, type SimulationOptions } from '@orbitkv/simulation'
+import * as bank from './bank.ts'
+import { type Surroundings, Workload } from './workload.ts'
+
+const attemptMs = 3000
+
+export function simulatedActors(
+  options: Omit<SimulationOptions, 'services'>,
+): Surroundings & { cluster: SimulatedCluster } {
+  const registry = Registry.fromExports(bank)
+  const cluster = new SimulatedCluster({ ...options, services: [actorService({ registry, idleTimeout: 2000 })] })
+  const { clock, random, machines } = cluster
+  return {
+    cluster,
+    random,
+    sleep: (ms) => clock.sleep(ms),
+    attempt: (run) =>
+      new Promise((resolve, reject) => {
+        const { running } = random.pick(machines)
+        const giveUp = (): void => reject(routingErrors.outcome_unknown({ reason: 'the node is down or silent' }))
+        if (running === undefined) return giveUp()
+        const timer = clock.after(attemptMs, giveUp)
+        running.process.after(0.1, () => {
+          void run(new ActorGateway(running.host.router, registry)).then(resolve, reject).finally(timer.cancel)
+        })
+      }),
+  }
+}
+
+/** Resolves to the number of operations. */
+export async function runSeed(seed: number): Promise<number> {
+  const random = new Random(~seed)
+  const world = simulatedActors({ seed, nodes: random.pick([3, 3, 4]), shards: random.pick([1, 2, 3]) })
+  const { cluster } = world
+  const workload = new Workload(world)
+  await cluster.run(async () => {
+    await cluster.untilHealthy()
+    await workload.open()
+    await workload.runDuring(injectFaults(cluster, 12_000), 400)
+    await cluster.untilHealthy()
+    await workload.check()
+    await cluster.verify()
+  })
+  for (const { failure } of cluster.machines) if (failure !== undefined) throw failure
+  return workload.operations
+}
+
+if (process.argv[1] === import.meta.filename) {
+  const [first = 1, count = 100] = process.argv.slice(2).map(Number)
+  for (let seed = first; seed < first + count; seed++) {
+    const outcome = await runSeed(seed).catch((error: Error) => {
+      process.exitCode = 1
+      return `FAILED: ${error.stack}`
+    })
+    console.log(`seed ${seed}: ${outcome}`)
+  }
+}
