@@ -7,6 +7,7 @@
  */
 
 import { parseArgs } from 'node:util'
+import { actors } from './actors/main.ts'
 import { aged } from './aged/main.ts'
 import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
@@ -22,7 +23,20 @@ import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
 
-const benches: readonly Bench[] = [first, engines, backends, store, redis, aged, http, webConsole, etcd, cluster, soak]
+const benches: readonly Bench[] = [
+  first,
+  engines,
+  backends,
+  store,
+  redis,
+  aged,
+  http,
+  webConsole,
+  etcd,
+  cluster,
+  actors,
+  soak,
+]
 
 const usage = `usage: npm run bench -- NAME [options]
 

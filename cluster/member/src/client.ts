@@ -8,6 +8,7 @@ import type { Clock } from '@orbitkv/runtime'
 import { type Peer, Peers, randomId } from '@orbitkv/transport'
 import { clusterErrors } from './errors.ts'
 import type { ClientOptions } from './options.ts'
+import { leadersDocument, preferLeaders } from './preferred-leaders.ts'
 
 export class ClusterClient {
   readonly metadata: Metadata
@@ -47,8 +48,9 @@ export class ClusterClient {
       ...all.flatMap(({ serviceShards }) => serviceShards),
       ...Array.from(this.metadata.all('shards').keys(), Number),
     ])
-    const inputs = JSON.stringify([[...shards], nodes, replicas])
-    if (inputs !== this.#planInputs) this.#plan = place([...shards], nodes, replicas)
+    const leaders = this.metadata.get('shared', leadersDocument)?.text
+    const inputs = JSON.stringify([[...shards], nodes, replicas, leaders])
+    if (inputs !== this.#planInputs) this.#plan = preferLeaders(place([...shards], nodes, replicas), leaders)
     this.#planInputs = inputs
     this.#isPlanChecked = true
     return this.#plan

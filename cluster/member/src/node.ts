@@ -17,6 +17,7 @@ import type { Address, Connection, Timer } from '@orbitkv/runtime'
 import { serveVerification } from './admin/verify.ts'
 import { ClusterClient, voterNodes } from './client.ts'
 import { waitFor } from './election.ts'
+import { LeaderBalancer } from './leader-balance.ts'
 import { Membership, type NodeState } from './membership.ts'
 import type { NodeOptions } from './options.ts'
 import { SharedDocuments } from './shared.ts'
@@ -57,6 +58,7 @@ export class ClusterNode implements Locator {
   readonly shared: SharedDocuments
   readonly #options: NodeOptions
   readonly #membership: Membership
+  readonly #balancer: LeaderBalancer
   readonly #throttle: Throttle
   readonly #tickMs: number
   readonly #supervisors = new Map<number, Supervisor>()
@@ -74,6 +76,7 @@ export class ClusterNode implements Locator {
     this.shared = new SharedDocuments(this.client.metadata)
     this.#options = options
     this.#membership = new Membership(options, this.client)
+    this.#balancer = new LeaderBalancer(this.client, options)
     this.#throttle = new Throttle(options.clock, options.moveBytesPerSecond)
     this.#tickMs = options.electionTimeoutMs / electionTicks
     this.handle('describe', () => this.describe())
@@ -244,6 +247,7 @@ export class ClusterNode implements Locator {
     this.#timer = this.#options.clock.after(this.#tickMs, () => this.#tick())
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
+    this.#balancer.tick().catch((error: unknown) => this.#warn(error))
     for (const shard of this.client.plan.keys()) this.#supervisor(shard).tick()
     const child = this.client.config.split?.child
     if (child !== undefined && !this.client.plan.has(child)) this.#supervisor(child).tick()
