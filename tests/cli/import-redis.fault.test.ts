@@ -47,10 +47,10 @@ test(`a connection that is lost midway is made again, seed ${seed}`, { skip }, a
   context.after(() => writing.close())
   const writer = startWriter(writing)
   const run = startInProcess([...args, '--follow'], { folder })
-  await run.says(/is lost \(.*\); trying again in 500 ?ms/)
+  await run.says(/is unreachable \(.*\); trying again in 500 ?ms/)
   await run.says(/following redis:/)
   proxy.cut()
-  await run.says(/stopped telling what changes; it will be compared/)
+  await run.says(/stopped sending notifications; it will be compared/)
   await writer.stop()
   run.interrupt()
   const finished = await run.finished

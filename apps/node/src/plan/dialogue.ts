@@ -37,12 +37,12 @@ export async function askForPlan({ input, notes, kinds }: DialogueRequest): Prom
     if (done === true) throw cliErrors.plan_unfinished()
     return value.trim() === '' ? (standard ?? '') : value.trim()
   }
-  notes.line('Amounts as you would write them: 5M, 10 billion, 1KB, 70%. Enter takes what stands in brackets.')
+  notes.line('Write amounts like 5M, 10 billion, 1KB or 70%. Press Enter for the default in brackets.')
   const entries: Record<string, unknown> = {}
   for (const spec of inputSpecs.filter(({ question }) => question !== undefined)) {
     entries[spec.id] = await askUntilRead(spec, ask, notes)
   }
-  notes.line('\nWhat keeps the data:')
+  notes.line('\nBackends:')
   for (const { name, summary } of backends) notes.line(`  ${name.padEnd(8)} ${summary}`)
   entries['storage.backend'] = await askForName('Which?', backends, defaultBackend, ask, notes)
   notes.line('\nMachines:')

@@ -85,7 +85,7 @@ test('the report says what its probabilities leave out', () => {
   assert.ok(forecast !== undefined)
   const { title, notes } = forecastSection(forecast)
   assert.equal(title, 'Availability and loss in 365 days')
-  assert.ok(notes?.some((note) => /independently of each other: that a rack, a zone, a region or the power/.test(note)))
+  assert.ok(notes?.some((note) => /independently; a rack, zone, region or power/.test(note)))
 })
 
 test('a cluster beyond the simulation is refused by name', () => {

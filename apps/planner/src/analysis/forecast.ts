@@ -126,7 +126,7 @@ export function forecastSection({
 
 /** To be said beside every probability of loss: what it leaves out is likelier than itself. */
 export const independence =
-  'machines are taken to fail independently of each other: that a rack, a zone, a region or the power fails and takes many at once is not in these figures, and far more probable than the smallest of them'
+  'machines are assumed to fail independently; a rack, zone, region or power outage is far likelier than the smallest of these figures'
 
 const count = (value: number, unitOfCount: string): string => formatQuantity(value, unit(unitOfCount))
 

@@ -37,7 +37,7 @@ const rules: readonly Rule[] = [
     about: 'node.spares',
     text: (of) =>
       of('nodes.chosen') >= of('nodes.needed') && of('nodes.chosen') - worst(of) < 1
-        ? 'no machine is spare: when one fails, a limit is passed until it is back'
+        ? 'there is no spare node, so one failure exceeds a limit'
         : undefined,
   },
   {

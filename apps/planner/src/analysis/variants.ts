@@ -72,7 +72,7 @@ export function readRange(text: string): Range | { readonly fault: string } {
     return { fault: 'write INPUT=FROM..TO, INPUT=FROM..TO:POINTS or INPUT=A,B,C' }
   if (spec === undefined || spec.isCheckOnly === true) {
     const near = nearest(name, [...inputById.keys(), ...inputSpecs.flatMap(({ flag }) => flag ?? [])])
-    return { fault: `${name} is no input of a plan${near === undefined ? '' : `; did you mean ${near}?`}` }
+    return { fault: `${name} is not a plan input${near === undefined ? '' : `; did you mean ${near}?`}` }
   }
   const rest = text.slice(equals + 1).trim()
   const range = /^(.+?)\.\.(.+?)(?::(\d+))?$/.exec(rest)

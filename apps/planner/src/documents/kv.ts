@@ -179,7 +179,7 @@ export const kvTables: readonly ClaimTable[] = [
       { what: 'a node', stated: '84 GB', ours: figure('memory.per_node_bytes') },
       { what: 'all nodes', stated: '8.4 TB', ours: figure('memory.total_bytes') },
       {
-        what: 'data cache in parts of the memory',
+        what: 'data cache as a share of memory',
         stated: '80%',
         ours: figure('memory.cache_share'),
         why: '64 of 84 GB; of the 96 GB of the machine it is 67%',
@@ -325,7 +325,7 @@ export const kvTables: readonly ClaimTable[] = [
         why: '$112,300 over 3 trillion operations; 36 times less',
       },
       {
-        what: 'a month with network and backups as its own tables have them',
+        what: 'a month with network and backups from its own tables',
         stated: '$112,300',
         ours: figure('cost.month_total', { ...allBilled, 'backup.stored_share': 1 }),
         why: '3,300 TB of traffic, and 990 TB of full with 42 TB of hourly backups',

@@ -44,7 +44,7 @@ const mmap = {
   'cost.monitoring': 0,
 }
 const memory = 'memory.per_node_bytes'
-const rowsAdd = 'the rows of its own table, without the Bloom filters, add to this'
+const rowsAdd = 'the sum of its own rows, without Bloom filters'
 
 function perNode(count: number, bytes: string, ios: string, bandwidth: string): ClaimTable['claims'] {
   const nodes = { 'node.count': count }
@@ -83,7 +83,7 @@ export const orbitTables: readonly ClaimTable[] = [
       { what: 'LSM, recommended', stated: '24-64 GB', ours: figure(memory, ...lsmMemory.recommended), why: rowsAdd },
       { what: 'LSM, optimal', stated: '64-128 GB', ours: figure(memory, ...lsmMemory.optimal), why: rowsAdd },
       {
-        what: 'memory-mapped in parts of LSM ("50-75% less RAM", "10x")',
+        what: 'memory-mapped relative to LSM ("50-75% less RAM", "10x")',
         stated: '25-50%',
         ours: worked('1', 'memory.per_node_bytes of both, recommended', (at) => {
           const of = (changes: Changes | undefined) => at(changes).values.get(memory) as number
@@ -136,7 +136,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: 'total',
         stated: '5.0-6.0 PB',
         ours: figure('storage.total_bytes', least, most),
-        why: 'replicas and snapshots add to this',
+        why: 'the sum of replicas and snapshots',
       },
       {
         what: 'total with the logs, which the table lists',
@@ -179,7 +179,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: '30 nodes of 100 TB hold',
         stated: '5.0-6.0 PB',
         ours: worked('B', '30 × 100 TB', () => [30 * 100e12]),
-        why: '30 to 50 nodes do only with 120 to 200 TB each',
+        why: '30 to 50 nodes need 120 to 200 TB each',
       },
       {
         what: 'mapped on a node at most (max_mapped_size_gb)',
@@ -217,7 +217,7 @@ export const orbitTables: readonly ClaimTable[] = [
       { what: 'monitoring', stated: '$2,000', ours: figure('cost.monitoring') },
       { what: 'total', stated: '$73,000', ours: figure('cost.month_total') },
       {
-        what: 'total as the comparison at the end has it',
+        what: 'total in its final comparison',
         stated: '$100K',
         ours: figure('cost.month_total'),
         why: 'its own table of the same deployment says $73,000',
@@ -249,7 +249,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: 'all tiers',
         stated: '$45,000',
         ours: figure('cost.tiers_month'),
-        why: 'the three add to this; and its cold tier at $0.023 a GB is dearer than its warm one at $0.010',
+        why: 'the sum of the three; its cold tier ($0.023/GB) also costs more than its warm one ($0.010)',
       },
       {
         what: 'spot saves 70%',
@@ -269,7 +269,7 @@ export const orbitTables: readonly ClaimTable[] = [
         what: 'reserved and spot together ($540K a year)',
         stated: '$45,000',
         ours: figure('cost.month_total', { 'cost.spot_share': 0.5, 'cost.reserved_share': 0.5 }),
-        why: 'a machine is either: half and half gives this, all spot $38,000; both discounts on all machines would be $23,000',
+        why: 'a machine is one or the other: half and half gives this, all spot $38,000; both discounts on all machines would be $23,000',
       },
     ],
   },

@@ -6,7 +6,7 @@ export const costFigures: readonly FigureSpec[] = [
   {
     id: 'cost.discount',
     unit: '1',
-    label: 'off the price of the machines',
+    label: 'machine discount',
     formula: 'cost.spot_share * cost.spot_discount + cost.reserved_share * cost.reserved_discount',
   },
   {
@@ -87,7 +87,7 @@ export const costFigures: readonly FigureSpec[] = [
   {
     id: 'cost.operations_month',
     unit: '$/month',
-    label: 'running it',
+    label: 'operations',
     formula: 'cost.monitoring + cost.support + cost.people_month',
   },
   {

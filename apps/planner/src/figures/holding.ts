@@ -71,7 +71,7 @@ export const storageFigures: readonly FigureSpec[] = [
   {
     id: 'storage.cold_bytes',
     unit: 'B',
-    label: 'of the total, in object storage',
+    label: 'in object storage',
     formula: 'storage.total_bytes * tiers.share * tiers.cold_share',
   },
   {
@@ -111,25 +111,25 @@ export const growthFigures: readonly FigureSpec[] = [
   {
     id: 'growth.raw_bytes_per_day',
     unit: 'B/day',
-    label: 'raw data more each day',
+    label: 'raw data growth per day',
     formula: 'growth.keys_per_day * storage.entry_bytes',
   },
   {
     id: 'growth.raw_bytes_per_month',
     unit: 'B/month',
-    label: 'raw data more each month',
+    label: 'raw data growth per month',
     formula: 'growth.raw_bytes_per_day * 30 [day/month]',
   },
   {
     id: 'growth.raw_bytes_per_year',
     unit: 'B/year',
-    label: 'raw data more each year',
+    label: 'raw data growth per year',
     formula: 'growth.raw_bytes_per_day * 365 [day/year]',
   },
   {
     id: 'growth.total_bytes_per_year',
     unit: 'B/year',
-    label: 'total more each year',
+    label: 'total growth per year',
     formula:
       'growth.raw_bytes_per_year * storage.compression * storage.space_amplification * storage.replicas * (1 + storage.metadata_share + storage.snapshot_share)',
   },
@@ -158,13 +158,13 @@ export const memoryFigures: readonly FigureSpec[] = [
   {
     id: 'memory.spread_bytes',
     unit: 'B',
-    label: 'memory that spreads over the nodes',
+    label: 'memory divided among the nodes',
     formula: 'memory.index_bytes + memory.bloom_bytes + memory.cache_bytes',
   },
   {
     id: 'memory.connections_per_node',
     unit: 'B/node',
-    label: 'connection buffers of a node, as many as it takes',
+    label: 'connection buffers of a node, at its limit',
     formula: 'limits.connections_per_node * memory.connection_bytes',
   },
   {

@@ -6,7 +6,7 @@ export const operationFigures: readonly FigureSpec[] = [
   {
     id: 'operations.growth_factor',
     unit: '1',
-    label: 'operations, against today',
+    label: 'operations relative to today',
     formula: 'pow(1 + growth.operations_per_year, growth.years_ahead / 1 [year])',
   },
   {

@@ -29,7 +29,7 @@ const labels: Readonly<Record<(typeof limited)[number], string>> = {
   cpu: 'for CPU',
   network: 'for the network',
   connections: 'for connections',
-  replicas: 'for the copies to be apart',
+  replicas: 'for replica placement',
 }
 
 /** Nodes before rounding: what is needed over what one node gives. */
@@ -69,7 +69,7 @@ export const nodeFigures: readonly FigureSpec[] = [
   ...limited.map((name) => ({
     id: `headroom.${name}_used`,
     unit: '1',
-    label: `of what is there ${labels[name]}, used`,
+    label: `capacity used ${labels[name]}`,
     formula: `(${exact[name]}) / nodes.chosen`,
   })),
 ]

@@ -45,13 +45,13 @@ export const recoveryFigures: readonly FigureSpec[] = [
   {
     id: 'recovery.lasting_failures_per_month',
     unit: 'failure/month',
-    label: 'of these, with the data gone',
+    label: 'of which lose their data',
     formula: 'recovery.failures_per_month * node.lasting_share',
   },
   {
     id: 'recovery.helpers',
     unit: 'node',
-    label: 'machines that take in what a lost one held',
+    label: 'nodes that re-replicate a lost one',
     // A machine is in scatter width / (copies - 1) copysets, and each of them finds one machine.
     formula:
       'max(1 [node], min(nodes.chosen - 1 [node], either(ceil(placement.scatter_width / max(1, storage.replicas - 1)), nodes.chosen - 1 [node])))',
@@ -65,19 +65,19 @@ export const recoveryFigures: readonly FigureSpec[] = [
   {
     id: 'recovery.rebalance_seconds',
     unit: 's',
-    label: 'until a new node has its part',
+    label: 'rebalancing to a new node',
     formula: 'storage.per_node_bytes / recovery.copy_bandwidth',
   },
   {
     id: 'recovery.replay_seconds',
     unit: 's',
-    label: 'until a restarted node has replayed its log',
+    label: 'log replay after a restart',
     formula: 'storage.log_per_node_bytes / recovery.replay_bandwidth',
   },
   {
     id: 'recovery.restart_seconds',
     unit: 's',
-    label: 'until a failed node serves again with its data',
+    label: 'recovery of a failed node',
     formula: 'node.restart_seconds + recovery.replay_seconds',
   },
   {
@@ -89,31 +89,31 @@ export const recoveryFigures: readonly FigureSpec[] = [
   {
     id: 'recovery.restore_seconds',
     unit: 's',
-    label: 'until all is restored from the backup',
+    label: 'full restore from backup',
     formula: 'backup.full_bytes / (nodes.chosen * recovery.restore_bandwidth)',
   },
   {
     id: 'recovery.rpo_seconds',
     unit: 's',
-    label: 'lost at worst with the region (RPO)',
+    label: 'worst loss with the region (RPO)',
     formula: 'min(backup.incremental_interval_seconds, backup.log_archive_interval_seconds)',
   },
   {
     id: 'recovery.rto_node_seconds',
     unit: 's',
-    label: 'until a lost node is stood in for (RTO)',
+    label: 'node failover (RTO)',
     formula: 'recovery.detection_seconds + recovery.failover_seconds',
   },
   {
     id: 'recovery.rto_region_seconds',
     unit: 's',
-    label: 'until another region stands in (RTO)',
+    label: 'region failover (RTO)',
     formula: 'recovery.detection_seconds + regions.failover_seconds',
   },
   {
     id: 'recovery.rto_restore_seconds',
     unit: 's',
-    label: 'until a backup stands in (RTO)',
+    label: 'recovery from backup (RTO)',
     formula: 'recovery.detection_seconds + recovery.restore_seconds',
   },
 ]
@@ -137,25 +137,25 @@ export const serviceFigures: readonly FigureSpec[] = [
   {
     id: 'consistency.reads_survive',
     unit: '1',
-    label: 'copies that may be away while reads go on',
+    label: 'replica failures that reads survive',
     formula: 'storage.replicas - consistency.reads_wait_for',
   },
   {
     id: 'consistency.writes_survive',
     unit: '1',
-    label: 'copies that may be away while writes go on',
+    label: 'replica failures that writes survive',
     formula: 'storage.replicas - consistency.writes_wait_for',
   },
   {
     id: 'upgrades.total_seconds',
     unit: 's/upgrade',
-    label: 'a rolling upgrade takes',
+    label: 'duration of a rolling upgrade',
     formula: 'ceil(nodes.chosen / upgrades.nodes_at_once) * upgrades.restart_seconds',
   },
   {
     id: 'upgrades.time_share',
     unit: '1',
-    label: 'of the time, upgrading',
+    label: 'share of time spent upgrading',
     formula: 'upgrades.total_seconds * upgrades.per_year / (365 [day/year] * 86400 [s/day])',
   },
   {

@@ -25,7 +25,7 @@ export function readKinds(
   const faults: InputFault[] = []
   for (const [name, raw] of Object.entries(table)) {
     if (typeof raw !== 'object' || raw === null || Array.isArray(raw)) {
-      faults.push({ field: name, value: raw, origin: file, fault: 'is no table; write the kind as a section' })
+      faults.push({ field: name, value: raw, origin: file, fault: 'must be a table; write the kind as a section' })
       continue
     }
     const { kind, faults: found } = readKind(name, raw as Record<string, unknown>, file)

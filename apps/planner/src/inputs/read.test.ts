@@ -72,7 +72,7 @@ const bad: readonly (readonly [Readonly<Record<string, unknown>>, string, RegExp
   [{ 'data.value_bytes': '1GB' }, 'data.value_bytes', /at most/],
   [{ 'data.values': [{ share: 0.5, bytes: 100 }] }, 'data.values', /add to 50%/],
   [{ 'data.values': [{ share: 1, bytes: 'x' }] }, 'data.values[0].bytes', /write a number/],
-  [{ 'data.values': 5 }, 'data.values', /no list/],
+  [{ 'data.values': 5 }, 'data.values', /must be a list/],
   [{ 'storage.replicas': 2.5 }, 'storage.replicas', /whole/],
   [{ 'storage.replicas': 5, 'node.count': 3 }, 'storage.replicas', /at most node\.count/],
   [{ 'workload.read_share': 0.9, 'workload.write_share': 0.3 }, 'workload.read_share', /add to 100%/],
@@ -85,7 +85,7 @@ const bad: readonly (readonly [Readonly<Record<string, unknown>>, string, RegExp
   [{ 'stated.disk.reeds_per_second': 1 }, 'stated.disk.reeds_per_second', /did you mean disk\.reads_per_second/],
   [{ 'node.memory_bytes': '8GB' }, 'node.memory_bytes', /no room for data/],
   [{ 'node.kind': 'nvme-16c-128' }, 'node.kind', /did you mean nvme-16c-128g\?/],
-  [{ 'node.kind': 5 }, 'node.kind', /no text/],
+  [{ 'node.kind': 5 }, 'node.kind', /must be a string/],
   [{ 'storage.backend': 'rockdb' }, 'storage.backend', /did you mean rocksdb\?/],
   [{ 'backup.full_interval_days': 40 }, 'backup.full_interval_days', /retention/],
   [{ 'backup.log_archive_interval_seconds': '2h' }, 'backup.log_archive_interval_seconds', /at most/],
@@ -95,12 +95,12 @@ const bad: readonly (readonly [Readonly<Record<string, unknown>>, string, RegExp
     'workload.operations_per_second',
     /keep one/,
   ],
-  [{ 'data.values': [{ share: 1, bytes: 5 }], 'data.value_bytes': 5 }, 'data.value_bytes', /by another key too/],
+  [{ 'data.values': [{ share: 1, bytes: 5 }], 'data.value_bytes': 5 }, 'data.value_bytes', /also set by another key/],
   [{ 'consistency.read_copies': 1 }, 'consistency.read_copies', /R 1 \+ W 2 must be more than the 3 copies/],
   [{ 'consistency.write_copies': 1, 'consistency.read_copies': 2 }, 'consistency.read_copies', /R 2 \+ W 1/],
   [{ 'consistency.write_copies': 4 }, 'consistency.write_copies', /at most storage\.replicas, which is 3/],
   [{ 'placement.scatter_width': 1 }, 'placement.scatter_width', /must be 0, or at least 2/],
-  [{ 'scenarios.more': 5 }, 'scenarios.more', /no table/],
+  [{ 'scenarios.more': 5 }, 'scenarios.more', /must be a table/],
 ]
 
 test('each fault names its field, its value and the way out', () => {
@@ -208,7 +208,7 @@ test('node kinds: those that come along are whole, and faults of a file are name
   assert.ok(lines.includes('small.cores must be from 0.1 to 4096'), lines.join('\n'))
   assert.ok(lines.includes('small.mmory_bytes is unknown; did you mean memory_bytes?'))
   assert.ok(lines.includes('small.disk_bytes is missing'))
-  assert.ok(lines.some((line) => line.startsWith('other is no table')))
+  assert.ok(lines.some((line) => line.startsWith('other must be a table')))
 })
 
 test('the table: ids are unique, defaults lie in their ranges, backends give what has no default', () => {

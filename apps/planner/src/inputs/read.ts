@@ -49,7 +49,7 @@ export const defaultKind = 'nvme-16c-128g'
 
 /** Not numbers, so not in the table. */
 export const wordInputs: Readonly<Record<string, string>> = {
-  title: 'what the plan is called',
+  title: 'name of the plan',
   'node.kind': 'the node kind, of node-kinds.toml or --kinds',
   'storage.backend': 'the backend: mmap, lsm, rocksdb or objects',
 }
@@ -140,14 +140,13 @@ class Reading {
 
   /** One source must not say the same thing twice, such as operations a day and a second. */
   #onlyOnce(id: string, path: string, value: unknown, origin: string, here: Set<string>): void {
-    if (here.has(id))
-      this.#faults.push({ field: path, value, origin, fault: 'is said by another key too; keep one of the two' })
+    if (here.has(id)) this.#faults.push({ field: path, value, origin, fault: 'is also set by another key; keep one' })
     here.add(id)
   }
 
   #readWord(path: string, raw: unknown, origin: string): void {
     if (typeof raw === 'string') this.#words.set(path, { text: raw, origin })
-    else this.#faults.push({ field: path, value: raw, origin, fault: `is no text; it is ${wordInputs[path]}` })
+    else this.#faults.push({ field: path, value: raw, origin, fault: `must be a string: ${wordInputs[path]}` })
   }
 
   #readValueClasses(raw: unknown, origin: string, here: Set<string>): void {
@@ -163,9 +162,7 @@ class Reading {
     const fault = (text: string) => this.#faults.push({ field: `stated.${path}`, value: raw, origin, fault: text })
     if (figure === undefined) {
       const near = nearest(path, [...graph.byId.keys()])
-      fault(
-        `is no figure of a plan; ${near === undefined ? '`orbit plan --json` lists them' : `did you mean ${near}?`}`,
-      )
+      fault(`is not a plan figure; ${near === undefined ? '`orbit plan --json` lists them' : `did you mean ${near}?`}`)
       return
     }
     const amount = readAmount(raw, unitText(figure.unit))
@@ -180,7 +177,7 @@ class Reading {
         field: `scenarios.${name}`,
         value: raw,
         origin,
-        fault: 'is no table; write the inputs that it changes',
+        fault: 'must be a table; write the inputs that it changes',
       })
   }
 
@@ -266,7 +263,7 @@ function unknownInput(path: string): string {
   const known = [...inputById.keys(), ...Object.keys(wordInputs), ...Object.keys(aliases), 'data.values']
   const last = path.split('.').at(-1) as string
   const near = nearest(path, known) ?? known.find((id) => id.endsWith(`.${last}`))
-  return `is no input of a plan; ${near === undefined ? 'docs/operating/planner.md lists them' : `did you mean ${near}?`}`
+  return `is not a plan input; ${near === undefined ? 'docs/operating/planner.md lists them' : `did you mean ${near}?`}`
 }
 
 /** The single entries of a table by their ids; a scenario is one entry. */

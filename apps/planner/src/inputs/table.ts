@@ -20,16 +20,16 @@ export interface InputSection {
 }
 
 export const inputSections: readonly InputSection[] = [
-  { title: 'Work to be done', inputs: workload },
+  { title: 'Workload', inputs: workload },
   { title: 'Data', inputs: data },
   { title: 'Growth', inputs: growth },
   { title: 'Storage and tiers', inputs: storage },
   { title: 'Memory', inputs: memory },
   { title: 'Machines', inputs: machine },
-  { title: 'What an operation takes', inputs: work },
+  { title: 'Cost of an operation', inputs: work },
   { title: 'Regions, recovery and backup', inputs: safety },
   { title: 'Consistency, placement, upgrades and simulation', inputs: service },
-  { title: 'Money', inputs: money },
+  { title: 'Prices', inputs: money },
 ]
 
 export const inputSpecs: readonly InputSpec[] = inputSections.flatMap(({ inputs }) => inputs)

@@ -24,7 +24,7 @@ export interface ValueClasses {
 export function readValueClasses(raw: unknown, origin: string): ValueClasses {
   const faults: InputFault[] = []
   if (!Array.isArray(raw) || raw.length === 0) {
-    const fault = 'is no list; write [[data.values]] with share and bytes (or from and to) for each class'
+    const fault = 'must be a list; write [[data.values]] with share and bytes (or from and to) for each class'
     return { classes: [], mean: 0, faults: [{ field: 'data.values', value: raw, origin, fault }] }
   }
   const classes = raw.map((item, index) => readClass(item, `data.values[${index}]`, origin, faults))

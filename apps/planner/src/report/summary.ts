@@ -77,7 +77,7 @@ const shown: readonly (readonly [string, readonly string[]])[] = [
     ],
   ],
   [
-    'When something fails',
+    'Recovery',
     [
       'recovery.failures_per_month',
       'consistency.reads_survive',
@@ -237,14 +237,14 @@ function growthSection(plan: Plan, years: number): Section {
 function headroomText(plan: Plan): string {
   const end = headroomEnd(plan)
   const nodes = formatQuantity(valueOf(plan.values, 'nodes.chosen'), unit('node'))
-  if (end === undefined) return `${nodes} do for as long as can be planned.`
+  if (end === undefined) return `${nodes} suffice for the whole planning horizon.`
   const asks = `${limitsDo(end.binding, 'ask')} for more`
-  if (end.days === 0) return `${nodes} do not do today: ${asks}.`
-  return `${nodes} do until day ${formatQuantity(end.days, unit('1'), { digits: 6 })}, when ${asks}.`
+  if (end.days === 0) return `${nodes} are too few today: ${asks}.`
+  return `${nodes} suffice until day ${formatQuantity(end.days, unit('1'), { digits: 6 })}, when ${asks}.`
 }
 
 function notesSection({ notes }: Plan): Section {
-  return { title: 'To know', rows: [], notes: notes.map(({ about, text }) => `${text} (${about})`) }
+  return { title: 'Notes', rows: [], notes: notes.map(({ about, text }) => `${text} (${about})`) }
 }
 
 /** Every figure with its formula, by names and with the numbers put in; `prefix` narrows to some. */

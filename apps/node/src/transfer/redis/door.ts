@@ -121,6 +121,6 @@ export class Door {
   }
 
   #refuse(args: readonly Argument[]): never {
-    throw cliErrors.not_redis({ url: this.name, problem: `${String(args[0])} was answered in another form` })
+    throw cliErrors.not_redis({ url: this.name, problem: `${String(args[0])} got an unexpected reply` })
   }
 }

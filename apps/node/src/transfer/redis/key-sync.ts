@@ -105,8 +105,7 @@ export class KeySync {
       return { is: isOwn ? 'deleted' : 'absent' }
     }
     const isCollection = Object.hasOwn(collectionTypes, type)
-    if (!isCollection && type !== 'string')
-      return this.#refuse(key, `its type is ${type}, which import does not take over`)
+    if (!isCollection && type !== 'string') return this.#refuse(key, `its type is ${type}, which cannot be imported`)
     const isThere = ownType === type
     if (!isThere && isOwn) await this.#target.call('DEL', key)
     const state: KeyState = { key, expiresAt, isThere, ownExpiresAt: isThere ? ownExpiresAt : -1, hasChanged: false }

@@ -255,7 +255,7 @@ export class Mirror {
     const { view, address, signal } = this.#options
     const how = this.#events === undefined && !this.#hasMissedEvents ? 'comparisons' : 'events'
     view.note(
-      `following ${address.url}${how === 'events' ? '' : ' by comparing, as it does not tell what changes'}: stop its writers, then press Ctrl-C to cut over`,
+      `following ${address.url}${how === 'events' ? '' : ' by comparing, as it sends no notifications'}: stop its writers, then press Ctrl-C to cut over`,
     )
     const stage = view.stage(`following ${address.url}`, 'changes', undefined)
     try {
@@ -285,7 +285,7 @@ export class Mirror {
           lost: () => {
             this.#events = undefined
             this.#hasMissedEvents = true
-            view.note(`${address.url} stopped telling what changes; it will be compared`)
+            view.note(`${address.url} stopped sending notifications; it will be compared`)
             this.#wake()
           },
         })

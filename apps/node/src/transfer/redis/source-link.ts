@@ -45,7 +45,7 @@ export class SourceLink {
         await this.close()
         // Who was never there is not waited for, and who refuses us will refuse us again.
         if (isFirst || !canComeBack(lost) || tries === triesMax || signal.aborted) throw lost
-        note(`${address.url} is lost (${(lost as Error).message}); trying again in ${formatDuration(pauseMs)}`)
+        note(`${address.url} is unreachable (${(lost as Error).message}); trying again in ${formatDuration(pauseMs)}`)
         await pause(clock, signal, pauseMs)
       }
     }

@@ -165,6 +165,6 @@ export class StreamReader {
   }
 
   #refuse(): never {
-    throw cliErrors.not_redis({ url: this.#door.name, problem: 'what it tells of a stream has another form' })
+    throw cliErrors.not_redis({ url: this.#door.name, problem: 'unexpected XINFO reply' })
   }
 }
