@@ -93,8 +93,21 @@ export const bool = scalar<boolean>(varint, false, {
 
 const asBuffer = (value: Uint8Array): Buffer => Buffer.from(value.buffer, value.byteOffset, value.length)
 
+/** Below this length a loop is faster than a call into the native decoder. */
+const shortStringBytes = 12
+
+function readString(reader: Reader): string {
+  const length = reader.uint32()
+  const { buf, pos: start } = reader
+  const end = reader.skip(length).pos
+  let text = ''
+  for (let at = start; length <= shortStringBytes && at < end && buf[at]! < 0x80; at++)
+    text += String.fromCharCode(buf[at]!)
+  return text.length === length ? text : (Buffer.isBuffer(buf) ? buf : asBuffer(buf)).toString('utf8', start, end)
+}
+
 export const string = scalar<string>(lengthDelimited, '', {
-  read: (reader) => asBuffer(reader.bytes()).toString(),
+  read: readString,
   write: (writer, value) => writer.string(value),
   toJson: (value) => value,
   fromJson: (json) => (typeof json === 'string' ? json : expected('a string')),

@@ -29,6 +29,8 @@ export interface Call {
 export interface StreamCall<Response> extends Call {
   /** Queues a message. Does nothing once the call has ended. */
   send(response: Init<Response>): void
+  /** Ends the call with an error while the handler is still reading requests. */
+  fail(error: unknown): void
   /** The client is behind: await `drained` before sending more. */
   readonly isFull: boolean
   /** Resolves once the call is not full. Rejects if it has ended. */

@@ -1,0 +1,13 @@
+/** Errors of `orbit orders`. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const replayErrors = defineErrors('replay', {
+  bad_record: {
+    retry: 'no',
+    text: '{place}: {problem}; the events before it are stored, and a new run continues there',
+  },
+  bad_file: { retry: 'no', text: '{file}: {problem}' },
+  choose_instrument: { retry: 'no', text: '{path} has the instruments {names}; choose one with --instrument' },
+  no_orders: { retry: 'no', text: '{path} has no orders{detail}' },
+})

@@ -1,0 +1,35 @@
+/** Market data as the replay sees it, whatever the file format. Prices and quantities are in units of the feed's scales. */
+
+import type { Side } from '@orbitkv/orders'
+
+interface About {
+  /** The feed's id of the order. */
+  readonly order: string
+  /** In any unit; only compared. */
+  readonly time: number
+}
+
+export type FeedEvent =
+  | (About & {
+      readonly type: 'add'
+      readonly instrument: string
+      readonly side: Side
+      readonly price: number
+      readonly quantity: number
+    })
+  | (About & { readonly type: 'execute' | 'reduce'; readonly quantity: number })
+  /** The order's new price and remaining quantity. */
+  | (About & { readonly type: 'change'; readonly price: number; readonly quantity: number })
+  | (About & { readonly type: 'replace'; readonly newOrder: string; readonly price: number; readonly quantity: number })
+  /** `isFilled`: nothing was left of it. */
+  | (About & { readonly type: 'delete'; readonly isFilled?: boolean })
+  | { readonly type: 'other' }
+
+export interface Feed {
+  readonly priceScale: number
+  readonly quantityScale: number
+  /** Throws `replay.bad_record` at the first record that it cannot read. */
+  read(onEvent: (event: FeedEvent) => void): AsyncIterable<void>
+}
+
+export const other: FeedEvent = { type: 'other' }

@@ -1,0 +1,84 @@
+/** Reads the file of `orbit serve --orders`: instruments, operators and the archive. Manual: docs/orders.md */
+
+import { readFileSync } from 'node:fs'
+import { messageOf, OrbitError, parseDuration, snakeCase } from '@orbitkv/base'
+import { type ClickHouseOptions, ordersErrors, parseRuleSet, type RuleSet, ruleNames } from '@orbitkv/orders'
+import { parse, TomlError } from 'smol-toml'
+
+export interface OrdersFile {
+  readonly instruments: RuleSet
+  readonly operators: ReadonlySet<string>
+  readonly eventsKept: number | undefined
+  readonly archiveIntervalMs: number | undefined
+  readonly clickHouse: ClickHouseOptions | undefined
+  readonly parquet: string | undefined
+}
+
+type Table = Readonly<Record<string, unknown>>
+
+const archiveKeys = ['clickhouse', 'database', 'table', 'user', 'password_file', 'parquet', 'interval']
+const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
+
+/** Throws `orders.bad_config`. */
+export function readOrdersFile(path: string): OrdersFile {
+  try {
+    return interpret(parse(readFileSync(path, 'utf8').replace(/^\uFEFF/, '')))
+  } catch (error) {
+    const place = error instanceof TomlError ? `${path}:${error.line}` : path
+    const reason = error instanceof OrbitError ? error.details.problem : messageOf(error).split('\n', 1)[0]
+    throw ordersErrors.bad_config({ problem: `${place}: ${reason}` }, error)
+  }
+}
+
+function interpret(document: unknown): OrdersFile {
+  const top = tableOf(document, 'the file', ['instruments', 'operators', 'events_kept', 'archive'])
+  const { operators = ['default'], events_kept: eventsKept } = top
+  if (!Array.isArray(operators) || operators.some((name) => typeof name !== 'string')) {
+    throw new Error('operators must be a list of user names')
+  }
+  if (eventsKept !== undefined && !(Number.isSafeInteger(eventsKept) && (eventsKept as number) > 0)) {
+    throw new Error('events_kept must be a positive integer')
+  }
+  const entries = Object.entries(tableOf(top.instruments ?? {}, 'instruments')).map(([name, rules]) => {
+    const given = Object.entries(tableOf(rules, `instruments.${name}`))
+    return [name, Object.fromEntries(given.map(([key, value]) => [ruleByKey.get(key) ?? key, value]))]
+  })
+  const instruments: RuleSet = Object.fromEntries(entries)
+  parseRuleSet(instruments, snakeCase)
+  return {
+    instruments,
+    operators: new Set(operators),
+    eventsKept: eventsKept as number | undefined,
+    ...archiveOf(top.archive),
+  }
+}
+
+function archiveOf(section: unknown): Pick<OrdersFile, 'archiveIntervalMs' | 'clickHouse' | 'parquet'> {
+  const archive = tableOf(section ?? {}, 'archive', archiveKeys)
+  const notText = Object.keys(archive).find((key) => typeof archive[key] !== 'string')
+  if (notText !== undefined) throw new Error(`archive.${notText} must be text in quotes`)
+  const {
+    clickhouse: url,
+    database,
+    table,
+    user,
+    password_file,
+    parquet,
+    interval,
+  } = archive as Partial<Record<string, string>>
+  if (section !== undefined && (url === undefined) === (parquet === undefined)) {
+    throw new Error('archive needs either clickhouse or parquet')
+  }
+  const archiveIntervalMs = interval === undefined ? undefined : parseDuration(interval) || 0
+  if (archiveIntervalMs === 0) throw new Error('archive.interval must be a duration such as "5s"')
+  const password = password_file && readFileSync(password_file, 'utf8').trimEnd()
+  const clickHouse = url === undefined ? undefined : { url, database, table, username: user, password }
+  return { archiveIntervalMs, clickHouse, parquet }
+}
+
+function tableOf(value: unknown, name: string, keys?: readonly string[]): Table {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw new Error(`${name} must be a table`)
+  const unknown = keys && Object.keys(value).find((key) => !keys.includes(key))
+  if (unknown !== undefined) throw new Error(`${name} has the unknown key ${unknown}; it takes ${keys?.join(', ')}`)
+  return value as Table
+}

@@ -1,0 +1,80 @@
+/** The embedded order store in a process of its own, so that its memory can be measured and it can be killed. */
+
+import { open, type Store } from 'orbitkv'
+import { type Command, type Orders, openOrders } from 'orbitkv/orders'
+import { residentMemory } from '../harness/process-facts.ts'
+import { serveSteps } from '../harness/steps.ts'
+import { batchPlacements, instruments, measure, percentile, rules, Workload } from './workload.ts'
+
+const liveOrders = Number(process.argv[3])
+const workload = new Workload(liveOrders)
+let store: Store
+let orders: Orders
+let baselineBytes = 0
+
+const run = async (batch: Command[]): Promise<void> => workload.accept(batch, await orders.execute(batch))
+
+/** Without the store's cache of recent log segments, which has a limit of its own. */
+function anonymousBytes(): number {
+  globalThis.gc?.()
+  return residentMemory(process.pid).anonymousBytes - Number(store.stats().details.imageBytes)
+}
+
+async function p99Micros(query: (index: number) => Promise<unknown>): Promise<number> {
+  const micros: number[] = []
+  for (let i = 0; i < 4000; i++) {
+    const start = performance.now()
+    await query(i)
+    micros.push((performance.now() - start) * 1000)
+  }
+  return percentile(micros.slice(1000), 0.99)
+}
+
+serveSteps({
+  async load() {
+    store = await open(process.argv[2]!, { durability: 'always' })
+    orders = await openOrders(store, { instruments: { '*': rules } })
+    baselineBytes = anonymousBytes()
+    while (workload.state.live.length < liveOrders) await run(workload.batch(2000, 0))
+  },
+  /** One batch at a time, as for SQLite. */
+  round: (batchCount: number) => measure(workload, batchCount, 1, run),
+  bytesPerOrder: () => (anonymousBytes() - baselineBytes) / workload.state.live.length,
+  async queries() {
+    const { users } = workload
+    return {
+      active: await p99Micros((i) => orders.active({ user: users[(i * 7919) % users.length]! })),
+      depth: await p99Micros((i) => orders.depth(instruments[i % instruments.length]!, 20)),
+    }
+  },
+  /** Replaces orders until the store has seen this many events. */
+  async age(events: number) {
+    let seen = (await orders.instruments()).reduce((sum, { sequence }) => sum + sequence, 0)
+    for (; seen < events; seen += 4000) await run(workload.batch(2000, 2000))
+  },
+  /** Microseconds for each placement, with its share of cancels. */
+  async layers(batchCount: number) {
+    const { owner } = store
+    const { write } = owner
+    const ms = { execute: 0, append: 0 }
+    owner.write = (changes) => {
+      const start = performance.now()
+      write.call(owner, changes)
+      ms.append += performance.now() - start
+    }
+    const perSecond = await measure(workload, batchCount, 1, (batch) => {
+      const start = performance.now()
+      const done = run(batch)
+      ms.execute += performance.now() - start
+      return done
+    })
+    owner.write = write
+    const micros = (total: number): number => (total * 1000) / (batchCount * batchPlacements)
+    return {
+      table: micros(ms.execute - ms.append),
+      append: micros(ms.append),
+      sync: 1e6 / perSecond - micros(ms.execute),
+    }
+  },
+  state: () => workload.state,
+})

@@ -1,0 +1,82 @@
+/** `orbit serve --orders` on an existing directory, driven over one gRPC stream. */
+
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { createInterface } from 'node:readline'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { snakeCase } from '@orbitkv/base'
+import { GrpcClient } from '@orbitkv/grpc'
+import { ordersMethods } from '@orbitkv/orders-api'
+import type { Command } from 'orbitkv/orders'
+import { sourceFlags } from '../../tools/toolchain.mjs'
+import { batchPlacements, measure, percentile, rules, type Workload } from './workload.ts'
+
+export interface Served {
+  readonly recoverySeconds: number
+  round(batchCount: number, inFlight: number): Promise<number>
+  /** Sends at a fixed rate, and times each batch from when it was due. */
+  p99Ms(perSecond: number, seconds: number): Promise<number>
+  close(): unknown
+}
+
+export async function serve(folder: string, data: string, workload: Workload): Promise<Served> {
+  const lines = Object.entries(rules).map(([name, value]) => `${snakeCase(name)} = ${JSON.stringify(value)}`)
+  writeFileSync(`${folder}/orders.toml`, ['[instruments."*"]', ...lines].join('\n'))
+  const flags = [
+    `--data=${data}`,
+    `--orders=${folder}/orders.toml`,
+    '--json',
+    '--orders-port=0',
+    '--redis-port=0',
+    '--metrics-port=0',
+  ]
+  const main = fileURLToPath(new URL('../../apps/node/src/main.ts', import.meta.url))
+  const start = performance.now()
+  const child = spawn(process.execPath, [...sourceFlags, main, 'serve', ...flags], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  process.once('exit', () => child.kill('SIGKILL'))
+  const [line] = await once(createInterface({ input: child.stdout }), 'line')
+  const recoverySeconds = (performance.now() - start) / 1000
+  const client = new GrpcClient(JSON.parse(line).orders.url)
+  const stream = client.stream(ordersMethods.executeStream)
+  const run = async (commands: Command[]): Promise<void> => {
+    stream.send({ commands })
+    workload.accept(commands, (await stream.responses.next()).value.results)
+  }
+  return {
+    recoverySeconds,
+    round: (batchCount, inFlight) => measure(workload, batchCount, inFlight, run),
+    async p99Ms(perSecond, seconds) {
+      const intervalMs = (batchPlacements * 1000) / perSecond
+      const latencies: Promise<number>[] = []
+      for (let dueMs = performance.now(); latencies.length * intervalMs < seconds * 1000; dueMs += intervalMs) {
+        const batch = workload.batch()
+        const due = dueMs
+        if (due > performance.now()) await sleep(due - performance.now())
+        latencies.push(run(batch).then(() => performance.now() - due))
+      }
+      return percentile(await Promise.all(latencies), 0.99)
+    },
+    close() {
+      client.close()
+      return child.kill() && once(child, 'exit')
+    },
+  }
+}
+
+/** What the server spends on protobuf, in microseconds for each placement with its share of cancels. */
+export function codecMicros(commands: Command[]): number {
+  const { request, response } = ordersMethods.execute
+  const bytes = request.encode({ commands })
+  const results = commands.map((_, i) => ({ id: 1e6 + i, state: 'open' as const, version: 1, sequence: 1e6 + i }))
+  const repeats = 300
+  const start = performance.now()
+  for (let i = 0; i < repeats; i++) {
+    request.decode(bytes)
+    response.encode({ results })
+  }
+  return ((performance.now() - start) * 1000) / (repeats * batchPlacements)
+}

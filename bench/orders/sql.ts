@@ -1,0 +1,118 @@
+/** SQLite and MariaDB with the order store's indexes: one durable transaction for each batch. They record no events. */
+
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { userInfo } from 'node:os'
+import { createInterface } from 'node:readline'
+import type { Command, Placement } from 'orbitkv/orders'
+import { requirePeer } from '../engines/peers.ts'
+import { measure, Workload } from './workload.ts'
+
+export interface SqlPeer {
+  round(batchCount: number): Promise<number>
+  close(): unknown
+}
+
+const table = `CREATE TABLE orders (id INTEGER PRIMARY KEY, instrument VARCHAR(32), user VARCHAR(32), client_id VARCHAR(36),
+  side TINYINT, state TINYINT, price BIGINT, quantity BIGINT, filled BIGINT, version INT, created BIGINT, updated BIGINT)`
+const uniqueIndex = 'CREATE UNIQUE INDEX by_client ON orders (instrument, user, client_id)'
+
+/** The row of a placement, which it also notes as live. */
+function rowOf(workload: Workload, placement: Placement): (string | number)[] {
+  const { instrument, user, clientOrderId, side, price, quantity } = placement
+  const id = Number(clientOrderId.slice(2))
+  const now = Date.now()
+  workload.notePlaced(placement, id)
+  return [
+    id,
+    instrument,
+    user,
+    clientOrderId,
+    Number(side === 'sell'),
+    0,
+    Number(price.replace('.', '')),
+    Number(quantity),
+    0,
+    1,
+    now,
+    now,
+  ]
+}
+
+interface Sqlite {
+  exec(sql: string): void
+  prepare(sql: string): { run(...values: unknown[]): unknown }
+  transaction<Input>(run: (input: Input) => void): (input: Input) => void
+  close(): void
+}
+
+export function openSqlite(folder: string, liveOrders: number): SqlPeer {
+  const db = new (requirePeer('better-sqlite3') as new (path: string) => Sqlite)(`${folder}/orders.db`)
+  db.exec(`PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -1000000; ${table}`)
+  const insert = db.prepare('INSERT INTO orders VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)')
+  const cancel = db.prepare(
+    'UPDATE orders SET state = 3, version = version + 1, updated = ? WHERE id = ? AND state = 0',
+  )
+  const workload = new Workload(liveOrders)
+  const run = db.transaction((batch: Command[]) => {
+    for (const command of batch) {
+      if (command.type === 'place') insert.run(rowOf(workload, command))
+      else cancel.run(Date.now(), command.id)
+    }
+  })
+  while (workload.state.live.length < liveOrders) run(workload.batch(10_000, 0))
+  db.exec(`${uniqueIndex}; CREATE INDEX by_user ON orders (user, instrument) WHERE state = 0;
+    CREATE INDEX by_level ON orders (instrument, side, price) WHERE state = 0; PRAGMA wal_checkpoint(TRUNCATE)`)
+  return { round: (batchCount) => measure(workload, batchCount, 1, run), close: () => db.close() }
+}
+
+/** Over a Unix socket, through MariaDB's own client, with one multi-row statement for each kind of command. */
+export async function openMariaDb(folder: string, liveOrders: number, connections: number): Promise<SqlPeer> {
+  const shared = ['--no-defaults', `--datadir=${folder}/mariadb`, `--user=${userInfo().username}`]
+  const socket = `--socket=${folder}/mariadb.sock`
+  execFileSync('mariadb-install-db', [...shared, '--skip-test-db'], { stdio: 'ignore' })
+  const tuning = ['--innodb-buffer-pool-size=1G', '--innodb-log-file-size=1G', '--innodb-flush-log-at-trx-commit=1']
+  const server = spawn('mariadbd', [...shared, socket, '--skip-networking', '--skip-grant-tables', ...tuning])
+  process.once('exit', () => server.kill('SIGKILL'))
+  for await (const line of createInterface({ input: server.stderr })) if (line.includes('ready for connections')) break
+  server.stderr.resume()
+  const idle = Array.from({ length: connections }, () => {
+    const client = spawn('mariadb', ['--no-defaults', socket, '--batch', '--unbuffered', '--skip-column-names'], {
+      stdio: ['pipe', 'pipe', 'inherit'],
+    })
+    return { input: client.stdin, lines: createInterface({ input: client.stdout })[Symbol.asyncIterator]() }
+  })
+  const query = async (sql: string): Promise<void> => {
+    const client = idle.shift()!
+    client.input.write(`${sql}; SELECT 1;\n`)
+    if ((await client.lines.next()).done) throw new Error('MariaDB refused a statement')
+    idle.push(client)
+  }
+  const workload = new Workload(liveOrders)
+  const run = (batch: Command[]): Promise<void> => {
+    const rows = batch.flatMap((one) =>
+      one.type === 'place' ? `(${JSON.stringify(rowOf(workload, one)).slice(1, -1)})` : [],
+    )
+    const ids = batch.flatMap((one) => (one.type === 'cancel' ? one.id! : []))
+    const cancel = `UPDATE orders SET state = 3, version = version + 1, updated = ${Date.now()} WHERE id IN (${[0, ...ids]}) AND state = 0`
+    return query(`BEGIN; INSERT INTO orders VALUES ${rows}; ${cancel}; COMMIT`)
+  }
+  for (const _ of Array(connections)) {
+    await query(
+      'CREATE DATABASE IF NOT EXISTS bench; USE bench; SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED',
+    )
+  }
+  await query(`${table} CHARACTER SET latin1 COLLATE latin1_bin`)
+  while (workload.state.live.length < liveOrders) await run(workload.batch(10_000, 0))
+  // MariaDB has no partial indexes.
+  await query(
+    `${uniqueIndex}; ALTER TABLE orders ADD INDEX (user, instrument, state), ADD INDEX (instrument, side, state, price)`,
+  )
+  return {
+    round: (batchCount) => measure(workload, batchCount, connections, run),
+    close() {
+      for (const { input } of idle) input.end()
+      return server.kill('SIGKILL') && once(server, 'exit')
+    },
+  }
+}

@@ -1,0 +1,41 @@
+/** Archive files in a directory, as they are. The object store's directories append checksums, which Parquet readers refuse. */
+
+import { dirname } from 'node:path'
+import type { ObjectStore } from '@orbitkv/objects'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+
+export type ArchiveFiles = Pick<ObjectStore, 'put' | 'get' | 'close'> & {
+  /** Undefined if the file does not exist. */
+  head(key: string, options: { signal: AbortSignal }): Promise<unknown>
+}
+
+export function directoryFiles(disk: Disk, directory: string): ArchiveFiles {
+  return {
+    head: async (key) => disk.exists(`${directory}/${key}`) || undefined,
+    async put(key, body) {
+      const path = `${directory}/${key}`
+      const staged = `${path}.new`
+      await makeDurableDirectory(disk, dirname(path))
+      if (disk.exists(staged)) disk.remove(staged)
+      const file = disk.open(staged, 'create')
+      try {
+        file.write(body, 0, body.length, 0)
+        await file.sync()
+      } finally {
+        file.close()
+      }
+      disk.rename(staged, path)
+      await disk.syncDirectory(dirname(path))
+    },
+    async get(key) {
+      const file = disk.open(`${directory}/${key}`, 'read')
+      try {
+        const bytes = new Uint8Array(file.size())
+        return bytes.subarray(0, await file.readAsync(bytes, 0, bytes.length, 0))
+      } finally {
+        file.close()
+      }
+    },
+    close() {},
+  }
+}

@@ -1,0 +1,41 @@
+/** Errors of the order store; documented in docs/errors.md. A rejected command changes nothing. */
+
+import { defineErrors } from '@orbitkv/base'
+
+export const ordersErrors = defineErrors('orders', {
+  bad_config: { retry: 'no', text: 'invalid order store configuration: {problem}' },
+  scale_changed: {
+    retry: 'no',
+    text: '{instrument} stores each {what} with {scale} decimals, so its {rule} cannot be {value}',
+  },
+  newer_format: { retry: 'no', text: 'the orders of {instrument} have format {version}; upgrade OrbitKV to open them' },
+  already_open: { retry: 'no', text: 'the orders of this store are already open' },
+  closed: { retry: 'no', text: 'the order store is closed' },
+  bad_request: { retry: 'no', text: '{field} must be {expected}' },
+  forbidden: { retry: 'no', text: 'user {user} is not an operator and cannot {what}' },
+  unknown_instrument: { retry: 'no', text: 'no rules are configured for instrument {instrument}' },
+  too_many_instruments: { retry: 'no', text: 'the shard already has {max} instruments' },
+  not_found: { retry: 'no', text: '{instrument} has no such order' },
+  client_id_reused: { retry: 'no', text: 'this client order id already belongs to order {id}, which has other terms' },
+  off_tick: { retry: 'no', text: 'price {value} is not a multiple of the tick, {step}' },
+  off_lot: { retry: 'no', text: 'quantity {value} is not a positive multiple of the lot, {step}' },
+  price_band: { retry: 'no', text: 'price {value} is {relation} the limit of {limit}' },
+  quantity_limit: { retry: 'no', text: 'quantity {value} is {relation} the limit of {limit}' },
+  notional_limit: { retry: 'no', text: 'price times quantity is {relation} the limit of {limit}' },
+  open_order_limit: { retry: 'later', text: 'the user already has {max} open orders in {instrument}' },
+  rate_limit: { retry: 'later', text: 'the user has exceeded {max} orders a second in {instrument}' },
+  overflow: { retry: 'no', text: '{what} would exceed {max}' },
+  illegal_transition: { retry: 'no', text: 'cannot {command} order {id}: it is {state}' },
+  stale_version: { retry: 'no', text: 'order {id} is at version {version}, not {expected}' },
+  overfill: { retry: 'no', text: 'cannot {command} {value} of order {id}: {remaining} remains' },
+  below_filled: { retry: 'no', text: 'the quantity of order {id} must stay above the {filled} that is filled' },
+  fill_price: { retry: 'no', text: 'fill price {value} is worse than the limit of order {id}, {limit}' },
+  events_trimmed: { retry: 'no', text: '{instrument} no longer has its events up to {trimmed}' },
+  too_many_streams: { retry: 'later', text: 'the shard already has {max} waiting event streams' },
+  package_missing: { retry: 'no', text: 'the archive needs the package {name}; install it: npm install {name}' },
+  archive_unavailable: { retry: 'later', text: 'the order archive is unavailable: {reason}' },
+  archive_mismatch: {
+    retry: 'no',
+    text: 'the archive lacks order {id} of {instrument} or holds a different one; give each store an archive of its own',
+  },
+})

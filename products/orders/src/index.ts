@@ -1,0 +1,13 @@
+/** The order store: its service, the calls that reach it, and its archives. */
+
+export type { Archive, ArchiveBatch } from './archive/archive.ts'
+export { type ClickHouseOptions, clickHouseArchive } from './archive/clickhouse.ts'
+export { directoryFiles } from './archive/directory.ts'
+export { parquetArchive } from './archive/parquet.ts'
+export { Book } from './book.ts'
+export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedded.ts'
+export { ordersErrors } from './errors.ts'
+export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
+export { type InstrumentRules, parseRuleSet, type RuleSet, ruleNames } from './rules.ts'
+export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'
+export * from './types.ts'

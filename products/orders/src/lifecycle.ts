@@ -1,0 +1,26 @@
+/** The state machine of an order. A finished state has no transitions. */
+
+import type { Command, OrderState } from './types.ts'
+
+export type Transition = Exclude<Command['type'], 'place'>
+
+/** For each command, the next state while some quantity remains, and when none does. Reducing by all is a cancel. */
+type Transitions = Readonly<Record<Transition, { readonly partly?: OrderState; readonly wholly?: OrderState }>>
+
+const from = (state: OrderState): Transitions => ({
+  amend: { partly: state },
+  reduce: { partly: state },
+  fill: { partly: 'partially_filled', wholly: 'filled' },
+  cancel: { wholly: 'cancelled' },
+  expire: { wholly: 'expired' },
+})
+
+export const transitions: Readonly<Record<OrderState, Transitions | undefined>> = {
+  open: from('open'),
+  partially_filled: from('partially_filled'),
+  filled: undefined,
+  cancelled: undefined,
+  expired: undefined,
+}
+
+export const isActive = (state: OrderState): boolean => state === 'open' || state === 'partially_filled'

@@ -1,0 +1,52 @@
+/**
+ * Open addressing over pairs of a hash and a non-zero entry. Keys stay in the rows.
+ *
+ * Invariant: at most 5/8 full, and without tombstones, so the cost of a lookup does not depend on past deletions.
+ */
+
+export class HashTable {
+  slots: Int32Array = new Int32Array(32)
+  /** Wraps an even position. */
+  mask = 30
+  #size = 0
+
+  add(hash: number, entry: number): void {
+    if (++this.#size * 16 > this.slots.length * 5) this.#grow()
+    this.#place(hash, entry)
+  }
+
+  remove(hash: number, entry: number): void {
+    const { slots, mask } = this
+    let hole = (hash << 1) & mask
+    while (slots[hole + 1] !== entry) hole = (hole + 2) & mask
+    for (let at = (hole + 2) & mask; slots[at + 1] !== 0; at = (at + 2) & mask) {
+      // An entry may move back only as far as its home position.
+      if (((at - (slots[at]! << 1)) & mask) < ((at - hole) & mask)) continue
+      slots[hole] = slots[at]!
+      slots[hole + 1] = slots[at + 1]!
+      hole = at
+    }
+    slots[hole + 1] = 0
+    this.#size--
+  }
+
+  clear(): void {
+    if (this.#size > 0) this.slots.fill(0)
+    this.#size = 0
+  }
+
+  #place(hash: number, entry: number): void {
+    const { slots, mask } = this
+    let at = (hash << 1) & mask
+    while (slots[at + 1] !== 0) at = (at + 2) & mask
+    slots[at] = hash
+    slots[at + 1] = entry
+  }
+
+  #grow(): void {
+    const old = this.slots
+    this.slots = new Int32Array(old.length * 2)
+    this.mask = this.slots.length - 2
+    for (let at = 0; at < old.length; at += 2) if (old[at + 1] !== 0) this.#place(old[at]!, old[at + 1]!)
+  }
+}

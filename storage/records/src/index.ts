@@ -1,0 +1,33 @@
+/** Tables of fixed-size typed records: the typed API, and the row layer for services. */
+
+export { formatUnits, malformed, parseBigUnits, parseUnits, scaleMax, tooLarge, tooPrecise } from './decimal.ts'
+export { defineTable, type IndexDefinition, type RecordOf, type TableDefinition } from './definition.ts'
+export { recordsErrors } from './errors.ts'
+export {
+  type DecimalField,
+  decimal,
+  type EnumField,
+  enumOf,
+  type Field,
+  type TextField,
+  text,
+  type U16Field,
+  type U32Field,
+  type U48Field,
+  type U53Field,
+  type U64Field,
+  u16,
+  u32,
+  u48,
+  u53,
+  u64,
+} from './fields.ts'
+export { type GroupIndex, type Index, UniqueIndex } from './indexes.ts'
+export type { Group, Query, QueryOptions, RunOptions, Snapshot } from './query.ts'
+export { openRecords, type Records, type Tables } from './records.ts'
+export { RowTable } from './row-table.ts'
+export { draft, type Rows } from './rows.ts'
+export type { Table } from './table.ts'
+export { writeAtomically } from './transaction.ts'
+export type { View } from './views.ts'
+export { WriteBatch } from './write-batch.ts'

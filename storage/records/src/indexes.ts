@@ -1,0 +1,201 @@
+/**
+ * In-memory indexes, rebuilt when a table is loaded. They hold row numbers in typed arrays and no object per record.
+ *
+ * A row must not change its indexed fields while it is in an index. Lookups take the key from the draft row.
+ */
+
+import { cursorOf, type IndexDefinition, type TableDefinition } from './definition.ts'
+import type { Field } from './fields.ts'
+import { HashTable } from './hash-table.ts'
+import { Key } from './key.ts'
+import { draft, grown, type Rows } from './rows.ts'
+import { SortedList } from './sorted-list.ts'
+
+export abstract class Index {
+  readonly definition: IndexDefinition
+  readonly key: Key
+  protected readonly rows: Rows
+  protected readonly entries = new HashTable()
+  readonly #cursor: ReturnType<typeof cursorOf> | undefined
+
+  constructor(rows: Rows, { fields }: TableDefinition, definition: IndexDefinition) {
+    this.rows = rows
+    this.definition = definition
+    this.key = new Key(
+      rows,
+      definition.on.map((name) => fields[name]!),
+    )
+    this.#cursor = definition.where && cursorOf(fields)
+  }
+
+  /** Whether the row belongs in this index. */
+  covers(row: number): boolean {
+    const cursor = this.#cursor
+    if (cursor === undefined) return true
+    cursor._view = this.rows.view
+    cursor._base = row * this.rows.recordBytes
+    return Boolean(this.definition.where!(cursor))
+  }
+
+  /** A row with the key of the draft, or 0. */
+  abstract find(): number
+  abstract add(row: number): void
+  abstract remove(row: number): void
+}
+
+/** One row for each key. */
+export class UniqueIndex extends Index {
+  find(): number {
+    const { key } = this
+    const { slots, mask } = this.entries
+    const hash = key.hash(draft)
+    for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
+      const row = slots[at + 1]!
+      if (row === 0 || (slots[at] === hash && key.equals(row, draft))) return row
+    }
+  }
+
+  add(row: number): void {
+    this.entries.add(this.key.hash(row), row)
+  }
+
+  remove(row: number): void {
+    this.entries.remove(this.key.hash(row), row)
+  }
+
+  clear(): void {
+    this.entries.clear()
+  }
+}
+
+const linkWords = 3
+const next = 0
+const previous = 1
+const owner = 2
+
+/** A group is the rows of one key, in a linked list, with their count and sum. Groups are numbered from 1. */
+export class GroupIndex extends Index {
+  readonly sumField: Field<number> | undefined
+  readonly #sorted: SortedList | undefined
+  /** By row: its neighbours and its group. */
+  #links = new Int32Array(0)
+  /** By group. */
+  #heads = new Int32Array(0)
+  #counts = new Int32Array(0)
+  #sums = new Float64Array(0)
+  #groupEnd = 1
+  readonly #freeGroups: number[] = []
+
+  constructor(rows: Rows, table: TableDefinition, definition: IndexDefinition) {
+    super(rows, table, definition)
+    this.sumField = definition.sum === undefined ? undefined : (table.fields[definition.sum] as Field<number>)
+    this.#sorted = definition.ordered ? new SortedList() : undefined
+  }
+
+  find(): number {
+    return this.first(this.findGroup())
+  }
+
+  /** The group with the key of a row, or 0, which is empty. */
+  findGroup(row: number = draft, hash: number = this.key.hash(row)): number {
+    const { slots, mask } = this.entries
+    for (let at = (hash << 1) & mask; ; at = (at + 2) & mask) {
+      const group = slots[at + 1]!
+      if (group === 0 || (slots[at] === hash && this.key.equals(this.#heads[group]!, row))) return group
+    }
+  }
+
+  first(group: number): number {
+    return group === 0 ? 0 : this.#heads[group]!
+  }
+
+  /** The next row of the same group, or 0. */
+  next(row: number): number {
+    return this.#links[row * linkWords + next]!
+  }
+
+  count(group: number): number {
+    return group === 0 ? 0 : this.#counts[group]!
+  }
+
+  sum(group: number): number {
+    return group === 0 ? 0 : this.#sums[group]!
+  }
+
+  /** What a row adds to its group's sum. */
+  termOf(row: number): number {
+    return this.sumField === undefined ? 0 : this.sumField.read(this.rows.view, row * this.rows.recordBytes)
+  }
+
+  /** For a row that keeps its key but changes its term. */
+  addToSum(row: number, difference: number): void {
+    this.#sums[this.#links[row * linkWords + owner]!]! += difference
+  }
+
+  /**
+   * Visits groups in key order until `visit` returns false. Starts at the first group that is not below the draft in the
+   * first `fieldCount` fields, or in reverse at the last that is not above it. `visit` must not change the table.
+   */
+  scan(fieldCount: number, reverse: boolean, visit: (group: number) => boolean): void {
+    const isPast = (group: number): boolean => {
+      const order = this.key.compare(this.#heads[group]!, draft, fieldCount)
+      return reverse ? order > 0 : order >= 0
+    }
+    this.#sorted!.scan(isPast, reverse, visit)
+  }
+
+  add(row: number): void {
+    const at = row * linkWords
+    if (at >= this.#links.length) this.#links = grown(this.#links, at + linkWords)
+    const hash = this.key.hash(row)
+    const group = this.findGroup(row, hash) || this.#createGroup(row, hash)
+    const links = this.#links
+    const head = this.#counts[group] === 0 ? 0 : this.#heads[group]!
+    links[at + next] = head
+    links[at + previous] = 0
+    links[at + owner] = group
+    links[head * linkWords + previous] = row
+    this.#heads[group] = row
+    this.#counts[group]!++
+    this.#sums[group]! += this.termOf(row)
+  }
+
+  remove(row: number): void {
+    const links = this.#links
+    const after = links[row * linkWords + next]!
+    const before = links[row * linkWords + previous]!
+    const group = links[row * linkWords + owner]!
+    this.#sums[group]! -= this.termOf(row)
+    if (--this.#counts[group]! === 0) {
+      this.#deleteGroup(group, row)
+      return
+    }
+    links[after * linkWords + previous] = before
+    if (before === 0) this.#heads[group] = after
+    else links[before * linkWords + next] = after
+  }
+
+  #createGroup(row: number, hash: number): number {
+    const group = this.#freeGroups.pop() ?? this.#groupEnd++
+    if (group >= this.#heads.length) {
+      this.#heads = grown(this.#heads, group + 1)
+      this.#counts = grown(this.#counts, group + 1)
+      this.#sums = grown(this.#sums, group + 1)
+    }
+    this.entries.add(hash, group)
+    this.#sorted?.insert(group, (other) => this.key.compare(this.#heads[other]!, row) >= 0)
+    return group
+  }
+
+  #deleteGroup(group: number, row: number): void {
+    this.entries.remove(this.key.hash(row), group)
+    this.#sorted?.remove((other) => this.key.compare(this.#heads[other]!, row) >= 0)
+    this.#freeGroups.push(group)
+  }
+}
+
+export function createIndex(rows: Rows, table: TableDefinition, definition: IndexDefinition): Index {
+  const { unique, ordered, sum } = definition
+  const isPlain = unique === true && ordered !== true && sum === undefined
+  return new (isPlain ? UniqueIndex : GroupIndex)(rows, table, definition)
+}

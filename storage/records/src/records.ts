@@ -1,0 +1,141 @@
+/** The record tables of a store: opening, transactions and snapshots. Manual: docs/records.md */
+
+import { isPromise } from '@orbitkv/base'
+import type { Store } from '@orbitkv/store'
+import { planCatalog, recordKeyspace } from './catalog.ts'
+import type { FieldName, TableDefinition } from './definition.ts'
+import { recordsErrors } from './errors.ts'
+import type { Snapshot } from './query.ts'
+import { RowTable } from './row-table.ts'
+import { TableSnapshot } from './snapshot.ts'
+import { Table } from './table.ts'
+import { writeAtomically } from './transaction.ts'
+import { Views } from './views.ts'
+import { WriteBatch } from './write-batch.ts'
+
+type Definitions = Readonly<Record<string, TableDefinition>>
+export type Tables<D extends Definitions> = {
+  readonly [Name in keyof D]: D[Name] extends TableDefinition<infer F, infer Key, infer Index>
+    ? Table<F, Key & FieldName<F>, Index>
+    : never
+}
+
+/** Two copies of a table in memory would overwrite each other's records. */
+const openStores = new WeakMap<Store, object>()
+
+/** Loads the tables and builds their indexes. Fails with `records.incompatible` or `records.already_open`. */
+export async function openRecords<D extends Definitions>(store: Store, definitions: D): Promise<Records<D>> {
+  const records = new Records(store, definitions)
+  await records.transact(() => {})
+  return records
+}
+
+export class Records<D extends Definitions> implements Disposable {
+  readonly tables: Tables<D>
+  readonly #store: Store
+  readonly #rowTables: readonly RowTable[]
+  readonly #batch = new WriteBatch()
+  readonly #snapshots = new Map<Snapshot, readonly TableSnapshot[]>()
+  #isInTransaction = false
+  #failure: Error | undefined
+
+  constructor(store: Store, definitions: D) {
+    if (openStores.has(store)) throw recordsErrors.already_open()
+    const { owner } = store
+    const list = Object.values(definitions)
+    const repeated = list.find(({ name }, index) => list.findIndex((other) => other.name === name) < index)
+    if (repeated) throw recordsErrors.bad_definition({ table: repeated.name, problem: 'two tables have this name' })
+    owner.beginTurn()
+    const { prefixes, changes } = planCatalog(owner, list)
+    this.#store = store
+    this.#rowTables = list.map((definition, index) => new RowTable(definition, recordKeyspace, prefixes[index]))
+    for (const table of this.#rowTables) table.load(owner)
+    if (changes.length > 0) owner.write(changes)
+    const tables = Object.keys(definitions).map((name, index) => [name, this.#createTable(index)])
+    this.tables = Object.fromEntries(tables)
+    openStores.set(store, this)
+  }
+
+  /**
+   * Runs a synchronous function at once and stores its writes atomically. If it throws, nothing changes. Resolves to its
+   * result when the writes, and all that it read, have the store's durability.
+   */
+  transact<Result>(run: (tables: Tables<D>) => Result): Promise<Result> {
+    if (this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'transactions do not nest' })
+    return new Promise((resolve, reject) => {
+      const result = this.#write(run)
+      this.#store.owner.settle((error) => {
+        if (error === undefined) return resolve(result)
+        // Memory now holds writes that the disk may not.
+        this.#failure ??= error
+        reject(error)
+      })
+    })
+  }
+
+  /** The present state of all tables, for the `at` option of reads. Close it. */
+  snapshot(): Snapshot {
+    this.#assertOpen()
+    if (this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'take snapshots outside transactions' })
+    const close = (): void => void this.#snapshots.delete(snapshot)
+    const snapshot: Snapshot = { close, [Symbol.dispose]: close }
+    this.#snapshots.set(
+      snapshot,
+      this.#rowTables.map((table) => new TableSnapshot(table)),
+    )
+    return snapshot
+  }
+
+  /** The store stays open. */
+  close(): void {
+    if (openStores.get(this.#store) === this) openStores.delete(this.#store)
+    this.#failure = recordsErrors.closed({ what: 'set of tables' })
+    this.#snapshots.clear()
+  }
+
+  [Symbol.dispose](): void {
+    this.close()
+  }
+
+  #write<Result>(run: (tables: Tables<D>) => Result): Result {
+    this.#assertOpen()
+    const { owner } = this.#store
+    owner.beginTurn()
+    this.#isInTransaction = true
+    try {
+      return writeAtomically(owner, this.#rowTables, this.#batch, () => {
+        const result = run(this.tables)
+        if (!isPromise(result)) return result
+        // Its later writes fail; the error below reports the cause.
+        result.then(undefined, () => {})
+        throw recordsErrors.bad_transaction({ problem: 'the function must be synchronous' })
+      })
+    } finally {
+      this.#isInTransaction = false
+    }
+  }
+
+  #createTable(index: number): unknown {
+    const table = this.#rowTables[index]!
+    table.beforeChange = (row, existed) => {
+      for (const states of this.#snapshots.values()) states[index]!.beforeChange(row, existed)
+    }
+    return new Table({
+      views: new Views(table),
+      stateAt: (snapshot) => {
+        this.#assertOpen()
+        if (snapshot === undefined) return undefined
+        const state = this.#snapshots.get(snapshot)?.[index]
+        if (state === undefined) throw recordsErrors.closed({ what: 'snapshot' })
+        return state
+      },
+      assertInTransaction: () => {
+        if (!this.#isInTransaction) throw recordsErrors.bad_transaction({ problem: 'write inside records.transact()' })
+      },
+    })
+  }
+
+  #assertOpen(): void {
+    if (this.#failure !== undefined) throw this.#failure
+  }
+}

@@ -1,0 +1,236 @@
+/**
+ * A table by row numbers: the layer under the typed API, for services that cannot afford an object per operation.
+ *
+ * To write, fill the draft row and call `insert` or `replace`. Changes show at once and are remembered until `commit` or
+ * `rollback`; see transaction.ts. A refused write changes nothing. Spec: docs/formats/records-v1.md
+ */
+
+import { assert } from '@orbitkv/base'
+import { prefixEnd } from '@orbitkv/bytes'
+import type { Keyspace, RecordView } from '@orbitkv/engine'
+import type { Owner } from '@orbitkv/store'
+import type { TableDefinition } from './definition.ts'
+import { recordsErrors } from './errors.ts'
+import { TextField } from './fields.ts'
+import { createIndex, GroupIndex, type Index, UniqueIndex } from './indexes.ts'
+import { draft, grown, Rows } from './rows.ts'
+import type { WriteBatch } from './write-batch.ts'
+
+const isLive = 1
+const isTouched = 2
+const wasLive = 4
+
+export class RowTable {
+  readonly definition: TableDefinition
+  readonly rows: Rows
+  readonly primary: UniqueIndex
+  readonly indexes: ReadonlyMap<string, Index>
+  readonly keyspace: Keyspace
+  size = 0
+  /** Called before a transaction first changes a row; `existed` is false for an insert. */
+  beforeChange: ((row: number, existed: boolean) => void) | undefined
+  readonly #secondary: readonly Index[]
+  readonly #prefix: Uint8Array
+  /** For each byte of a stored key after the prefix, its offset in the record. */
+  readonly #keyOffsets: Int32Array
+  #flags = new Uint8Array(0)
+  readonly #touched: number[] = []
+  /** The previous contents of the touched rows that were live, in the same order. */
+  #undo = new Int32Array(0)
+  #undoEnd = 0
+
+  constructor(definition: TableDefinition, keyspace: Keyspace, prefix: Uint8Array = new Uint8Array(0)) {
+    this.definition = definition
+    this.keyspace = keyspace
+    this.#prefix = prefix
+    const rows = new Rows(definition)
+    this.rows = rows
+    this.primary = new UniqueIndex(rows, definition, { on: definition.key, unique: true })
+    const indexes = Object.entries(definition.indexes)
+    this.indexes = new Map(indexes.map(([name, index]) => [name, createIndex(rows, definition, index)]))
+    this.#secondary = [...this.indexes.values()]
+    this.#keyOffsets = Int32Array.from(
+      this.primary.key.fields.flatMap((field) => {
+        const offsets = Array.from({ length: field.bytes }, (_, i) => field.offset + i)
+        return field instanceof TextField ? offsets : offsets.reverse()
+      }),
+    )
+  }
+
+  has(row: number): boolean {
+    return row < this.#flags.length && (this.#flags[row]! & isLive) !== 0
+  }
+
+  /** Reads the table from the store. Throws `records.duplicate` or `records.overflow` if the data breaks a new index. */
+  load(owner: Owner): void {
+    const end = prefixEnd(this.#prefix)
+    for (const record of owner.range(this.keyspace, { gte: this.#prefix, ...(end && { lt: end }) })) {
+      this.rows.loadDraft(record.bytes, record.valueStart, record.valueBytes)
+      this.#check(0)
+      this.#link(this.#allocate())
+    }
+  }
+
+  /** Follows a change that a leader made. Returns the row, or 0 if there is none now. */
+  apply(record: RecordView): number {
+    const { rows } = this
+    const keyOffsets = this.#keyOffsets
+    const start = record.keyStart + this.#prefix.length
+    for (let i = 0; i < keyOffsets.length; i++) rows.bytes[keyOffsets[i]!] = record.bytes[start + i]!
+    let row = this.primary.find()
+    if (record.kind !== 'put') {
+      if (row === 0) return 0
+      this.#unlink(row)
+      rows.free(row)
+      return 0
+    }
+    rows.loadDraft(record.bytes, record.valueStart, record.valueBytes)
+    if (row !== 0) this.#overwrite(row)
+    else {
+      row = this.#allocate()
+      this.#link(row)
+    }
+    return row
+  }
+
+  /** Stores the draft. Throws `records.duplicate`, `records.overflow` or `records.table_full`. */
+  insert(): number {
+    if (this.primary.find() !== 0) throw this.#duplicate(this.primary)
+    this.#check(0)
+    return this.insertUnchecked()
+  }
+
+  /** As `insert`, for a caller that has already made sure of unique keys and sums. */
+  insertUnchecked(): number {
+    const row = this.#allocate()
+    this.#touch(row)
+    this.#link(row)
+    return row
+  }
+
+  /** Overwrites a row with the draft, which has the same primary key. Throws as `insert` does. */
+  replace(row: number): void {
+    assert(this.primary.key.equals(row, draft), 'a primary key does not change')
+    this.#check(row)
+    this.#touch(row)
+    this.#overwrite(row)
+  }
+
+  delete(row: number): void {
+    this.#touch(row)
+    this.#unlink(row)
+  }
+
+  /** Adds the transaction's net changes to a batch. Values point into the rows. */
+  writeTo(batch: WriteBatch): void {
+    const { rows } = this
+    const prefix = this.#prefix
+    const keyOffsets = this.#keyOffsets
+    const source = rows.bytes
+    for (const row of this.#touched) {
+      const flags = this.#flags[row]!
+      if (flags === isTouched) continue
+      const base = row * rows.recordBytes
+      const start = batch.reserve(prefix.length + keyOffsets.length)
+      const key = batch.bytes
+      let end = start
+      for (let i = 0; i < prefix.length; i++) key[end++] = prefix[i]!
+      for (let i = 0; i < keyOffsets.length; i++) key[end++] = source[base + keyOffsets[i]!]!
+      if ((flags & isLive) === 0) batch.delete(this.keyspace, start, end)
+      else batch.put(this.keyspace, start, end, source, base, base + rows.usedBytes(row))
+    }
+  }
+
+  commit(): void {
+    for (const row of this.#touched) {
+      this.#flags[row]! &= isLive
+      // Only now, so that a deleted row keeps its key until it is written, and its number in case of a rollback.
+      if (this.#flags[row] === 0) this.rows.free(row)
+    }
+    this.#touched.length = 0
+    this.#undoEnd = 0
+  }
+
+  rollback(): void {
+    const { words, recordWords } = this.rows
+    for (const row of this.#touched) if (this.has(row)) this.#unlink(row)
+    let at = 0
+    for (const row of this.#touched) {
+      if ((this.#flags[row]! & wasLive) === 0) continue
+      for (let i = 0; i < recordWords; i++) words[row * recordWords + i] = this.#undo[at++]!
+      this.#link(row)
+    }
+    this.commit()
+  }
+
+  /** Checks the draft against the secondary indexes, as a replacement of `row` or, for 0, as a new record. */
+  #check(row: number): void {
+    for (const index of this.#secondary) {
+      const { unique, sum } = index.definition
+      if ((!unique && sum === undefined) || !index.covers(draft)) continue
+      const isInGroup = row !== 0 && index.key.equals(row, draft) && index.covers(row)
+      if (unique && !isInGroup && index.find() !== 0) throw this.#duplicate(index)
+      if (sum === undefined || !(index instanceof GroupIndex)) continue
+      const others = index.sum(index.findGroup()) - (isInGroup ? index.termOf(row) : 0)
+      if (index.termOf(draft) > Number.MAX_SAFE_INTEGER - others) {
+        throw recordsErrors.overflow({ table: this.definition.name, field: sum })
+      }
+    }
+  }
+
+  #duplicate(index: Index): Error {
+    return recordsErrors.duplicate({ table: this.definition.name, fields: index.definition.on.join(', ') })
+  }
+
+  #allocate(): number {
+    const row = this.rows.allocate()
+    if (row >= this.#flags.length) this.#flags = grown(this.#flags, row + 1)
+    this.rows.copy(draft, row)
+    return row
+  }
+
+  #touch(row: number): void {
+    const flags = this.#flags[row]!
+    if ((flags & isTouched) !== 0) return
+    this.beforeChange?.(row, flags === isLive)
+    this.#touched.push(row)
+    this.#flags[row] = flags === isLive ? isLive | isTouched | wasLive : isTouched
+    if (flags !== isLive) return
+    const { words, recordWords } = this.rows
+    if (this.#undoEnd + recordWords > this.#undo.length) this.#undo = grown(this.#undo, this.#undoEnd + recordWords)
+    const undo = this.#undo
+    for (let i = 0; i < recordWords; i++) undo[this.#undoEnd + i] = words[row * recordWords + i]!
+    this.#undoEnd += recordWords
+  }
+
+  #link(row: number): void {
+    this.primary.add(row)
+    for (const index of this.#secondary) if (index.covers(row)) index.add(row)
+    this.#flags[row]! |= isLive
+    this.size++
+  }
+
+  #unlink(row: number): void {
+    this.primary.remove(row)
+    for (const index of this.#secondary) if (index.covers(row)) index.remove(row)
+    this.#flags[row]! &= ~isLive
+    this.size--
+  }
+
+  /** Copies the draft over a row, and moves it only in the indexes where its key or membership changes. */
+  #overwrite(row: number): void {
+    let entering: Index[] | undefined
+    for (const index of this.#secondary) {
+      const wasIn = index.covers(row)
+      const isIn = index.covers(draft)
+      if (wasIn && isIn && index.key.equals(row, draft)) {
+        if (index instanceof GroupIndex) index.addToSum(row, index.termOf(draft) - index.termOf(row))
+        continue
+      }
+      if (wasIn) index.remove(row)
+      if (isIn) entering = [...(entering ?? []), index]
+    }
+    this.rows.copy(draft, row)
+    for (const index of entering ?? []) index.add(row)
+  }
+}

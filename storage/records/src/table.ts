@@ -1,0 +1,98 @@
+/** The typed API of one table. Reads are synchronous; writes belong inside `Records.transact`. */
+
+import type { FieldName, Fields, RecordOf } from './definition.ts'
+import { recordsErrors } from './errors.ts'
+import { frozenView, Query, type QueryOptions, type QuerySource, type Snapshot } from './query.ts'
+import { draft } from './rows.ts'
+import type { Values, View, Views } from './views.ts'
+
+export interface TableHost extends QuerySource {
+  assertInTransaction(): void
+}
+
+export class Table<F extends Fields, Key extends FieldName<F>, Index extends string> {
+  readonly #host: TableHost
+  readonly #views: Views
+
+  constructor(host: TableHost) {
+    this.#host = host
+    this.#views = host.views
+  }
+
+  get size(): number {
+    return this.#views.table.size
+  }
+
+  /** A view that follows later updates, or at a snapshot a copy. */
+  get(key: Pick<RecordOf<F>, Key>, { at }: { readonly at?: Snapshot } = {}): View<F> | undefined {
+    const snapshot = this.#host.stateAt(at)
+    const saved = snapshot?.saved
+    const row = this.#views.find(key)
+    if (snapshot === undefined) return row === 0 ? undefined : (this.#views.view(row) as View<F>)
+    if (row !== 0 && !snapshot.hidden.has(row)) return frozenView(this.#views.view(row).toJSON()) as View<F>
+    const savedRow = saved?.find(key)
+    return savedRow ? (frozenView(saved!.view(savedRow).toJSON()) as View<F>) : undefined
+  }
+
+  /** All current records, in no particular order. */
+  *[Symbol.iterator](): Generator<View<F>> {
+    this.#host.stateAt(undefined)
+    const { table, view } = this.#views
+    for (let row = 1; row < table.rows.end; row++) if (table.has(row)) yield view(row) as View<F>
+  }
+
+  prepare<const Match extends FieldName<F> = FieldName<F>>(
+    index: Index,
+    options: QueryOptions<Match> = {},
+  ): Query<F, Match> {
+    return new Query(this.#host, index, options)
+  }
+
+  /** Fields that are left out are zero, empty, or the first value of their enum. */
+  insert(record: Pick<RecordOf<F>, Key> & Partial<RecordOf<F>>): View<F> {
+    this.#host.assertInTransaction()
+    const views = this.#views
+    const values = plain(record)
+    views.table.rows.clearDraft()
+    views.writeDraft(values, views.table.definition.key)
+    views.writeDraft(values, definedNames(values))
+    const row = views.table.insert()
+    views.noteInserted(row)
+    return views.view(row) as View<F>
+  }
+
+  /** Throws `records.not_found`. */
+  update(key: Pick<RecordOf<F>, Key>, changes: Partial<Omit<RecordOf<F>, Key>>): View<F> {
+    this.#host.assertInTransaction()
+    const views = this.#views
+    const { table } = views
+    const { name, key: keyNames } = table.definition
+    const values = plain(changes)
+    const row = views.find(key)
+    if (row === 0) throw recordsErrors.not_found({ table: name })
+    table.rows.copy(row, draft)
+    views.writeDraft(values, definedNames(values))
+    if (!table.primary.key.equals(row, draft)) {
+      throw recordsErrors.bad_value({ table: name, field: keyNames.join(', '), expected: 'unchanged: it is the key' })
+    }
+    table.replace(row)
+    return views.view(row) as View<F>
+  }
+
+  /** Returns whether the record existed. */
+  delete(key: Pick<RecordOf<F>, Key>): boolean {
+    this.#host.assertInTransaction()
+    const row = this.#views.find(key)
+    if (row !== 0) this.#views.table.delete(row)
+    return row !== 0
+  }
+}
+
+/** A view has no own fields to list. */
+function plain(values: Values): Values {
+  return typeof values?.toJSON === 'function' ? values.toJSON() : (values ?? {})
+}
+
+function definedNames(values: Values): string[] {
+  return Object.keys(values).filter((name) => values[name] !== undefined)
+}

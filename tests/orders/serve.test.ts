@@ -1,0 +1,174 @@
+/** `orbit serve --orders`: HTTP, gRPC as a foreign client sees it through the published .proto, and who may do what. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { promisify } from 'node:util'
+import { credentials, Metadata, makeClientConstructor, type ServiceDefinition, status } from '@grpc/grpc-js'
+import { loadSync } from '@grpc/proto-loader'
+import { orbit, root, startServer, temporaryFolder } from '../cli/orbit.ts'
+import { eventually } from '../cluster/harness.ts'
+import { basic, call } from './harness.ts'
+
+const proto = loadSync(join(root, 'serve/orders/orders.proto'), { enums: String, longs: Number })
+const OrdersClient = makeClientConstructor(proto['orbit.orders.v1.Orders'] as ServiceDefinition, 'Orders')
+const order = { instrument: 'BTC/USD', clientOrderId: 'a', side: 'buy', price: '100.50', quantity: '2' }
+
+function metadataOf(user: string) {
+  const metadata = new Metadata()
+  metadata.set('authorization', basic(user))
+  return metadata
+}
+
+test('a sharded server over HTTP and gRPC', async (t) => {
+  const folder = temporaryFolder(t).path
+  const rules = 'tick = "0.01"\nlot = "1"\n'
+  const archive = '[archive]\nparquet = "archive"\ninterval = "100ms"\n'
+  writeFileSync(
+    join(folder, 'orders.toml'),
+    `operators = ["matcher"]\n[instruments."BTC/USD"]\n${rules}[instruments."*"]\n${rules}${archive}`,
+  )
+  const rights = { ann: '~* +@all', bob: '~* +@all', matcher: '~* +@all', viewer: '~* +@read', cache: '~cache:* +@all' }
+  const users = Object.entries(rights).map(([name, allowed]) => `user ${name} on >${name}-password ${allowed}\n`)
+  writeFileSync(join(folder, 'users.acl'), `user default off\n${users.join('')}`)
+  const flags = ['--orders=orders.toml', '--orders-port=0', '--http-port=0', '--workers=2', '--data=data']
+  const server = await startServer(flags, { folder, env: { ORBIT_REDIS_ACL_FILE: 'users.acl' } })
+  const listeners = JSON.parse((await server.run.says(/^.*\n/))[0])
+  const http = (user: string, path: string, body?: unknown) => call(`${listeners.http.url}/v1/${path}`, body, user)
+  const refusal = async (...args: Parameters<typeof http>) =>
+    http(...args).then(({ status, json }) => `${status} ${json.error?.code}`)
+  const client = new OrdersClient(`127.0.0.1:${listeners.orders.port}`, credentials.createInsecure(), {
+    'grpc.enable_http_proxy': 0,
+  })
+  const grpc = (user: string, method: string, request: object) =>
+    promisify(client[method]!).call(client, request, metadataOf(user))
+  const btc = 'instruments/BTC%2FUSD'
+
+  await t.test('HTTP', async () => {
+    assert.deepEqual((await http('ann', 'orders', order)).json, {
+      id: 1,
+      state: 'open',
+      version: 1,
+      sequence: 1,
+      duplicate: false,
+    })
+    const commands = [...'ABCDEFGH', 'a b'].map((instrument) => ({ ...order, type: 'place', instrument }))
+    const { results } = (await http('ann', 'orders/batch', { commands })).json
+    assert.deepEqual(
+      results.map((result: { id: number }) => result.id),
+      [...Array(8).fill(1), undefined],
+    )
+    const page = (await http('ann', 'orders?limit=3&after=B:1')).json.orders
+    assert.deepEqual(
+      page.map((one: typeof order) => one.instrument),
+      ['BTC/USD', 'C', 'D'],
+    )
+    assert.equal((await http('matcher', `${btc}/orders/1/fill`, { quantity: '1' })).json.state, 'partially_filled')
+    assert.deepEqual((await http('viewer', `${btc}/depth?levels=5`)).json, {
+      sequence: 2,
+      bids: [{ price: '100.5', quantity: '1', orders: 1 }],
+      asks: [],
+    })
+    assert.equal((await http('ann', `${btc}/client-orders/a`)).json.filled, '1')
+    assert.equal(await refusal('ann', 'orders', { ...order, price: 100.5 }), '400 http.bad_request')
+    assert.equal(await refusal('ann', 'orders', { ...order, price: '1.001' }), '422 orders.off_tick')
+    assert.equal(await refusal('ann', `${btc}/orders/1/amend`, { price: '1', version: 1 }), '412 orders.stale_version')
+    assert.match(JSON.stringify((await http('ann', 'openapi.json')).json), /executeOrderCommands/)
+  })
+
+  await t.test('a user sees and changes only their own orders', async () => {
+    assert.equal(await refusal('bob', `${btc}/orders/1`), '404 orders.not_found')
+    assert.equal(await refusal('bob', `${btc}/orders/1/cancel`, {}), '404 orders.not_found')
+    for (const path of ['orders', `${btc}/events`, `${btc}/client-orders/a`]) {
+      assert.equal(await refusal('bob', `${path}?user=ann`), '403 orders.forbidden')
+    }
+    assert.equal(await refusal('bob', 'orders', { ...order, user: 'ann' }), '403 orders.forbidden')
+    assert.equal(await refusal('ann', `${btc}/orders/1/fill`, { quantity: '1' }), '403 orders.forbidden')
+    for (const user of ['viewer', 'cache']) assert.equal(await refusal(user, 'orders', order), '403 http.forbidden')
+    assert.deepEqual((await http('bob', 'orders/cancel', { instrument: 'BTC/USD' })).json, { cancelled: 0 })
+    const events = await fetch(`${listeners.http.url}/v1/${btc}/events?after=0`, {
+      headers: { authorization: basic('bob') },
+    })
+    for await (const chunk of events.body!) {
+      assert.equal(Buffer.from(chunk).toString(), 'event: progress\nid: 2\ndata: {}\n\n')
+      break
+    }
+    await assert.rejects(grpc('nobody', 'getDepth', order), { code: status.UNAUTHENTICATED })
+    await assert.rejects(grpc('bob', 'getOrder', { instrument: 'BTC/USD', id: 1 }), { code: status.NOT_FOUND })
+  })
+
+  await t.test('gRPC', async () => {
+    const { instrument } = order
+    const place = { ...order, type: 'COMMAND_TYPE_PLACE', side: 'SIDE_SELL', expiresAt: 2 ** 44 }
+    const watch = client.watchEvents!({ instrument, after: 2 }, metadataOf('bob')).on('error', () => {})
+    assert.deepEqual(await grpc('bob', 'submit', place), { id: 3, state: 'STATE_OPEN', version: 1, sequence: 3 })
+    await assert.rejects(grpc('bob', 'submit', { ...place, side: undefined }), {
+      code: status.INVALID_ARGUMENT,
+      details: /^orders.bad_request: side/,
+    })
+    const stream = client.executeStream!(metadataOf('bob'))
+    for (const [type, more] of Object.entries({ AMEND: { quantity: '5', version: 1 }, REDUCE: { quantity: '1' } })) {
+      stream.write({ commands: [{ type: `COMMAND_TYPE_${type}`, instrument, id: 3, ...more }] })
+    }
+    stream.end()
+    assert.deepEqual(
+      (await stream.toArray()).map(({ results }: { results: { version: number }[] }) => results[0]!.version),
+      [2, 3],
+    )
+    const { results } = await grpc('matcher', 'execute', {
+      commands: [
+        { type: 'COMMAND_TYPE_FILL', instrument, id: 3, quantity: '1', price: '101' },
+        { type: 'COMMAND_TYPE_EXPIRE', instrument, id: 99 },
+      ],
+    })
+    assert.deepEqual([results[0].state, results[1].error.code], ['STATE_PARTIALLY_FILLED', 'orders.not_found'])
+    const [found] = (await grpc('bob', 'listActive', { eventual: true })).orders
+    assert.deepEqual(found, {
+      ...(await http('bob', `${btc}/orders/3`)).json,
+      side: 'SIDE_SELL',
+      state: 'STATE_PARTIALLY_FILLED',
+    })
+    assert.deepEqual(await grpc('bob', 'getDepth', { instrument, levels: 1 }), (await http('bob', `${btc}/depth`)).json)
+    assert.deepEqual(await grpc('matcher', 'cancelAll', { instrument, side: 'SIDE_SELL' }), { cancelled: 1 })
+    const types: string[] = []
+    for await (const { events = [] } of watch) {
+      if (types.push(...events.map(({ type }: { type: string }) => type.slice('EVENT_TYPE_'.length))) === 5) break
+    }
+    watch.cancel()
+    assert.deepEqual(types, ['PLACED', 'AMENDED', 'REDUCED', 'FILLED', 'CANCELLED'])
+    assert.deepEqual((await grpc('bob', 'listInstruments', {})).instruments[0], {
+      name: 'A',
+      sequence: 1,
+      openOrders: 1,
+    })
+    const refused = client.executeStream!(metadataOf('viewer'))
+    refused.write({ commands: [place] })
+    assert.equal((await once(refused, 'error'))[0].code, status.PERMISSION_DENIED)
+  })
+
+  await t.test('the archive runs by itself, and depth reads the running server', async () => {
+    await eventually(async () =>
+      /orbit_orders_archived_total\{shard="\d"\} 1/.test(await (await fetch(listeners.metrics)).text()),
+    )
+    assert.equal(
+      (await grpc('bob', 'getOrder', { instrument: 'BTC/USD', clientOrderId: 'a' })).state,
+      'STATE_CANCELLED',
+    )
+    const { stdout, stderr } = await orbit(['orders', 'depth', '--data', 'data', '--instrument=H', '--json'], {
+      folder,
+    })
+    assert.equal(stdout, '{"bids":[{"price":"100.5","quantity":"2"}],"asks":[]}\n', stderr)
+  })
+  client.close()
+  assert.equal((await server.stop()).code, 0)
+})
+
+test('a faulty orders file stops the server and names the fault', async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'orders.toml'), '[instruments.X]\ntick = 0.01\nlot = "1"')
+  const flags = ['--backend=memory', '--redis-port=0', '--metrics-port=0', '--orders-port=0']
+  const { code, stderr } = await orbit(['serve', '--orders=orders.toml', ...flags], { folder })
+  assert.deepEqual([code, /"X": tick must be a decimal in quotes/.test(stderr)], [3, true], stderr)
+})
