@@ -9,6 +9,7 @@ import { exitCodes } from '../exit-codes.ts'
 import { openFolder } from '../targets/open-target.ts'
 import { Progress } from '../terminal/progress.ts'
 import { counted, table, thousands } from '../terminal/text.ts'
+import { decodedSource } from '../transfer/decoded-source.ts'
 import { fileSource, inputSource, type Source } from '../transfer/source.ts'
 import type { Feed } from './feed.ts'
 import { itchFeed } from './itch.ts'
@@ -50,7 +51,7 @@ async function openFeed({ args }: Context, file: string, source: Source): Promis
   // LOBSTER names its files TICKER_DATE_START_END_message_LEVELS.csv.
   const stem = name.split(format === 'lobster' ? /[._]/ : '.', 1)[0]!
   const instrument = given ?? (stem.replace(/[^!-~]|^[*-]$/g, '').slice(0, 32) || 'orders')
-  const text = source
+  const text = await decodedSource(source, undefined)
   if (format === 'lobster') return lobsterFeed(text, instrument)
   const scaleOf = (flag: string, absent: number): number => {
     const step = args.text(flag)

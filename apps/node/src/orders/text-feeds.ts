@@ -4,13 +4,13 @@ import { KiB } from '@orbitkv/base'
 import type { Side } from '@orbitkv/orders'
 import { formatUnits, parseUnits, tooLarge, tooPrecise } from '@orbitkv/records'
 import { CsvParser } from '../formats/csv.ts'
+import { csvDialect, findColumn, isBlankRow } from '../formats/dialect.ts'
 import { isProblem, skipByteOrderMark, Window } from '../formats/window.ts'
 import { shortText } from '../terminal/text.ts'
 import type { Source } from '../transfer/source.ts'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 
-const isBlankRow = (cells: readonly string[]): boolean => cells.every((cell) => cell.trim() === '')
 const sampleBytes = 64 * KiB
 const csvColumns = ['id', 'timestamp', 'price', 'volume', 'action', 'direction']
 const lobsterColumns = ['time', 'type', 'order id', 'size', 'price', 'direction']
@@ -142,19 +142,22 @@ async function* readRows(
   }
   while (window.end < sampleBytes && !window.final) await fill()
   skipByteOrderMark(window)
-  const parser = new CsvParser()
-  const row = new Row(source.name, columns, ',')
+  const flags = { delimiter: undefined, headerLine: undefined }
+  const dialect = csvDialect(window.bytes.subarray(window.start), window.final, hasHeader ? columns : [], flags)
+  const parser = new CsvParser(dialect.delimiter, 1, dialect.newline)
+  const row = new Row(source.name, columns, dialect.delimiter)
   let indexes: number[] | undefined
   let width = 0
   for (;;) {
     for (let parsed = parser.next(window); parsed !== undefined; parsed = parser.next(window)) {
       row.line = parsed.line
+      if (parsed.line < dialect.headerLine) continue
       if (isProblem(parsed)) return row.fail(`the row ${parsed.problem}`)
       const { record } = parsed
       if (isBlankRow(record)) continue
       if (indexes === undefined) {
         width = record.length
-        indexes = columns.map((name, index) => (hasHeader ? record.indexOf(name) : index))
+        indexes = columns.map((name, index) => (hasHeader ? findColumn(record, name) : index))
         const missing = columns.filter((_, index) => indexes![index]! < 0 || indexes![index]! >= width)
         if (missing.length > 0) {
           throw replayErrors.bad_file({
