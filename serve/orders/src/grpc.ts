@@ -1,6 +1,5 @@
 /** The gRPC service of orders.proto. Users, passwords and rate limits are those of the HTTP API. */
 
-import type { IncomingMessage } from 'node:http'
 import { bidiStream, type Call, GrpcServer, type Method, type Route, serverStream, unary } from '@orbitkv/grpc'
 import { Caller, httpErrors, isLoopback, type SharedAccess } from '@orbitkv/http'
 import type { OrderFilter, ReadOptions } from '@orbitkv/orders'
@@ -42,7 +41,7 @@ function routesOf(options: OrdersListenerOptions): Route[] {
     if (authorization === undefined && options.isProtected && !isLoopback(call.peer.address))
       throw httpErrors.not_local()
     const request = { headers: { authorization }, socket: { remoteAddress: call.peer.address } }
-    const caller = new Caller(options.access, options.clock, request as IncomingMessage)
+    const caller = new Caller(options.access, options.clock, request as ConstructorParameters<typeof Caller>[2])
     caller.admit()
     return new Session(options, caller)
   }
