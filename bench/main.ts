@@ -19,6 +19,7 @@ import type { Bench, BenchOptions } from './harness/bench.ts'
 import { describeMachine } from './harness/machine.ts'
 import { formatReport, holdsEveryBar, type Report } from './harness/report.ts'
 import { http } from './http/main.ts'
+import { orders } from './orders/main.ts'
 import { redis } from './redis/main.ts'
 import { soak } from './redis/soak.ts'
 import { store } from './store/main.ts'
@@ -35,6 +36,7 @@ const benches: readonly Bench[] = [
   etcd,
   cluster,
   actors,
+  orders,
   soak,
 ]
 

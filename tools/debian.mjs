@@ -26,6 +26,7 @@ const needs = [
   { file: '/usr/lib/python3/dist-packages/redis', debian: 'python3-redis', why: 'a client in the tests' },
   { file: '/usr/lib/python3/dist-packages/rq', debian: 'python3-rq', why: 'a client in the tests' },
   { command: 'mdb_load', debian: 'lmdb-utils', why: 'writes LMDB 0.9 files for the import tests' },
+  { command: 'clickhouse-server', debian: 'clickhouse-server', why: 'the order archive in the tests' },
   { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
   { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
 ]
@@ -36,10 +37,11 @@ const policyAside = '/usr/sbin/policy-rc.d.orbitkv-saved'
 /**
  * Installs what is missing, or says what is.
  * @param {(line: string) => void} [print]
+ * @param {typeof needs} [wanted] default: what the tests need
  * @returns {boolean} whether something was installed
  */
-export function installDebianPackages(print = console.log) {
-  const missing = needs.filter((need) => (need.command ? !onPath(need.command) : !existsSync(need.file ?? '')))
+export function installDebianPackages(print = console.log, wanted = needs) {
+  const missing = wanted.filter((need) => (need.command ? !onPath(need.command) : !existsSync(need.file ?? '')))
   if (missing.length === 0) return false
   const packages = [...new Set(missing.map((need) => need.debian))]
   const what = missing.map((need) => `${need.command ?? need.file} (${need.why})`).join(', ')

@@ -6,6 +6,7 @@
 import { assert } from '@orbitkv/base'
 import { actorSchemas } from './actors/schemas.ts'
 import { clusterSchemas } from './cluster/schemas.ts'
+import { ordersSchemas } from './orders/schemas.ts'
 
 export interface Field {
   readonly type: 'text' | 'number' | 'boolean' | 'bytes' | 'any' | 'object' | 'list'
@@ -92,6 +93,7 @@ export const schemas = {
       }),
       http: optional(object('The HTTP API.', listenerFields)),
       etcd: optional(object('The etcd API.', listenerFields)),
+      orders: optional(object('The gRPC API of the order store.', listenerFields)),
       metrics: nullable(text('URL of the Prometheus metrics; null if disabled.')),
       data: nullable(text('The data directory; null with the memory backend.')),
       backend: text('The storage backend.'),
@@ -111,6 +113,7 @@ export const schemas = {
   },
   ...clusterSchemas,
   ...actorSchemas,
+  ...ordersSchemas,
   get: {
     name: 'get',
     where: 'standard output, one document',

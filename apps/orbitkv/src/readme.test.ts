@@ -26,6 +26,8 @@ const pages = [
   'docs/cache.md',
   'docs/level.md',
   'docs/readers.md',
+  'docs/records.md',
+  'docs/orders.md',
   'docs/operating/backup.md',
 ]
 

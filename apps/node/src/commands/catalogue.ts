@@ -7,6 +7,7 @@ import { actorsCommand } from '../actors/command.ts'
 import type { Command } from '../args/command.ts'
 import { clusterCommand } from '../cluster/command.ts'
 import { demoCommand } from '../demo/command.ts'
+import { ordersCommand } from '../orders/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import { convertCommand } from './convert-command.ts'
 import {
@@ -315,6 +316,7 @@ export const commands: readonly Command[] = [
   demoCommand,
   clusterCommand,
   actorsCommand,
+  ordersCommand,
   get,
   put,
   del,

@@ -4,6 +4,7 @@ import { actorsFlag } from '../actors/keys.ts'
 import type { Flag } from '../args/command.ts'
 import { clusterServeFlags } from '../cluster/flags.ts'
 import { etcdFlags } from '../config/etcd-keys.ts'
+import { ordersFlags } from '../orders/keys.ts'
 
 export const commonFlags: readonly Flag[] = [
   {
@@ -211,5 +212,6 @@ export const serveFlags: readonly Flag[] = [
   },
   actorsFlag,
   ...etcdFlags,
+  ...ordersFlags,
   ...clusterServeFlags,
 ]

@@ -8,6 +8,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   cluster: async () => (await import('../cluster/run.ts')).cluster,
   demo: async () => (await import('../demo/run.ts')).demo,
   actors: async () => (await import('../actors/run.ts')).actors,
+  orders: async () => (await import('../orders/run.ts')).orders,
   get: async () => (await import('./get.ts')).get,
   put: async () => (await import('./put.ts')).put,
   del: async () => (await import('./del.ts')).del,

@@ -26,6 +26,7 @@ import { backends, openConfig } from 'orbitkv/config'
 import { actorKeys } from '../actors/keys.ts'
 import { clusterFaults, clusterKeys } from '../cluster/keys.ts'
 import { alertKeys } from '../monitoring/keys.ts'
+import { ordersKeys } from '../orders/keys.ts'
 import { accessFaults, accessKeys } from './access-keys.ts'
 import { backendKeys, backendSettingPaths, backendSettings } from './backend-keys.ts'
 import { endpointSetting } from './endpoint.ts'
@@ -176,6 +177,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...s3Keys,
   ...backupKeys,
   ...clusterKeys,
+  ...ordersKeys,
   ...laterKeys,
 ]
 

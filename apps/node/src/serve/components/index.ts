@@ -13,6 +13,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./redis.ts'),
     import('./kv.ts'),
     config.text('actors.module') !== '' && import('./actors.ts'),
+    config.text('orders.file') !== '' && import('./orders.ts'),
     config.number('http.port') >= 0 && import('./http.ts'),
     config.number('etcd.port') >= 0 && import('./etcd.ts'),
   ]
