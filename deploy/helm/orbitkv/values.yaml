@@ -10,7 +10,7 @@ image:
 
 # Nodes. Ignored with autoscaling.
 replicaCount: 3
-# Copies of each shard, and the number of shards. Both are fixed when the cluster is created.
+# Copies of each shard, and the initial number of shards. Both apply only when the cluster is created.
 replicationFactor: 3
 shards: 6
 

@@ -17,8 +17,9 @@ interface ShardStats {
 
 const pollMs = 5000
 const tiers = [
-  { label: 'Index in memory', metric: 'orbit_index_bytes', color: palette[1] },
-  { label: 'Local disk', metric: 'orbit_storage_used_bytes', color: palette[0] },
+  { label: 'Hot', tier: 'hot', color: palette[1] },
+  { label: 'Warm', tier: 'warm', color: palette[3] },
+  { label: 'Cold', tier: 'cold', color: palette[0] },
 ]
 
 export function Storage() {
@@ -33,7 +34,8 @@ export function Storage() {
           <Stats
             items={{
               Keys: count(keys),
-              ...Object.fromEntries(tiers.map(({ label, metric }) => [label, bytes(total(samples, metric))])),
+              'Index in memory': bytes(total(samples, 'orbit_index_bytes')),
+              ...Object.fromEntries(tiers.map(({ label, tier }) => [label, bytes(tierBytes(samples, { tier }))])),
             }}
           />
           <Tiers samples={samples} />
@@ -68,7 +70,7 @@ export function Storage() {
 
 function Tiers({ samples }: { samples: readonly MetricSample[] }) {
   const nodes = [...new Set(samples.map(({ labels }) => labels.node))]
-  const sizesOf = (node: string) => tiers.map(({ metric }) => total(samples, metric, { node }))
+  const sizesOf = (node: string) => tiers.map(({ tier }) => tierBytes(samples, { node, tier }))
   const largest = Math.max(...nodes.map((node) => sum(sizesOf(node))))
   const rows = nodes.map((node) => {
     const [used = 0, capacity = 0] = ['used', 'total'].map((name) =>
@@ -102,4 +104,13 @@ function Tiers({ samples }: { samples: readonly MetricSample[] }) {
       />
     </Card>
   )
+}
+
+/** On a node that reports no tiers, all data is hot. */
+function tierBytes(
+  samples: readonly MetricSample[],
+  { tier, ...node }: { tier: string; node?: string },
+): number | undefined {
+  const untiered = tier === 'hot' ? total(samples, 'orbit_storage_used_bytes', node) : 0
+  return total(samples, 'orbit_storage_tier_bytes', { tier, ...node }) ?? untiered
 }
