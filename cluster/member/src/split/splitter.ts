@@ -18,7 +18,7 @@ import { waitFor } from '../election.ts'
 import { automaticSplitPoint, isHot, measure, type SplitThresholds } from './plan.ts'
 
 /** Copies that are further behind would keep the shard frozen for too long. */
-const lagBatchesMax = 2000
+const lagTicksMax = 0.5
 const frozenTicksMax = electionTicks / 2
 const pollMs = 5
 const measureTicks = 2 * electionTicks
@@ -79,8 +79,10 @@ export class Splitter {
     const { clock, tickMs } = this.#context
     const { first: ownFirst, last } = shard.ownership ?? shard.router.slots.rangesOf(shard.id)[0]
     if (last < first || record.next !== undefined || this.#ticks < this.#retryAtTick) return
+    const { committed } = shard.store.log
+    await clock.sleep(lagTicksMax * tickMs)
     const copies = await this.#copies(child, record)
-    if (!copies.every((copy) => copy && shard.store.log.committed - copy.position <= lagBatchesMax)) return
+    if (!copies.every((copy) => copy && copy.position >= committed)) return
     this.#retryAtTick = this.#ticks + electionTicks
     // No transaction may be prepared across the split. One that is stuck fails the barrier, which holds nobody up.
     await shard.locks.barrier()
