@@ -1,8 +1,10 @@
-/** Store tests that the matrix leaves out, because they check what only `mmap` has. */
+/** Store tests that the matrix leaves out, because they check what only `mmap` has or promises. */
 
 export const mmapOnlyFiles: readonly string[] = [
   // Readers beside a writer.
   'store.readers.',
+  // The files, checkpoints and recovery of the log engine.
+  'store.opening.',
 ]
 
 /** Patterns of test names. */
@@ -10,6 +12,16 @@ export const mmapOnlyTests: readonly string[] = [
   // Asynchronous reads of cold pages.
   'from a disk that is not in memory',
   'getAsync goes to the disk',
+  // Garbage in sorted segments, and the log engine's counters of it.
+  'garbage that is not worth rewriting',
+  'does not wait for compaction that takes its time',
+  'deletes leave nothing behind',
+  'what a full disk stopped goes on',
+  // They damage log records that a table already holds. store.test.ts and engine-table have their own.
+  'a damaged record of a key that is due',
+  'a damaged store opens for reading, says what is wrong',
+  // A table takes space for deletes too, so they can use up the reserve (docs/operating/backends.md).
+  'reads served, and every delete works',
   // It restores an mmap store.
   'a store in memory is backed up as well',
 ]
