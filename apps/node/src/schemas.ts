@@ -392,7 +392,7 @@ export const schemas = {
       version: text('OrbitKV version.'),
       title: text('The title of the plan, if any.'),
       node_kind: text('Kind of the machines.'),
-      backend: text('mmap, lsm, rocksdb or objects.'),
+      backend: text('mmap, lsm, rocksdb, btree or objects.'),
       binding: { type: 'any', means: 'Names of the limits that ask for the most machines, a list of texts.' },
       inputs: object('Every input by its id: value, unit, and origin (file, flag, default, kind or backend).'),
       figures: object(

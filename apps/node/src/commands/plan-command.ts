@@ -30,7 +30,7 @@ export const inputFlags: readonly (readonly [flag: string, value: string, id: st
 ]
 
 const wordFlags: readonly Flag[] = [
-  { name: 'backend', kind: 'text', value: 'NAME', help: 'Backends: mmap, lsm, rocksdb or objects.' },
+  { name: 'backend', kind: 'text', value: 'NAME', help: 'Backends: mmap, lsm, rocksdb, btree or objects.' },
   { name: 'node-kind', kind: 'text', value: 'NAME', help: 'Machine type.' },
 ]
 

@@ -7,7 +7,12 @@ const shardsMax = 1024
 const replicationFactorMax = 7
 /** Room to double the cluster with every node still leading a shard. */
 const shardsPerPod = 2
-const chartBackends: Readonly<Record<string, string>> = { mmap: 'mmap', lsm: 'lsm_tree', rocksdb: 'rocksdb' }
+const chartBackends: Readonly<Record<string, string>> = {
+  mmap: 'mmap',
+  lsm: 'lsm_tree',
+  rocksdb: 'rocksdb',
+  btree: 'btree',
+}
 
 /** A cluster node runs one event loop, so a machine gets one pod for each core that the workload needs. */
 export function helmValues(plan: Plan): { yaml: string } | { fault: InputFault } {

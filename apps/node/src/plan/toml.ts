@@ -19,7 +19,7 @@ export function planToml(inputs: Inputs, only?: ReadonlySet<string>): string {
     const origin = inputs.origins.get(id)
     add(id, value, `${label}${unit === '1' ? '' : ` (${unit})`}${only === undefined ? `; ${origin}` : ''}`)
   }
-  add('storage.backend', inputs.backend, 'mmap, lsm, rocksdb or objects')
+  add('storage.backend', inputs.backend, 'mmap, lsm, rocksdb, btree or objects')
   add('node.kind', inputs.kind, 'a kind of node-kinds.toml, or of --kinds')
   const title = inputs.title === '' ? [] : [stringify({ title: inputs.title }).trim()]
   const tables = [...lines].map(([table, rows]) => [`[${table}]`, ...rows].join('\n'))

@@ -51,6 +51,19 @@ export const backends: readonly Backend[] = [
     },
   },
   {
+    name: 'btree',
+    summary: 'LMDB, a copy-on-write B+tree that the page cache serves',
+    inputs: {
+      'storage.space_amplification': 4,
+      'storage.write_amplification': 40,
+      'memory.index_bytes_per_key': 0,
+      'memory.bloom_bytes_per_key': 0,
+      'disk.ios_per_read': 1.1,
+      'disk.ios_per_write': 1.1,
+      'disk.compaction_ios_per_write': 0,
+    },
+  },
+  {
     name: 'objects',
     summary: 'objects of many entries in an object store, an index of them on the nodes',
     inputs: {

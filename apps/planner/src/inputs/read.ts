@@ -51,7 +51,7 @@ export const defaultKind = 'nvme-16c-128g'
 export const wordInputs: Readonly<Record<string, string>> = {
   title: 'name of the plan',
   'node.kind': 'the node kind, of node-kinds.toml or --kinds',
-  'storage.backend': 'the backend: mmap, lsm, rocksdb or objects',
+  'storage.backend': 'the backend: mmap, lsm, rocksdb, btree or objects',
 }
 /** Other spellings of inputs, with what turns their value into the input's. */
 const aliases: Readonly<Record<string, { readonly id: string; readonly factor: number }>> = {
