@@ -10,12 +10,41 @@ const plan = place(shards, nodes, 3)
 
 test('replicas are zones apart and evenly spread, in whatever order nodes are listed', () => {
   for (const ids of plan.values()) assert.equal(new Set(ids.map((id) => id[0])).size, 3)
-  for (const { id } of nodes) assert.equal([...plan.values()].filter((ids) => ids.includes(id)).length, 30)
+  for (const { id } of nodes) assert.ok([...plan.values()].filter((ids) => ids.includes(id)).length <= 33)
   assert.deepEqual(place(shards, nodes.toReversed(), 3), plan)
 })
 
 test('a join moves a small share of the replicas', () => {
   const after = place(shards, [...nodes, { id: 'new', zone: '0' }], 3)
   const moved = shards.flatMap((shard) => after.get(shard)!.filter((id) => !plan.get(shard)!.includes(id)))
-  assert.ok(moved.includes('new') && moved.length < 60, `${moved.length} of 360 moved`)
+  assert.ok(moved.includes('new') && moved.length < 45, `${moved.length} of 360 moved`)
+})
+
+test('small clusters have every replica, all zones and even leaders', () => {
+  for (const size of [1, 2, 3, 4, 5]) {
+    for (const zones of [1, 2, 3]) {
+      const few = Array.from({ length: size }, (_, index) => ({
+        id: `${index % zones}-${index}`,
+        zone: String(index % zones),
+      }))
+      const placed = [...place(shards.slice(0, size), few, 3).values()]
+      for (const ids of placed) {
+        assert.equal(new Set(ids).size, Math.min(size, 3))
+        assert.equal(new Set(ids.map((id) => id[0])).size, Math.min(size, zones))
+      }
+      if (size <= 3) assert.equal(new Set(placed.map(([leader]) => leader)).size, size)
+    }
+  }
+})
+
+test('the fullest of 100 nodes is within 1.15 of the mean, and a join or a loss moves at most twice its share', () => {
+  const many = Array.from({ length: 101 }, (_, index) => ({ id: `n${index}`, zone: String(index % 3) }))
+  const all = Array.from({ length: 1000 }, (_, shard) => shard)
+  const before = place(all, many.slice(1), 3)
+  const replicas = [...before.values()].flat()
+  for (const { id } of many) assert.ok(replicas.filter((node) => node === id).length <= 1.15 * 30, id)
+  for (const after of [place(all, many, 3), place(all, many.slice(2), 3)]) {
+    const moved = all.flatMap((shard) => after.get(shard)!.filter((id) => !before.get(shard)!.includes(id)))
+    assert.ok(moved.length <= 60, `${moved.length} moved`)
+  }
 })

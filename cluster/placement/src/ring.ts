@@ -3,25 +3,34 @@
 import { createHash } from 'node:crypto'
 
 const virtualNodes = 256
+export const ringSize = 2 ** 32
+const nodesMax = 2 ** 20
 
 export class Ring<Node extends { readonly id: string }> {
-  readonly #points: { readonly hash: number; readonly node: Node }[]
-  readonly #nodeCount: number
+  readonly #nodes: readonly Node[]
+  /** `hash * nodesMax + node index`, ascending: a native sort of numbers is many times faster than one of objects. */
+  readonly #points: Float64Array
 
   constructor(nodes: readonly Node[]) {
-    this.#nodeCount = nodes.length
-    this.#points = nodes.flatMap((node) => hashes(`node/${node.id}`, virtualNodes).map((hash) => ({ hash, node })))
-    this.#points.sort((a, b) => a.hash - b.hash || (a.node.id < b.node.id ? -1 : 1))
+    this.#nodes = nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    this.#points = new Float64Array(nodes.length * virtualNodes)
+    for (const [index, { id }] of this.#nodes.entries()) {
+      const points = hashes(`node/${id}`, virtualNodes)
+      for (let i = 0; i < virtualNodes; i++) this.#points[index * virtualNodes + i] = points[i] * nodesMax + index
+    }
+    this.#points.sort()
   }
 
-  /** Every node once, clockwise from the shard's point. */
-  *walk(shard: number): Generator<Node> {
+  /** Every node once, clockwise from the shard's point, with its distance from there. */
+  *walk(shard: number): Generator<{ readonly node: Node; readonly distance: number }> {
+    const start = hashes(`shard/${shard}`, 1)[0]
     const seen = new Set<Node>()
-    for (let index = this.#successor(hashes(`shard/${shard}`, 1)[0]); seen.size < this.#nodeCount; index++) {
-      const { node } = this.#points[index % this.#points.length]
+    for (let index = this.#successor(start); seen.size < this.#nodes.length; index++) {
+      const point = this.#points[index % this.#points.length]
+      const node = this.#nodes[point % nodesMax]
       if (seen.has(node)) continue
       seen.add(node)
-      yield node
+      yield { node, distance: (Math.floor(point / nodesMax) - start + ringSize) % ringSize }
     }
   }
 
@@ -30,14 +39,14 @@ export class Ring<Node extends { readonly id: string }> {
     let high = this.#points.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (this.#points[middle].hash < hash) low = middle + 1
+      if (this.#points[middle] < hash * nodesMax) low = middle + 1
       else high = middle
     }
     return low
   }
 }
 
-function hashes(name: string, count: number): number[] {
+export function hashes(name: string, count: number): number[] {
   const digest = createHash('shake128', { outputLength: 4 * count })
     .update(name)
     .digest()
