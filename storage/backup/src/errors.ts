@@ -36,6 +36,10 @@ export const backupErrors = defineErrors('backup', {
   },
   source_short: { retry: 'no', text: '{file} is truncated at byte {offset} of {bytes}; run `orbit verify`' },
   shard_missing: { retry: 'no', text: '{where} has no backup of shard {shard}, so the restore would lack keys' },
+  inconsistent: {
+    retry: 'no',
+    text: 'in {where}, shard {shard} has part of a transaction that the backup of shard {other} lacks; restore an earlier time with --at',
+  },
   needs_time: {
     retry: 'no',
     text: '{where} has several shards, each with its own revisions; give --at a time, or restore one shard with --from TARGET/{directory}',

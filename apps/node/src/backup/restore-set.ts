@@ -17,8 +17,13 @@ import {
   stageRestore,
   type Vault,
 } from '@orbitkv/backup'
-import { SlotMap } from '@orbitkv/routing'
+import { hasCode } from '@orbitkv/base'
+import { highestCut, type ShardTail, tailOf } from '@orbitkv/regions'
+import { type SlotAssignment, SlotMap, serviceShardMin, slotCount } from '@orbitkv/routing'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { readOwnership } from '@orbitkv/shard'
+import type { Store } from '@orbitkv/store'
+import { dependenciesOf, resolveTransactions } from '@orbitkv/transactions'
 import { createShardsFile, markShardsCreated } from '../serve/workers/shard-folder.ts'
 import { pathOf, type StorePlace, total } from '../targets/directory.ts'
 import type { BackupSet } from './catalog.ts'
@@ -30,6 +35,7 @@ export interface RestoreSetOptions {
   readonly moment: Moment
   readonly path: string
   readonly clock: Clock
+  readonly open: (place: StorePlace) => Promise<Store>
   readonly progress: (bytesDone: number, bytesTotal: number) => void
 }
 
@@ -43,21 +49,92 @@ interface PlannedStore extends StorePlace {
 export async function restoreSet(options: RestoreSetOptions): Promise<RestoredStore[]> {
   const { set, path, clock } = options
   const disk = realDisk()
-  const slots = slotMapOf(set)
-  const planned = await planStores(options, slots?.shards ?? [0])
+  const base = slotMapOf(set)
+  let planned = await planStores(options, base?.shards ?? [0])
   await claimDirectory(disk, path)
+  for (;;) {
+    const restored = await restoreStores(planned, options)
+    if (base === undefined) return restored
+    const { slots, unborn } = await settleShards(restored, base, options)
+    if (unborn.length === 0) {
+      const shards = slots.shards.length
+      const isEven = rangesText(slots) === rangesText(SlotMap.even(shards))
+      await markShardsCreated(disk, path)
+      await createShardsFile(disk, path, { workers: 1, shards, now: clock.now(), slots: isEven ? undefined : slots })
+      await releaseDirectory(disk, path)
+      return restored
+    }
+    // Other shards may have been cut on the assumption that these exist.
+    for (const store of unborn) await rm(pathOf(path, store), { recursive: true })
+    planned = planned.filter(({ shard }) => !unborn.some((store) => store.shard === shard))
+  }
+}
+
+/** Cuts the logs at the newest point that has no partial transaction or split. */
+async function restoreStores(planned: readonly PlannedStore[], options: RestoreSetOptions): Promise<RestoredStore[]> {
   const staged = await stageStores(planned, options)
+  const tails = new Map<number, ShardTail>()
+  for (const { shard, directory, plan } of planned) {
+    if (directory === '' || shard >= serviceShardMin) continue
+    tails.set(shard, tailOf(shard, staged.get(shard)!.batches(), plan.base.oldest.revision))
+  }
+  const cut = highestCut(tails)
   const restored: RestoredStore[] = []
   // A top-level store comes last: its manifest makes the directory usable.
   for (const { shard, directory } of planned.toReversed()) {
-    restored.unshift({ shard, directory, ...(await staged.get(shard)!.finish()) })
-  }
-  if (slots !== undefined) {
-    await markShardsCreated(disk, path)
-    await createShardsFile(disk, path, { workers: 1, shards: slots.shards.length, now: clock.now() })
-    await releaseDirectory(disk, path)
+    restored.unshift({ shard, directory, ...(await staged.get(shard)!.finish(cut.get(shard))) })
   }
   return restored
+}
+
+/**
+ * Derives the slot map from the restored shards, and lists those whose split had not completed. If there are none, it checks
+ * what the logs could not show of the cut, and aborts the transactions that had not been decided.
+ */
+async function settleShards(
+  restored: readonly RestoredStore[],
+  base: SlotMap,
+  { repository: { where }, open }: RestoreSetOptions,
+): Promise<{ slots: SlotMap; unborn: RestoredStore[] }> {
+  const stores = new Map<number, Store>()
+  const keyShards = restored.filter(({ shard }) => shard < serviceShardMin)
+  try {
+    for (const store of keyShards) stores.set(store.shard, await open(store))
+    const slots = slotsOf(stores, base, where)
+    const unborn = keyShards.filter(({ shard }) => !slots.shards.includes(shard))
+    if (unborn.length > 0) return { slots, unborn }
+    const cut = new Map(keyShards.map(({ shard, revision }) => [shard, revision]))
+    for (const [shard, store] of stores) {
+      const [other] = [...dependenciesOf(store)].find(([id, revision]) => revision > (cut.get(id) ?? 0)) ?? []
+      if (other !== undefined) throw backupErrors.inconsistent({ where, shard, other })
+    }
+    await resolveTransactions(stores)
+    return { slots, unborn }
+  } finally {
+    await Promise.all(Array.from(stores.values(), (store) => store.close()))
+  }
+}
+
+/** Until a split completes, the parent's range covers the child's. */
+function slotsOf(stores: ReadonlyMap<number, Store>, base: SlotMap, where: string): SlotMap {
+  const claims = Array.from(stores).flatMap(([shard, { owner }]): SlotAssignment[] => {
+    const owned = readOwnership(owner)
+    if (owned === undefined) return base.rangesOf(shard)
+    return [{ shard, first: owned.freeze?.child === shard ? owned.freeze.first : owned.first, last: owned.last }]
+  })
+  const ranges: SlotAssignment[] = []
+  let next = 0
+  for (const claim of claims.sort((a, b) => a.first - b.first || b.last - a.last || a.shard - b.shard)) {
+    if (claim.first !== next) continue
+    ranges.push(claim)
+    next = claim.last + 1
+  }
+  if (next < slotCount) throw backupErrors.shard_missing({ where, shard: `with slot ${next}` })
+  return new SlotMap({ version: 1, ranges })
+}
+
+function rangesText({ ranges }: SlotMap): string {
+  return ranges.map(({ shard, first }) => `${shard}:${first}`).join()
 }
 
 function slotMapOf({ members }: BackupSet): SlotMap | undefined {
@@ -77,7 +154,13 @@ async function planStores(options: RestoreSetOptions, required: readonly number[
     const { directory } = members[0]
     const vault = repository.at(directory)
     const replicas = await Promise.all(members.map(({ storeId }) => vault.manifests(storeId)))
-    planned.push({ shard, directory, vault, plan: planShard(replicas, moment, vault.where) })
+    try {
+      planned.push({ shard, directory, vault, plan: planShard(replicas, moment, vault.where) })
+    } catch (error) {
+      // A shard that a later split made is not needed, and its parent's slots will show if it is.
+      const isAbsent = hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
+      if (!isAbsent || required.includes(shard) || shard >= serviceShardMin) throw error
+    }
   }
   const missing = required.find((shard) => !byShard.has(shard))
   if (missing !== undefined) throw backupErrors.shard_missing({ where, shard: missing })

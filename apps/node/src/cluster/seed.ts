@@ -1,29 +1,23 @@
 /** Offers the standalone stores in a data directory as the origin of a new cluster. They are copied, and stay usable. */
 
 import type { Seed } from '@orbitkv/cluster'
+import { SlotMap } from '@orbitkv/routing'
 import { realDisk } from '@orbitkv/runtime'
 import { exportStore } from 'orbitkv'
 import type { WorkerContext } from '../serve/component.ts'
-import { hasShards, openShardFolder, shardPath } from '../serve/workers/shard-folder.ts'
+import { hasShards } from '../serve/workers/shard-folder.ts'
+import { pathOf, readDirectory } from '../targets/directory.ts'
 
-/** `slotShards` counts the shards that own slots. Throws `disk.locked` while a server has the stores open. */
-export async function findSeed(
-  worker: WorkerContext,
-  root: string,
-): Promise<(Seed & { slotShards: number }) | undefined> {
+/** Throws `disk.locked` while a server has the stores open. */
+export async function findSeed(worker: WorkerContext, root: string): Promise<(Seed & { slots: SlotMap }) | undefined> {
   const disk = realDisk()
-  const paths = new Map<number, string>()
-  if (hasShards(disk, root)) {
-    const { shards, lock } = await openShardFolder(disk, root, { workers: 1, shards: 0, now: worker.clock.now() })
-    lock.release()
-    for (let shard = 0; shard < shards; shard++) paths.set(shard, shardPath(root, shard))
-  } else if (disk.exists(`${root}/orbit.json`)) {
-    disk.lock(`${root}/lock`).release()
-    paths.set(0, root)
-  } else return undefined
-  const slotShards = paths.size
+  if (!hasShards(disk, root) && !disk.exists(`${root}/orbit.json`)) return undefined
+  disk.lock(`${root}/lock`).release()
+  const { stores, sharded } = await readDirectory(worker.config)
+  const slots = sharded?.slots ?? SlotMap.even(1)
+  const paths = new Map(stores.slice(0, slots.shards.length).map((store) => [store.shard, pathOf(root, store)]))
   for (const { id, directory } of worker.serviceShards) {
     if (disk.exists(`${root}/${directory}/orbit.json`)) paths.set(id, `${root}/${directory}`)
   }
-  return { slotShards, shards: [...paths.keys()], read: (shard) => exportStore(paths.get(shard)!, { disk }) }
+  return { slots, shards: [...paths.keys()], read: (shard) => exportStore(paths.get(shard)!, { disk }) }
 }

@@ -2,14 +2,15 @@
 
 import type { Moment } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
+import type { Store } from 'orbitkv'
 import { pickSet } from '../backup/catalog.ts'
 import { Repository, staysAlive } from '../backup/place.ts'
 import { type RestoredStore, restoreSet } from '../backup/restore-set.ts'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { pathOf, total } from '../targets/directory.ts'
-import { eachStore } from '../targets/open-target.ts'
+import { pathOf, type StorePlace, total } from '../targets/directory.ts'
+import { eachStore, openFolder } from '../targets/open-target.ts'
 import { counted, thousands } from '../terminal/text.ts'
 import { byteProgress, timeText } from './backup-output.ts'
 
@@ -24,7 +25,8 @@ export async function restore(context: Context): Promise<number> {
   const progress = byteProgress(context, `restoring ${path}`)
   const stores = await staysAlive(async () => {
     const set = await pickSet(repository, args.text('store'))
-    return restoreSet({ repository, set, moment, path, clock, progress: progress.update })
+    const open = (place: StorePlace): Promise<Store> => openFolder(context, 'change', place)
+    return restoreSet({ repository, set, moment, path, clock, open, progress: progress.update })
   }).finally(() => repository.close())
   progress.finish()
   const keys = await countKeys(context, path, stores)

@@ -29,9 +29,8 @@ export async function readDirectory(config: Configuration, { isDamaged = false }
   const path = config.text('persistence.mmap.data_dir')
   const services = serviceStores.filter(({ directory }) => disk.exists(`${path}/${directory}`))
   if (!hasShards(disk, path)) return { path, stores: [{ shard: 0, directory: '' }, ...services] }
-  const { shards, nodeId } = readShardsFile(disk, path)
-  if (!isDamaged) await assertNoShardLost(disk, path, shards)
-  const slots = SlotMap.even(shards)
+  const { shards, nodeId, slots = SlotMap.even(shards) } = readShardsFile(disk, path)
+  if (!isDamaged) await assertNoShardLost(disk, path, slots.shards)
   const stores = slots.shards.map((shard) => ({ shard, directory: shardName(shard) }))
   return { path, stores: [...stores, ...services], sharded: { nodeId, slots } }
 }

@@ -50,9 +50,16 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const { path, stores, sharded } = await (await import('./directory.ts')).readDirectory(config)
   if (sharded === undefined) return new FolderTarget(await openFolder(context, purpose), valueBytesMax)
   const { ShardedTarget } = await import('./sharded.ts')
+  const { preparedKeyspace } = await import('@orbitkv/transactions')
   const open = async (shard: number): Promise<FolderTarget> => {
     const place = stores.find((store) => store.shard === shard)
-    return new FolderTarget(await openFolder(context, purpose, place), valueBytesMax)
+    const store = await openFolder(context, purpose, place)
+    // Without a server to complete them, they would show in part, or overwrite what is written now.
+    if (store.owner.count(preparedKeyspace) > 0 && (purpose !== 'read' || !isLocked(path))) {
+      await store.close()
+      throw cliErrors.open_transactions({ path })
+    }
+    return new FolderTarget(store, valueBytesMax)
   }
   return new ShardedTarget({ path, slots: sharded.slots, valueBytesMax, open })
 }
@@ -74,6 +81,15 @@ export async function eachStore<Result>(
     return results
   } finally {
     lock?.release()
+  }
+}
+
+function isLocked(path: string): boolean {
+  try {
+    realDisk().lock(`${path}/lock`).release()
+    return false
+  } catch (error) {
+    return hasCode(error, 'disk.locked')
   }
 }
 

@@ -50,7 +50,7 @@ export class ShardedTarget implements Target {
   async *pages(range: ScanRange): AsyncGenerator<readonly Entry[]> {
     const shards = await this.all()
     let left = range.limit ?? Number.POSITIVE_INFINITY
-    const sources = shards.map((shard) => shard.pages(range))
+    const sources = shards.map((shard, index) => this.#ownPages(shard, this.#options.slots.shards[index], range))
     for await (const page of mergeOrdered(sources, range.reverse === true)) {
       yield page.slice(0, left)
       left -= page.length
@@ -95,6 +95,12 @@ export class ShardedTarget implements Target {
     const groups = Map.groupBy(entries, ({ key }) => this.#options.slots.shardOfKey(key))
     const writes = Array.from(groups, async ([shard, group]) => (await this.#shard(shard)).write(group))
     return { replaced: total(await Promise.all(writes), 'replaced') }
+  }
+
+  /** A shard that was restored shortly after a split still has keys that it no longer owns. */
+  async *#ownPages(target: FolderTarget, shard: number, { limit: _, ...range }: ScanRange): AsyncGenerator<Entry[]> {
+    for await (const page of target.pages(range))
+      yield page.filter(({ key }) => this.#options.slots.shardOfKey(key) === shard)
   }
 
   all(): Promise<FolderTarget[]> {

@@ -1,0 +1,219 @@
+/** Two regions of production nodes in seeded simulation, with transactions that write one key on every shard. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { seedsFor } from '@orbitkv/base'
+import { ClusterClient, clusterStatus } from '@orbitkv/cluster'
+import type { Coordinator } from '@orbitkv/coordination'
+import { type Change, putChange } from '@orbitkv/engine'
+import { SlotMap } from '@orbitkv/routing'
+import type { ServiceDefinition } from '@orbitkv/shard'
+import { type Machine, peerPort, SimulatedCluster, SimulatedCoordinator } from '@orbitkv/simulation'
+import { coordinate, transactionService } from '@orbitkv/transactions'
+import { lostWrites, promoteRegion, Region, readRegion, regionStatus } from './index.ts'
+import { writeRegion } from './protocol.ts'
+import { seedOf } from './standby.ts'
+
+const slots = SlotMap.even(2)
+
+/** A call with a name marks it on all shards. One without lists the marks of one shard. */
+const marks: ServiceDefinition = {
+  name: 'marks',
+  onFollowers: true,
+  start(shard) {
+    const apply = (name: string, records: readonly Change[]) =>
+      shard.store.owner.write([putChange(0, Buffer.from(name), Buffer.alloc(500)), ...records])
+    const mark = (work: string) =>
+      coordinate(shard, {
+        service: 'marks',
+        parts: new Map(
+          slots.ranges.map(({ shard: id, first }) => [id, { slots: [first + (Number(work) % 50)], work }]),
+        ),
+        acknowledgement: 'quorum',
+        decide: (_, records) => ({ isCommitted: true, value: apply(work, records!) }),
+      })
+    const list = () => Array.from(shard.store.range(), ({ key }) => Buffer.from(key).toString())
+    return { vote: () => ({ canCommit: true, value: 0 }), apply, call: (name?: string) => (name ? mark(name) : list()) }
+  },
+}
+
+class Regions {
+  readonly world: SimulatedCluster
+  readonly primary: Machine[]
+  readonly standby: Machine[] = []
+  readonly acknowledged: string[] = []
+  readonly #coordinator: SimulatedCoordinator
+  #marked = 0
+
+  constructor(seed: number) {
+    const transactions = transactionService({ randomUint32: () => this.world.random.uint32() })
+    this.world = new SimulatedCluster({ seed, services: [transactions, marks], shards: 2 })
+    // They assume one cluster.
+    this.world.checksInvariants = false
+    this.primary = [...this.world.machines]
+    this.#coordinator = new SimulatedCoordinator(this.world.clock, this.world.random)
+  }
+
+  /** An administrator of the standby that dies after a number of writes to the coordinator. */
+  admin(swapsMax = Number.POSITIVE_INFINITY): ClusterClient {
+    const { clock, network, random } = this.world
+    const real = this.#coordinator.connect(clock)
+    const swap: Coordinator['swap'] = (request) =>
+      swapsMax-- > 0 ? real.swap(request) : Promise.reject(new Error('died'))
+    const settings = { secret: 'simulation', electionTimeoutMs: 2000, randomUint32: () => random.uint32() }
+    return new ClusterClient({ ...settings, clock, network, coordinator: { ...real, swap } })
+  }
+
+  async startPrimary(): Promise<void> {
+    await this.world.untilHealthy()
+    for (const machine of this.primary) await this.start(machine)
+  }
+
+  async startStandby(): Promise<void> {
+    const { world } = this
+    const admin = this.admin()
+    const origin = world.admin.config.id
+    await writeRegion(admin, { role: 'standby', origin, peer: origin })
+    const seed = seedOf({ slots, serviceShards: [] })
+    await admin.metadata.swap('cluster', 'config', undefined, { id: 'standby', size: 3, replicas: 3, slots, seed })
+    const connect = (index: number): Coordinator => {
+      let process: { isAlive: boolean } | undefined
+      return this.#coordinator.connect(world.clock, () => {
+        process ??= this.standby[index].running?.process
+        return process?.isAlive === true
+      })
+    }
+    for (const index of [0, 1, 2]) {
+      const overrides = Object.defineProperty({ replaceAfterMs: 600_000 }, 'coordinator', {
+        enumerable: true,
+        get: () => connect(index),
+      })
+      this.standby.push(world.addMachine(overrides))
+    }
+    await Promise.all(this.standby.map((machine) => this.start(machine)))
+  }
+
+  async start(machine: Machine): Promise<void> {
+    machine.start()
+    const { node, host, process } = machine.running!
+    await this.until(() => host.router.locator === node)
+    new Region(node, {
+      host,
+      clock: process,
+      network: process.network,
+      randomUint32: () => this.world.random.uint32(),
+      secret: 'simulation',
+      electionTimeoutMs: 2000,
+      joinTimeoutMs: 0,
+      initial: this.world.initial,
+      primary: this.standby.includes(machine) ? this.primary.map(({ name }) => ({ host: name, port: peerPort })) : [],
+      report: (_, event, fields) => void (process.isAlive && this.world.onEvent(machine, event, fields)),
+      onFatal: (error) => assert.equal((error as { code?: string }).code, 'region.deposed'),
+    }).start()
+  }
+
+  async mark(count: number): Promise<void> {
+    const one = async (name: string): Promise<void> => {
+      const { random, clock } = this.world
+      await clock.sleep(random.below(20 * count))
+      const call = this.primary[random.below(3)].call(random.below(2), 'marks', name)
+      await call.then(() => this.acknowledged.push(name)).catch(() => {})
+    }
+    await Promise.all(Array.from({ length: count }, () => one(String(++this.#marked))))
+  }
+
+  async marksOn(machine: Machine, shard: number, consistency: 'eventual' | 'strong' = 'eventual'): Promise<string[]> {
+    return (await machine.call<string[]>(shard, 'marks', undefined, { consistency, timeoutMs: 60_000 })).value
+  }
+
+  async untilCaughtUp(machine: Machine): Promise<void> {
+    for (const shard of slots.shards) {
+      await this.until(() =>
+        this.marksOn(machine, shard).then((seen) => this.acknowledged.every((name) => seen.includes(name))),
+      )
+    }
+  }
+
+  async until(isDone: () => boolean | Promise<boolean>): Promise<void> {
+    while (!(await isDone())) await this.world.clock.sleep(100)
+  }
+}
+
+for (const seed of seedsFor('region failover', { kept: [], fresh: 2 })) {
+  test(`an interrupted promotion keeps what was shown and no partial transaction, seed ${seed}`, async () => {
+    const regions = new Regions(seed)
+    const { world, primary, standby } = regions
+    const { random, clock } = world
+    await world.run(async () => {
+      await regions.startPrimary()
+      await regions.startStandby()
+      await regions.mark(10)
+      await regions.untilCaughtUp(standby[0])
+      await assert.rejects(standby[0].call(0, 'marks', '999'), { code: 'region.read_only' })
+      await assert.rejects(promoteRegion(regions.admin()), { code: 'region.primary_alive' })
+
+      const load = regions.mark(120)
+      const restarted = standby[random.below(3)]
+      restarted.crash()
+      await regions.start(restarted)
+      // One shard's leader is lost first, so that the shards end at different points.
+      await clock.sleep(random.below(1000))
+      world.leaderOf(1)?.crash()
+      await clock.sleep(random.below(300))
+      const shown = await regions.marksOn(standby[random.below(3)], 0)
+      for (const machine of primary) machine.crash()
+      const down = standby[random.below(3)]
+      down.crash()
+      await load
+
+      // Each attempt gets one step further.
+      let deaths = 0
+      while (
+        await promoteRegion(regions.admin(1)).then(
+          () => false,
+          (error) => error.message === 'died' || Promise.reject(error),
+        )
+      )
+        deaths++
+      assert.ok(deaths >= 4)
+      await regions.start(down)
+      const admin = regions.admin()
+      await regions.until(async () => (await clusterStatus(admin)).health === 'healthy')
+      await clock.sleep(3000)
+      const [first, second] = await Promise.all(slots.shards.map((shard) => regions.marksOn(down, shard, 'strong')))
+      assert.deepEqual(first, second)
+      for (const name of shown) assert.ok(first.includes(name), name)
+      await down.call(0, 'marks', '1000')
+
+      for (const machine of primary) await regions.start(machine)
+      await regions.until(() => world.admin.metadata.refresh().then(() => readRegion(world.admin).role === 'deposed'))
+      await world.untilHealthy()
+      await clock.sleep(3000)
+      const { log } = world.leaderOf(0)!.running!.node.replica(0).store
+      const lost = Array.from(lostWrites(0, log, new Map(readRegion(admin).cut).get(0)), ({ key }) =>
+        Buffer.from(key).toString(),
+      )
+      for (const name of regions.acknowledged) assert.ok(first.includes(name) || lost.includes(name), name)
+    })
+  })
+}
+
+test('a standby behind the retained log resynchronizes from a snapshot, and is not promoted before it has every shard', async () => {
+  const regions = new Regions(1)
+  const { world, primary, standby } = regions
+  await world.run(async () => {
+    await regions.startPrimary()
+    await regions.mark(5)
+    for (const machine of primary) for (const name of ['n4', 'n5', 'n6']) machine.blocked.add(name)
+    await regions.startStandby()
+    await assert.rejects(promoteRegion(regions.admin()), { code: 'region.incomplete' })
+    await regions.mark(40)
+    for (const shard of slots.shards) await world.leaderOf(shard)!.running!.node.replica(shard).store.compact()
+    world.heal()
+    await regions.mark(5)
+    await regions.untilCaughtUp(standby[2])
+    assert.ok(world.trace.some((line) => line.includes('from a snapshot')))
+    const { role, shards } = await regionStatus(regions.admin())
+    assert.deepEqual([role, ...shards.map(({ lagMs }) => lagMs! < 2000)], ['standby', true, true])
+  })
+})

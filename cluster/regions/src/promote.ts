@@ -1,0 +1,90 @@
+/**
+ * Promotes a standby region. Each step is recorded in the coordinator, so running it again completes an interrupted one.
+ *
+ *   stop pulling -> record the highest consistent cut -> cut the logs -> create the shard records -> become primary
+ *
+ * Ordinary elections then choose the leaders, which resolve the transactions that were open at the cut.
+ */
+
+import type { ClusterClient } from '@orbitkv/cluster'
+import { regionErrors } from './errors.ts'
+import { byShard, cutOf, followSplits, inconsistencyOf, isServing, mostPublished, type Reports } from './progress.ts'
+import { callAll, type RegionRecord, readRegion, writeRegion } from './protocol.ts'
+
+/** Leaves room for epochs of the former primary that never arrived. The random part tells two promoted regions apart. */
+const epochGapMin = 2 ** 20
+const settleRoundsMax = 64
+
+/** Fails with `region.not_standby`, `region.primary_alive` or `region.incomplete`, and the region is then as it was. */
+export async function promoteRegion(client: ClusterClient): Promise<RegionRecord> {
+  await client.metadata.refresh()
+  const region = readRegion(client)
+  if (region.role === 'primary' && region.cut !== undefined) return region
+  if (region.role === 'standby') await begin(client)
+  else if (region.role !== 'promoting') throw regionErrors.not_standby({ cluster: client.config.id })
+  if (readRegion(client).cut === undefined) await chooseCut(client)
+  await createShards(client)
+  if (client.config.seed)
+    await client.metadata.update('cluster', 'config', (config) => ({ ...config!, seed: undefined }))
+  await change(client, { role: 'primary' })
+  return readRegion(client)
+}
+
+async function begin(client: ClusterClient): Promise<void> {
+  const probes = [...(await callAll(client, 'region.probe')).values()]
+  if (probes.length === 0) throw regionErrors.incomplete({ problem: 'none of its nodes answers' })
+  const address = probes.find((found) => found !== undefined)
+  if (address !== undefined) throw regionErrors.primary_alive({ address })
+  await change(client, { role: 'promoting' })
+}
+
+async function chooseCut(client: ClusterClient): Promise<void> {
+  const reports = await settle(client)
+  const { slots, seed } = client.config
+  const shards = seed!.shards.filter((shard) => isServing(shard, slots))
+  const problem = inconsistencyOf(reports, slots, shards)
+  if (problem !== undefined) {
+    await change(client, { role: 'standby' })
+    throw regionErrors.incomplete({ problem })
+  }
+  await change(client, { cut: shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin]) })
+}
+
+/** Publishes all that any replica has received and that is consistent. Each split in it takes another round. */
+async function settle(client: ClusterClient): Promise<Reports> {
+  let reports = byShard(await callAll(client, 'region.seal', undefined))
+  for (let round = 0; round < settleRoundsMax; round++) {
+    const { config } = client
+    reports = byShard(await callAll(client, 'region.seal', cutOf(reports, config.slots, 1)))
+    const slots = followSplits(config, reports)
+    if (slots === config.slots) break
+    await client.metadata.swap('cluster', 'config', config, { ...config, slots })
+  }
+  return reports
+}
+
+async function createShards(client: ClusterClient): Promise<void> {
+  const reports = byShard(await callAll(client, 'region.cut'))
+  const gap = epochGapMin + Number.parseInt(client.newId().slice(0, 7), 16)
+  for (const [shard] of readRegion(client).cut!) {
+    if (client.metadata.get('shards', shard) !== undefined) continue
+    const replicas = reports.get(shard)?.filter(({ epoch }) => epoch > 0) ?? []
+    if (replicas.length === 0) {
+      throw regionErrors.incomplete({ problem: `the nodes with shard ${shard} are down; start one and try again` })
+    }
+    await client.metadata.swap('shards', shard, undefined, {
+      epoch: Math.max(...replicas.map(({ epoch }) => epoch)) + gap,
+      election: client.newId(),
+      members: replicas.slice(0, client.config.replicas).map(({ replica }) => replica),
+      learners: [],
+      forming: false,
+    })
+  }
+}
+
+async function change(client: ClusterClient, fields: Partial<RegionRecord>): Promise<void> {
+  const region = readRegion(client)
+  // The cached record follows the coordinator, where another promotion may have gone further.
+  const isOvertaken = region.role === 'primary' || (region.cut !== undefined && fields.role !== 'primary')
+  if (isOvertaken || !(await writeRegion(client, { ...region, ...fields }))) throw regionErrors.interrupted()
+}

@@ -1,0 +1,121 @@
+/** A region's record in its coordinator, and the calls between nodes. Spec: docs/formats/region-v1.md */
+
+import type { ClusterClient } from '@orbitkv/cluster'
+import type { ClusterRecord, SharedRecord } from '@orbitkv/coordination'
+import type { EpochStart } from '@orbitkv/engine'
+import type { SlotMapData, SlotRange } from '@orbitkv/routing'
+import type { ShardTail } from './cut.ts'
+
+/** A cluster without a record is a primary that never was a standby. */
+export interface RegionRecord {
+  readonly role: 'primary' | 'standby' | 'promoting' | 'deposed'
+  /** The cluster in which the data was first written. Regions replicate only within one origin. */
+  readonly origin: string
+  /** The cluster that it follows or followed; once deposed, the one that replaced it. */
+  readonly peer?: string | undefined
+  /** Where a promotion cuts each shard. */
+  readonly cut?: readonly (readonly [shard: number, revision: number])[] | undefined
+}
+
+/** The cluster record of a standby lists the primary's shards as seeded, so that no node creates them. */
+export interface StandbySeed extends NonNullable<ClusterRecord['seed']> {
+  /** The first slot of each shard in the primary, which tells where a split divides its parent. */
+  readonly firstSlots: readonly (readonly [shard: number, slot: number])[]
+}
+
+export const seedDirectory = 'region'
+export const regionDocument = 'region'
+
+export function readRegion({ metadata, config }: Pick<ClusterClient, 'metadata' | 'config'>): RegionRecord {
+  const record = metadata.get('shared', regionDocument)
+  return record === undefined ? { role: 'primary', origin: config.id } : JSON.parse(record.text)
+}
+
+/** False if the record has changed since it was last read. */
+export async function writeRegion({ metadata }: ClusterClient, region: RegionRecord): Promise<boolean> {
+  const current = metadata.get('shared', regionDocument)
+  const record = { text: JSON.stringify(region), sequence: (current?.sequence ?? 0) + 1 }
+  return (await metadata.swap('shared', regionDocument, current, record)) !== undefined
+}
+
+export interface PrimaryDescription extends RegionRecord {
+  readonly cluster: string
+  readonly slots: SlotMapData
+  readonly serviceShards: readonly number[]
+  readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
+}
+
+export interface ReadRequest {
+  readonly origin: string
+  readonly shard: number
+  /** The standby's log. */
+  readonly head: number
+  readonly epochs: readonly EpochStart[]
+}
+
+export type ReadReply =
+  | { readonly kind: 'log'; readonly batches: Uint8Array | undefined; readonly isCaughtUp: boolean }
+  | { readonly kind: 'snapshot'; readonly reason: string; readonly node: string; readonly transfer: string }
+
+/** What a standby replica has. `revisionMin` is what it has published. */
+export interface ReplicaReport extends ShardTail {
+  readonly shard: number
+  readonly replica: string
+  readonly epoch: number
+  readonly forkedAt: number | undefined
+  /** Of the published state: the slots, if it was part of a split, and the revisions that it needs of other shards. */
+  readonly owned: (SlotRange & { readonly isFrozen: boolean }) | undefined
+  readonly dependencies: readonly (readonly [shard: number, revision: number])[]
+  readonly state: 'following' | 'snapshot' | 'disconnected'
+  readonly lagMs: number | undefined
+}
+
+export interface Publication {
+  readonly cut: ReadonlyMap<number, number>
+  /** Shards whose planned replicas all have the cut, so that other copies can go. */
+  readonly replicated: readonly number[]
+}
+
+export interface Methods {
+  /** To any node of the primary. */
+  'region.describe'(): PrimaryDescription
+  'region.read'(request: ReadRequest & { readonly isForwarded?: boolean }): ReadReply
+  'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
+  'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
+  /** To a node of a standby. */
+  'region.report'(): ReplicaReport[]
+  'region.publish'(publication: Publication): undefined
+  /** The address at which the primary answers, if it does. */
+  'region.probe'(): string | undefined
+  /** Once the record says `promoting`: waits until the node has stopped pulling, then publishes any cut. */
+  'region.seal'(cut: Publication['cut'] | undefined): ReplicaReport[]
+  /** Ends the logs at the record's cut, and reports the replicas that are at it. */
+  'region.cut'(): ReplicaReport[]
+}
+
+export type Call = <Name extends keyof Methods>(
+  method: Name,
+  ...body: Parameters<Methods[Name]>
+) => Promise<ReturnType<Methods[Name]>>
+
+export type Handlers = {
+  readonly [Name in keyof Methods]: (
+    ...body: Parameters<Methods[Name]>
+  ) => ReturnType<Methods[Name]> | Promise<ReturnType<Methods[Name]>>
+}
+
+export function callsTo(client: ClusterClient, node: string): Call {
+  return (method, ...[body]) => client.call(node, method, body)
+}
+
+/** The replies of the live nodes that answer, by node. */
+export async function callAll<Name extends keyof Methods>(
+  client: ClusterClient,
+  method: Name,
+  ...body: Parameters<Methods[Name]>
+): Promise<Map<string, ReturnType<Methods[Name]>>> {
+  const replies = new Map<string, ReturnType<Methods[Name]>>()
+  const nodes = [...client.metadata.all('live').keys()]
+  await Promise.allSettled(nodes.map(async (node) => replies.set(node, await callsTo(client, node)(method, ...body))))
+  return replies
+}

@@ -1,0 +1,212 @@
+/**
+ * One replica of a standby: appends the primary's log as it arrives, and publishes it when told to.
+ *
+ * Invariant: its log is a prefix of the primary's committed log, so the replicas of a shard agree without a leader.
+ * Publishing may run between any two steps; pulling, cutting and stopping never overlap.
+ */
+
+import { MiB } from '@orbitkv/base'
+import { decodeShipped } from '@orbitkv/engine-log'
+import type { Replica } from '@orbitkv/replication'
+import { routingErrors } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+import { readOwnership, type ShardHost } from '@orbitkv/shard'
+import { dependenciesOf } from '@orbitkv/transactions'
+import { NeedScanner } from './cut.ts'
+import type { Call, ReadReply, ReplicaReport } from './protocol.ts'
+
+export interface PullerOptions {
+  readonly shard: number
+  readonly origin: string
+  readonly replica: Replica
+  readonly host: ShardHost
+  readonly clock: Clock
+  readonly callPrimary: Call
+  readonly onResync: (reason: string) => void
+  readonly onError: (error: unknown) => void
+}
+
+interface Unpublished {
+  readonly position: number
+  readonly revision: number
+  readonly time: number
+}
+
+const pollMs = 50
+const retryMs = 500
+const readBytesMax = 4 * MiB
+/** Pulling pauses while this many batches wait for other shards. */
+const unpublishedMax = 200_000
+
+export class Puller {
+  readonly #options: PullerOptions
+  #scanner: NeedScanner
+  #unpublished: Unpublished[] = []
+  #state: ReplicaReport['state'] = 'disconnected'
+  /** The log has all that the primary had committed by then. */
+  #caughtUpAt = 0
+  #isLoaded = false
+  #isHosted = false
+  #isPaused = true
+  #running: Promise<void> | undefined
+
+  constructor(options: PullerOptions) {
+    this.#options = options
+    this.#scanner = new NeedScanner(options.shard)
+  }
+
+  get isHosted(): boolean {
+    return this.#isHosted
+  }
+
+  resume(): void {
+    this.#isPaused = false
+    this.#running ??= this.#run().finally(() => {
+      this.#running = undefined
+    })
+  }
+
+  /** Resolves once nothing is appended any more. */
+  async pause(): Promise<void> {
+    this.#isPaused = true
+    await this.#running
+  }
+
+  /** Opens the replica, if need be, and finds what it has yet to publish. */
+  async load(): Promise<void> {
+    const { replica, shard } = this.#options
+    if (this.#isLoaded && replica.isHealthy) return
+    this.unhost()
+    this.#isLoaded = false
+    await replica.open()
+    const { store } = replica
+    this.#scanner = new NeedScanner(shard)
+    this.#unpublished = []
+    await store.log.sync()
+    for (let position = store.log.committed; position < store.log.head; ) {
+      const batches = store.log.read(position, readBytesMax)!
+      this.#scan(batches.bytes)
+      position = batches.last
+    }
+    this.#isLoaded = true
+  }
+
+  /** Undefined until the replica has been loaded. */
+  report(): ReplicaReport | undefined {
+    const { replica, shard, clock } = this.#options
+    if (!this.#isLoaded || !replica.isHealthy) return undefined
+    const { store } = replica
+    const ownership = readOwnership(store.owner)
+    // A batch that takes no revision repeats the time of the one before it.
+    const oldest = this.#unpublished.find(({ revision }) => revision > store.publishedRevision)
+    const visibleAt = oldest?.time ?? this.#caughtUpAt
+    return {
+      shard,
+      replica: replica.id,
+      epoch: store.log.epochs().at(-1)?.epoch ?? 0,
+      revisionMin: store.publishedRevision,
+      revisionMax: this.#unpublished.at(-1)?.revision ?? store.publishedRevision,
+      needs: this.#scanner.needs,
+      forkedAt: this.#scanner.forkedAt,
+      owned: ownership && {
+        first: ownership.first,
+        last: ownership.last,
+        isFrozen: ownership.freeze !== undefined && ownership.freeze.child !== shard,
+      },
+      dependencies: [...dependenciesOf(store)],
+      state: this.#state,
+      lagMs: visibleAt === 0 ? undefined : Math.max(0, clock.now() - visibleAt),
+    }
+  }
+
+  publish(revision: number): void {
+    const { replica, host, shard } = this.#options
+    if (!this.#isLoaded || !replica.isHealthy) return
+    const { store } = replica
+    const count = this.#unpublished.findLastIndex((batch) => batch.revision <= revision) + 1
+    if (count > 0) store.log.commit(this.#unpublished.splice(0, count)[count - 1].position)
+    this.#scanner.forgetUpTo(store.publishedRevision)
+    // A new or restarted replica serves nothing until it has caught up with the others.
+    if (this.#isHosted || store.publishedRevision < revision || store.log.head === 0) return
+    host.attach(shard, store, { role: 'follower', epoch: 0 })
+    this.#isHosted = true
+  }
+
+  /** While paused: publishes up to a revision and removes the rest. */
+  async cut(revision: number): Promise<void> {
+    await this.load()
+    this.publish(revision)
+    this.unhost()
+    const { log } = this.#options.replica.store
+    this.#unpublished = []
+    this.#scanner.needs = []
+    if (log.committed < log.head) await log.truncateAfter(log.committed)
+    await log.sync()
+  }
+
+  unhost(): void {
+    if (this.#isHosted) this.#options.host.detach(this.#options.shard)
+    this.#isHosted = false
+  }
+
+  async #run(): Promise<void> {
+    const { clock, onError } = this.#options
+    while (!this.#isPaused) {
+      try {
+        await this.load()
+        const hasMore = this.#unpublished.length < unpublishedMax && (await this.#pull())
+        if (!hasMore) await clock.sleep(pollMs)
+      } catch (error) {
+        this.#state = 'disconnected'
+        onError(error)
+        await clock.sleep(retryMs)
+      }
+    }
+  }
+
+  /** Resolves to whether the primary has more. */
+  async #pull(): Promise<boolean> {
+    const { replica, shard, origin, clock, callPrimary } = this.#options
+    const { log } = replica.store
+    const askedAt = clock.now()
+    const reply = await callPrimary('region.read', { origin, shard, head: log.head, epochs: log.epochs() })
+    if (this.#isPaused) return true
+    if (reply.kind === 'snapshot') return this.#resync(reply).then(() => true)
+    this.#state = 'following'
+    if (reply.batches !== undefined) {
+      log.append(reply.batches)
+      await log.sync()
+      this.#scan(reply.batches)
+    }
+    if (reply.isCaughtUp) this.#caughtUpAt = askedAt
+    return !reply.isCaughtUp
+  }
+
+  #scan(batches: Uint8Array): void {
+    for (const batch of decodeShipped(batches)) {
+      const { position, revision, time } = batch
+      this.#scanner.add(batch)
+      this.#unpublished.push({ position, revision, time })
+      this.#caughtUpAt = Math.max(this.#caughtUpAt, time)
+    }
+  }
+
+  /** The old store stays in place until the new one is complete. */
+  async #resync(offer: ReadReply & { kind: 'snapshot' }): Promise<void> {
+    this.#options.onResync(offer.reason)
+    this.#state = 'snapshot'
+    await this.#options.replica.seed(this.#chunks(offer))
+  }
+
+  async *#chunks({ node, transfer }: ReadReply & { kind: 'snapshot' }): AsyncGenerator<Uint8Array> {
+    for (;;) {
+      const chunk = await this.#options.callPrimary('region.chunk', { node, transfer })
+      if (this.#isPaused) throw routingErrors.disconnected({ reason: 'replication has stopped' })
+      if (chunk === undefined) break
+      yield chunk
+    }
+    // The installer reads to the end of the stream before the stores are switched.
+    this.unhost()
+    this.#isLoaded = false
+  }
+}

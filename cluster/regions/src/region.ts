@@ -1,0 +1,189 @@
+/** The region logic of one cluster node, in any role. Create it before the node joins, and start it once the node serves. */
+
+import { AssertionError, hasCode, messageOf } from '@orbitkv/base'
+import type { ClientOptions, ClusterNode, NodeOptions } from '@orbitkv/cluster'
+import type { Address } from '@orbitkv/runtime'
+import { regionErrors } from './errors.ts'
+import { PrimaryLink } from './primary-link.ts'
+import {
+  type Handlers,
+  type RegionRecord,
+  type ReplicaReport,
+  readRegion,
+  regionDocument,
+  seedDirectory,
+  writeRegion,
+} from './protocol.ts'
+import { Source } from './source.ts'
+import { assertCanFollow, Standby, seedOf } from './standby.ts'
+
+type Setting = 'host' | 'initial' | 'seed' | 'joinTimeoutMs' | 'report' | 'onFatal'
+
+export interface RegionOptions extends Omit<ClientOptions, 'coordinator'>, Pick<NodeOptions, Setting> {
+  /** Peer addresses of the primary region. Empty if this cluster is not meant to be a standby. */
+  readonly primary: readonly Address[]
+}
+
+const roundMs = 50
+const describeMs = 500
+const warningMs = 30_000
+
+export class Region {
+  readonly #node: ClusterNode
+  readonly #options: RegionOptions
+  readonly #link: PrimaryLink
+  readonly #source: Source
+  readonly #standby: Standby
+  readonly #warnedAtMs = new Map<string, number>()
+  #hasDeposed = false
+  #isStopped = false
+
+  constructor(node: ClusterNode, options: RegionOptions) {
+    this.#node = node
+    this.#options = options
+    this.#link = new PrimaryLink(options, options.primary)
+    this.#source = new Source(node, this.#warn)
+    this.#standby = new Standby(node, options, this.#link, this.#warn)
+    const handlers: Handlers = {
+      ...this.#source.handlers,
+      ...this.#standby.handlers,
+      'region.probe': () => this.#probe(),
+    }
+    for (const [method, handler] of Object.entries(handlers)) node.handle<never>(method, handler)
+  }
+
+  get record(): RegionRecord {
+    return readRegion(this.#node.client)
+  }
+
+  /** The local replicas while this region is a standby. */
+  reports(): ReplicaReport[] {
+    return this.#standby.reports()
+  }
+
+  /** Joins the cluster, which is first created with the primary's shards if it is a new standby. */
+  async join(signal?: AbortSignal): Promise<void> {
+    if (this.#options.primary.length > 0) await this.#retry(() => this.#createStandby(), signal)
+    await this.#node.join(signal)
+    this.#assertNotDeposed()
+  }
+
+  /** After `node.serve`. */
+  start(): void {
+    const { role } = this.record
+    if (role === 'standby' || role === 'promoting') this.#options.host.router.locator = this.#standby
+    this.#node.onChange(() => {
+      try {
+        this.#assertNotDeposed()
+      } catch (error) {
+        this.#options.onFatal(error as Error)
+      }
+      if (this.#options.host.router.locator === this.#standby) this.#reconcile()
+    })
+    if (this.record.peer === undefined) return
+    void this.#repeat(roundMs, async () => {
+      if (this.#options.host.router.locator === this.#standby) this.#reconcile()
+      if (this.record.role === 'standby' && this.#isFirstNode) await this.#standby.runRound()
+    })
+    void this.#repeat(describeMs, async () => {
+      if (!this.#isFirstNode) return
+      if (this.record.role === 'standby') await this.#standby.followPrimary()
+      else if (this.record.role === 'primary') await this.#depose()
+    })
+  }
+
+  /** Before `node.stop`. */
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    await this.#link.close()
+    await Promise.all([this.#standby.stop(), this.#source.stop()])
+  }
+
+  get #isFirstNode(): boolean {
+    return this.#node.client.metadata.all('live').keys().next().value === this.#node.nodeId
+  }
+
+  #reconcile(): void {
+    if (this.#isStopped) return
+    try {
+      this.#standby.reconcile()
+      if (this.record.role === 'primary') this.#options.host.router.locator = this.#node
+    } catch (error) {
+      // The node prepares a new shard at its next tick.
+      if (!hasCode(error, 'replication.not_ready')) throw error
+    }
+  }
+
+  async #createStandby(): Promise<void> {
+    const { client } = this.#node
+    const { metadata } = client
+    const { initial, seed } = this.#options
+    await metadata.refresh()
+    if (metadata.get('shared', regionDocument) !== undefined && metadata.cluster !== undefined) return
+    if (seed !== undefined || (metadata.cluster !== undefined && metadata.cluster.seed?.directory !== seedDirectory)) {
+      throw regionErrors.not_empty({ cluster: metadata.cluster?.id ?? this.#node.nodeId })
+    }
+    const primary = await this.#link.describe()
+    assertCanFollow(primary, primary.origin)
+    if (metadata.get('shared', regionDocument) === undefined) {
+      await writeRegion(client, { role: 'standby', origin: primary.origin, peer: primary.cluster })
+    }
+    await metadata.swap('cluster', 'config', undefined, {
+      id: client.newId(),
+      size: initial.size,
+      replicas: Math.min(initial.replicas, initial.size),
+      slots: primary.slots,
+      seed: seedOf(primary),
+    })
+  }
+
+  async #probe(): Promise<string | undefined> {
+    const primary = await this.#link.describe().catch(() => undefined)
+    return primary?.role === 'primary' ? primary.address : undefined
+  }
+
+  /** Stops the former primary as soon as it can be reached again. */
+  async #depose(): Promise<void> {
+    if (this.#hasDeposed || this.#options.primary.length === 0) return
+    const request = { cluster: this.record.peer!, successor: this.#node.id }
+    this.#hasDeposed = await this.#link.call('region.depose', request).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  #assertNotDeposed(): void {
+    const { role, peer } = this.record
+    if (role === 'deposed') throw regionErrors.deposed({ successor: peer })
+  }
+
+  async #retry(step: () => Promise<void>, signal: AbortSignal | undefined): Promise<void> {
+    const { clock, joinTimeoutMs } = this.#options
+    for (const startedMs = clock.monotonic(); ; await clock.sleep(describeMs)) {
+      try {
+        return await step()
+      } catch (error) {
+        const isTransient = (error as { retry?: string }).retry === 'later'
+        if (!isTransient || signal?.aborted || clock.monotonic() - startedMs > joinTimeoutMs) throw error
+        this.#warn(error)
+      }
+    }
+  }
+
+  async #repeat(intervalMs: number, step: () => Promise<void>): Promise<void> {
+    while (!this.#isStopped) {
+      await step().catch(this.#warn)
+      await this.#options.clock.sleep(intervalMs)
+    }
+  }
+
+  readonly #warn = (error: unknown): void => {
+    const { clock, report, onFatal } = this.#options
+    if (error instanceof AssertionError) onFatal(error)
+    const { code = 'internal' } = error as { code?: string }
+    const isRecent = clock.monotonic() - (this.#warnedAtMs.get(code) ?? Number.NEGATIVE_INFINITY) < warningMs
+    if (this.#isStopped || isRecent) return
+    this.#warnedAtMs.set(code, clock.monotonic())
+    report('warn', `region replication is delayed: ${messageOf(error)}`, { code })
+  }
+}

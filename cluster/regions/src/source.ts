@@ -1,0 +1,138 @@
+/**
+ * The primary's side: any node answers a standby, and forwards to the shard's leader.
+ *
+ * Invariant: only committed entries leave the region, so a standby never has to take anything back.
+ */
+
+import { hasCode, MiB, minute } from '@orbitkv/base'
+import type { ClusterNode } from '@orbitkv/cluster'
+import type { LogSnapshot } from '@orbitkv/engine'
+import { commonPosition, nodeOf } from '@orbitkv/replication'
+import { routingErrors, serviceShardMin } from '@orbitkv/routing'
+import type { Timer } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import { regionErrors } from './errors.ts'
+import {
+  callsTo,
+  type Handlers,
+  type PrimaryDescription,
+  type ReadReply,
+  type ReadRequest,
+  readRegion,
+  writeRegion,
+} from './protocol.ts'
+
+const replyBytesMax = 4 * MiB
+const transfersMax = 64
+/** After its last chunk, a snapshot keeps the log behind it for this long. */
+const transferIdleMsMax = 1 * minute
+
+interface Transfer {
+  readonly snapshot: LogSnapshot
+  readonly chunks: AsyncIterator<Uint8Array>
+  timer?: Timer
+}
+
+export class Source {
+  readonly #node: ClusterNode
+  readonly #onError: (error: unknown) => void
+  readonly #transfers = new Map<string, Transfer>()
+
+  constructor(node: ClusterNode, onError: (error: unknown) => void) {
+    this.#node = node
+    this.#onError = onError
+  }
+
+  readonly handlers: Pick<Handlers, 'region.describe' | 'region.read' | 'region.chunk' | 'region.depose'> = {
+    'region.describe': () => this.#describe(),
+    'region.read': (request) => {
+      const { client, nodeId } = this.#node
+      const { shard } = request
+      if (readRegion(client).origin !== request.origin) throw regionErrors.wrong_primary({ problem: 'has other data' })
+      const replica = this.#node.replicas.get(shard)
+      if (replica?.leader?.isEstablished) return this.#read(replica.store, request)
+      const leader = client.metadata.get('shards', shard)?.leader
+      if (leader === undefined || nodeOf(leader) === nodeId || request.isForwarded)
+        throw routingErrors.not_leader({ shard })
+      return callsTo(client, nodeOf(leader))('region.read', { ...request, isForwarded: true })
+    },
+    'region.chunk': (request) => {
+      const { client, nodeId } = this.#node
+      return request.node === nodeId
+        ? this.#chunk(request.transfer)
+        : callsTo(client, request.node)('region.chunk', request)
+    },
+    'region.depose': async ({ cluster, successor }) => {
+      const { client, id } = this.#node
+      if (cluster !== id) return undefined
+      const isWritten = await writeRegion(client, { ...readRegion(client), role: 'deposed', peer: successor })
+      if (!isWritten) throw regionErrors.interrupted()
+      return undefined
+    },
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all([...this.#transfers.keys()].map((id) => this.#release(id)))
+  }
+
+  #describe(): PrimaryDescription {
+    const { client, id, slots } = this.#node
+    return {
+      ...readRegion(client),
+      cluster: id,
+      slots: slots.toJSON(),
+      serviceShards: [...client.plan.keys()].filter((shard) => shard >= serviceShardMin),
+      shared: [...client.metadata.all('shared')].filter(([name]) => name === 'users'),
+    }
+  }
+
+  async #read(store: Store, { shard, head, epochs }: ReadRequest): Promise<ReadReply> {
+    const { log } = store
+    if (commonPosition(log.epochs(), epochs, head) < head) {
+      await confirm(store)
+      return this.#offerSnapshot(store, shard, 'it has writes that the primary lacks')
+    }
+    try {
+      const batches = log.read(head, replyBytesMax)
+      const isCaughtUp = (batches?.last ?? head) === log.head
+      await confirm(store)
+      return { kind: 'log', batches: batches?.bytes, isCaughtUp }
+    } catch (error) {
+      if (!hasCode(error, 'engine.compacted')) throw error
+      return this.#offerSnapshot(store, shard, 'the primary has compacted the log that it needs')
+    }
+  }
+
+  async #offerSnapshot(store: Store, shard: number, reason: string): Promise<ReadReply> {
+    if (this.#transfers.size >= transfersMax) throw routingErrors.unavailable({ shard })
+    const snapshot = await store.log.exportSnapshot()
+    const transfer = this.#node.client.newId()
+    this.#transfers.set(transfer, { snapshot, chunks: snapshot.chunks[Symbol.asyncIterator]() })
+    this.#keep(transfer)
+    return { kind: 'snapshot', reason, node: this.#node.nodeId, transfer }
+  }
+
+  async #chunk(id: string): Promise<Uint8Array | undefined> {
+    return (await this.#keep(id).chunks.next()).value
+  }
+
+  #keep(id: string): Transfer {
+    const transfer = this.#transfers.get(id)
+    if (transfer === undefined) throw routingErrors.disconnected({ reason: 'the snapshot has expired' })
+    transfer.timer?.cancel()
+    transfer.timer = this.#node.client.clock.after(transferIdleMsMax, () => void this.#release(id))
+    return transfer
+  }
+
+  async #release(id: string): Promise<void> {
+    const transfer = this.#transfers.get(id)
+    this.#transfers.delete(id)
+    transfer?.timer?.cancel()
+    await transfer?.snapshot.release().catch(this.#onError)
+  }
+}
+
+/** Resolves once the whole log has committed, and a quorum has confirmed this leader. */
+function confirm({ owner }: Store): Promise<void> {
+  return new Promise((resolve, reject) => owner.settle((error) => (error === undefined ? resolve() : reject(error))))
+}

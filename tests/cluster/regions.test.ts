@@ -1,0 +1,45 @@
+/** A standby region of real processes, as its operator sees it. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { schemas } from '@orbitkv/node'
+import { parseDocument } from '../cli/orbit.ts'
+import { RawClient } from '../redis/resp.ts'
+import { eventually, missingEtcd } from './harness.ts'
+import { failOver, startRegions } from './region-drill.ts'
+
+test('a standby region', { skip: missingEtcd }, async (t) => {
+  const regions = await startRegions(t, 1, 50)
+  const { primary, standby, command } = regions
+  const [node] = standby.nodes
+
+  await t.test('serves stale reads, refuses writes and reports its lag', async () => {
+    assert.ok((await fetch(`${primary.nodes[0].url}/v1/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
+    const redis = await RawClient.connect(node.ports.redis)
+    t.after(() => redis.close())
+    await redis.call('READONLY')
+    await eventually(async () => JSON.stringify(await redis.call('GET', 'greeting')).includes('hello'))
+    const refused = await fetch(`${node.url}/v1/kv/greeting`, { method: 'PUT', body: 'bye' })
+    assert.deepEqual([refused.status, /region\.read_only/.test(await refused.text())], [409, true])
+    assert.equal((await fetch(`${node.url}/readyz`)).status, 200)
+    const metrics = await (await fetch(`http://127.0.0.1:${node.ports.metrics}/metrics`)).text()
+    assert.equal(metrics.match(/^orbit_region_lag_seconds\{shard="\d"\} [\d.]+$/gm)?.length, 3)
+    parseDocument((await command('status', '--json')).stdout, schemas.regionStatus.fields)
+    assert.match((await command('promote')).stderr, /region\.primary_alive/)
+  })
+
+  await t.test('is promoted with whole transactions, and the former primary lists the rest and stops', async () => {
+    const { acknowledged, survived, promotion } = await failOver(regions, 20, 0)
+    parseDocument(promotion, schemas.regionPromote.fields)
+    const report = await command('failback', '--data', primary.nodes[0].data, '--json')
+    assert.equal(report.code, 0, report.stdout + report.stderr)
+    for (const line of report.stdout.split('\n').filter(Boolean))
+      parseDocument(`${line}\n`, schemas.regionFailback.fields)
+    for (let id = survived; id < acknowledged; id++)
+      assert.ok(report.stdout.includes(`"transfer:${id}"`) || /"keyspace":289/.test(report.stdout))
+    const [former] = primary.nodes
+    await former.start().catch(() => {})
+    assert.equal(await former.exited, 4)
+    assert.match(former.output, /region\.deposed/)
+  })
+})

@@ -1,0 +1,137 @@
+/**
+ * Prints the simulated figures of docs/scale.md.
+ *
+ *   scale.ts placement        balance and movement of the placement alone
+ *   scale.ts NODES SHARDS     production nodes on simulated time: coordinator load, a join, and the loss of a zone
+ */
+
+import type { Coordinator } from '@orbitkv/coordination'
+import { place } from '@orbitkv/placement'
+import { registerService, SimulatedCluster } from '@orbitkv/simulation'
+
+const zoneOf = (index: number): string => `z${index % 3}`
+const range = (length: number): number[] => Array.from({ length }, (_, index) => index)
+const joinsSampled = 10
+
+function placementRow(nodeCount: number, shardCount: number): object {
+  const nodes = range(nodeCount).map((index) => ({ id: `n${index + 1}`, zone: zoneOf(index) }))
+  const shards = range(shardCount)
+  const plan = place(shards, nodes, 3)
+  const fullest = (ids: string[]): number => {
+    const counts = new Map<string, number>()
+    for (const id of ids) counts.set(id, (counts.get(id) ?? 0) + 1)
+    return Number((Math.max(...counts.values()) / (ids.length / nodeCount)).toFixed(2))
+  }
+  const meanMoved = (change: (index: number) => typeof nodes): number => {
+    const plans = range(joinsSampled).map((index) => place(shards, change(index), 3))
+    const moved = plans.flatMap((next) =>
+      shards.flatMap((id) => next.get(id)!.filter((node) => !plan.get(id)!.includes(node))),
+    )
+    return moved.length / joinsSampled
+  }
+  return {
+    nodeCount,
+    shardCount,
+    replicasPerNode: (3 * shardCount) / nodeCount,
+    fullest: fullest([...plan.values()].flat()),
+    mostLeaders: fullest([...plan.values()].map(([leader]) => leader)),
+    movedByJoin: meanMoved((index) => [...nodes, { id: `new${index}`, zone: zoneOf(index) }]),
+    movedByLoss: meanMoved((index) => nodes.toSpliced(index, 1)),
+  }
+}
+
+/** Counts what all clients ask of the coordinator. */
+function meter({ coordinator }: SimulatedCluster): () => Record<string, number> {
+  let counts = { renewals: 0, swaps: 0, lists: 0, listedBytes: 0, watchEvents: 0 }
+  const connect = coordinator.connect.bind(coordinator)
+  coordinator.connect = (...args): Coordinator => {
+    const client = connect(...args)
+    return {
+      ...client,
+      renew: (lease) => client.renew(lease).finally(() => counts.renewals++),
+      swap: (swap) => client.swap(swap).finally(() => counts.swaps++),
+      async list() {
+        const listed = await client.list()
+        counts.lists++
+        for (const { key, value = '' } of listed.entries) counts.listedBytes += key.length + value.length
+        return listed
+      },
+      watch(revision, onEntries, onBreak) {
+        const count: typeof onEntries = (entries) => {
+          counts.watchEvents += entries.length
+          onEntries(entries)
+        }
+        return client.watch(revision, count, onBreak)
+      },
+    }
+  }
+  return () => {
+    const taken = counts
+    counts = { renewals: 0, swaps: 0, lists: 0, listedBytes: 0, watchEvents: 0 }
+    return taken
+  }
+}
+
+async function simulate(nodeCount: number, shards: number): Promise<void> {
+  const cluster = new SimulatedCluster({ seed: 1, services: [registerService], nodes: 0, shards })
+  const { clock, admin, machines } = cluster
+  const takeCounts = meter(cluster)
+  const initial = { size: nodeCount, shards, replicas: 3 }
+  const add = (index: number): unknown => cluster.addMachine({ zone: zoneOf(index), initial, replaceAfterMs: 10_000 })
+  const members = (): string[] =>
+    [...admin.metadata.all('shards')].flatMap(([id, record]) => record.members.map((replica) => `${id} ${replica}`))
+  const until = async (isDone: () => boolean): Promise<void> => {
+    do await clock.sleep(250)
+    while (!isDone())
+  }
+  const isSettled = (): boolean =>
+    admin.metadata.cluster !== undefined &&
+    [...admin.plan].every(([id, planned]) => {
+      const record = admin.metadata.get('shards', id)
+      const isPlaced = record?.members.every((replica) => planned.includes(replica.split('/')[0]))
+      return isPlaced && record?.members.length === 3 && record.next === undefined && cluster.leaderOf(id) !== undefined
+    })
+  const phase = async (name: string, run: () => Promise<unknown>): Promise<void> => {
+    const [before, startedMs] = [new Set(members()), clock.monotonic()]
+    await run()
+    const replicasCreated = members().filter((replica) => !before.has(replica)).length
+    const seconds = (clock.monotonic() - startedMs) / 1000
+    console.log(JSON.stringify({ phase: name, seconds, replicasCreated, ...takeCounts() }))
+  }
+  const writeAll = (value: string): Promise<unknown> =>
+    Promise.all(
+      range(shards).map((id) =>
+        machines[1].call(id, 'registers', { key: 'k', value }, { idempotent: true, timeoutMs: 60_000 }),
+      ),
+    )
+
+  await cluster.run(async () => {
+    await admin.metadata.watch()
+    range(nodeCount).forEach(add)
+    await phase('formation', () => until(isSettled))
+    await phase('leaders settle', () => writeAll('before').then(() => clock.sleep(6000)))
+    await phase('idle', () => clock.sleep(10_000))
+    await phase('join', async () => {
+      add(nodeCount)
+      await until(() => admin.metadata.all('nodes').size > nodeCount && isSettled())
+    })
+    const lost = machines.filter((_, index) => zoneOf(index) === 'z0')
+    for (const machine of lost) machine.crash()
+    await phase('zone lost: every shard takes a write', () => writeAll('after'))
+    await phase('zone lost: three replicas again', () =>
+      until(() => lost.every(({ name }) => admin.metadata.get('nodes', name)!.lost) && isSettled()),
+    )
+  })
+}
+
+const [first, second] = process.argv.slice(2)
+if (first === 'placement') {
+  const sizes = [
+    [100, 100],
+    [100, 400],
+    [100, 1000],
+    [500, 500],
+    [500, 1000],
+  ]
+  console.table(sizes.map(([nodes, shards]) => placementRow(nodes, shards)))
+} else await simulate(Number(first), Number(second))
