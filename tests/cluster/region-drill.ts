@@ -95,8 +95,8 @@ export async function failOver({ primary, standby, command }: Regions, transfers
 
   const balances = new Map(accounts.map((key) => [key, 0]))
   let survived = 0
-  for (let record: string; (record = text(await reader.get(`transfer:${survived}`))) !== ''; survived++) {
-    const [from, to] = record.split(' ')
+  for (; await reader.has(`transfer:${survived}`); survived++) {
+    const [from, to] = text(await reader.get(`transfer:${survived}`)).split(' ')
     balances.set(from, balances.get(from)! - survived).set(to, balances.get(to)! + survived)
   }
   for (const [key, balance] of balances) assert.equal(Number(text(await reader.get(key))), balance, key)
