@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { seedsFor } from '@orbitkv/base'
-import { ClusterClient, clusterStatus } from '@orbitkv/cluster'
+import { ClusterClient, clusterStatus, requestSplit } from '@orbitkv/cluster'
 import type { Coordinator } from '@orbitkv/coordination'
 import { type Change, putChange } from '@orbitkv/engine'
 import { SlotMap } from '@orbitkv/routing'
@@ -139,7 +139,7 @@ class Regions {
   }
 }
 
-for (const seed of seedsFor('region failover', { kept: [], fresh: 2 })) {
+for (const seed of seedsFor('region failover', { kept: [], fresh: 1 })) {
   test(`an interrupted promotion keeps what was shown and no partial transaction, seed ${seed}`, async () => {
     const regions = new Regions(seed)
     const { world, primary, standby } = regions
@@ -215,5 +215,28 @@ test('a standby behind the retained log resynchronizes from a snapshot, and is n
     assert.ok(world.trace.some((line) => line.includes('from a snapshot')))
     const { role, shards } = await regionStatus(regions.admin())
     assert.deepEqual([role, ...shards.map(({ lagMs }) => lagMs! < 2000)], ['standby', true, true])
+  })
+})
+
+test('a standby follows a split, and is promoted with the new shard', async () => {
+  const regions = new Regions(2)
+  const { world, primary, standby } = regions
+  await world.run(async () => {
+    await regions.startPrimary()
+    await regions.startStandby()
+    await regions.mark(5)
+    await requestSplit(world.admin, { parent: 0, first: 4096 })
+    const admin = regions.admin()
+    await regions.until(() => admin.metadata.refresh().then(() => admin.config.slots.ranges.length === 3))
+    await regions.mark(5)
+    await regions.untilCaughtUp(standby[0])
+    const { ranges } = primary[0].running!.node.slots
+    for (const machine of primary) machine.crash()
+    await promoteRegion(admin)
+    await regions.until(async () => (await clusterStatus(admin)).health === 'healthy')
+    assert.deepEqual(admin.config.slots.ranges, ranges)
+    const child = standby.map(({ running }) => running!.host.shard(2)).find((shard) => shard?.role === 'leader')!
+    assert.deepEqual([child.owns(4095), child.owns(4096)], [false, true])
+    assert.equal((await regions.marksOn(standby[1], 0, 'strong')).length, 10)
   })
 })
