@@ -19,7 +19,7 @@ export const missingEtcd: string | false =
 
 type Env = Readonly<Record<string, string>>
 
-const secret = 'a secret for tests only'
+export const secret = 'a secret for tests only'
 const waitMsMax = 120_000
 const outputCharsMax = 100_000
 const children = new Set<ChildProcess>()

@@ -1,4 +1,4 @@
-/** The life of a real cluster as its operator sees it: seed, restart, repair, grow and recover. */
+/** The life of a real cluster as its operator sees it: seed, restart, repair, grow, recover, back up and restore. */
 
 import assert from 'node:assert/strict'
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
@@ -7,7 +7,7 @@ import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { type Fields, schemas } from '@orbitkv/node'
 import { open } from 'orbitkv'
-import { orbit, parseDocument } from '../cli/orbit.ts'
+import { orbit, orbitOk, parseDocument } from '../cli/orbit.ts'
 import { eventually, missingEtcd, TestCluster, type TestNode } from './harness.ts'
 import { underLoad } from './load.ts'
 
@@ -96,5 +96,14 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
     )
     await cluster.untilHealthy()
     assert.equal(await read(n2, 'seeded'), seeded)
+  })
+
+  await t.test('a backup across several leaders restores into a new cluster', async () => {
+    assert.ok((await fetch(`${n2.url}/v1/kv/last`, { method: 'PUT', body: 'write' })).ok)
+    await orbitOk(['backup', '--url', `redis://127.0.0.1:${n2.ports.redis}`])
+    const restored = new TestCluster(t, { size: 1 })
+    await orbitOk(['restore', '--from', backups, '--data', join(restored.directory, 'n1')])
+    const [node] = (await restored.start()).nodes
+    assert.deepEqual([await read(node, 'seeded'), await read(node, 'last')], [seeded, 'write'])
   })
 })

@@ -91,6 +91,14 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'the memory backend has no data directory; name the running server with --url',
   },
+  open_transactions: {
+    retry: 'no',
+    text: '{path} has transactions in progress; start a server on it once to complete them',
+  },
+  seed_only: {
+    retry: 'no',
+    text: '{path} was restored from a cluster with split shards; only a cluster node (--coordinator) can serve it',
+  },
   not_sharded: {
     retry: 'no',
     text: '{path} is a single store, which only one worker can serve; omit --workers, or move the data to a sharded directory with `orbit export` and `orbit import`',

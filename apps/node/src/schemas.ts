@@ -7,6 +7,7 @@ import { assert } from '@orbitkv/base'
 import { actorSchemas } from './actors/schemas.ts'
 import { clusterSchemas } from './cluster/schemas.ts'
 import { ordersSchemas } from './orders/schemas.ts'
+import { regionSchemas } from './region/schemas.ts'
 
 export interface Field {
   readonly type: 'text' | 'number' | 'boolean' | 'bytes' | 'any' | 'object' | 'list'
@@ -112,6 +113,7 @@ export const schemas = {
     },
   },
   ...clusterSchemas,
+  ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,
   get: {

@@ -154,7 +154,7 @@ export class Membership {
       id: this.#client.newId(),
       size: initial.size,
       replicas: Math.min(initial.replicas, initial.size),
-      slots: SlotMap.even(initial.shards).toJSON(),
+      slots: (seed?.slots ?? SlotMap.even(initial.shards)).toJSON(),
       seed: seed && { directory: this.state.directory, shards: seed.shards },
     })
   }
@@ -196,11 +196,16 @@ export class Membership {
 
   async #markLostNodes(): Promise<void> {
     const { clock, replaceAfterMs, report } = this.#options
+    // One node writes: when a zone fails, every failed swap by the others would reread all records.
+    const [writer] = this.#client.metadata.all('live').keys()
     for (const [id, node] of this.#client.metadata.all('nodes')) {
       const sinceMs = this.#downSinceMs.get(id) ?? clock.monotonic()
       if (node.lost || node.state === 'removed' || this.#client.isLive(id)) this.#downSinceMs.delete(id)
       else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#downSinceMs.set(id, sinceMs)
-      else if (await this.#client.metadata.swap('nodes', id, node, { ...node, lost: true })) {
+      else if (
+        writer === this.state.node &&
+        (await this.#client.metadata.swap('nodes', id, node, { ...node, lost: true }))
+      ) {
         report('warn', 'node is lost; its replicas will be replaced', { node: id })
       }
     }

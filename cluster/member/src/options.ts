@@ -2,6 +2,7 @@
 
 import type { Coordinator } from '@orbitkv/coordination'
 import type { ReplicaStorage, Report } from '@orbitkv/replication'
+import type { SlotMap } from '@orbitkv/routing'
 import type { Address, Clock, Network, RandomUint32 } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import type { SplitThresholds } from './split/plan.ts'
@@ -19,6 +20,8 @@ export interface ClientOptions {
 /** A standalone data directory that a new cluster starts from. */
 export interface Seed {
   readonly shards: readonly number[]
+  /** Default: equal ranges. */
+  readonly slots?: SlotMap | undefined
   /** The chunks of a snapshot. */
   read(shard: number): AsyncIterable<Uint8Array>
 }

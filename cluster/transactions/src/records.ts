@@ -5,7 +5,7 @@ import type { ShardOwner, Store } from '@orbitkv/store'
 import { decode, encode } from '@orbitkv/transport'
 import type { Prepare } from './protocol.ts'
 
-const preparedKeyspace = 289
+export const preparedKeyspace = 289
 const decisionKeyspace = 290
 const dependencyKeyspace = 291
 const version = 1

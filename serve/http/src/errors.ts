@@ -36,7 +36,7 @@ const commonStatuses: Statuses = {
   404: ['http.no_such_route', 'kv.not_found', 'store.no_such_lease'],
   405: ['http.method_not_allowed'],
   408: ['http.request_timeout'],
-  409: ['kv.wrong_type', 'store.lease_exists'],
+  409: ['kv.wrong_type', 'region.read_only', 'store.lease_exists'],
   410: ['engine.compacted'],
   412: ['store.conflict', 'kv.condition_failed'],
   413: ['http.body_too_large', 'engine.key_too_large', 'engine.value_too_large', 'engine.batch_too_large'],

@@ -35,8 +35,8 @@ export async function clientOptions(config: Configuration, clock: Clock, endpoin
   }
 }
 
-export function configuredPeers(config: Configuration): Address[] {
-  const peers = config.text('cluster.peers').matchAll(/\[?([^,\]]+)\]?:(\d+)(?:,|$)/g)
+export function configuredPeers(config: Configuration, key = 'cluster.peers'): Address[] {
+  const peers = config.text(key).matchAll(/\[?([^,\]]+)\]?:(\d+)(?:,|$)/g)
   return Array.from(peers, ([, host, port]) => ({ host, port: Number(port) }))
 }
 

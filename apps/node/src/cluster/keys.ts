@@ -39,6 +39,11 @@ const settings: Readonly<Record<string, Setting<unknown>>> = {
     'HOST:PORT',
     'peer addresses of other nodes: asked before a new cluster is created, and by orbit cluster recover',
   ),
+  'region.primary': list(
+    /^([^\s:]+|\[[\da-f:]+\]):\d{1,5}$/i,
+    'HOST:PORT',
+    'peer addresses of another cluster; a new cluster becomes its read-only standby',
+  ),
   'cluster.secret': text({ default: '', why: 'shared secret that nodes and administrators prove to each other' }),
   'cluster.tls_cert_file': text({ default: '', why: 'certificate for mutual TLS between peers (PEM)' }),
   'cluster.tls_key_file': text({ default: '', why: 'private key of the peer certificate (PEM)' }),
@@ -103,7 +108,9 @@ const dependencies = [
 
 export function clusterFaults(valueOf: (path: string) => unknown): { path: string; fault: string }[] {
   const value = (name: string): string => valueOf(`cluster.${name}`) as string
-  if (value('coordinator') === '') return []
+  if (value('coordinator') === '') {
+    return valueOf('region.primary') === '' ? [] : [{ path: 'region.primary', fault: 'needs cluster.coordinator' }]
+  }
   const nodeId = valueOf('node.id') as string
   const advertised = value('advertise') || value('host')
   const isOpen = !isLoopback(value('host')) && value('secret') === '' && value('tls_cert_file') === ''

@@ -8,6 +8,7 @@ import type { Command } from '../args/command.ts'
 import { clusterCommand } from '../cluster/command.ts'
 import { demoCommand } from '../demo/command.ts'
 import { ordersCommand } from '../orders/command.ts'
+import { regionCommand } from '../region/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import { convertCommand } from './convert-command.ts'
 import {
@@ -315,6 +316,7 @@ export const commands: readonly Command[] = [
   serve,
   demoCommand,
   clusterCommand,
+  regionCommand,
   actorsCommand,
   ordersCommand,
   get,

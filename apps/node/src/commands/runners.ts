@@ -19,6 +19,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   verify: async () => (await import('./verify.ts')).verify,
   convert: async () => (await import('./convert.ts')).convert,
   repair: async () => (await import('./repair.ts')).repair,
+  region: async () => (await import('../region/run.ts')).region,
   backup: async () => (await import('./backup.ts')).backup,
   restore: async () => (await import('./restore.ts')).restore,
   compact: async () => (await import('./compact.ts')).compact,

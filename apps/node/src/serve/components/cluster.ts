@@ -4,6 +4,7 @@ import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
 import { installSnapshot } from '@orbitkv/engine-log'
+import { Region } from '@orbitkv/regions'
 import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { clientOptions, configuredPeers } from '../../cluster/connect.ts'
@@ -11,6 +12,7 @@ import { clusterPath } from '../../cluster/directory.ts'
 import { clusterHandle } from '../../cluster/handle.ts'
 import { clusterMetrics } from '../../cluster/metrics.ts'
 import { findSeed } from '../../cluster/seed.ts'
+import { regionMetrics } from '../../region/metrics.ts'
 import { storeOptions } from '../../targets/open-target.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
@@ -25,8 +27,10 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const node = new ClusterNode(options)
   worker.onStop(() => node.stop())
   worker.shared(clusterHandle).node = node
-  await node.join(worker.signal)
-  extendHttp(worker, node)
+  const region = new Region(node, { ...options, primary: configuredPeers(worker.config, 'region.primary') })
+  worker.onStop(() => region.stop())
+  await region.join(worker.signal)
+  extendHttp(worker, node, region)
   const { size, replicas } = node.client.config
   worker.logger.tell('info', 'joined the cluster', {
     cluster: node.id,
@@ -39,20 +43,21 @@ export async function start(worker: WorkerContext): Promise<Component> {
     async joined([listeners]) {
       await node.advertise(listeners)
       node.serve()
+      region.start()
     },
     leave: (deadlineMs) => node.leave(deadlineMs),
-    metrics: () => clusterMetrics(node),
+    metrics: () => [...clusterMetrics(node), ...regionMetrics(region)],
   }
 }
 
-function extendHttp(worker: WorkerContext, node: ClusterNode): void {
+function extendHttp(worker: WorkerContext, node: ClusterNode, region: Region): void {
   const http = worker.shared(httpExtensions)
   http.nodes = () =>
     node.topology().nodes.flatMap(({ id, endpoints }) => (endpoints.http ? { id, ...endpoints.http } : []))
   // It stays ready from then on: one shard without a leader must not take every node out of a load balancer.
   let isReady = false
   http.readinessChecks.push(() => {
-    isReady ||= node.leaderlessShards().length === 0
+    isReady ||= region.record.role === 'standby' || node.leaderlessShards().length === 0
     return isReady ? undefined : 'waiting for every shard to have a leader'
   })
 }
@@ -62,7 +67,7 @@ async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
   const root = config.text('persistence.mmap.data_dir')
   const seed = await findSeed(worker, root)
   const size = config.number('cluster.size')
-  const shards = seed?.slotShards ?? (config.number('cluster.shards') || size)
+  const shards = seed?.slots.shards.length ?? (config.number('cluster.shards') || size)
   const replicas = Math.min(size, config.number('cluster.replicas'))
   return {
     ...(await clientOptions(config, clock, config.text('cluster.coordinator'))),

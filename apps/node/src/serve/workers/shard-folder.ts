@@ -9,6 +9,7 @@
 
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
+import { SlotMap, type SlotMapData } from '@orbitkv/routing'
 import { type Disk, type DiskLock, makeDurableDirectory, realRandomUint32 } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { cliErrors } from '../../errors.ts'
@@ -18,9 +19,13 @@ export interface ShardFolder {
   readonly shards: number
   /** 32 hexadecimal digits. */
   readonly nodeId: string
+  /** Only after the restore of a cluster with split shards; otherwise the ranges are equal. */
+  readonly slots?: SlotMap | undefined
 }
 
 const formatVersion = 1
+/** Adds `slots`. */
+const splitFormatVersion = 2
 const lockName = 'lock'
 /** What a crash may leave of the file while it was being made. */
 const stagedName = `${shardsFileName}.new`
@@ -64,10 +69,11 @@ export async function openShardFolder(
   const lock = disk.lock(`${path}/${lockName}`)
   try {
     const folder = hasShards(disk, path) ? readShardsFile(disk, path) : await createShardsFile(disk, path, options)
-    const { shards } = folder
+    const { shards, slots } = folder
+    if (slots !== undefined) throw cliErrors.seed_only({ path })
     if (asked !== 0 && asked !== shards) throw cliErrors.shards_fixed({ path, shards, asked })
     if (workers > shards) throw cliErrors.too_few_shards({ path, shards })
-    await assertNoShardLost(disk, path, shards)
+    await assertNoShardLost(disk, path, SlotMap.even(shards).shards)
     return { ...folder, lock }
   } catch (error) {
     lock.release()
@@ -83,8 +89,8 @@ export async function markShardsCreated(disk: Disk, path: string): Promise<void>
 }
 
 /** Fails with `server.shard_missing`. A directory without the marker counts as created once any shard has a write. */
-export async function assertNoShardLost(disk: Disk, path: string, shardCount: number): Promise<void> {
-  const paths = Array.from({ length: shardCount }, (_, shard) => shardPath(path, shard))
+export async function assertNoShardLost(disk: Disk, path: string, shards: readonly number[]): Promise<void> {
+  const paths = shards.map((shard) => shardPath(path, shard))
   const present = paths.filter((shard) => disk.exists(`${shard}/orbit.json`))
   const missing = paths.find((shard) => !present.includes(shard))
   if (missing === undefined) return
@@ -114,13 +120,16 @@ function refuseOthers(disk: Disk, path: string): void {
 export async function createShardsFile(
   disk: Disk,
   path: string,
-  { workers, shards, now }: OpenShardFolderOptions,
+  { workers, shards, now, slots }: OpenShardFolderOptions & Pick<ShardFolder, 'slots'>,
 ): Promise<ShardFolder> {
   const staged = `${path}/${stagedName}`
   if (disk.exists(staged)) disk.remove(staged)
   const folder = { shards: shards === 0 ? workers : shards, nodeId: newNodeId() }
   if (workers > folder.shards) throw cliErrors.too_few_shards({ path, shards: folder.shards })
-  const bytes = encodeText(`${JSON.stringify({ format: formatVersion, ...folder, createdAt: now }, undefined, 2)}\n`)
+  const format = slots === undefined ? formatVersion : splitFormatVersion
+  const bytes = encodeText(
+    `${JSON.stringify({ format, ...folder, createdAt: now, slots }, undefined, slots ? 0 : 2)}\n`,
+  )
   const file = disk.open(staged, 'create')
   try {
     file.write(bytes, 0, bytes.length, 0)
@@ -143,18 +152,19 @@ export function readShardsFile(disk: Disk, path: string): ShardFolder {
   } finally {
     file.close()
   }
-  const { format, shards, nodeId } = parse(decodeText(bytes.subarray(0, length)))
-  if (typeof format === 'number' && format > formatVersion) {
-    throw engineErrors.newer_format({ path: name, found: format, known: formatVersion })
+  const { format, shards, nodeId, slots } = parse(decodeText(bytes.subarray(0, length)))
+  if (typeof format === 'number' && format > splitFormatVersion) {
+    throw engineErrors.newer_format({ path: name, found: format, known: splitFormatVersion })
   }
   const isCount = typeof shards === 'number' && Number.isInteger(shards) && shards >= 1 && shards <= shardsMax
-  if (format !== formatVersion || !isCount) {
+  const hasSlots = format === splitFormatVersion && Array.isArray((slots as SlotMapData | undefined)?.ranges)
+  if ((format !== formatVersion && !hasSlots) || !isCount) {
     throw cliErrors.bad_shards_file({ file: name, problem: 'it says no format or number of shards' })
   }
   if (typeof nodeId !== 'string' || !/^[0-9a-f]{32}$/.test(nodeId)) {
     throw cliErrors.bad_shards_file({ file: name, problem: 'it says no node id' })
   }
-  return { shards, nodeId }
+  return hasSlots ? { shards, nodeId, slots: new SlotMap(slots as SlotMapData) } : { shards, nodeId }
 }
 
 function parse(text: string): Record<string, unknown> {
