@@ -101,6 +101,8 @@ registerHooks({
   )
   mkdirSync(join(folder, 'level'))
   writeFileSync(join(folder, 'level', 'CURRENT'), '')
+  // Only data format 2, with its magic number at byte 24, needs the lmdb package.
+  writeFileSync(join(folder, 'level', 'data.mdb'), Buffer.from(`${'00'.repeat(24)}dec0efbe`, 'hex'))
   const nodeFlags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', '--import', hooks]
   for (const [args, message] of [
     [
