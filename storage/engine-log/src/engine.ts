@@ -10,11 +10,13 @@ import {
   type CommittedBatch,
   type Engine,
   type EngineStats,
+  type EngineTiers,
   engineErrors,
   type Fault,
   type FilesHold,
   type Health,
   type LogReplication,
+  markCopied,
   type Space,
   type StatePlace,
   type VerifyReport,
@@ -37,6 +39,7 @@ import type { Contents } from './sorted/contents.ts'
 import { Upkeep } from './sorted/upkeep.ts'
 import { LogState, type LogStateOptions } from './state.ts'
 import { describeFaults, logStats, orderedStats } from './stats.ts'
+import { LogTiers } from './tiers/log-tiers.ts'
 
 /** Log time between two updates of the commit mark. */
 const commitMarkEveryMs = 100
@@ -56,6 +59,7 @@ export class LogEngine extends LogState implements Engine {
   readonly name = 'mmap'
   readonly capabilities: Capabilities = { versions: true, durable: true, truncate: true, compaction: true }
   readonly replication: LogReplication | undefined
+  readonly tiers: EngineTiers
   readonly #options: LogEngineOptions
   readonly #log: Log
   readonly #batches: BatchLog
@@ -89,6 +93,8 @@ export class LogEngine extends LogState implements Engine {
       seal: () => batches.seal(),
       appended: () => ({ position: this.appendedPosition, revision: this.appendedRevision, time: this.appendedTime }),
     })
+    const assertWritable = (): void => this.assertWritable()
+    this.tiers = new LogTiers({ disk, log, index, upkeep: this.#upkeep, behind: () => this.#behind, assertWritable })
     if (options.replica === true) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
   }
 
@@ -249,10 +255,12 @@ export class LogEngine extends LogState implements Engine {
   }
 
   async holdFiles(): Promise<FilesHold> {
+    const { disk, path, clock } = this.#options
     await this.sync()
     const position = Math.min(this.#batches.durablePosition, this.publishedPosition)
     const [newest] = this.#batches.walk(position - 1)
-    return this.#upkeep.held.hold(position, newest, this.timeAt(this.oldestRevision))
+    const hold = this.#upkeep.held.hold(position, newest, this.timeAt(this.oldestRevision))
+    return markCopied(hold, { disk, path, time: clock.now() })
   }
 
   stats(): EngineStats {
@@ -272,6 +280,7 @@ export class LogEngine extends LogState implements Engine {
         ...orderedStats(this.index),
         ...this.#upkeep.stats(),
         ...this.#memory.stats(),
+        ...this.tiering.stats(),
         readOnly: this.#readOnly ?? '',
         poisoned: this.#log.poison ?? '',
         faults: this.#faults.length,
@@ -281,6 +290,7 @@ export class LogEngine extends LogState implements Engine {
 
   async close(): Promise<void> {
     if (this.closed) return
+    await this.tiering.stop()
     await this.#batches.idle()
     await this.#memory.stop()
     await this.#upkeep.stop()

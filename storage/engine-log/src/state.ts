@@ -10,11 +10,16 @@ import {
   type At,
   engineErrors,
   type Fault,
+  handOut,
+  handOutAll,
   type Keyspace,
   latest,
+  noTiering,
   published,
   type Range,
   type RecordView,
+  type Tiering,
+  withFetchedValue,
 } from '@orbitkv/engine'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { isCold, rangeCold, readCold } from './cold-reads.ts'
@@ -58,6 +63,7 @@ export abstract class LogState {
   publishedRevision = 0
   publishedTime = 0
   oldestRevision = 0
+  tiering: Tiering = noTiering
   protected closed = false
   protected readonly index: VersionIndex
   readonly #options: LogStateOptions
@@ -83,7 +89,7 @@ export abstract class LogState {
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
     if (at >= 0) this.assertKept(at)
-    return this.#reader.get(keyspace, key, start, end, at)
+    return handOut(this.#reader.get(keyspace, key, start, end, at), this.tiering)
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
@@ -92,7 +98,7 @@ export abstract class LogState {
 
   async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
     if (at >= 0) this.assertKept(at)
-    return readCold(this.#log, this.index, keyspace, key, at)
+    return withFetchedValue(handOut(await readCold(this.#log, this.index, keyspace, key, at), this.tiering))
   }
 
   warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
@@ -102,10 +108,22 @@ export abstract class LogState {
     this.#warmStreak = 0
     // The read that follows reports any error.
     const ignore = (): void => {}
-    return this.getAsync(keyspace, Uint8Array.from(key.subarray(start, end)), latest).then(ignore, ignore)
+    return readCold(this.#log, this.index, keyspace, Uint8Array.from(key.subarray(start, end)), latest).then(
+      ignore,
+      ignore,
+    )
   }
 
   range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
+    const records = this.#storedRange(keyspace, range)
+    return this.#mayMeetColdValues ? handOutAll(records, this.tiering) : records
+  }
+
+  get #mayMeetColdValues(): boolean {
+    return this.tiering !== noTiering || this.#log.mayHaveColdValues
+  }
+
+  #storedRange(keyspace: Keyspace, range: Range): Iterable<LogRecord> {
     if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
     const space = this.index.existing(keyspace)
     if (space === undefined) return []
@@ -113,7 +131,13 @@ export abstract class LogState {
   }
 
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
-    return rangeCold({ ...this.#options, index: this.index, engine: this }, () => this.assertOpen(), keyspace, range)
+    const engine = { range: this.#storedRange.bind(this) }
+    const records = rangeCold({ ...this.#options, index: this.index, engine }, () => this.assertOpen(), keyspace, range)
+    return this.#mayMeetColdValues ? this.#fetchValues(records) : records
+  }
+
+  async *#fetchValues(records: AsyncIterable<LogRecord>): AsyncIterable<RecordView> {
+    for await (const record of records) yield (await withFetchedValue(handOut(record, this.tiering))) as RecordView
   }
 
   count(keyspace: Keyspace, range: Range): number {
@@ -138,7 +162,8 @@ export abstract class LogState {
     const space = this.index.existing(keyspace)
     if (space === undefined || !space.index.sample(fraction)) return undefined
     this.#reader.newest(space, space.index.placeLeaf, space.index.placeSlot)
-    return this.#reader.resolve(this.#reader.newestSegment, this.#reader.newestOffset8, latest, this.#record)
+    const { newestSegment, newestOffset8 } = this.#reader
+    return handOut(this.#reader.resolve(newestSegment, newestOffset8, latest, this.#record), this.tiering)
   }
 
   keyspaces(): Keyspace[] {

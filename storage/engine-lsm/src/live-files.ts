@@ -1,7 +1,7 @@
 /** The sorted files that reads use. A file that has left the manifest is removed once nothing holds it. */
 
 import { OrbitError } from '@orbitkv/base'
-import type { Fault, TableCheckpoint, TableContext, VerifyReport } from '@orbitkv/engine'
+import type { Fault, TableCheckpoint, TableContext, TableFiles, TierFile, VerifyReport } from '@orbitkv/engine'
 import { filesOf } from './compaction/policy.ts'
 import { Block } from './files/block.ts'
 import { BlockCache } from './files/block-cache.ts'
@@ -13,7 +13,7 @@ import type { Entry } from './merge.ts'
 /** Verification yields to the event loop after this many blocks. */
 const blocksPerTurn = 128
 
-export class LiveFiles {
+export class LiveFiles implements TableFiles {
   readonly cache: BlockCache
   manifest: Manifest
   /** As in the manifest. */
@@ -60,6 +60,17 @@ export class LiveFiles {
       file.close()
       this.#removeIfUnused(name)
     }
+  }
+
+  writtenUpTo(time: number): TierFile[] {
+    return this.all.filter(({ meta }) => meta.writtenAt <= time).map(({ path, meta }) => ({ path, bytes: meta.bytes }))
+  }
+
+  replace(path: string, swap: () => void): void {
+    const file = this.#byName.get(path.slice(this.#context.directory.length + 1))
+    if (file === undefined) return
+    swap()
+    file.close()
   }
 
   async checkpoint(): Promise<TableCheckpoint> {

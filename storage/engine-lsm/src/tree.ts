@@ -15,6 +15,7 @@ import {
   type TableCheckpoint,
   type TableContext,
   type TableCursor,
+  type TableFiles,
   type TableRange,
   type TableStats,
   type VerifyReport,
@@ -76,6 +77,10 @@ export class LsmTree implements Table {
     this.#scheduleSnapshot()
     this.#isCompacting = pickJob(manifest.runs, this.#tuning) !== undefined
     if (this.#isCompacting) this.#connect()
+  }
+
+  get files(): TableFiles {
+    return this.#files
   }
 
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {

@@ -1,6 +1,18 @@
 /** Reads over the overlay and the table. engine.ts extends this class with the log and with maintenance. */
 
-import { type At, engineErrors, type Keyspace, latest, published, type Range, type RecordView } from '@orbitkv/engine'
+import {
+  type At,
+  engineErrors,
+  handOut,
+  type Keyspace,
+  latest,
+  noTiering,
+  published,
+  type Range,
+  type RecordView,
+  type Tiering,
+  withFetchedValue,
+} from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
 import { type IdRange, idOf, section, tableRange } from './keys.ts'
 import { isRange, latestView, Overlay, sees, type View } from './overlay.ts'
@@ -26,6 +38,7 @@ export class TableState implements Sources {
   oldestRevision = 0
   readonly stored: StoredVersions
   readonly overlay = new Overlay()
+  tiering: Tiering = noTiering
   protected closed = false
   readonly #options: TableStateOptions
   /** The id of the last sample, by keyspace. */
@@ -49,7 +62,7 @@ export class TableState implements Sources {
           : stored.rewind(stored.newest(keyspace, key, start, end), view.revision)
     }
     version = overlay.afterRanges(id, version, pending, view)
-    return version?.kind === 'put' ? version : undefined
+    return version?.kind === 'put' ? handOut(version, this.tiering) : undefined
   }
 
   /** A table has no use for the hint. */
@@ -62,7 +75,7 @@ export class TableState implements Sources {
 
   async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
     await this.#warmKey(keyspace, key, 0, key.length)
-    return this.get(keyspace, key, 0, key.length, at)
+    return withFetchedValue(this.get(keyspace, key, 0, key.length, at))
   }
 
   range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
@@ -81,7 +94,7 @@ export class TableState implements Sources {
       }
       const entry = scan.next(this.#viewOf(at))
       if (entry === undefined) return
-      if (index >= offset) yield entry.version
+      if (index >= offset) yield (await withFetchedValue(handOut(entry.version, this.tiering))) as RecordView
     }
   }
 
@@ -111,7 +124,7 @@ export class TableState implements Sources {
       for (let entry = scan.next(latestView); entry !== undefined; entry = scan.next(latestView)) {
         if (skipped-- > 0) continue
         this.#sampled.set(keyspace, `${entry.id}\0`)
-        return entry.version
+        return handOut(entry.version, this.tiering)
       }
     }
     return undefined
@@ -164,7 +177,7 @@ export class TableState implements Sources {
     for (let index = 0; index < offset + limit; index++) {
       const entry = scan.next(this.#viewOf(at))
       if (entry === undefined) return
-      if (index >= offset) yield entry.version
+      if (index >= offset) yield handOut(entry.version, this.tiering) as RecordView
     }
   }
 

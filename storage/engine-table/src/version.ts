@@ -4,7 +4,7 @@ import { KiB } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import type { RecordView, TableBatch } from '@orbitkv/engine'
 
-const flag = { delete: 1, lineage: 2, expiry: 4, lease: 8, tag: 16 } as const
+const flag = { delete: 1, lineage: 2, expiry: 4, lease: 8, tag: 16, cold: 32 } as const
 
 /** Sizes of the aligned blocks of revisions that a read at an old revision can skip in one step. */
 const skipSpans = [64, 4096, 262_144] as const
@@ -29,6 +29,8 @@ export class Version implements RecordView {
   expiresAt = 0
   lease = 0
   tag = 0
+  /** Its value is a pointer into cold storage. */
+  isCold = false
   /** For each of `skipSpans`, the key's first revision in this version's block. Absent if there is no older version. */
   skips: readonly number[] | undefined = undefined
 
@@ -105,7 +107,8 @@ function encodeHeader(version: Version): number {
     (skips === undefined ? 0 : flag.lineage) |
     (expiresAt > 0 ? flag.expiry : 0) |
     (lease > 0 ? flag.lease : 0) |
-    (tag > 0 ? flag.tag : 0)
+    (tag > 0 ? flag.tag : 0) |
+    (version.isCold ? flag.cold : 0)
   offset = 1
   writeVarint(revision)
   if (skips !== undefined) {
@@ -150,6 +153,7 @@ export function decodeVersion(
   version.expiresAt = expiresAt
   version.lease = lease
   version.tag = tag
+  version.isCold = (flags & flag.cold) !== 0
   return version
 }
 

@@ -15,6 +15,8 @@ import { layout, raw, u8, u16, u32, u64 } from '@orbitkv/bytes'
 export const formatVersion = 1
 /** That of sorted segments with blocks (sorted/blocks.ts); every other file stays at the first, so that older programs read it. */
 export const blocksFormatVersion = 2
+/** Of sorted segments that may also have pointers to cold values. */
+export const coldFormatVersion = 3
 
 export const segmentMagic = 'ORBITSEG'
 export const segmentKind = { log: 1, sorted: 2 } as const

@@ -10,7 +10,7 @@
 import { assert, hasCode, KiB, MiB, messageOf, OrbitError } from '@orbitkv/base'
 import { align8, takePages } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, type Disk, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
+import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import { PageTables } from '../memory/page-tables.ts'
 import type { Teller } from '../readers/teller.ts'
@@ -73,6 +73,8 @@ export class Log {
   onStart = (_segment: Segment): void => {}
   /** Bytes of a segment's records that were overwritten. */
   deadBytesOf: (segment: number) => number = () => 0
+  /** Whether a segment that may have pointers to cold values was ever taken in. */
+  mayHaveColdValues = false
   readonly #options: LogOptions
   readonly #tables = new PageTables()
   /** By segment number; the holes are segments that are gone. */
@@ -180,6 +182,17 @@ export class Log {
     segment.file.close()
   }
 
+  /** Reads a sealed segment from an identical file from now on. `releases` is as for `drop`. */
+  reopen(segment: Segment, file: DiskFile, releases: boolean): void {
+    const { mapping } = segment
+    segment.file.close()
+    segment.file = file
+    if (mapping === undefined) return
+    this.map(segment)
+    this.#publishImage(segment)
+    if (releases) mapping.release()
+  }
+
   /** Bytes of batches and sorted records. */
   get storedBytes(): number {
     let bytes = 0
@@ -195,6 +208,7 @@ export class Log {
   /** Takes a segment in, as recovery finds it. The last one may become active. */
   adopt(segment: Segment): void {
     if (segment.mayHaveBlocks) this.onBlocks()
+    this.mayHaveColdValues ||= segment.mayHaveColdValues
     this.segments[segment.number] = segment
     this.#publishImage(segment)
   }

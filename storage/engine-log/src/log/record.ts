@@ -6,7 +6,7 @@
  */
 
 import { align8, copyPiece, readUint64, writeUint64 } from '@orbitkv/bytes'
-import type { Change, RecordView } from '@orbitkv/engine'
+import { type Change, coldPointerBytes, type RecordView } from '@orbitkv/engine'
 import { bytesBeforeKey, knownFlags, lineageBytes, recordFlag, recordHeaderBytes } from './format.ts'
 
 const noBytes = new Uint8Array(0)
@@ -52,7 +52,12 @@ export class LogRecord implements RecordView {
 
   /** Whether only its place is here (sorted/blocks.ts). */
   get isPacked(): boolean {
-    return (this.flags & recordFlag.packed) !== 0
+    return (this.flags & recordFlag.packed) !== 0 && this.valueBytes !== coldPointerBytes
+  }
+
+  /** Whether its value is a pointer into cold storage. */
+  get isCold(): boolean {
+    return (this.flags & recordFlag.packed) !== 0 && this.valueBytes === coldPointerBytes
   }
 
   get isBlock(): boolean {

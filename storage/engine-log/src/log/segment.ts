@@ -14,6 +14,7 @@ import { engineErrors, type Fault } from '@orbitkv/engine'
 import type { Disk, DiskFile, MapAdvice, Mapping } from '@orbitkv/runtime'
 import {
   blocksFormatVersion,
+  coldFormatVersion,
   formatVersion,
   type SegmentKind,
   segmentHeader,
@@ -40,7 +41,7 @@ export class Segment {
   readonly kind: SegmentKind
   readonly number: number
   readonly seed: number
-  readonly file: DiskFile
+  file: DiskFile
   bytes: Uint8Array
   words: Uint32Array
   view: DataView
@@ -51,6 +52,7 @@ export class Segment {
   /** Of a sorted segment: no record has a lower one. */
   minRevision = 0
   readonly mayHaveBlocks: boolean
+  readonly mayHaveColdValues: boolean
   /** Of a sorted segment: what its blocks take, and by how much it would be longer without them. */
   blockBytes = 0
   savedBytes = 0
@@ -80,7 +82,8 @@ export class Segment {
     this.kind = header.kind
     this.number = header.number
     this.seed = header.seed
-    this.mayHaveBlocks = header.version === blocksFormatVersion
+    this.mayHaveBlocks = (header.version ?? formatVersion) >= blocksFormatVersion
+    this.mayHaveColdValues = header.version === coldFormatVersion
     this.file = file
     this.bytes = image
     this.words = wordsOf(image)
@@ -213,7 +216,7 @@ export function decodeHeader(path: string, image: Uint8Array, bytes: number): Se
   }
   const version = (image[segmentHeader.version] as number) | ((image[segmentHeader.version + 1] as number) << 8)
   const kind = image[segmentHeader.kind] as number
-  const known = kind === segmentKind.sorted ? blocksFormatVersion : formatVersion
+  const known = kind === segmentKind.sorted ? coldFormatVersion : formatVersion
   if (version > known) throw engineErrors.newer_format({ path, found: version, known })
   if (version < formatVersion) return { problem: `its format version is ${version}` }
   if (kind !== segmentKind.log && kind !== segmentKind.sorted) return { problem: `it is of kind ${kind}` }

@@ -15,9 +15,11 @@ import {
   type EngineStats,
   engineErrors,
   type Keyspace,
+  noTiering,
   type Range,
   type RecordView,
   type StatePlace,
+  type Tiering,
   type VerifyReport,
 } from '@orbitkv/engine'
 import type { Timer } from '@orbitkv/runtime'
@@ -48,6 +50,14 @@ export class ReadingEngine implements Engine {
     truncate: false,
     compaction: false,
     follows: true,
+  }
+  tiering: Tiering = noTiering
+  /** For the engines of its states, which come and go without stopping it. */
+  readonly #sharedTiering: Tiering = {
+    read: (pointer) => this.tiering.read(pointer),
+    fetch: (pointer) => this.tiering.fetch(pointer),
+    stats: () => this.tiering.stats(),
+    async stop() {},
   }
   readonly #options: ReadingEngineOptions
   #presence: Presence | undefined
@@ -83,6 +93,7 @@ export class ReadingEngine implements Engine {
   /** The engine with what is published now. */
   get #now(): LogEngine {
     if (!this.#isFresh) this.#refresh()
+    if (this.tiering !== noTiering) this.#state.engine.tiering = this.#sharedTiering
     return this.#state.engine
   }
 
@@ -350,6 +361,7 @@ export class ReadingEngine implements Engine {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#timer?.cancel()
+    await this.tiering.stop()
     await this.#loading
     try {
       await this.#state.close()

@@ -5,6 +5,7 @@ import { largeBuffer } from '@orbitkv/bytes'
 import { copyKey, type Fault } from '@orbitkv/engine'
 import type { Disk } from '@orbitkv/runtime'
 import {
+  coldFormatVersion,
   segmentBytesMax,
   segmentFileName,
   segmentHeader,
@@ -136,14 +137,17 @@ async function rewrite(
   let records = 0
   let capacity = segmentHeaderBytes + sortedFooterBytes
   let packs = false
-  visitAll(({ recordBytes }, isPacked) => {
+  let hasColdValues = false
+  visitAll(({ recordBytes, isCold }, isPacked) => {
+    hasColdValues ||= isCold
     records++
     capacity += recordBytes
     packs ||= isPacked
   })
   if (records === 0) return undefined
   if (target === undefined) return { number, bytes, records, minRevision: 0, maxRevision: 0 }
-  const header = { kind: 'sorted', number, seed, createdAt: 0, storeId } as const
+  const version = hasColdValues ? { version: coldFormatVersion } : {}
+  const header = { kind: 'sorted', number, seed, createdAt: 0, storeId, ...version } as const
   const image = new Uint8Array(largeBuffer(Math.min(capacity, segmentBytesMax)))
   const withSpace = <Result>(allocate: () => Result): Result => allocate()
   const writer = new SortedWriter({ disk, path: targetPath(target, number), header, image, packs, withSpace })

@@ -44,7 +44,7 @@ export interface Behind {
 }
 
 /** The segments that may be rewritten, the log's oldest first. */
-function candidates(log: Log, behind: Behind): Segment[] {
+export function candidates(log: Log, behind: Behind): Segment[] {
   const found: Segment[] = []
   const newest = log.newestLog
   let logGoesOn = true

@@ -28,11 +28,12 @@ import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
-import { segmentFileName, segmentHeaderBytes, sortedFooterBytes } from '../log/format.ts'
+import { coldFormatVersion, segmentFileName, segmentHeaderBytes, sortedFooterBytes } from '../log/format.ts'
 import type { Log } from '../log/log.ts'
 import { LogRecord } from '../log/record.ts'
 import type { Segment } from '../log/segment.ts'
 import { checkSegment } from '../recovery/check-segment.ts'
+import type { ValueMover } from '../tiers/value-mover.ts'
 import { prefetchedMost } from '../versions/prefetch.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
 import { Blocks } from './blocks.ts'
@@ -59,6 +60,8 @@ export interface CompactionOptions {
   readonly oldestNow: () => number
   /** Makes the log durable, as far as it is appended. */
   readonly sync: () => Promise<unknown>
+  /** Moves values to or from cold storage on the way. */
+  readonly mover?: ValueMover | undefined
   /** Awaited between slices. */
   readonly pause: () => Promise<void>
   /** Asked at each slice: true ends the work, as if it had never begun. */
@@ -90,6 +93,7 @@ async function run(compaction: Compaction, options: CompactionOptions): Promise<
   try {
     await compaction.check()
     await compaction.write()
+    await options.mover?.prepare()
     await compaction.commit()
   } catch (error) {
     compaction.discard()
@@ -131,6 +135,8 @@ class Compaction {
   readonly #moved = new PlaceList()
   readonly #outputs: { segment: Segment; entry: SortedEntry; firstMoved: number }[] = []
   #writer: SortedWriter | undefined
+  /** The last copy failed because the mover was not ready. */
+  #isMoverBehind = false
   #isCommitting = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
   #copiedSinceLook = 0
@@ -339,12 +345,16 @@ class Compaction {
     this.touched = sum
   }
 
-  /** Copies a record; false where the output has no room for it. */
+  /** Copies a record; false where the output has no room for it, or the mover must prepare. */
   #copy(places: PlaceList, index: number): boolean {
     const segment = places.segment(index)
     const offset8 = places.offset8(index)
-    const record = this.#at(this.#source, segment, offset8)
-    if (record.isPacked) this.#blocks.unpack(record, this.#options.log.segment(segment))
+    const { log, mover } = this.#options
+    const stored = this.#at(this.#source, segment, offset8)
+    if (stored.isPacked) this.#blocks.unpack(stored, log.segment(segment))
+    const record = mover === undefined ? stored : mover.move(stored)
+    this.#isMoverBehind = record === undefined
+    if (record === undefined) return false
     this.#writer ??= this.#newOutput(record.recordBytes)
     if (!this.#writer.hasRoom(record.recordBytes)) return false
     this.#writer.add(record)
@@ -355,9 +365,10 @@ class Compaction {
   }
 
   async #copyToNext(places: PlaceList, index: number): Promise<void> {
-    await this.#finishOutput()
-    const fits = this.#copy(places, index)
-    assert(fits, 'an output is made for its first record')
+    do {
+      assert(this.#isMoverBehind || Boolean(this.#writer?.recordCount), 'an output is made for its first record')
+      await (this.#isMoverBehind ? this.#options.mover?.prepare() : this.#finishOutput())
+    } while (!this.#copy(places, index))
   }
 
   #newOutput(recordBytes: number): SortedWriter {
@@ -365,7 +376,10 @@ class Compaction {
     const capacity = Math.max(config.segmentBytes, segmentHeaderBytes + recordBytes + sortedFooterBytes)
     const number = log.takeNumber()
     const path = `${directory}/${segmentFileName(number, 'sorted')}`
-    const header = { kind: 'sorted', number, seed: log.randomUint32(), createdAt: clock.now(), storeId } as const
+    const mayBeCold = this.#options.mover !== undefined || this.#inputs.some((input) => input.mayHaveColdValues)
+    const version = mayBeCold ? { version: coldFormatVersion } : {}
+    const seed = log.randomUint32()
+    const header = { kind: 'sorted', number, seed, createdAt: clock.now(), storeId, ...version } as const
     const withSpace = <Result>(allocate: () => Result): Result => log.withSpace(true, allocate)
     const packs = config.compression === 'zstd'
     const image = log.readsImages ? log.images.take(capacity) : log.windows.take(0)

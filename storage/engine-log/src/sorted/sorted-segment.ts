@@ -78,7 +78,7 @@ export class SortedWriter {
     this.#capacity = capacity ?? image.length
     this.#stepBytes = Math.min(stepBytesMost, image.length / 4)
     const file = disk.open(path, 'create')
-    const versioned = packs ? { ...header, version: blocksFormatVersion } : header
+    const versioned = packs ? { version: blocksFormatVersion, ...header } : header
     encodeHeader(image, versioned)
     this.segment = new Segment(versioned, file, image, segmentHeaderBytes)
     this.segment.writtenEnd = 0

@@ -15,8 +15,9 @@ import type { Log } from '../log/log.ts'
 import type { Segment } from '../log/segment.ts'
 import { Scrub } from '../recovery/scrub.ts'
 import { verifyLog } from '../recovery/verify.ts'
+import type { ValueMover } from '../tiers/value-mover.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
-import { compactSegments } from './compaction.ts'
+import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
 import { type Behind, isBehind, pickInputs, reclaimableBytes } from './compaction-policy.ts'
 import type { LogBase } from './contents.ts'
 
@@ -75,7 +76,7 @@ export class Upkeep {
     const { log, index, clock, config, behind } = options
     log.onStart = ({ number, capacity }) => index.parts.ledTo.begin(number, capacity)
     const publishedPosition = (): number => behind().position
-    // Not through `#alone`: that would have it give way to itself.
+    // Not through `alone`: that would have it give way to itself.
     this.#scrub = new Scrub({ log, clock, config, publishedPosition, alone: (run) => this.#runAlone(run) })
     this.#checkpoints = new Checkpoints({
       ...options,
@@ -134,7 +135,7 @@ export class Upkeep {
     if (this.#isStopping || this.#apart !== undefined) return
     if (!this.#checkpoints.becomesDue(this.#rest !== undefined)) return
     // Once the work at hand is done: it may be in the middle of a batch. `make` does not throw.
-    void this.#alone(async () => {
+    void this.alone(async () => {
       await undefined
       const apartMs = await this.#checkpoints.make()
       if (apartMs === 0 || this.#isStopping) return
@@ -149,53 +150,83 @@ export class Upkeep {
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
     const compactAlone = async (): Promise<number> => {
-      const { path, disk, clock, log, index, retain, behind } = this.#options
-      if (scope === 'all') await this.#sealActive()
+      const { clock, log, index, retain } = this.#options
+      if (scope === 'all') await this.sealActive()
       else if (
         !this.#isStopping &&
         index.relocation.deadBytes(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)
       ) {
         // On a disk that others have filled, the garbage may all be in the active segment.
-        await this.#sealActive()
+        await this.sealActive()
       }
       // Last: more states may have been given up while others were waited for, and no input may have a note.
       while (!retain()) await clock.turn()
       if (scope === 'garbage' && this.#sparesCheckpoint()) return 0
       const inputs = this.#pick(scope)
       if (inputs.length === 0 || this.#isStopping) return 0
-      const oldestRevision = behind().revision
-      const directory = `${path}/${shardName}`
-      await makeDurableDirectory(disk, directory)
-      await this.#checkpoints.forget()
-      const isStopping = (): boolean => this.#isStopping
-      const oldestNow = (): number => behind().revision
-      const { freedBytes, writtenBytes, files } = await compactSegments(
-        {
-          ...this.#options,
-          config: { ...this.#options.config, segmentBytes: log.budget().segmentBytes },
-          directory,
-          order: scope === 'all' ? 'keys' : 'records',
-          oldestRevision,
-          oldestNow,
-          isStopping,
-          pause,
-        },
-        inputs,
-      )
-      this.#options.directory.forgetBefore(log.contents.logStart)
-      this.#compactions++
-      this.#compactedBytes += writtenBytes
-      if (files.length > 0) this.#checkpoints.wroteSorted(writtenBytes)
-      this.#restFromCheckpoints()
-      this.#checkpointIfDue()
-      for (const file of files) await this.held.discard(file)
+      const { freedBytes, files } = await this.#compactInputs(inputs, {
+        order: scope === 'all' ? 'keys' : 'records',
+        pause,
+        isStopping: () => this.#isStopping,
+      })
       // The log is compacted oldest first, so a pass may have moved only live data on its way to the garbage.
       const isOnItsWay = freedBytes === 0 && files.length > 0 && inputs.some(({ kind }) => kind === 'log')
       return scope === 'garbage' && isOnItsWay && this.#isShortOfSpace ? compactAlone() : freedBytes
     }
-    return this.#alone(compactAlone, () => {
+    return this.alone(compactAlone, () => {
       if (this.#isWorthwhile(scope)) this.#checkpoints.giveWay()
     })
+  }
+
+  /** Compacts the segments that `pick` names when its turn comes, whether they hold garbage or not. */
+  rewrite(pick: () => Segment[], mover: ValueMover | undefined, pause: () => Promise<void>): Promise<void> {
+    const { clock, retain } = this.#options
+    const rewriteAlone = async (): Promise<void> => {
+      while (!retain()) await clock.turn()
+      const inputs = pick()
+      if (inputs.length === 0 || this.#isStopping) return
+      // A compaction that has committed must finish, so a pause that throws only asks it to stop.
+      const failures: unknown[] = []
+      await this.#compactInputs(inputs, {
+        order: 'records',
+        mover,
+        pause: () => pause().catch((error: unknown) => void failures.push(error)),
+        isStopping: () => this.#isStopping || failures.length > 0,
+      })
+      if (failures.length > 0) throw failures[0]
+    }
+    return this.alone(rewriteAlone, () => this.#checkpoints.giveWay())
+  }
+
+  async #compactInputs(
+    inputs: readonly Segment[],
+    how: Pick<CompactionOptions, 'order' | 'mover' | 'pause' | 'isStopping'>,
+  ): Promise<Compacted> {
+    const { path, disk, log, behind } = this.#options
+    const oldestRevision = behind().revision
+    const directory = `${path}/${shardName}`
+    await makeDurableDirectory(disk, directory)
+    await this.#checkpoints.forget()
+    const oldestNow = (): number => behind().revision
+    const { freedBytes, writtenBytes, files } = await compactSegments(
+      {
+        ...this.#options,
+        config: { ...this.#options.config, segmentBytes: log.budget().segmentBytes },
+        directory,
+        ...how,
+        oldestRevision,
+        oldestNow,
+      },
+      inputs,
+    )
+    this.#options.directory.forgetBefore(log.contents.logStart)
+    this.#compactions++
+    this.#compactedBytes += writtenBytes
+    if (files.length > 0) this.#checkpoints.wroteSorted(writtenBytes)
+    this.#restFromCheckpoints()
+    this.#checkpointIfDue()
+    for (const file of files) await this.held.discard(file)
+    return { freedBytes, writtenBytes, files }
   }
 
   /** Whether garbage waits, so that the last checkpoint is of use for a while. Never where room is short. */
@@ -255,7 +286,7 @@ export class Upkeep {
     const assertGoesOn = (): void => {
       if (this.#isStopping) throw engineErrors.closed({ path })
     }
-    return this.#alone(() => {
+    return this.alone(() => {
       assertGoesOn()
       return verifyLog(log, [...known, ...this.#scrub.faults], { progress, assertGoesOn })
     })
@@ -293,8 +324,8 @@ export class Upkeep {
   }
 
   /** Ends the active segment where all of it may be compacted. */
-  async #sealActive(): Promise<void> {
-    const { log, seal, sync, behind } = this.#options
+  async sealActive(behind = this.#options.behind): Promise<void> {
+    const { log, seal, sync } = this.#options
     await sync()
     if (!isBehind(log.active, behind())) return
     seal()
@@ -303,7 +334,7 @@ export class Upkeep {
   }
 
   /** `ask` has others give way that do so only to some. */
-  async #alone<Result>(run: () => Promise<Result>, ask = () => {}): Promise<Result> {
+  async alone<Result>(run: () => Promise<Result>, ask = () => {}): Promise<Result> {
     while (this.#running !== undefined) {
       this.#scrub.giveWay()
       this.#checkpoints.hurry()

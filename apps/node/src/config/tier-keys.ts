@@ -1,0 +1,46 @@
+/** The section `[data_tiering]`, and the `tiering` option of `open` that it stands for. */
+
+import { choice, count, day, flag, hour, type Setting, text } from '@orbitkv/base'
+import { tieringConfig } from '@orbitkv/tiering/config'
+import type { TierOptions } from 'orbitkv'
+import { type ConfigKey, configKey } from './key.ts'
+
+type ValueOf = (path: string) => unknown
+
+const schemes: Readonly<Record<string, string>> = { s3: 's3', gcs: 'gs', azure: 'azure' }
+
+export const tierKeys: readonly ConfigKey[] = Object.entries<Setting<unknown>>({
+  enabled: flag({ default: false, why: 'moves data automatically as it ages' }),
+  hot_data_threshold_hours: count({ default: 24, min: 1, max: 87_600, why: 'older data goes to the warm directory' }),
+  warm_data_threshold_days: count({ default: 30, min: 1, max: 3650, why: 'older values go to cold storage' }),
+  warm_directory: text({ default: '', why: 'directory of the warm tier; empty for none' }),
+  cold_storage_backend: choice({ default: 's3', choices: ['s3', 'azure', 'gcs'], why: 'the service of the cold tier' }),
+  cold_bucket: text({ default: '', why: 'BUCKET or BUCKET/PREFIX (in Azure, a container); empty for no cold tier' }),
+  cold_cache_size: tieringConfig.settings.coldCacheBytes,
+}).map(([name, setting]) => configKey(`data_tiering.${name}`, setting))
+
+export function tierFaults(valueOf: ValueOf): { path: string; fault: string }[] {
+  const value = (name: string): unknown => valueOf(`data_tiering.${name}`)
+  if (String(value('cold_bucket')).includes('://')) {
+    return [{ path: 'data_tiering.cold_bucket', fault: 'must be BUCKET or BUCKET/PREFIX, without a scheme' }]
+  }
+  if (value('enabled') !== true || value('warm_directory') !== '' || value('cold_bucket') !== '') return []
+  return [{ path: 'data_tiering.enabled', fault: 'needs data_tiering.warm_directory or data_tiering.cold_bucket' }]
+}
+
+/** Undefined if no tier is configured. */
+export function tierOptions(valueOf: ValueOf, s3: Record<string, unknown>): TierOptions | undefined {
+  const value = (name: string): unknown => valueOf(`data_tiering.${name}`)
+  const bucket = String(value('cold_bucket'))
+  const warmDirectory = String(value('warm_directory'))
+  if (bucket === '' && warmDirectory === '') return undefined
+  return {
+    enabled: value('enabled') === true,
+    warmDirectory,
+    coldTarget: bucket === '' ? '' : `${schemes[String(value('cold_storage_backend'))]}://${bucket}`,
+    warmAfterMs: Number(value('hot_data_threshold_hours')) * hour,
+    coldAfterMs: Number(value('warm_data_threshold_days')) * day,
+    coldCacheBytes: Number(value('cold_cache_size')),
+    s3,
+  }
+}

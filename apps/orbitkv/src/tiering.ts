@@ -1,0 +1,56 @@
+/** Tiers of an embedded store: the `tiering` option of `open`, and `tiersOf`. Manual: docs/operating/tiering.md */
+
+import { type Engine, type RecordView, tierCatalogName } from '@orbitkv/engine'
+import type { S3Config } from '@orbitkv/objects'
+import { defaultKeyspace, isCollectionKeyspace, namedKeyspaceMin, storeErrors } from '@orbitkv/store'
+import {
+  attachTiering,
+  type StoreTiers,
+  type TieringConfig,
+  type TieringOptions,
+  tieringConfig,
+} from '@orbitkv/tiering'
+
+export interface TierOptions extends Partial<TieringConfig> {
+  /** What an `s3://` or `gs://` target does not say itself. */
+  readonly s3?: Readonly<Partial<S3Config>>
+}
+
+type Environment = Pick<TieringOptions, 'path' | 'disk' | 'clock' | 'randomUint32' | 'isReadOnly'>
+
+const tiersByStore = new WeakMap<object, StoreTiers>()
+
+/** The tiers of a store that was opened with `tiering`. */
+export function tiersOf(store: object): StoreTiers {
+  const tiers = tiersByStore.get(store)
+  if (tiers !== undefined) return tiers
+  throw storeErrors.bad_argument({
+    name: 'store',
+    expected: 'a store opened with the tiering option',
+    found: 'another',
+  })
+}
+
+/** Attaches tiering to an engine where it is asked for or was used before, then makes the store. For open.ts. */
+export async function withTiering<Store extends object>(
+  engine: Engine,
+  options: TierOptions | undefined,
+  environment: Environment,
+  makeStore: () => Store,
+): Promise<Store> {
+  const wasTiered = engine.tiers !== undefined && environment.disk.exists(`${environment.path}/${tierCatalogName}`)
+  if (options === undefined && !wasTiered) return makeStore()
+  if (options !== undefined && (typeof options !== 'object' || options === null)) {
+    throw storeErrors.bad_argument({ name: 'tiering', expected: 'an object', found: String(options) })
+  }
+  const { s3 = {}, ...settings } = options ?? {}
+  const tiers = await attachTiering(engine, { ...environment, s3, config: tieringConfig.parse(settings), mayGoCold })
+  const store = makeStore()
+  tiersByStore.set(store, tiers)
+  return store
+}
+
+/** Users' values. The store and its services read their own records from timers, and tagged keys hold a server's metadata. */
+function mayGoCold({ keyspace, tag }: RecordView): boolean {
+  return tag === 0 && (keyspace === defaultKeyspace || isCollectionKeyspace(keyspace) || keyspace >= namedKeyspaceMin)
+}

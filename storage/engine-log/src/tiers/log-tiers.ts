@@ -1,0 +1,159 @@
+/**
+ * Tiering for the log engine. Only sorted segments move, so old log segments are compacted first, and values go to cold
+ * storage and back by compaction too. A segment is as old as its newest record.
+ */
+
+import { MiB } from '@orbitkv/base'
+import {
+  type ColdReader,
+  type ColdWriter,
+  type Cutoff,
+  type EngineTiers,
+  engineErrors,
+  type Pause,
+  pointerOf,
+  type TierFile,
+} from '@orbitkv/engine'
+import type { Disk } from '@orbitkv/runtime'
+import { sortedFooterBytes } from '../log/format.ts'
+import type { Log } from '../log/log.ts'
+import { LogRecord } from '../log/record.ts'
+import type { Segment } from '../log/segment.ts'
+import { checkSegment } from '../recovery/check-segment.ts'
+import { Blocks } from '../sorted/blocks.ts'
+import { type Behind, candidates } from '../sorted/compaction-policy.ts'
+import type { Upkeep } from '../sorted/upkeep.ts'
+import type { VersionIndex } from '../versions/version-index.ts'
+import { offloader, recaller, type ValueMover } from './value-mover.ts'
+
+export interface LogTiersOptions {
+  readonly disk: Disk
+  readonly log: Log
+  readonly index: VersionIndex
+  readonly upkeep: Upkeep
+  readonly behind: () => Behind
+  readonly assertWritable: () => void
+}
+
+export class LogTiers implements EngineTiers {
+  readonly #options: LogTiersOptions
+  /** What scans found. A sorted segment never changes. */
+  readonly #objects = new WeakMap<Segment, ReadonlySet<string>>()
+  readonly #hasMovableValues = new WeakMap<Segment, boolean>()
+
+  constructor(options: LogTiersOptions) {
+    this.#options = options
+  }
+
+  async filesUpTo(cutoff: Cutoff, pause: Pause): Promise<TierFile[]> {
+    await this.#rewriteLog(cutoff, undefined, pause)
+    return this.#sorted(cutoff.revision).map(({ file, end }) => ({ path: file.path, bytes: end + sortedFooterBytes }))
+  }
+
+  replaceFile(path: string, swap: () => void): Promise<void> {
+    const { disk, log, index, upkeep } = this.#options
+    return upkeep.alone(async () => {
+      const segment = this.#sorted().find(({ file }) => file.path === path)
+      if (segment === undefined) return
+      swap()
+      log.reopen(segment, disk.open(path, 'read'), index.cursors.areNone)
+    })
+  }
+
+  async offload(cutoff: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {
+    for (const segment of this.#sorted(cutoff.revision)) {
+      let isMovable = this.#hasMovableValues.get(segment)
+      if (isMovable === undefined) {
+        await this.#scan(segment, pause, (record) => {
+          isMovable ||= !record.isCold && writer.accepts(record)
+        })
+        this.#hasMovableValues.set(segment, isMovable ?? false)
+      }
+      if (isMovable) await this.#rewrite(segment, offloader(writer), pause)
+    }
+    await this.#rewriteLog(cutoff, offloader(writer), pause)
+  }
+
+  async recall(reader: ColdReader, pause: Pause): Promise<void> {
+    for (;;) {
+      const objects = await this.#objectsBySegment(pause)
+      const segments = [...objects].filter(([, found]) => found.size > 0)
+      if (segments.length === 0) return
+      for (const [segment] of segments) await this.#rewrite(segment, recaller(reader), pause)
+    }
+  }
+
+  async referencedObjects(pause: Pause): Promise<Set<string>> {
+    return new Set([...(await this.#objectsBySegment(pause)).values()].flatMap((objects) => [...objects]))
+  }
+
+  /** Of the segments that exist when it resolves, none of which is being compacted. */
+  async #objectsBySegment(pause: Pause): Promise<Map<Segment, ReadonlySet<string>>> {
+    const { upkeep, assertWritable } = this.#options
+    for (;;) {
+      const segments = await upkeep.alone(async () =>
+        this.#sorted().filter(({ mayHaveColdValues }) => mayHaveColdValues),
+      )
+      // A damaged or poisoned store may have pointers that it cannot see.
+      assertWritable()
+      const unknown = segments.filter((segment) => !this.#objects.has(segment))
+      if (unknown.length === 0) return new Map(segments.map((segment) => [segment, this.#objects.get(segment)!]))
+      for (const segment of unknown) {
+        const objects = new Set<string>()
+        await this.#scan(segment, pause, (record) => record.isCold && objects.add(pointerOf(record).object))
+        this.#objects.set(segment, objects)
+      }
+    }
+  }
+
+  #sorted(revisionMax = Number.POSITIVE_INFINITY): Segment[] {
+    return [...this.#options.log.inOrder()].filter(
+      ({ kind, maxRevision }) => kind === 'sorted' && maxRevision <= revisionMax,
+    )
+  }
+
+  /** Compacts the log up to the cutoff, as far as no retained state needs it. */
+  async #rewriteLog(cutoff: Cutoff, mover: ValueMover | undefined, pause: Pause): Promise<void> {
+    const { log, upkeep, behind, assertWritable } = this.#options
+    assertWritable()
+    const limit = (): Behind => ({ ...behind(), revision: Math.min(behind().revision, cutoff.revision) })
+    await upkeep.alone(() => upkeep.sealActive(limit))
+    for (const segment of candidates(log, limit()))
+      if (segment.kind === 'log') await this.#rewrite(segment, mover, pause)
+  }
+
+  async #rewrite(segment: Segment, mover: ValueMover | undefined, pause: Pause): Promise<void> {
+    const { log, upkeep, behind, assertWritable } = this.#options
+    // Compaction may have taken it meanwhile. Of the log, only the oldest segment can go.
+    const isInput = (): boolean =>
+      segment.kind === 'sorted'
+        ? log.segments[segment.number] === segment
+        : candidates(log, behind()).find(({ kind }) => kind === 'log') === segment
+    assertWritable()
+    await upkeep.rewrite(() => (isInput() ? [segment] : []), mover, pause)
+  }
+
+  /** Visits every record with its stored value, unless the segment is gone. Throws `engine.corrupt`. */
+  #scan(segment: Segment, pause: Pause, visit: (record: LogRecord) => unknown): Promise<void> {
+    const { log, upkeep } = this.#options
+    const blocks = new Blocks({ bytesMax: 1 * MiB })
+    return upkeep.alone(async () => {
+      if (log.segments[segment.number] !== segment) return
+      await checkSegment(segment, segment.end, {
+        windows: log.windows,
+        trustsBatches: true,
+        readsOnLoop: true,
+        visit(record) {
+          if (!record.isPacked) return void visit(record)
+          const whole = new LogRecord().moveTo(record.bytes, record.words, record.start)
+          blocks.unpack(whole, segment)
+          visit(whole)
+        },
+        fault(offset, problem) {
+          throw engineErrors.corrupt({ file: segment.file.path, offset, problem })
+        },
+        step: pause,
+      })
+    })
+  }
+}

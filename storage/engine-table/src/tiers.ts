@@ -1,0 +1,143 @@
+/**
+ * Tiering for a table that has immutable files. Values go to cold storage one by one, each by the age of its own
+ * revision: the version is stored again with a pointer as its value. That changes no state, so it needs no log record.
+ */
+
+import { MiB } from '@orbitkv/base'
+import { keyAfter } from '@orbitkv/bytes'
+import {
+  type ColdReader,
+  type ColdWriter,
+  type Cutoff,
+  type EngineTiers,
+  encodePointer,
+  type Pause,
+  pointerOf,
+  TableBatch,
+  type TableFiles,
+  type TierFile,
+} from '@orbitkv/engine'
+import { keyPrefixBytes, scratchKey, section, setKeyOf } from './keys.ts'
+import { copyMeta, type StoredVersions } from './stored.ts'
+import { decodeVersion, putVersion, Version } from './version.ts'
+
+const slice = { versions: 256, bytes: 1 * MiB }
+
+export interface TableTiersOptions {
+  readonly stored: StoredVersions
+  readonly files: TableFiles
+  /** Moves every published change to the table, and makes the table durable. */
+  readonly flush: () => Promise<unknown>
+  readonly assertWritable: () => void
+}
+
+export class TableTiers implements EngineTiers {
+  readonly #options: TableTiersOptions
+
+  constructor(options: TableTiersOptions) {
+    this.#options = options
+  }
+
+  async filesUpTo({ time }: Cutoff): Promise<TierFile[]> {
+    await this.#flush()
+    return this.#options.files.writtenUpTo(time)
+  }
+
+  async replaceFile(path: string, swap: () => void): Promise<void> {
+    this.#options.files.replace(path, swap)
+  }
+
+  async offload({ revision }: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {
+    await this.#flush()
+    const pointers: Version[] = []
+    const upload = async (): Promise<void> => {
+      await writer.upload()
+      for (let start = 0; start < pointers.length; start += slice.versions) {
+        await this.#replace(pointers.slice(start, start + slice.versions))
+        await pause()
+      }
+      pointers.length = 0
+    }
+    for await (const versions of this.#slices(section.live, pause)) {
+      for (const version of versions) {
+        if (version.isCold || version.revision > revision || !writer.accepts(version)) continue
+        pointers.push(withValue(version, encodePointer(writer.add(version))))
+        if (writer.isFull) await upload()
+      }
+    }
+    await upload()
+    await this.#flush()
+  }
+
+  /** Retained older versions keep their pointers until they expire. */
+  async recall(reader: ColdReader, pause: Pause): Promise<void> {
+    await this.#flush()
+    for await (const versions of this.#slices(section.live, pause)) {
+      for (const version of versions) {
+        if (version.isCold) await this.#replace([withValue(version, await reader.fetch(pointerOf(version)))])
+      }
+    }
+    await this.#flush()
+  }
+
+  async referencedObjects(pause: Pause): Promise<Set<string>> {
+    const objects = new Set<string>()
+    // In this order, since an overwrite moves a pointer from the first section to the second.
+    for (const first of [section.live, section.undo]) {
+      for await (const versions of this.#slices(first, pause)) {
+        for (const version of versions) if (version.isCold) objects.add(pointerOf(version).object)
+      }
+      await this.#flush()
+    }
+    return objects
+  }
+
+  /** The versions of a section. Those of `undo` have no usable key. */
+  async *#slices(first: number, pause: Pause): AsyncIterable<Version[]> {
+    const { table } = this.#options.stored
+    for (let start: Uint8Array | undefined = Uint8Array.of(first); start !== undefined; await pause()) {
+      const versions: Version[] = []
+      const cursor = table.cursor({ start, end: Uint8Array.of(first + 1), reverse: false })
+      start = undefined
+      try {
+        for (let count = 1, bytes = 0; start === undefined && cursor.next(); count++) {
+          const { key, value } = cursor
+          const keyspace = new DataView(key.buffer, key.byteOffset).getUint32(1)
+          if (value.length > 0) versions.push(decodeVersion(keyspace, key, keyPrefixBytes, key.length, value))
+          bytes += value.length
+          if (count === slice.versions || bytes >= slice.bytes) start = keyAfter(key)
+        }
+      } finally {
+        cursor.close()
+      }
+      yield versions
+    }
+  }
+
+  /** Stores the versions that are still the newest of their key. */
+  async #replace(versions: readonly Version[]): Promise<void> {
+    const { stored, assertWritable } = this.#options
+    await stored.table.ready?.()
+    assertWritable()
+    const batch = new TableBatch()
+    for (const version of versions) {
+      const current = stored.find(section.live, version.keyspace, version.bytes, version.keyStart, version.valueStart)
+      if (current?.revision !== version.revision || current.version !== version.version) continue
+      putVersion(batch, scratchKey, setKeyOf(section.live, version), version)
+    }
+    stored.write(batch, copyMeta(stored.meta))
+  }
+
+  async #flush(): Promise<void> {
+    this.#options.assertWritable()
+    await this.#options.flush()
+  }
+}
+
+/** A copy of a local version that is cold, or of a cold one that is local. */
+function withValue(version: Version, value: Uint8Array): Version {
+  const copy = new Version(version.keyspace, version.bytes, version.keyStart, version.valueStart, value.length)
+  copy.bytes.set(value, copy.valueStart)
+  const { bytes, keyStart, valueStart, valueBytes } = copy
+  return Object.assign(copy, version, { bytes, keyStart, valueStart, valueBytes, isCold: !version.isCold })
+}

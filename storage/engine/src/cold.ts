@@ -1,0 +1,138 @@
+/**
+ * Values in cold storage. An engine keeps such a record's key and metadata, and a pointer in place of its value, so
+ * that only reading the value needs the object store. Spec: docs/formats/tiers-v1.md
+ */
+
+import { isError } from '@orbitkv/base'
+import { copyBytes } from '@orbitkv/bytes'
+import { engineErrors } from './errors.ts'
+import type { RecordView } from './record.ts'
+
+export const coldPointerBytes = 20
+/** How often one operation may be run again for values that were not cached. */
+export const coldRetriesMax = 256
+
+export interface ColdPointer {
+  /** 16 hexadecimal digits. */
+  readonly object: string
+  readonly offset: number
+  readonly bytes: number
+  readonly checksum: number
+}
+
+export interface ColdReader {
+  /** A cached value. Otherwise starts fetching it and throws `coldMiss`, or `engine.cold_failed` if that has just failed. */
+  read(pointer: ColdPointer): Uint8Array
+  /** Fails with `engine.cold_failed`. */
+  fetch(pointer: ColdPointer): Promise<Uint8Array>
+}
+
+/** The pointer that a cold record has as its stored value. */
+export function pointerOf({ bytes, valueStart }: RecordView): ColdPointer {
+  const stored = Buffer.from(bytes.buffer, bytes.byteOffset + valueStart, coldPointerBytes)
+  const object = stored.toString('hex', 0, 8)
+  return { object, offset: stored.readUInt32LE(8), bytes: stored.readUInt32LE(12), checksum: stored.readUInt32LE(16) }
+}
+
+export function encodePointer({ object, offset, bytes, checksum }: ColdPointer): Uint8Array {
+  const stored = Buffer.alloc(coldPointerBytes)
+  stored.write(object, 'hex')
+  stored.writeUInt32LE(offset, 8)
+  stored.writeUInt32LE(bytes, 12)
+  stored.writeUInt32LE(checksum, 16)
+  return stored
+}
+
+/** What an engine hands out for a cold record. Only `valueStart` needs the value, and throws as `ColdReader.read` does. */
+export class ColdRecord implements RecordView {
+  readonly kind = 'put'
+  readonly expired = false
+  readonly keyStart = 0
+  readonly keyBytes: number
+  readonly valueBytes: number
+  readonly keyspace: number
+  readonly revision: number
+  readonly createRevision: number
+  readonly version: number
+  readonly previousRevision: number
+  readonly expiresAt: number
+  readonly lease: number
+  readonly tag: number
+  /** The key, then room for the value. */
+  readonly bytes: Uint8Array
+  readonly #pointer: ColdPointer
+  readonly #reader: ColdReader
+  #isLoaded = false
+
+  constructor(stored: RecordView, reader: ColdReader) {
+    this.#pointer = pointerOf(stored)
+    this.#reader = reader
+    this.keyBytes = stored.keyBytes
+    this.valueBytes = this.#pointer.bytes
+    this.keyspace = stored.keyspace
+    this.revision = stored.revision
+    this.createRevision = stored.createRevision
+    this.version = stored.version
+    this.previousRevision = stored.previousRevision
+    this.expiresAt = stored.expiresAt
+    this.lease = stored.lease
+    this.tag = stored.tag
+    this.bytes = new Uint8Array(this.keyBytes + this.valueBytes)
+    copyBytes(this.bytes, 0, stored.bytes, stored.keyStart, stored.keyStart + stored.keyBytes)
+  }
+
+  get valueStart(): number {
+    if (!this.#isLoaded) this.#load(this.#reader.read(this.#pointer))
+    return this.keyBytes
+  }
+
+  /** Resolves once `valueStart` cannot throw. */
+  async fetch(): Promise<this> {
+    this.#load(await this.#reader.fetch(this.#pointer))
+    return this
+  }
+
+  #load(value: Uint8Array): void {
+    this.bytes.set(value, this.keyBytes)
+    this.#isLoaded = true
+  }
+}
+
+/** The error `engine.cold`. `fetched` resolves when reading again is worthwhile, and never rejects. */
+export function coldMiss(fetched: Promise<void>): Error {
+  return Object.defineProperty(engineErrors.cold(), 'fetched', { value: fetched })
+}
+
+/** What to wait for before running again an operation that threw this error. Undefined for any but `engine.cold`. */
+export function coldFetchOf(error: unknown): Promise<void> | undefined {
+  return isError(error) ? (error as { fetched?: Promise<void> }).fetched : undefined
+}
+
+/** Runs an operation again, after `resume`, whenever it meets an uncached value. It must change nothing when it throws. */
+export function retryCold<Result>(run: () => Result, resume?: () => void, retries = 0): Result | Promise<Result> {
+  try {
+    return run()
+  } catch (error) {
+    const fetched = coldFetchOf(error)
+    if (fetched === undefined || retries === coldRetriesMax) throw error
+    return fetched.then(resume).then(() => retryCold(run, resume, retries + 1))
+  }
+}
+
+/** A record as an engine stores it. If it is cold, its value is a pointer. */
+export interface StoredRecord extends RecordView {
+  readonly isCold: boolean
+}
+
+export function handOut(record: StoredRecord | undefined, reader: ColdReader): RecordView | undefined {
+  return record?.isCold === true ? new ColdRecord(record, reader) : record
+}
+
+export function* handOutAll(records: Iterable<StoredRecord>, reader: ColdReader): Iterable<RecordView> {
+  for (const record of records) yield record.isCold ? new ColdRecord(record, reader) : record
+}
+
+/** For asynchronous reads: the record with its value present. */
+export function withFetchedValue(record: RecordView | undefined): RecordView | undefined | Promise<RecordView> {
+  return record instanceof ColdRecord ? record.fetch() : record
+}

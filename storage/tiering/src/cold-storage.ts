@@ -1,0 +1,62 @@
+/** The object store of the cold tier. It is opened on first use, so that a store opens while it is down. */
+
+import { type ObjectStore, type OpenObjectsOptions, openAzureObjects, openObjects } from '@orbitkv/objects'
+import { tierErrors } from './errors.ts'
+
+/** Google Cloud Storage through its S3 interface. It always encrypts, and refuses the header that asks for it. */
+const googleSettings = { endpoint: 'storage.googleapis.com', region: 'auto', enableServerSideEncryption: false }
+
+export function objectKey(object: string): string {
+  return `cold/${object}`
+}
+
+export class ColdStorage {
+  readonly #target: string
+  readonly #options: OpenObjectsOptions
+  readonly #signal: AbortSignal
+  #opening: Promise<ObjectStore> | undefined
+
+  /** `signal` ends every request. */
+  constructor(target: string, options: OpenObjectsOptions, signal: AbortSignal) {
+    this.#target = target
+    this.#options = options
+    this.#signal = signal
+  }
+
+  /** Fails for a bad target or a missing package. Makes no request. */
+  open(): Promise<ObjectStore> {
+    this.#opening ??= openTarget(this.#target, this.#options)
+    return this.#opening
+  }
+
+  /** Fails if the object store does not answer. */
+  async probe(): Promise<void> {
+    await (await this.open()).head(objectKey('probe'), { signal: this.#signal })
+  }
+
+  async put(object: string, body: Uint8Array): Promise<void> {
+    await (await this.open()).put(objectKey(object), body, { signal: this.#signal })
+  }
+
+  async getRange(object: string, start: number, end: number, deadline: AbortSignal): Promise<Uint8Array> {
+    return (await this.open()).getRange(objectKey(object), start, end, {
+      signal: AbortSignal.any([deadline, this.#signal]),
+    })
+  }
+
+  async delete(object: string): Promise<void> {
+    await (await this.open()).delete(objectKey(object), { signal: this.#signal })
+  }
+
+  async close(): Promise<void> {
+    const objects = await this.#opening?.catch(() => undefined)
+    objects?.close()
+  }
+}
+
+async function openTarget(target: string, options: OpenObjectsOptions): Promise<ObjectStore> {
+  if (target === '') throw tierErrors.not_configured({ tier: 'cold', setting: 'coldTarget (data_tiering.cold_bucket)' })
+  if (target.startsWith('azure://')) return openAzureObjects(target, options)
+  if (!target.startsWith('gs://')) return openObjects(target, options)
+  return openObjects(target.replace('gs://', 's3://'), { ...options, s3: { ...options.s3, ...googleSettings } })
+}

@@ -1,0 +1,49 @@
+/** How much of a store lies in each tier. It reads only file sizes and the catalog, so the store may be open elsewhere. */
+
+import { hasCode } from '@orbitkv/base'
+import type { Disk } from '@orbitkv/runtime'
+import { type Catalog, noteCopies, readCatalog } from './catalog.ts'
+import { storeFiles } from './warm.ts'
+
+export interface TierStatus {
+  readonly hotBytes: number
+  readonly warmBytes: number
+  /** Of the objects that this store wrote and has not deleted. */
+  readonly coldBytes: number
+  readonly coldObjects: number
+  /** The part of `coldBytes` that only backups or replicas may need. */
+  readonly retainedBytes: number
+}
+
+export function readTierStatus(disk: Disk, path: string): TierStatus {
+  const catalog = readCatalog(disk, path)
+  if (catalog !== undefined) noteCopies(disk, path, catalog)
+  return statusOf(disk, path, catalog)
+}
+
+export function statusOf(disk: Disk, path: string, catalog: Catalog | undefined): TierStatus {
+  const status = { hotBytes: 0, warmBytes: 0, coldBytes: 0, coldObjects: 0, retainedBytes: 0 }
+  for (const file of storeFiles(disk, path)) {
+    try {
+      status[disk.readLink?.(file) === undefined ? 'hotBytes' : 'warmBytes'] += sizeOf(disk, file)
+    } catch (error) {
+      // Compaction has just removed it.
+      if (!hasCode(error, 'disk.not_found')) throw error
+    }
+  }
+  for (const { bytes, unreferencedAt, copiedAt } of Object.values(catalog?.objects ?? {})) {
+    status.coldBytes += bytes
+    status.coldObjects++
+    if (unreferencedAt !== undefined && copiedAt !== undefined) status.retainedBytes += bytes
+  }
+  return status
+}
+
+function sizeOf(disk: Disk, path: string): number {
+  const file = disk.open(path, 'read')
+  try {
+    return file.size()
+  } finally {
+    file.close()
+  }
+}

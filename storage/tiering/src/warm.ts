@@ -1,0 +1,111 @@
+/**
+ * The warm tier. A file is copied to the warm directory, and a symbolic link atomically takes its place, so that every
+ * tool finds it without knowing about tiers.
+ *
+ * What must hold: a copy is durable before a name leads to it, and is removed only once no durable name does.
+ */
+
+import { basename, dirname, resolve } from 'node:path'
+import { assert, hasCode, MiB } from '@orbitkv/base'
+import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+
+const copiedBytesPerSlice = 1 * MiB
+/** The directories of a store that hold data. */
+const dataDirectories = ['log-00', 'shard-000', 'table']
+/** The name under which a link or a recalled file is prepared. */
+const stagedName = 'tiers.staged'
+
+export function storeFiles(disk: Disk, path: string): string[] {
+  const directories = dataDirectories.map((name) => `${path}/${name}`).filter((directory) => disk.exists(directory))
+  return directories.flatMap((directory) => disk.list(directory).map((name) => `${directory}/${name}`))
+}
+
+export class WarmTier {
+  readonly #disk: Disk
+  readonly #path: string
+  readonly #tiers: EngineTiers
+
+  constructor(disk: Disk, path: string, tiers: EngineTiers) {
+    this.#disk = disk
+    this.#path = path
+    this.#tiers = tiers
+  }
+
+  /** `directory` belongs to this store alone. */
+  async moveOut(file: string, directory: string, pause: Pause): Promise<void> {
+    const disk = this.#disk
+    assert(disk.link !== undefined, 'the disk was checked for links')
+    if (disk.readLink?.(file) !== undefined) return
+    const target = resolve(directory, basename(file))
+    await makeDurableDirectory(disk, directory)
+    if (!(await this.#copy(file, target, pause))) return
+    await disk.syncDirectory(directory)
+    disk.link(target, this.#freshStagedPath())
+    await this.#swap(file)
+  }
+
+  async moveAllBack(pause: Pause): Promise<void> {
+    for (const file of storeFiles(this.#disk, this.#path)) {
+      const isWarm = this.#disk.readLink?.(file) !== undefined
+      if (isWarm && (await this.#copy(file, this.#freshStagedPath(), pause))) await this.#swap(file)
+    }
+  }
+
+  /** Removes the copies whose links are gone, and those that a crash left unfinished. */
+  async sweep(directory: string): Promise<void> {
+    const disk = this.#disk
+    if (!disk.exists(directory)) return
+    // By name, since the same directory may be configured under another path.
+    const linked = storeFiles(disk, this.#path).filter((file) => disk.readLink?.(file) !== undefined)
+    const kept = new Set(linked.map((file) => basename(file)))
+    const unused = disk.list(directory).filter((name) => !kept.has(name))
+    if (unused.length === 0) return
+    for (const name of dataDirectories) {
+      if (disk.exists(`${this.#path}/${name}`)) await disk.syncDirectory(`${this.#path}/${name}`)
+    }
+    for (const name of unused) await disk.discard(`${directory}/${name}`)
+  }
+
+  async #swap(file: string): Promise<void> {
+    await this.#tiers.replaceFile(file, () => this.#disk.rename(`${this.#path}/${stagedName}`, file))
+    await this.#disk.syncDirectory(dirname(file))
+    this.#freshStagedPath()
+  }
+
+  #freshStagedPath(): string {
+    // Not `exists`, which follows a link.
+    if (this.#disk.list(this.#path).includes(stagedName)) this.#disk.remove(`${this.#path}/${stagedName}`)
+    return `${this.#path}/${stagedName}`
+  }
+
+  /** False if compaction has removed the file. */
+  async #copy(from: string, to: string, pause: Pause): Promise<boolean> {
+    const disk = this.#disk
+    if (!disk.exists(from)) return false
+    if (disk.exists(to)) await disk.discard(to)
+    const opened = []
+    try {
+      const source = disk.open(from, 'read')
+      opened.push(source)
+      const target = disk.open(to, 'create')
+      opened.push(target)
+      const buffer = new Uint8Array(copiedBytesPerSlice)
+      for (let offset = 0, size = source.size(); offset < size; ) {
+        const bytes = await source.readAsync(buffer, 0, Math.min(buffer.length, size - offset), offset)
+        if (bytes === 0) throw engineErrors.corrupt({ file: from, offset, problem: 'it shrank while it was copied' })
+        target.write(buffer, 0, bytes, offset)
+        offset += bytes
+        await pause()
+      }
+      await target.sync()
+      return true
+    } catch (error) {
+      if (opened.length === 0 && hasCode(error, 'disk.not_found')) return false
+      if (opened.length === 2) await disk.discard(to)
+      throw error
+    } finally {
+      for (const file of opened) file.close()
+    }
+  }
+}

@@ -1,0 +1,74 @@
+/** Azure Blob Storage as an object store and as the cold tier, on Azurite. */
+
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { after, before, test } from 'node:test'
+import { ContainerClient } from '@azure/storage-blob'
+import { openAzureObjects } from '@orbitkv/objects'
+import { realClock } from '@orbitkv/runtime'
+import { tiersOf } from 'orbitkv'
+import { azuriteScript } from '../../tools/azurite.mjs'
+import { objectStoreSuite } from '../objects/suite.ts'
+import { assertWhole, backends, directories, fill, openTiered } from './stores.ts'
+
+const script = azuriteScript()
+const skip = script === undefined && 'Azurite is not installed (npm test installs it)'
+const key = Buffer.from('orbit-test').toString('base64')
+let connectionString = ''
+let stop = async () => {}
+
+before(async () => {
+  if (script === undefined) return
+  const flags = ['--inMemoryPersistence', '--disableTelemetry', '--skipApiVersionCheck', '--silent']
+  const child = spawn(process.execPath, [script, '--blobHost', '127.0.0.1', '--blobPort', '0', ...flags], {
+    env: { AZURITE_ACCOUNTS: `orbit:${key}` },
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
+  const exited = once(child, 'exit')
+  stop = async () => {
+    child.kill('SIGKILL')
+    await exited
+  }
+  let output = ''
+  for await (const chunk of child.stdout.iterator({ destroyOnReturn: false })) {
+    output += chunk
+    if (/listens on \S+\s/.test(output)) break
+  }
+  const endpoint = `${/listens on (\S+)/.exec(output)?.[1]}/orbit`
+  connectionString = `DefaultEndpointsProtocol=http;AccountName=orbit;AccountKey=${key};BlobEndpoint=${endpoint};`
+  process.env.AZURE_STORAGE_CONNECTION_STRING = connectionString
+  await new ContainerClient(connectionString, 'data').create()
+})
+after(() => stop())
+
+let opened = 0
+const open = (target: string, text = connectionString) =>
+  openAzureObjects(target, { clock: realClock, connectionString: text })
+objectStoreSuite('azure', () => open(`azure://data/${opened++}`), skip)
+
+test('a wrong container, key or connection string is named', { skip }, async () => {
+  await assert.rejects((await open('azure://absent')).head('a'), { code: 'objects.no_bucket' })
+  const stranger = await open('azure://data', connectionString.replace(key, 'AAAA'))
+  await assert.rejects(stranger.get('a'), { code: 'objects.denied' })
+  await assert.rejects(open('azure://data', 'AccountKey=secret'), (error: Error) => !error.message.includes('secret'))
+})
+
+test('altered bytes are an error', { skip }, async () => {
+  const objects = await open('azure://data')
+  await objects.put('altered', Buffer.from('before'))
+  const blob = new ContainerClient(connectionString, 'data').getBlockBlobClient('altered')
+  await blob.upload('behind', 6, { metadata: (await blob.getProperties()).metadata ?? {} })
+  await assert.rejects(objects.getRange('altered', 0, 3), { code: 'objects.corrupt' })
+})
+
+for (const backend of backends) {
+  test(`${backend}: values go to Azure and are read from there`, { skip }, async (t) => {
+    const store = await openTiered(directories(t).data, { coldTarget: `azure://data/${backend}` }, { backend })
+    await fill(store)
+    assert.ok((await tiersOf(store).move('cold')).coldBytes > 0)
+    await assertWhole(store)
+    assert.equal(store.stats().details.coldFetches, (await tiersOf(store).status()).coldObjects)
+    await store.close()
+  })
+}

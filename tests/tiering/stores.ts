@@ -1,0 +1,44 @@
+/** Tiered stores for tests, with values of a known content. */
+
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { TestContext } from 'node:test'
+import { KiB } from '@orbitkv/base'
+import { type OpenOptions, open, type Store, type TierOptions } from 'orbitkv'
+
+export const backends = ['mmap', 'lsm_tree'] as const
+export const keyCount = 300
+
+export const keyOf = (index: number) => `key:${String(index).padStart(4, '0')}`
+/** Every tenth value is too small for the cold tier. */
+export const valueOf = (index: number, round = 0) => `${index}/${round} `.repeat(index % 10 === 0 ? 2 : 200)
+export const text = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString()
+
+export function directories(t: TestContext) {
+  const root = mkdtempSync(join(tmpdir(), 'orbit-tiers-'))
+  t.after(() => rmSync(root, { recursive: true, force: true }))
+  return { root, data: join(root, 'data'), warmDirectory: join(root, 'warm'), coldTarget: join(root, 'cold') }
+}
+
+export function openTiered(path: string, tiering: TierOptions | undefined, options: OpenOptions = {}): Promise<Store> {
+  const small = { segmentBytes: 128 * KiB, zeroAheadBytes: 4 * KiB, imageBytesMax: 0, reserveBytes: 0 }
+  return open(path, { ...small, durability: 'none', tiering, ...options })
+}
+
+/** Writes every key and drops the history, which would keep it in the log. */
+export async function fill(store: Store, round = 0): Promise<void> {
+  await Promise.all(Array.from({ length: keyCount }, (_, i) => store.put(keyOf(i), valueOf(i, round))))
+  await store.compact()
+}
+
+export async function assertWhole(store: Store, round = 0): Promise<void> {
+  const values = []
+  for await (const { value } of store.rangeAsync()) values.push(text(value))
+  assert.deepEqual(
+    values,
+    Array.from({ length: keyCount }, (_, i) => valueOf(i, round)),
+  )
+  assert.deepEqual((await store.verify()).faults, [])
+}
