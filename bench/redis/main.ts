@@ -10,6 +10,7 @@ import { idleConnections } from './connections.ts'
 import { type ContestOptions, runContest, type Test } from './contest.ts'
 import { latency } from './latency.ts'
 import { nodeFigures } from './node-figures.ts'
+import { tail } from './tail.ts'
 import { workers } from './workers.ts'
 
 type Command = Test['command']
@@ -64,6 +65,7 @@ const parts: Readonly<Record<string, (options: ContestOptions) => Promise<Findin
   tls: (options) =>
     runContest({ part: 'tls', valueBytes, tls: true, tests: testsOf(strings, { 1: 0.8, 16: 0.95 }, 0.6) }, options),
   latency,
+  tail,
   node: nodeFigures,
   connections: idleConnections,
   workers,

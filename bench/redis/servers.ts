@@ -43,6 +43,8 @@ export interface ServerOptions {
   readonly durable: boolean
   /** Redis keeps a log as well, which it does not sync: what it acknowledged then outlives its process, as with ours in any case. */
   readonly redisLogs?: boolean
+  /** The program that stands for `redis`; redis-server by default. */
+  readonly peer?: string
   /** Whether it also speaks TLS, on a port of its own. */
   readonly tls?: boolean
   readonly core: number
@@ -114,7 +116,8 @@ function orbit(port: number, { folder, durable }: ServerOptions, tls: TlsFiles |
 }
 
 /** Its log is rewritten as its defaults have it, as our store compacts by its own: both keep the disk that they take in bounds. */
-function redis(port: number, { folder, durable, redisLogs }: ServerOptions, tls: TlsFiles | undefined): ServerCommand {
+function redis(port: number, options: ServerOptions, tls: TlsFiles | undefined): ServerCommand {
+  const { folder, durable, redisLogs, peer = 'redis-server' } = options
   const appending = ['--appendonly', 'yes', '--appendfsync', durable ? 'always' : 'no']
   const persistence = durable || redisLogs === true ? appending : ['--appendonly', 'no']
   const place = ['--port', String(port), '--bind', '127.0.0.1', '--dir', folder, '--loglevel', 'warning']
@@ -125,7 +128,7 @@ function redis(port: number, { folder, durable, redisLogs }: ServerOptions, tls:
   })
   const secured = tls === undefined ? [] : flagsOf({ port: tls.port, ...files(tls) })
   return {
-    command: ['redis-server', ...place, '--save', '', ...persistence, ...secured],
+    command: [peer, ...place, '--save', '', ...persistence, ...secured],
     settings: ['--save ""', ...persistence].join(' '),
   }
 }

@@ -24,7 +24,7 @@ export interface Contents {
 /** Starts servers one after the other, fills each, and stops them once `run` has ended, or the bench is interrupted. */
 export async function withServers<Result>(
   names: readonly ServerName[],
-  { keys, valueBytes, ...how }: Contents & Pick<ServerOptions, 'durable' | 'redisLogs' | 'tls' | 'variables'>,
+  { keys, valueBytes, ...how }: Contents & Pick<ServerOptions, 'durable' | 'redisLogs' | 'peer' | 'tls' | 'variables'>,
   run: (servers: readonly RunningServer[]) => Promise<Result>,
 ): Promise<Result> {
   const problem = missingTools()
