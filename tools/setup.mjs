@@ -11,6 +11,7 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { installAzurite } from './azurite.mjs'
 import { build } from './build.mjs'
 import { installCondaPackages } from './conda.mjs'
 import { installDebianPackages, onPath } from './debian.mjs'
@@ -44,6 +45,7 @@ export async function setup({ forTests = false, dist = true } = {}) {
   if (forTests) {
     installDebianPackages()
     installCondaPackages()
+    installAzurite()
   }
   await installPackages()
   linkPinnedNode()

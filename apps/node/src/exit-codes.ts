@@ -64,6 +64,7 @@ export const exitCodes = {
       'disk',
       'engine',
       'lsm',
+      'tier',
       'store',
       'open',
       'convert',

@@ -249,6 +249,21 @@ export const schemas = {
       }),
     },
   },
+  tier: {
+    name: 'tier',
+    where: 'standard output, one document',
+    fields: {
+      path: text('The data directory.'),
+      stores: list('The stores in it.', {
+        path: text('The directory of the store.'),
+        hotBytes: number('Bytes in the data directory.'),
+        warmBytes: number('Bytes in the warm directory.'),
+        coldBytes: number('Bytes of the objects that this store wrote.'),
+        coldObjects: number('Number of those objects.'),
+        retainedBytes: number('Cold bytes that only backups or replicas may need.'),
+      }),
+    },
+  },
   repair: {
     name: 'repair',
     where: 'standard output, one document',

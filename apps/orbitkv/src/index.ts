@@ -84,6 +84,7 @@ export type {
   WriteOptions,
 } from '@orbitkv/store'
 export { cachedBytes, transactionLimits } from '@orbitkv/store'
+export type { StoreTiers, Tier, TierStatus } from '@orbitkv/tiering'
 export {
   type Backup,
   type BackupOptions,
@@ -96,3 +97,4 @@ export { type Backend, backends, openConfig } from './config.ts'
 export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
+export { type TierOptions, tiersOf } from './tiering.ts'

@@ -16,6 +16,7 @@ import { EmbeddedStore, type Store } from './backup.ts'
 import { type OpenValues, openConfig } from './config.ts'
 import { finishConversion } from './convert.ts'
 import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
+import { type TierOptions, withTiering } from './tiering.ts'
 
 export interface OpenOptions extends Partial<OpenValues> {
   /** False: an error where there is no store yet. True by default. */
@@ -27,6 +28,8 @@ export interface OpenOptions extends Partial<OpenValues> {
   readonly readOnly?: boolean
   /** Opens a replica of a cluster, as a follower. From then on the directory is read-only without this option. */
   readonly replica?: boolean
+  /** Warm and cold tiers (docs/operating/tiering.md). */
+  readonly tiering?: TierOptions | undefined
   /** Called while the log is read, with bytes done and in all. */
   readonly progress?: (bytesDone: number, bytesTotal: number) => void
   /** The disk, clock and random source to use instead of the real ones. */
@@ -53,6 +56,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     replica = false,
     randomUint32 = realRandomUint32,
     progress,
+    tiering,
     disk,
     table,
     clock = realClock,
@@ -85,7 +89,13 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   const cacheBytesMax = readOnly ? 0 : values.cacheBytesMax
   const config = storeConfig.parse({ ...pick(values, storeConfig.settings), cacheBytesMax })
   try {
-    return new EmbeddedStore(engine, { path, clock, config, randomUint32, disk: own, targetDisk: disk ?? realDisk() })
+    const environment = { path, disk: own, clock, randomUint32, isReadOnly: readOnly }
+    return await withTiering(
+      engine,
+      tiering,
+      environment,
+      () => new EmbeddedStore(engine, { path, clock, config, randomUint32, disk: own, targetDisk: disk ?? realDisk() }),
+    )
   } catch (error) {
     // Damage in the store's own records, with every read checked: the folder is free for who mends it.
     await engine.close()

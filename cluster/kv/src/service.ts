@@ -1,7 +1,7 @@
 /** The key-value service of one shard. The shard host holds each reply until what it saw has committed. */
 
 import { OrbitError } from '@orbitkv/base'
-import { type At, type Change, latest, published } from '@orbitkv/engine'
+import { type At, type Change, coldFetchOf, latest, published, retryCold } from '@orbitkv/engine'
 import { type Call, slotCount, toPlainError } from '@orbitkv/routing'
 import { type LockedSlots, type Service, type ServiceDefinition, type Shard, sweepKeys } from '@orbitkv/shard'
 import type { Participant, Vote } from '@orbitkv/transactions'
@@ -64,9 +64,9 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       const read = store.owner.warm?.(dataKeyspace, key, 0, key.length)
       if (read !== undefined) diskReads.push(read)
     }
-    if (diskReads.length === 0) return this.#admit(request, call)
+    if (diskReads.length === 0) return this.#admitFetching(request, call)
     // Cold keys are loaded off the event loop, so the worker's other clients do not wait for the disk.
-    return Promise.all(diskReads).then(() => this.#resume(() => this.#admit(request, call)))
+    return Promise.all(diskReads).then(() => this.#resume(() => this.#admitFetching(request, call)))
   }
 
   vote(work: Work): Vote<Findings> {
@@ -82,6 +82,14 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   /** Redis sweeps its collections. */
   sweep(): Iterable<void> {
     return sweepKeys(this.#shard, dataKeyspace, ({ tag }) => (tag === 0 ? [] : undefined))
+  }
+
+  /** Runs a request again after fetching any value that it needs from cold storage. */
+  #admitFetching(request: KvRequest, call: Call): unknown {
+    return retryCold(
+      () => this.#admit(request, call),
+      () => void this.#resume(() => undefined),
+    )
   }
 
   /** Runs a request once no transaction that it must wait for has its keys locked. */
@@ -182,15 +190,21 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
 
   #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] {
     let bytes = 0
+    let hasWritten = false
     return requests.map((request) => {
       try {
-        if (request.kind === 'write') return { value: this.#write(request) }
+        if (request.kind === 'write') {
+          const value = this.#write(request)
+          hasWritten = true
+          return { value }
+        }
         if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
         const value = getEntry(this.#shard.store.owner, request.key, this.#state(request.at, call))
         bytes += value?.size ?? 0
         return { value }
       } catch (error) {
-        if (!(error instanceof OrbitError)) throw error
+        // Until it has written, the whole batch can run again once a cold value is fetched.
+        if (!(error instanceof OrbitError) || (!hasWritten && coldFetchOf(error) !== undefined)) throw error
         return { error: toPlainError(error) }
       }
     })

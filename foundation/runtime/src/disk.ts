@@ -36,6 +36,10 @@ export interface Disk {
   rename(from: string, to: string): void
   /** As `rename`, off the event loop: for what takes the place of a large file, whose blocks are given back. */
   replace(from: string, to: string): Promise<void>
+  /** Makes a symbolic link at `path`. Absent on a disk without links. */
+  link?(target: string, path: string): void
+  /** The target of a symbolic link; undefined for anything else. */
+  readLink?(path: string): string | undefined
   /** Makes the names in a folder (created, renamed, removed) durable. */
   syncDirectory(path: string): Promise<void>
   /** Bytes that an ordinary writer may still allocate there. */

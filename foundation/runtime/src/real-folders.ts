@@ -82,6 +82,16 @@ export abstract class RealFolders implements Disk {
     }
   }
 
+  link(target: string, path: string): void {
+    attempt('linking', path, () => fs.symlinkSync(target, path))
+  }
+
+  readLink(path: string): string | undefined {
+    return attempt('look-up', path, () =>
+      fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() ? fs.readlinkSync(path) : undefined,
+    )
+  }
+
   async syncDirectory(path: string): Promise<void> {
     const directoryFlag = fs.constants.O_DIRECTORY as number | undefined
     if (directoryFlag === undefined) return

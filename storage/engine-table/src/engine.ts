@@ -13,11 +13,13 @@ import {
   type CommittedBatch,
   type Engine,
   type EngineStats,
+  type EngineTiers,
   engineErrors,
   type Fault,
   type FilesHold,
   type Health,
   type LogReplication,
+  markCopied,
   type Space,
   type StatePlace,
   type VerifyReport,
@@ -40,6 +42,7 @@ import { Applier } from './applier.ts'
 import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
 import { isRange, latestView } from './overlay.ts'
 import { TableState } from './state.ts'
+import { TableTiers } from './tiers.ts'
 import { OverlayWriter } from './writer.ts'
 
 /** The overlay is drained at this size if the table is ready for it. */
@@ -61,6 +64,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   readonly name: string
   readonly capabilities: Capabilities = { versions: true, durable: true, truncate: true, compaction: true }
   readonly replication: LogReplication | undefined
+  readonly tiers: EngineTiers | undefined
   readonly #options: TableEngineOptions
   readonly #log: Log
   readonly #batches: BatchLog
@@ -94,6 +98,9 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     this.#batches = batches
     this.#applier = new Applier(this, this)
     this.#maintenance = new Maintenance(options, { engine: this, batches, applier: this.#applier })
+    const { files } = stored.table
+    const flush = (): Promise<number> => this.#maintenance.flush()
+    this.tiers = files && new TableTiers({ stored, files, flush, assertWritable: () => this.assertWritable() })
     if (options.replica) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
   }
 
@@ -326,7 +333,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   async holdFiles(): Promise<FilesHold> {
     this.assertWritable()
-    return this.#maintenance.holdFiles(this.name)
+    const { disk, path, clock } = this.#options
+    return markCopied(await this.#maintenance.holdFiles(this.name), { disk, path, time: clock.now() })
   }
 
   stats(): EngineStats {
@@ -348,6 +356,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       revision: this.publishedRevision,
       details: {
         ...table.details,
+        ...this.tiering.stats(),
         disk: this.#options.disk.kind,
         oldestRevision: this.oldestRevision,
         syncs: this.#log.syncs,
@@ -365,6 +374,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   async close(): Promise<void> {
     if (this.closed) return
+    await this.tiering.stop()
     await this.#maintenance.stop()
     await this.#batches.idle()
     if (this.closed) return

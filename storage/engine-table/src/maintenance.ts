@@ -97,6 +97,10 @@ export class Maintenance {
       })
   }
 
+  flush(): Promise<number> {
+    return this.#exclusive(() => this.#flush())
+  }
+
   /** After `stop`, with the log durable. A large range delete is left for the next opening. */
   async flushAtClose(): Promise<void> {
     try {

@@ -14,6 +14,7 @@
 
 import type { RecordView } from './record.ts'
 import type { LogReplication } from './replication.ts'
+import type { EngineTiers, Tiering } from './tiers.ts'
 
 /** Which state a read sees: a revision, or one of these two. */
 export type At = number
@@ -329,6 +330,10 @@ export interface Engine extends Log, State {
    * engine has no files that can be copied. Fails as `sync` does: with `engine.read_only` where the store is damaged.
    */
   holdFiles?(): Promise<FilesHold>
+  /** Absent if the engine cannot move data between tiers. */
+  readonly tiers?: EngineTiers | undefined
+  /** Set once after opening, if tiers are in use. */
+  tiering?: Tiering
   /** Of an engine that follows another: called soon after something new was published. While it is set the process stays for it. */
   onFollowed?: (() => void) | undefined
   close(): Promise<void>

@@ -49,6 +49,11 @@ export const engineErrors = defineErrors('engine', {
     retry: 'no',
     text: '{path} has format {found}, this version reads up to {known}; use a newer OrbitKV',
   },
+  cold: {
+    retry: 'later',
+    text: 'the value is in cold storage and is being fetched; use an asynchronous read, or try again',
+  },
+  cold_failed: { retry: 'later', text: 'cannot read a value from cold storage: {reason}' },
   evicting: { retry: 'now', text: 'the key moved {tries} times while its pages were fetched' },
   sharded: {
     retry: 'no',

@@ -14,6 +14,7 @@
 
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { VerifyReport } from './contract.ts'
+import type { TierFile } from './tiers.ts'
 
 /** Keys have 1 byte to this many. Values have 0 bytes to a little over `valueBytesMaxMax`. */
 export const tableKeyBytesMax = 8 * 1024 + 128
@@ -115,7 +116,17 @@ export interface TableStats {
   readonly details: Readonly<Record<string, string | number | boolean>>
 }
 
+/** Immutable files that may move to another disk. */
+export interface TableFiles {
+  /** Those with no entry written after a time. */
+  writtenUpTo(time: number): TierFile[]
+  /** As `EngineTiers.replaceFile`. */
+  replace(path: string, swap: () => void): void
+}
+
 export interface Table {
+  /** Absent if the table does not support tiers. */
+  readonly files?: TableFiles
   /** The value of `key[start, end)`, valid until the next call on the table or on one of its cursors. */
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined
   cursor(range: TableRange): TableCursor

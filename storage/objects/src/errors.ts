@@ -39,5 +39,9 @@ export const objectsErrors = defineErrors('objects', {
     text: '{operation} {key}: the response from {where} was truncated in {attempts} attempts ({reason})',
   },
   sdk_missing: { retry: 'no', text: 'S3 needs the package @aws-sdk/client-s3: npm install @aws-sdk/client-s3' },
+  azure_sdk_missing: {
+    retry: 'no',
+    text: 'objects in Azure need the package @azure/storage-blob: npm install @azure/storage-blob',
+  },
   stopped: { retry: 'later', text: '{operation} {key} in {where} was stopped' },
 })

@@ -1,5 +1,6 @@
 /** Object stores: the interface, folders and S3, their settings and errors. */
 
+export { type AzureOptions, openAzureObjects } from './azure.ts'
 export { objectBytesMax } from './checksums.ts'
 export { type S3Config, s3Config } from './config.ts'
 export { objectsErrors } from './errors.ts'

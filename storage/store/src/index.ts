@@ -24,6 +24,7 @@ export type {
   TypedKeyspace,
   TypedRange,
 } from './keyspaces/types.ts'
+export { defaultKeyspace, isCollectionKeyspace, namedKeyspaceMin } from './keyspaces.ts'
 export type * from './leases/types.ts'
 export type * from './replication/types.ts'
 export { EngineStore, type EngineStoreOptions } from './store.ts'

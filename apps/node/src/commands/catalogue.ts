@@ -9,6 +9,7 @@ import { clusterCommand } from '../cluster/command.ts'
 import { demoCommand } from '../demo/command.ts'
 import { ordersCommand } from '../orders/command.ts'
 import { regionCommand } from '../region/command.ts'
+import { tierCommand } from '../tier/command.ts'
 import { backupCommand, restoreCommand } from './backup-command.ts'
 import { convertCommand } from './convert-command.ts'
 import {
@@ -329,6 +330,7 @@ export const commands: readonly Command[] = [
   verify,
   repair,
   convertCommand,
+  tierCommand,
   backupCommand,
   restoreCommand,
   compact,

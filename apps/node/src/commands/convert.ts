@@ -20,10 +20,8 @@ export async function convert(context: Context): Promise<number> {
   const backend = args.text('to') as Backend | undefined
   if (backend === undefined) throw cliErrors.missing_argument({ argument: '--to BACKEND', command: 'convert' })
   const root = config.text('persistence.mmap.data_dir')
-  const paths = existsSync(root) ? findStores(root, depthMax) : []
-  if (paths.length === 0) throw cliErrors.no_store({ path: root })
   const stores = []
-  for (const path of paths) {
+  for (const path of storesIn(root)) {
     const report = await convertOne(context, path, backend)
     stores.push({ path, ...report })
     if (json) continue
@@ -53,6 +51,13 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
   } finally {
     bar?.progress.finish()
   }
+}
+
+/** Every store of a data directory; at least one. */
+export function storesIn(root: string): string[] {
+  const paths = existsSync(root) ? findStores(root, depthMax) : []
+  if (paths.length === 0) throw cliErrors.no_store({ path: root })
+  return paths
 }
 
 /** A store whose conversion was interrupted may have its manifest in `convert/`. */

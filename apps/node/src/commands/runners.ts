@@ -18,6 +18,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   stats: async () => (await import('./stats.ts')).stats,
   verify: async () => (await import('./verify.ts')).verify,
   convert: async () => (await import('./convert.ts')).convert,
+  tier: async () => (await import('../tier/run.ts')).tier,
   repair: async () => (await import('./repair.ts')).repair,
   region: async () => (await import('../region/run.ts')).region,
   backup: async () => (await import('./backup.ts')).backup,

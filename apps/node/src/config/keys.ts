@@ -34,6 +34,7 @@ import { etcdFaults, etcdKeys } from './etcd-keys.ts'
 import { httpFaults, httpKeys } from './http-keys.ts'
 import { type ConfigKey, configKey } from './key.ts'
 import { laterKeys } from './later-keys.ts'
+import { tierFaults, tierKeys } from './tier-keys.ts'
 
 /** The documents' sync modes, and the durability that each means. */
 const syncModes: Readonly<Record<string, string>> = {
@@ -175,6 +176,7 @@ export const configKeys: readonly ConfigKey[] = [
   ...alertKeys,
   ...actorKeys,
   ...s3Keys,
+  ...tierKeys,
   ...backupKeys,
   ...clusterKeys,
   ...ordersKeys,
@@ -220,6 +222,7 @@ export function relationFaults(valueOf: (path: string) => unknown): { path: stri
     }
   }
   faults.push(...accessFaults(valueOf), ...httpFaults(valueOf), ...clusterFaults(valueOf), ...etcdFaults(valueOf))
+  faults.push(...tierFaults(valueOf))
   const fileSize = valueOf(fileSizePath) as number
   if ((valueOf(mappedSizePath) as number) < fileSize) {
     const fault = `must be at least file_size_gb, ${fileSize}: all data is mapped, which uses no memory by itself; to limit memory, set store.resident_bytes_max and store.index_bytes_max`

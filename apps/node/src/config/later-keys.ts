@@ -4,26 +4,15 @@
  * set. A key moves to keys.ts with the part that acts upon it.
  */
 
-import { choice, count, duration, hour, type Setting, second } from '@orbitkv/base'
+import { duration, hour, type Setting, second } from '@orbitkv/base'
 import { type ConfigKey, configKey } from './key.ts'
 
 /** What a section waits for. */
 const waits = {
-  tiering: 'data tiering',
   monitoring: 'an exporter that pushes; Prometheus pulls /metrics, so set its scrape_interval instead',
 }
 
 export const laterKeys: readonly ConfigKey[] = [
-  ...section('data_tiering', waits.tiering, {
-    hot_data_threshold_hours: count({
-      default: 24,
-      min: 1,
-      max: 87_600,
-      why: 'younger data stays on the fastest disk',
-    }),
-    warm_data_threshold_days: count({ default: 30, min: 1, max: 3650, why: 'older data goes to cold storage' }),
-    cold_storage_backend: choice({ default: 's3', choices: ['s3'], why: 'where cold data goes' }),
-  }),
   ...section('monitoring', waits.monitoring, {
     export_interval: duration({
       default: 30 * second,

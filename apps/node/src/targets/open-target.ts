@@ -5,8 +5,9 @@ import { type DiskLock, realDisk } from '@orbitkv/runtime'
 import type { Backend, Durability, OpenOptions, Store } from 'orbitkv'
 import type { Arguments } from '../args/parse.ts'
 import { etcdDirectory } from '../config/etcd-keys.ts'
-import { storeSettings } from '../config/keys.ts'
+import { s3Settings, storeSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
+import { tierOptions } from '../config/tier-keys.ts'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { credentialsOf } from './credentials.ts'
@@ -147,5 +148,9 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
     backend,
     ...(backend === 'rocksdb' && { createIfMissing: config.get('persistence.rocksdb.create_if_missing') === true }),
     durability: config.text('persistence.mmap.sync_mode') as Durability,
+    tiering: tierOptions(
+      (path) => config.get(path),
+      s3Settings((path) => config.get(path)),
+    ),
   }
 }

@@ -194,6 +194,8 @@ export interface CommandRouter {
 
 /** Runs commands for a command that has some of its own: EXEC and EVAL. */
 export interface CommandRunner {
+  /** `miss` is set once the running command has met a cold value. It must then commit nothing, and is run again. */
+  readonly cold: { readonly miss: unknown }
   /** Runs a command whose arity was checked; what it throws becomes its reply. */
   runQueued(command: Command, call: Call): void
   /** Runs a command of a script, whatever it is; what is wrong with it becomes its reply. */

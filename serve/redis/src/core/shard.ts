@@ -47,6 +47,8 @@ export interface StoreTotals
   extends Pick<StoreStats, (typeof summed)[number] | 'path' | 'backend' | 'durability' | 'writeFailure'> {
   readonly evictions: number
   readonly revisionMax: number
+  /** The sum of a number in the engines' details. */
+  detail(name: string): number
 }
 
 export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
@@ -60,6 +62,7 @@ export function totalsOf(stores: readonly StoreStats[]): StoreTotals {
     durability,
     writeFailure: stores.find(({ writeFailure }) => writeFailure !== '')?.writeFailure ?? '',
     evictions: sum(({ cache }) => cache?.evictions ?? 0),
+    detail: (name) => sum(({ details }) => Number(details[name] ?? 0)),
     revisionMax: Math.max(0, ...stores.map(({ revision }) => revision)),
   }
 }

@@ -88,6 +88,7 @@ export function runAtomically(call: Call, run: () => void, changes = new Pending
   let isDone = false
   try {
     run()
+    if (call.executor.cold.miss !== undefined) throw call.executor.cold.miss
     databases.base = base
     changes.commit(false)
     isDone = true

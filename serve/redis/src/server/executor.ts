@@ -19,6 +19,7 @@ import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { warmKeys } from './cold-keys.ts'
+import { ColdRetries } from './cold-retries.ts'
 
 /** What a transaction does not queue. */
 const runsAtOnce = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
@@ -42,6 +43,7 @@ const shownCharsMax = 128
 export class Executor implements CommandRunner {
   /** Where there are several shards. */
   router: CommandRouter | undefined
+  readonly cold = new ColdRetries()
   readonly #index: CommandIndex
   readonly #log: Log
 
@@ -93,8 +95,18 @@ export class Executor implements CommandRunner {
     const warming = mayWarm ? warmKeys(command, call) : undefined
     if (warming !== undefined) call.server.defer(command, call, warming)
     else if (call.server.conditions.isOn && this.#isUntimely(command, call)) command.rejections++
-    else this.#call(command, call)
+    else this.#callFetching(command, call, !mayWarm)
     if (call.session.revisions !== undefined) noteRevision(call)
+  }
+
+  #callFetching(command: Command, call: Call, isResumed: boolean): void {
+    const { session } = call
+    const { transaction, watched, database } = session
+    this.cold.begin(session, isResumed)
+    this.#call(command, call)
+    if (!this.cold.end(command, call, isResumed)) return
+    Object.assign(session, { transaction, watched, database })
+    call.databases.enter(call, session)
   }
 
   #finish(command: Command | undefined, call: Call): void {
@@ -155,7 +167,7 @@ export class Executor implements CommandRunner {
     const denial = session.user.isFree ? undefined : server.access.refusalInTransaction(command, call)
     const problem = denial ?? this.router?.refusal(command, call)
     if (server.monitors.isOn) server.monitors.note(command, call)
-    if (problem === undefined) this.#call(command, call)
+    if (problem === undefined) this.#callInner(command, call)
     else {
       command.rejections++
       call.reply.error(problem)
@@ -183,7 +195,7 @@ export class Executor implements CommandRunner {
       const denial = session.user.isFree ? undefined : server.access.refusalInScript(command, call)
       const problem = denial ?? this.router?.refusal(command, call)
       if (server.monitors.isOn) server.monitors.note(command, call, 'lua')
-      if (problem === undefined) this.#call(command, call)
+      if (problem === undefined) this.#callInner(command, call)
       else {
         command.rejections++
         reply.error(problem)
@@ -261,6 +273,11 @@ export class Executor implements CommandRunner {
     if (transaction.isBroken) transaction.commands.length = 0
   }
 
+  #callInner(command: Command, call: Call): void {
+    if (this.cold.skips(command)) call.reply.error('ERR waiting for cold storage')
+    else this.#call(command, call)
+  }
+
   #call(command: Command, call: Call): void {
     const { server, session } = call
     session.lastCommand = command
@@ -288,7 +305,7 @@ export class Executor implements CommandRunner {
     call.databases.drop()
     call.server.notifications.failed(call)
     if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) throw error
-    command.failures++
+    if (!this.cold.noteError(error)) command.failures++
     call.reply.error(this.#textOf(error, command))
   }
 

@@ -37,7 +37,20 @@ export function redisFamilies(server: ServerView, machine: MachineFacts): Family
     ...machineFamilies(server, machine),
     ...commandFamilies(server),
     ...storeFamilies(server),
+    ...tierFamilies(server),
     ...clientFamilies(server),
+  ]
+}
+
+function tierFamilies(server: ServerView): Family[] {
+  const { diskBytes, detail } = server.facts().store
+  const warm = detail('tierWarmBytes')
+  const bytes = { hot: Math.max(0, diskBytes - warm), warm, cold: detail('tierColdBytes') }
+  const samples = Object.entries(bytes).map(([tier, value]) => ({ labels: { tier }, value }))
+  return [
+    { name: 'orbit_storage_tier_bytes', type: 'gauge', help: 'Bytes in each storage tier.', samples },
+    counter('orbit_cold_fetches_total', 'Range requests to cold storage.', detail('coldFetches')),
+    counter('orbit_cold_fetch_failures_total', 'Failed requests for cold values.', detail('coldFetchFailures')),
   ]
 }
 

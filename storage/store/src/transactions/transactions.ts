@@ -10,7 +10,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { latest } from '@orbitkv/engine'
+import { coldFetchOf, coldRetriesMax, latest, noTiering } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, checkSignal } from '../options.ts'
 import type { Durability } from '../types.ts'
@@ -73,7 +73,17 @@ export class Transactions {
     if (this.#runsAlone) throw storeErrors.inside_transaction()
   }
 
-  transact<Result>(run: Run<Result>, options: TransactOptions = {}): Promise<Result> {
+  transact<Result>(run: Run<Result>, options: TransactOptions = {}, coldRetries = 0): Promise<Result> {
+    const result = this.#attempt(run, options)
+    if (this.#options.engine.tiering === noTiering || coldRetries === coldRetriesMax) return result
+    // A synchronous read of a cold value throws before anything is written.
+    return result.catch(async (error: unknown) => {
+      await (coldFetchOf(error) ?? Promise.reject(error))
+      return this.transact(run, options, coldRetries + 1)
+    })
+  }
+
+  #attempt<Result>(run: Run<Result>, options: TransactOptions): Promise<Result> {
     let call: Call<Result>
     let tx: StoreTransaction
     try {
