@@ -3,11 +3,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ActorGateway, Registry } from '@orbitkv/actors'
+import { requestSplit } from '@orbitkv/cluster'
 import { slotOf } from '@orbitkv/routing'
 import type { Machine } from '@orbitkv/simulation'
 import * as bank from './bank.ts'
 import { outcomeOf } from './harness.ts'
 import { runSeed, simulatedActors } from './simulated.ts'
+import { Workload } from './workload.ts'
 
 const { Ledger, Tally } = bank
 const on = ({ running }: Machine) => new ActorGateway(running!.host.router, Registry.fromExports(bank))
@@ -42,6 +44,31 @@ test('a leader that cannot commit lets out no reply, message or nested call, and
     cluster.heal()
     await cluster.verify()
     assert.deepEqual((await on(old).inspect(Ledger, `of-${id}`)).state, { messages: [1, 2], audits: 2 })
+  })
+})
+
+test('every effect happens once while the shard splits', async () => {
+  const world = simulatedActors({ seed: 1 })
+  const { cluster } = world
+  const workload = new Workload(world)
+  const split = async () => {
+    await cluster.clock.sleep(1000)
+    await requestSplit(cluster.admin, { parent: 0, first: 8192 })
+    while (cluster.leaderOf(1) === undefined) await cluster.clock.sleep(100)
+    await cluster.clock.sleep(1000)
+  }
+  await cluster.run(async () => {
+    await cluster.untilHealthy()
+    await workload.open()
+    await workload.runDuring(split(), 400)
+    await workload.check()
+    await cluster.verify()
+    for (const shard of [0, 1]) {
+      const { owner } = cluster.leaderOf(shard)!.running!.host.shard(shard)!.store
+      const [states, directory, due] = [352, 360, 361].map((keyspace) => owner.count(keyspace))
+      assert.ok(states > 0)
+      assert.deepEqual([directory, due], [states, 0])
+    }
   })
 })
 
