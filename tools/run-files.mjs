@@ -10,7 +10,7 @@
  */
 
 import { createWriteStream, writeFileSync } from 'node:fs'
-import { resolve } from 'node:path'
+import { relative, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { run } from 'node:test'
 import { spec } from 'node:test/reporters'
@@ -20,6 +20,9 @@ import { spec } from 'node:test/reporters'
 /** @type {RunSettings} */
 const { files, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(process.argv[2] ?? '')
 
+const slowFileMs = 10_000
+/** @type {{ file: string, durationMs: number }[]} */
+const slowFiles = []
 let hasPassed = false
 const unfinished = new Set(files.map((file) => resolve(file)))
 const execArgv = [`--import=${new URL('whole-report.mjs', import.meta.url)}`]
@@ -29,6 +32,7 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
   // Each file has a summary of its own; the one without a file is that of the run.
   if (file !== undefined) {
     unfinished.delete(resolve(file))
+    if (durationMs >= slowFileMs) slowFiles.push({ file, durationMs })
     return
   }
   hasPassed = success
@@ -37,6 +41,9 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,
 })
+for (const { file, durationMs } of slowFiles.sort((one, other) => other.durationMs - one.durationMs)) {
+  console.log(`slow: ${Math.round(durationMs / 1000)} s ${relative('.', file)}`)
+}
 for (const file of unfinished) console.error(`error: ${file} has no tests, or ended before it had reported all of them`)
 // Once all is out: an exit does not wait for a pipe.
 process.stdout.write('', () => process.exit(hasPassed && unfinished.size === 0 ? 0 : 1))
