@@ -38,7 +38,7 @@ async function archiveWithInterruption(t: TestContext, open: () => Promise<Archi
   await finishOrders(orders, 'b', 5700)
   await orders.archiveNow()
   assert.equal(await backlog(orders), 0)
-  assert.equal(embedded.store.owner.count(356), 0)
+  assert.equal(embedded.store.owner.count(388), 0)
   assert.deepEqual(await orders.get({ instrument, id: 1 }), before)
   assert.deepEqual(await orders.place(awkward), { id: 1, state: 'cancelled', version: 3, sequence: 1, duplicate: true })
   await assert.rejects(orders.cancel({ instrument, id: 1 }), { code: 'orders.illegal_transition' })

@@ -31,6 +31,8 @@ export class ShardHost implements Endpoint {
   /** Starts a service on the shards that are attached now and on those attached later. */
   register(definition: ServiceDefinition): void {
     assert(!this.#definitions.has(definition.name), 'service names are unique')
+    const taken = [...this.#definitions.values()].flatMap(({ slotKeyspaces = [] }) => slotKeyspaces)
+    assert(!definition.slotKeyspaces?.some((keyspace) => taken.includes(keyspace)), 'a keyspace has one service')
     this.#definitions.set(definition.name, definition)
     for (const shard of this.#shards.values()) shard.startService(definition)
   }

@@ -9,7 +9,7 @@ import { isActive } from './lifecycle.ts'
 import { type Order, sides, states } from './types.ts'
 
 export const formatVersion = 1
-export const keyspaces = { instruments: 354, open: 355, finished: 356, clientIds: 357, events: 358, batches: 359 }
+export const keyspaces = { instruments: 386, open: 387, finished: 388, clientIds: 389, events: 390, batches: 391 }
 
 export const instrumentTable = defineTable('instruments', {
   fields: {

@@ -6,8 +6,8 @@ import type { TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 import { EnumField } from './fields.ts'
 
-export const catalogKeyspace = 352
-export const recordKeyspace = 353
+export const catalogKeyspace = 384
+export const recordKeyspace = 385
 const formatVersion = 1
 
 interface Entry {
