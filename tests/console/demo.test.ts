@@ -40,6 +40,7 @@ test('orbit demo', { skip: noChromium }, async (t) => {
         await page.getByRole('table', { name: 'Reminders' }).waitFor()
         assert.match(await page.getByLabel('State').inputValue(), /product:\d+/)
       },
+      Orders: () => stat('Spread', /^0\.\d\d$/),
       Storage: () => stat('Keys', /^[1-9]/),
       Backups: async () => {
         await page.getByRole('button', { name: 'Full' }).click()

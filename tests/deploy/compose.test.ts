@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
@@ -39,7 +39,12 @@ test('compose refuses to start without a password', { skip }, () => {
 test('compose forms a cluster, and every dashboard query has data', { skip }, async (t) => {
   const password = 'for tests'
   const folder = temporaryFolder(t).path
-  const features = { ORBIT_ACTORS_MODULE: join(root, 'apps/node/src/demo/actors.ts') }
+  const orders = `instruments.A = { tick = "1", lot = "1" }\narchive.parquet = "${folder}/archive"\n`
+  writeFileSync(join(folder, 'orders.toml'), orders)
+  const features = {
+    ORBIT_ORDERS_FILE: join(folder, 'orders.toml'),
+    ORBIT_ACTORS_MODULE: join(root, 'apps/node/src/demo/actors.ts'),
+  }
   const services = composeServices({
     BACKUP_TARGET: join(folder, 'backups'),
     PASSWORD: password,
@@ -75,6 +80,7 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
   }
   await eventually(async () => {
     for (const key of 'abcdef') await Promise.all([redis.set(key, 'x'), redis.get(key)])
+    await post('orders', { instrument: 'A', clientOrderId: 'a', side: 'buy', price: '1', quantity: '1' })
     await post('actors/counter/a/increment', { args: [] })
     for (const { title, targets } of dashboard.panels) {
       for (const { expr } of targets) assert.notDeepEqual(await query(expr), [], `${title}: ${expr}`)

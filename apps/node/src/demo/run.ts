@@ -10,7 +10,7 @@ import { dev, type Started } from '../cluster/dev.ts'
 import { loadConfig } from '../config/load.ts'
 import type { Context } from '../context.ts'
 import { table } from '../terminal/text.ts'
-import { Traffic } from './traffic.ts'
+import { midCents, Traffic } from './traffic.ts'
 
 export async function demo(context: Context): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), 'orbit-demo-'))
@@ -39,9 +39,13 @@ export async function demo(context: Context): Promise<number> {
 
 function writeConfig(directory: string): string {
   const file = join(directory, 'orbit.toml')
+  const ordersFile = join(directory, 'orders.toml')
+  const instruments = Object.keys(midCents).map((name) => [name, { tick: '0.01', lot: '1' }])
+  writeFileSync(ordersFile, stringify({ instruments: Object.fromEntries(instruments) }))
   const settings = {
     persistence: { mmap: { data_dir: directory } },
     cluster: { shards: 6 },
+    orders: { file: ordersFile, port: -1 },
     backup: { target: join(directory, 'backups') },
     actors: { module: join(import.meta.dirname, `actors${extname(import.meta.filename)}`) },
   }

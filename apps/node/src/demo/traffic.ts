@@ -1,9 +1,14 @@
-/** Sample data and a light, steady load, through the HTTP API. The set of keys is fixed, so the data stays small. */
+/** Sample data and a light, steady load, through the HTTP API. */
 
-import { randomInt } from 'node:crypto'
+import { randomInt, randomUUID } from 'node:crypto'
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 
+/** The made-up instruments, and the price around which each is quoted. */
+export const midCents: Readonly<Record<string, number>> = { ACME: 18_420, ORBT: 4275 }
+
+const restingOrders = 300
+const orderMsMax = 120 * second
 const products = 200
 const sessions = 100
 const customers = 40
@@ -36,6 +41,7 @@ export class Traffic {
       ...Array.from({ length: products }, (_, id) => [productKey(id), product(id)]),
     ]
     await this.#send('POST', 'batch', { operations: entries.map(([key, value]) => ({ op: 'put', key, value })) })
+    await this.#placeOrders(restingOrders)
   }
 
   /** Resolves when the signal is aborted. */
@@ -47,6 +53,7 @@ export class Traffic {
   }
 
   #tick(tick: number): void {
+    if (tick % 2 === 0) void this.#placeOrders(2)
     const reads = 14 + 6 * Math.sin(tick / 25)
     for (let i = 0; i < reads; i++) void this.#send('GET', `kv/${productKey(randomInt(products))}`)
     const id = Math.floor(products * Math.random() ** 4)
@@ -57,6 +64,19 @@ export class Traffic {
         ? ['cart', `customer-${1 + ((tick / 2) % customers)}`, 'add']
         : ['counter', `views-${id % 10}`, 'increment']
     void this.#send('POST', `actors/${type}/${actor}/${method}`, { args: [productKey(id)] })
+  }
+
+  /** For each instrument. The orders expire, so the books keep their size. */
+  #placeOrders(count: number): Promise<void> {
+    const place = (instrument: string): object => {
+      const side = randomInt(2) === 0 ? 'buy' : 'sell'
+      const cents = midCents[instrument] + (side === 'buy' ? -1 : 1) * (1 + randomInt(15) + randomInt(20))
+      const expiresAt = this.#clock.now() + randomInt(10 * second, orderMsMax)
+      const amounts = { price: (cents / 100).toFixed(2), quantity: String(10 * randomInt(1, 30)) }
+      return { type: 'place', instrument, clientOrderId: randomUUID(), side, ...amounts, expiresAt }
+    }
+    const commands = Object.keys(midCents).flatMap((name) => Array.from({ length: count }, () => place(name)))
+    return this.#send('POST', 'orders/batch', { commands })
   }
 
   /** Tries the next node if one is down, as a client would. Error replies show in the console. */
