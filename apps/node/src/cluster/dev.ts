@@ -7,6 +7,7 @@
 
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
+import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { minute, second } from '@orbitkv/base'
@@ -44,7 +45,6 @@ export async function dev(context: Context, onServing = announce): Promise<numbe
       HTTP_PORT: -1,
       MONITORING_ENABLED: false,
       BACKUP_TARGET: '',
-      ACTORS_MODULE: '',
     })
     const starting = nodes.map((node, index) =>
       node.start({
@@ -128,6 +128,8 @@ class Child {
     const { config, env, clock } = this.#context
     const { value, origin } = config.effective('persistence.mmap.data_dir')
     const data = join(origin.kind === 'default' ? 'data-cluster' : String(value), this.name)
+    // An empty variable does not override the file, whose backup target and services are for the nodes.
+    const file = this.name === 'coordinator' ? devNull : config.file
     const args = [
       'serve',
       '--json',
@@ -135,7 +137,7 @@ class Child {
       'json',
       '--data',
       data,
-      ...(config.file ? ['--config', config.file] : []),
+      ...(file ? ['--config', file] : []),
     ]
     const variables = Object.entries(settings).map(([name, setting]) => [`ORBIT_${name}`, String(setting)])
     // Detached, so that Ctrl-C reaches only this process, which stops the coordinator last.
@@ -170,7 +172,7 @@ class Child {
   #relay(line: string): void {
     try {
       const { level, message, error } = JSON.parse(line)
-      if (level !== 'info') this.#note(message ?? error.message)
+      if (level !== 'info') this.#note([message, error?.message ?? error].filter(Boolean).join(': '))
     } catch {
       this.#note(line)
     }
