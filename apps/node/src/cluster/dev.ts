@@ -130,15 +130,7 @@ class Child {
     const data = join(origin.kind === 'default' ? 'data-cluster' : String(value), this.name)
     // An empty variable does not override the file, whose backup target and services are for the nodes.
     const file = this.name === 'coordinator' ? devNull : config.file
-    const args = [
-      'serve',
-      '--json',
-      '--log-format',
-      'json',
-      '--data',
-      data,
-      ...(file ? ['--config', file] : []),
-    ]
+    const args = ['serve', '--json', '--log-format', 'json', '--data', data, ...(file ? ['--config', file] : [])]
     const variables = Object.entries(settings).map(([name, setting]) => [`ORBIT_${name}`, String(setting)])
     // Detached, so that Ctrl-C reaches only this process, which stops the coordinator last.
     const child = fork(process.argv[1], args, {
