@@ -27,6 +27,7 @@ export {
   OrbitError,
   type Retry,
 } from './errors.ts'
+export { exceededJsonLimit, type JsonLimits } from './json-limits.ts'
 export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
 export {

@@ -17,17 +17,32 @@ export function frame<Value>(type: Message<Value>, value: Init<Value>): Buffer {
 export class FrameReader<Value> {
   readonly #type: Message<Value>
   readonly #messageBytesMax: number
+  readonly #onBuffered: (bytes: number) => void
   #chunks: Buffer[] = []
   #bufferedBytes = 0
   #neededBytes = prefixBytes
 
-  constructor(type: Message<Value>, messageBytesMax: number) {
+  /** `onBuffered` is told how many bytes wait for the rest of their message, and may throw to refuse them. */
+  constructor(type: Message<Value>, messageBytesMax: number, onBuffered: (bytes: number) => void = () => {}) {
+    this.#onBuffered = onBuffered
     this.#type = type
     this.#messageBytesMax = messageBytesMax
   }
 
   /** Returns the messages that this chunk completes. Throws a GrpcError. */
   push(chunk: Buffer): Value[] {
+    try {
+      const messages = this.#split(chunk)
+      this.#onBuffered(this.#bufferedBytes)
+      return messages
+    } catch (error) {
+      // The peer may keep the failed stream, and so this reader, open.
+      this.#chunks = []
+      throw error
+    }
+  }
+
+  #split(chunk: Buffer): Value[] {
     const messages: Value[] = []
     this.#chunks.push(chunk)
     this.#bufferedBytes += chunk.length

@@ -22,7 +22,7 @@ export class GrpcCall extends ServerCall {
   }
 
   run(route: Route, messageBytesMax: number): void {
-    const reader = new FrameReader(route.method.request, messageBytesMax)
+    const reader = new FrameReader(route.method.request, messageBytesMax, (bytes) => this.holdInput(bytes))
     this.#responseType = route.method.response
     if (route.kind === 'stream') {
       void this.#runStream(route, reader)

@@ -5,6 +5,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
+import { exceededJsonLimit } from '@orbitkv/base'
 import type { Message } from './message.ts'
 import type { Peer, Route } from './route.ts'
 import { ServerCall } from './server-call.ts'
@@ -13,6 +14,8 @@ import { GrpcError, status, toGrpcError } from './status.ts'
 /** Indexed by gRPC status code. */
 const httpStatuses = [200, 408, 500, 400, 504, 404, 409, 403, 429, 412, 409, 400, 501, 500, 503, 500, 401]
 const headers = { 'content-type': 'application/json', 'x-content-type-options': 'nosniff' }
+/** Deep enough for transactions nested as far as etcd allows. */
+const jsonLimits = { depthMax: 512, valuesMax: 50_000 }
 
 export class JsonCall extends ServerCall {
   readonly #request: IncomingMessage
@@ -47,9 +50,16 @@ export class JsonCall extends ServerCall {
     for await (const chunk of this.#request.iterator({ destroyOnReturn: false })) {
       bytes += chunk.length
       if (bytes > bytesMax) throw new GrpcError(status.resourceExhausted, `request body exceeds ${bytesMax} bytes`)
+      this.holdInput(bytes)
       chunks.push(chunk)
     }
-    return Buffer.concat(chunks).toString().trim() || '{}'
+    this.holdInput(0)
+    const body = Buffer.concat(chunks)
+    if (exceededJsonLimit(body, jsonLimits) !== undefined) {
+      const { valuesMax, depthMax } = jsonLimits
+      throw new GrpcError(status.resourceExhausted, `request body exceeds ${valuesMax} values or ${depthMax} levels`)
+    }
+    return body.toString().trim() || '{}'
   }
 
   send(response: unknown): void {

@@ -8,6 +8,9 @@ import { GrpcError, status } from './status.ts'
 
 /** Unsent bytes at which a stream reports that it is full. */
 const queuedBytesMax = 4 * 1024 * 1024
+/** Of the incomplete requests of all calls in this thread. They arrive before their sender is authenticated. */
+const inputBytesMax = 256 * 1024 * 1024
+let inputBytes = 0
 
 export abstract class ServerCall implements StreamCall<unknown> {
   readonly peer: Peer
@@ -18,6 +21,7 @@ export abstract class ServerCall implements StreamCall<unknown> {
   #controller: AbortController | undefined
   #draining: Promise<void> | undefined
   #wasWaiting = false
+  #inputBytes = 0
 
   constructor(peer: Peer, headers: IncomingHttpHeaders, output: Writable) {
     this.peer = peer
@@ -53,7 +57,18 @@ export abstract class ServerCall implements StreamCall<unknown> {
     await this.#draining
   }
 
+  /** Accounts for the bytes of an incomplete request. Throws a GrpcError if there is no memory for them. */
+  protected holdInput(bytes: number): void {
+    const held = this.phase === 'ended' ? 0 : bytes
+    if (inputBytes + held - this.#inputBytes > inputBytesMax) {
+      throw new GrpcError(status.resourceExhausted, 'too many large requests are being received')
+    }
+    inputBytes += held - this.#inputBytes
+    this.#inputBytes = held
+  }
+
   markEnded(): void {
+    this.holdInput(0)
     this.phase = 'ended'
     this.#controller?.abort(new GrpcError(status.cancelled, 'context canceled'))
   }

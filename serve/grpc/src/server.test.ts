@@ -27,7 +27,7 @@ type Tree = { text: string; id: bigint; child: Tree | undefined }
 const Tree: Message<Tree> = message({ text: string(1), id: int64(2), child: nested(3, () => Tree) })
 const method = (name: string) => ({ path: `/Test/${name}`, jsonPaths: [`/${name}`], request: Tree, response: Tree })
 
-async function start(t: TestContext) {
+async function start(t: TestContext, messageBytesMax = 10_000) {
   const clock = new SimulatedClock()
   const events = new EventEmitter()
   const routes = [
@@ -44,7 +44,7 @@ async function start(t: TestContext) {
       }
     }),
   ]
-  const server = await GrpcServer.listen({ host: '127.0.0.1', port: 0, clock, routes, messageBytesMax: 10_000 })
+  const server = await GrpcServer.listen({ host: '127.0.0.1', port: 0, clock, routes, messageBytesMax })
   const url = `http://127.0.0.1:${server.port}`
   const client = new GrpcClient(url)
   const session = http2.connect(url).on('error', () => {})
@@ -134,9 +134,23 @@ test('the JSON gateway answers on both HTTP versions', async (t) => {
   assert.equal(await post('chat', '{"id":1}\n{"id":2}\n'), '200 {"result":{"id":"1"}}\n{"result":{"id":"2"}}\n')
   assert.equal(await post('fail', '{"text":"no"}'), '404 {"error":"no","code":5,"message":"no"}\n')
   assert.match(await post('echo', '{'), /^400/)
-  assert.match(await post('echo', '['.repeat(9000) + ']'.repeat(9000)), /^400/)
+  assert.match(await post('echo', '['.repeat(9000) + ']'.repeat(9000)), /^429 .*512 levels/)
   assert.match(await post('echo', ' '.repeat(30_000)), /^429/)
   assert.match(await post('echo', '{}', { origin: 'https://example.com' }), /^403/)
   const [reply] = await once(session.request({ ':method': 'POST', ':path': '/echo' }).end('{"id":3}'), 'data')
   assert.equal(String(reply), '{"id":"3"}\n')
+})
+
+test('incomplete requests share one memory limit, which their end releases', async (t) => {
+  const MiB = 1024 * 1024
+  const { client, open, server } = await start(t, 200 * MiB)
+  const part = Buffer.alloc(130 * MiB)
+  part.writeUInt32BE(200 * MiB, 1)
+  const streams = [open('echo'), open('chat')]
+  for (const stream of streams) stream.on('error', () => {}).write(part)
+  const [headers] = await Promise.race(streams.map((stream) => once(stream, 'response')))
+  assert.equal(headers['grpc-status'], String(status.resourceExhausted))
+  for (const stream of streams) stream.close(http2.constants.NGHTTP2_CANCEL)
+  for (let trip = 0; trip < 1000 && server.openCalls > 0; trip++) await client.call(method('echo'), {})
+  assert.equal((await client.call(method('echo'), { text: 'x'.repeat(MiB) })).text.length, MiB)
 })
