@@ -49,6 +49,7 @@ export class Caller {
 
   /** Throws `http.forbidden` unless the user may run a command of the ACL catalogue, on this key if one is given. */
   authorize(name: string, key?: Uint8Array, use: 'read' | 'write' = 'read'): void {
+    if (!this.user.isEnabled) throw httpErrors.unauthorized({ problem: 'the user is disabled' })
     const command = this.#commandNumber(name)
     if (this.user.allowsAlways(command)) return
     const isRead = use === 'read'

@@ -2,14 +2,14 @@
 
 import { isUtf8 } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
-import { MiB } from '@orbitkv/base'
+import { exceededJsonLimit, MiB } from '@orbitkv/base'
 import * as v from 'valibot'
 import { httpErrors } from './errors.ts'
 
 /** Of all bodies that a worker is receiving at once. */
 const receivingBytesMax = 256 * MiB
-const jsonDepthMax = 64
-const jsonValuesMax = 200_000
+const jsonLimits = { depthMax: 64, valuesMax: 200_000 }
+const jsonUnits = { depthMax: 'levels of nesting', valuesMax: 'JSON values' }
 const problemCharsMax = 300
 
 /** Decodes to bytes, since keys need not be UTF-8. */
@@ -46,33 +46,20 @@ export function validate<Output>(schema: v.GenericSchema<unknown, Output>, input
   throw httpErrors.bad_request({ problem: problem.slice(0, problemCharsMax) })
 }
 
+/** Every JSON body is an object. */
 export function parseJson(body: Buffer): unknown {
   if (!isUtf8(body)) throw httpErrors.bad_request({ problem: 'the body is not UTF-8' })
-  limitJsonStructure(body)
+  const limit = exceededJsonLimit(body, jsonLimits)
+  if (limit !== undefined) throw httpErrors.body_too_large({ max: jsonLimits[limit], unit: jsonUnits[limit] })
+  let value: unknown
   try {
-    return body.length === 0 ? {} : JSON.parse(body.toString())
+    value = body.length === 0 ? {} : JSON.parse(body.toString())
   } catch (error) {
     throw httpErrors.bad_request({ problem: `the body is not JSON: ${(error as Error).message}` })
   }
-}
-
-const [quote, backslash, comma, openArray, closeArray, openObject, closeObject] = Buffer.from('"\\,[]{}')
-
-/** JSON.parse would block the worker for seconds on a body of millions of tiny or nested values. */
-function limitJsonStructure(body: Buffer): void {
-  let depth = 0
-  let values = 0
-  for (let i = 0; i < body.length; i++) {
-    const byte = body[i]
-    if (byte === quote) {
-      for (i++; i < body.length && body[i] !== quote; i++) if (body[i] === backslash) i++
-    } else if (byte === closeArray || byte === closeObject) depth--
-    else if (byte === comma || byte === openArray || byte === openObject) {
-      if (byte !== comma) depth++
-      if (depth > jsonDepthMax) throw httpErrors.body_too_large({ max: jsonDepthMax, unit: 'levels of nesting' })
-      if (++values > jsonValuesMax) throw httpErrors.body_too_large({ max: jsonValuesMax, unit: 'JSON values' })
-    }
-  }
+  // The schemas would take an empty array for an object without fields.
+  if (Array.isArray(value)) throw httpErrors.bad_request({ problem: 'the body must be an object, not an array' })
+  return value
 }
 
 export class BodyReader {

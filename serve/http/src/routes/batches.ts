@@ -108,7 +108,7 @@ function batchRoute(router: Router): Route {
 }
 
 function admit(request: CallRequest, operation: Operation, index: number): Get | Write {
-  const { caller, headers } = request
+  const { caller } = request
   const { key } = operation
   // The request itself counted as one operation.
   if (index > 0) caller.admit()
@@ -117,12 +117,14 @@ function admit(request: CallRequest, operation: Operation, index: number): Get |
     return { kind: 'get', key }
   }
   authorizeMutation(caller, operation)
-  const batchKey = headers['idempotency-key']
+  const idempotency = idempotencyOf(request, operation.idempotencyKey)
+  // The header's key is shared by the whole batch.
+  const suffix = operation.idempotencyKey === undefined ? ` ${index}` : ''
   return {
     kind: 'write',
     conditions: operation.ifRevision === undefined ? [] : [{ key, revisionIn: [operation.ifRevision] }],
     mutations: [operation],
-    idempotency: idempotencyOf(request, operation.idempotencyKey ?? (batchKey && `${batchKey} ${index}`)),
+    idempotency: idempotency && { ...idempotency, key: idempotency.key + suffix },
   }
 }
 
