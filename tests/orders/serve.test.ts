@@ -30,7 +30,14 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     join(folder, 'orders.toml'),
     `operators = ["matcher"]\n[instruments."BTC/USD"]\n${rules}[instruments."*"]\n${rules}${archive}`,
   )
-  const rights = { ann: '~* +@all', bob: '~* +@all', matcher: '~* +@all', viewer: '~* +@read', cache: '~cache:* +@all' }
+  const rights = {
+    ann: '~* +@all',
+    bob: '~* +@all',
+    matcher: '~* +@all',
+    viewer: '~* +@read',
+    cache: '~cache:* +@all',
+    narrow: '~orders:A +@all',
+  }
   const users = Object.entries(rights).map(([name, allowed]) => `user ${name} on >${name}-password ${allowed}\n`)
   writeFileSync(join(folder, 'users.acl'), `user default off\n${users.join('')}`)
   const flags = ['--orders=orders.toml', '--orders-port=0', '--http-port=0', '--workers=2', '--data=data']
@@ -87,6 +94,15 @@ test('a sharded server over HTTP and gRPC', async (t) => {
     assert.equal(await refusal('bob', 'orders', { ...order, user: 'ann' }), '403 orders.forbidden')
     assert.equal(await refusal('ann', `${btc}/orders/1/fill`, { quantity: '1' }), '403 orders.forbidden')
     for (const user of ['viewer', 'cache']) assert.equal(await refusal(user, 'orders', order), '403 http.forbidden')
+    assert.equal(await refusal('narrow', 'orders/cancel', {}), '403 http.forbidden')
+    assert.equal(await refusal('narrow', 'instruments'), '403 http.forbidden')
+    assert.equal(await refusal('ann', 'orders/cancel', []), '400 http.bad_request')
+    const repeated = await fetch(`${listeners.http.url}/v1/${btc}/orders/1/fill`, {
+      method: 'POST',
+      headers: { authorization: basic('matcher'), 'content-type': 'application/json', 'idempotency-key': 'k' },
+      body: '{"quantity":"1"}',
+    })
+    assert.match(await repeated.text(), /does not cover fill/)
     assert.deepEqual((await http('bob', 'orders/cancel', { instrument: 'BTC/USD' })).json, { cancelled: 0 })
     const events = await fetch(`${listeners.http.url}/v1/${btc}/events?after=0`, {
       headers: { authorization: basic('bob') },

@@ -220,10 +220,14 @@ export class Orders {
   ): Promise<Value[]> {
     if (instrument !== undefined) return [await this.#call(instrument, request, options)]
     this.assertOpen()
-    const calls = this.#router.slots.shards.map((shard) =>
-      this.#router.call<Value>(shard, serviceName, request, options),
-    )
-    return (await Promise.all(calls)).map(({ value }) => value)
+    return this.#router.withSlotMap((map, timeoutMs) => {
+      const calls = map.shards.map(async (shard) => {
+        // A shard that has been split since refuses the call, so that no instrument is missed.
+        const slots = map.rangesOf(shard).flatMap(({ first, last }) => [first, last])
+        return (await this.#router.call<Value>(shard, serviceName, request, { timeoutMs, ...options, slots })).value
+      })
+      return Promise.all(calls)
+    })
   }
 }
 

@@ -1,4 +1,4 @@
-/** The gRPC service of orders.proto. Users, passwords and rate limits are those of the HTTP API. */
+/** The gRPC service of orders.proto. Users, passwords and limits on operations are those of the HTTP API. */
 
 import { bidiStream, type Call, GrpcServer, type Method, type Route, serverStream, unary } from '@orbitkv/grpc'
 import { Caller, httpErrors, isLoopback, type SharedAccess } from '@orbitkv/http'

@@ -1,6 +1,6 @@
 /** The order routes of the HTTP API. The schemas check shapes; the store checks values and rules. */
 
-import { type ApiRequest, fields, type Route, route, type ServerEvent } from '@orbitkv/http'
+import { type ApiRequest, fields, httpErrors, type Route, route, type ServerEvent } from '@orbitkv/http'
 import { type EventPage, limits, ordersErrors, sides, states } from '@orbitkv/orders'
 import * as v from 'valibot'
 import { commandTypes } from './messages.ts'
@@ -94,7 +94,10 @@ function commandRoutes(sessionOf: (request: ApiRequest) => Session): Route[] {
       summary: 'Run commands, each with a result of its own',
       body: v.strictObject({ commands: v.pipe(v.array(command), v.maxLength(limits.batchCommandsMax)) }),
       reply: v.object({ results: v.array(v.union([ack, rejection])) }),
-      handle: async (request) => ({ json: { results: await sessionOf(request).execute(request.body.commands) } }),
+      async handle(request) {
+        assertRepeatable(request, request.body.commands)
+        return { json: { results: await sessionOf(request).execute(request.body.commands) } }
+      },
     }),
     route({
       ...post,
@@ -115,11 +118,22 @@ function commandRoutes(sessionOf: (request: ApiRequest) => Session): Route[] {
         reply: ack,
         async handle(request) {
           const input = { ...request.body, type, instrument: instrumentOf(request), id: idOf(request) }
+          assertRepeatable(request, [input])
           return { json: await sessionOf(request).submit(input) }
         },
       }),
     ),
   ]
+}
+
+/** Orders do not record idempotency keys, so a caller who relies on one must not have a fill applied twice. */
+function assertRepeatable({ headers }: ApiRequest, commands: readonly { type: string; version?: unknown }[]): void {
+  if (headers['idempotency-key'] === undefined) return
+  if (commands.some(({ type, version }) => (type === 'fill' || type === 'reduce') && version === undefined)) {
+    throw httpErrors.bad_request({
+      problem: "Idempotency-Key does not cover fill and reduce; send the order's version",
+    })
+  }
 }
 
 function orderRoutes(sessionOf: (request: ApiRequest) => Session): Route[] {

@@ -122,9 +122,9 @@ export class Session {
     return named
   }
 
-  /** The ACL treats an instrument as the key `orders:NAME`. */
+  /** The ACL treats an instrument as the key `orders:NAME`, and a call on all instruments as `orders:*`. */
   #authorize(use: 'read' | 'write', instrument: string | undefined): void {
-    const key = instrument === undefined ? undefined : Buffer.from(`orders:${instrument}`)
+    const key = Buffer.from(`orders:${instrument ?? '*'}`)
     this.#caller.authorize(use === 'read' ? 'get' : 'set', key, use)
   }
 
