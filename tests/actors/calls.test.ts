@@ -277,3 +277,17 @@ test('a message that is tried again does not repeat its nested calls', async (t)
   assert.deepEqual((await actors.inspect(type, 'b')).state, { n: 0, value: [1, 2] })
   assert.equal(await actors.get(Counter, 'c').read(), 2)
 })
+
+test('reentrant calls that wait are limited like the mailbox', async (t) => {
+  const { type, script } = scripted({ reentrant: ['run'], timeout: 1000 })
+  const world = new World(t)
+  const actor = (await world.open([type], { mailboxMax: 2 })).get(type, 'a')
+  const wait = script((ctx) => ctx.wait(new Promise<number>(() => {})))
+  const outcomes = []
+  for (let i = 0; i < 4; i++) {
+    outcomes.push(outcomeOf(actor.run(wait)))
+    await world.pass(10)
+  }
+  await world.pass(2000)
+  assert.deepEqual(await Promise.all(outcomes), [...Array(3).fill('actors.deadline_exceeded'), 'actors.mailbox_full'])
+})

@@ -93,11 +93,15 @@ export class Activation implements TurnHost {
 
   /** Returns the text of the result. A synchronous method of a free actor runs without a promise or a timer. */
   submit(job: Job): string | Promise<string> {
-    const { observer, shard } = this.environment
+    const { observer, shard, config } = this.environment
     const startedMs = observer === undefined ? 0 : shard.clock.monotonic()
     let result: string | Promise<string>
     this.#jobs++
     try {
+      // Reentrant calls wait outside the mailbox, each with a copy of the state.
+      if ((this.#running?.size ?? 0) > config.mailboxMax) {
+        throw actorErrors.mailbox_full({ actor: this.label, max: config.mailboxMax })
+      }
       result = this.mailbox.tryLock() ? this.#start(job) : this.#enqueue(job)
     } catch (error) {
       this.#jobEnded(job, false, startedMs)
