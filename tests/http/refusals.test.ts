@@ -7,6 +7,7 @@ import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MiB } from '@orbitkv/base'
+import { KvSession } from '@orbitkv/kv'
 import { clientOf, collect, openShards, serve } from './harness.ts'
 
 const put = { op: 'put', key: 'a', value: 'b' }
@@ -160,7 +161,7 @@ test('key patterns cover keys, ranges, cursors, conditions, leases and open watc
   await watch.ready
   await access.update((users) => users.remove('app'))
   await admin.put('app:1', 'private')
-  await assert.rejects(watch.next(), forbidden)
+  await assert.rejects(watch.next(), { code: 'http.unauthorized', status: 401 })
 })
 
 test('wrong passwords and the operations of a batch count against the shared limits', async (t) => {
@@ -174,4 +175,31 @@ test('wrong passwords and the operations of a batch count against the shared lim
     assert.equal(reply.status, status)
     assert.ok(reply.headers[status === 401 ? 'www-authenticate' : 'retry-after'])
   }
+})
+
+test('a transaction whose expiry records would overflow a batch changes no shard', async (t) => {
+  const { router, stores } = await openShards(t, 2)
+  const keyOf = (tag: string, index: number) => Buffer.from(`{${tag}}${index}`.padEnd(8000, 'x'))
+  const value = Buffer.from('v')
+  const mutations = Array.from({ length: 3000 }, (_, i) => ({
+    op: 'put',
+    key: keyOf(i ? 'a' : 'b', i),
+    value,
+    ttl: 1e6,
+  }))
+  const write = new KvSession(router).write({ kind: 'write', conditions: [], mutations } as never)
+  await assert.rejects(write, { code: 'engine.batch_too_large' })
+  assert.deepEqual(
+    stores.map((store) => store.owner.count(0)),
+    [0, 0],
+  )
+})
+
+test('a batch takes an idempotency key of the greatest length', async (t) => {
+  const { send } = await serve(t, await openShards(t))
+  const { json } = await send('POST /v1/batch', { operations: [put, put] }, { 'idempotency-key': 'k'.repeat(256) })
+  assert.deepEqual(
+    json.results.map((result: { error?: unknown }) => result.error),
+    [undefined, undefined],
+  )
 })

@@ -72,7 +72,8 @@ export function vote(shard: Shard, { conditions, mutations }: Work): Vote<Findin
   const changes = toChanges(owner, mutations)
   let partBytes = 0
   for (const { kind, key, value, lease } of changes) {
-    partBytes += key.length + value.length + recordOverheadBytes
+    // The store may add two records that repeat the key: its old and its new entry in the expiry or lease index.
+    partBytes += 3 * (key.length + recordOverheadBytes) + value.length
     checkSize(shard, { keyBytes: key.length, valueBytes: value.length, partBytes })
     if (kind === 'put' && lease !== 0 && leases.ttl(lease) === undefined) throw storeErrors.no_such_lease({ id: lease })
   }

@@ -116,7 +116,12 @@ export class KvSession {
       const at = this.#snapshotOf(target)
       const requests = at === undefined ? own : own.map((one) => (one.kind === 'get' ? { ...one, at } : one))
       if (requests.every(({ kind }) => kind === 'get')) return await this.#read(target, { kind: 'batch', requests })
-      return await this.#callLeader(target, { kind: 'batch', requests }, requests.every(isRepeatable))
+      // Only a quorum confirms that the node which answered the gets is still the leader.
+      const { acknowledgement: asked, consistency = 'strong' } = this.#options
+      const hasStrongGet = consistency === 'strong' && requests.some(({ kind }) => kind === 'get')
+      const acknowledgement = asked === 'one' && hasStrongGet ? 'quorum' : asked
+      const idempotent = requests.every(isRepeatable)
+      return await this.#call(target, { kind: 'batch', requests }, { acknowledgement, idempotent })
     } catch (error) {
       if (hasCode(error, 'routing.wrong_shard')) throw error
       return new Array(own.length).fill(toOutcome(error))

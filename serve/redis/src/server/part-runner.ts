@@ -115,6 +115,8 @@ function sessionOf({ database, protocol }: Work): Session & GateClient {
 /** Refuses each write that the store would refuse later, together with the whole batch. */
 class LimitedChanges extends PendingChanges {
   readonly #shard: Shard
+  /** What the store may add for each key: its old and its new entry in the expiry or lease index. */
+  #indexBytes = 0
 
   constructor(shard: Shard, records: readonly Change[]) {
     super(shard.store.owner)
@@ -127,7 +129,8 @@ class LimitedChanges extends PendingChanges {
     for (const { keyStart, keyEnd, valueStart, valueEnd } of changes) {
       const [keyBytes, valueBytes] = [keyEnd - keyStart, valueEnd - valueStart]
       partBytes += keyBytes + valueBytes + recordOverheadBytes
-      checkSize(this.#shard, { keyBytes, valueBytes, partBytes })
+      this.#indexBytes += 2 * (keyBytes + recordOverheadBytes)
+      checkSize(this.#shard, { keyBytes, valueBytes, partBytes: partBytes + this.#indexBytes })
     }
     super.write(changes)
   }
