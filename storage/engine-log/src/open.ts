@@ -27,7 +27,7 @@ import { openReader } from './readers/open-reader.ts'
 import { Teller } from './readers/teller.ts'
 import { loadEngine } from './recovery/load.ts'
 import { findStrays } from './recovery/sorted-recovery.ts'
-import { runAtOnce } from './recovery/steps.ts'
+import { runAtOnce, runInSlices } from './recovery/steps.ts'
 import { createCommitMark, readCommitMark } from './replication/commit-mark.ts'
 
 export interface OpenLogOptions {
@@ -71,7 +71,10 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const readOnly =
       committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
     const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }
-    const { engine, faults, cut, orphans, isFromCheckpoint, opening } = runAtOnce(loadEngine(loading))
+    const steps = loadEngine(loading)
+    // A replica opens beside other shards, whose peers take a silent node for dead.
+    const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 20, goesOn: () => true }) : runAtOnce(steps)
+    const { engine, faults, cut, orphans, isFromCheckpoint, opening } = loaded!
     const shard = `${path}/${shardName}`
     const strays = findStrays({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {

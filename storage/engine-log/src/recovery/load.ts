@@ -16,7 +16,7 @@ import { VersionIndex } from '../versions/version-index.ts'
 import { ColdRecords } from './cold-records.ts'
 import { findContents } from './find-contents.ts'
 import { NewKeys } from './new-keys.ts'
-import { logFileBytes, recoverLog, type Tail } from './recovery.ts'
+import { logFileBytes, recoverLogInSteps, type Tail } from './recovery.ts'
 import { recoverSorted } from './sorted-recovery.ts'
 import type { Steps } from './steps.ts'
 
@@ -47,6 +47,9 @@ export interface Loaded {
   readonly opening: () => Opening
 }
 
+/** Indexing more at once would keep a cluster node from its heartbeats. */
+const replicaKeysPerStep = 2 ** 14
+
 export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   const { disk, config, path, storeId, log, reader } = options
   const directory = `${path}/${shardName}`
@@ -75,9 +78,9 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     index.prefetch.beforeRecords = (places, count) => cold.ask(places, count)
   }
   // Without a point index of all keys the ordered ones tell which are new.
-  if (config.pointIndex) index.newKeys = new NewKeys(index)
+  if (config.pointIndex) index.newKeys = new NewKeys(index, options.replica ? replicaKeysPerStep : undefined)
   const { segmentBytes } = config
-  const { cut, orphans, ...recovered } = recoverLog(
+  const { cut, orphans, ...recovered } = yield* recoverLogInSteps(
     { disk, log, storeId, segmentBytes, done, tail: loaded?.tail, positionMax: reader?.positionMax },
     (segment, batch) => engine.recover(segment, batch),
   )

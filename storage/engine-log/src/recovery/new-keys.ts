@@ -16,12 +16,14 @@ const keysMost = 2 ** 20
 
 export class NewKeys {
   readonly #index: VersionIndex
+  readonly #keysPerRun: number
   readonly #places = new PlaceList()
   #firstKey = new Uint8Array(0)
   /** Bytes with which all the keys begin. */
   #shared = 0
 
-  constructor(index: VersionIndex) {
+  constructor(index: VersionIndex, keysPerRun: number = keysMost) {
+    this.#keysPerRun = keysPerRun
     this.#index = index
   }
 
@@ -38,7 +40,7 @@ export class NewKeys {
     let shared = 0
     while (shared < most && key[start + shared] === first[shared]) shared++
     this.#shared = shared
-    if (places.length === keysMost) this.enter()
+    if (places.length === this.#keysPerRun) this.enter()
   }
 
   enter(): void {

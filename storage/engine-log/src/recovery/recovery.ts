@@ -20,6 +20,7 @@ import type { Log, LogAddress } from '../log/log.ts'
 import { type BatchHead, findBatch, newBatchHead, readBatchHead, skipZeros } from '../log/scan.ts'
 import { decodeHeader, Segment } from '../log/segment.ts'
 import type { LogBase } from '../sorted/contents.ts'
+import { runAtOnce, type Steps } from './steps.ts'
 
 export interface Recovered {
   readonly faults: Fault[]
@@ -66,6 +67,14 @@ interface Source {
  * stays open. Reads whole files past any mapping, so that a bad sector is an error and not a signal.
  */
 export function recoverLog(options: RecoverOptions, visit: (segment: Segment, batch: BatchHead) => void): Recovered {
+  return runAtOnce(recoverLogInSteps(options, visit))
+}
+
+/** As `recoverLog`, with a step for each batch. */
+export function* recoverLogInSteps(
+  options: RecoverOptions,
+  visit: (segment: Segment, batch: BatchHead) => void,
+): Steps<Recovered> {
   const { disk, log, storeId, segmentBytes, done, positionMax } = options
   const numbers = segmentNumbers(disk, log, options.tail)
   const pathOf = (number: number): string => segmentPath(log, number)
@@ -74,20 +83,20 @@ export function recoverLog(options: RecoverOptions, visit: (segment: Segment, ba
   const open = (path: string): DiskFile => disk.open(path, positionMax === undefined ? 'write' : 'read')
   const sourceOf = (number: number): Source => readSource(open, pathOf(number), number, storeId, imageFor, opened)
   try {
-    return recoverSegments(options, numbers, sourceOf, visit, done)
+    return yield* recoverSegments(options, numbers, sourceOf, visit, done)
   } finally {
     const adopted = new Set(log.segments.map((segment) => segment?.file))
     for (const file of opened) if (!adopted.has(file)) file.close()
   }
 }
 
-function recoverSegments(
+function* recoverSegments(
   { disk, log, tail, positionMax = Number.POSITIVE_INFINITY }: RecoverOptions,
   numbers: readonly number[],
   sourceOf: (number: number) => Source,
   visit: (segment: Segment, batch: BatchHead) => void,
   done: (bytes: number) => void,
-): Recovered {
+): Steps<Recovered> {
   const closedAt = readDurableLine(disk, log.directory)
   const faults: Fault[] = []
   const head = newBatchHead()
@@ -126,6 +135,7 @@ function recoverSegments(
           visit(segment, head)
           position = head.position
           lastGood = { segment: number, bytes: at }
+          yield
           continue
         }
       } else if (segment !== undefined && skipZeros(segment.words, at, size & ~3) === (size & ~3)) {
