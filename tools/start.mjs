@@ -1,7 +1,7 @@
 // @ts-check
 /**
- * `npm start`: sets up what is missing, then runs `orbit serve`, whose defaults are ./data and port 7379. Runs on
- * Node 18.
+ * `npm start`: sets up what is missing, then runs `orbit serve`, on ./data with Redis on port 7379 and HTTP
+ * on 8080. Runs on Node 18.
  *
  * Arguments after `--` go to `orbit serve`, and its exit code becomes ours. Signals are told to the server by message,
  * each kind once, as its launcher does (apps/node/bin/orbit.js): a Ctrl-C on a terminal reaches npm, us and the server,
@@ -22,7 +22,8 @@ await runTool(async () => {
   await setup()
   const node = pinnedNode()
   return run(node, [...sourceFlags, 'apps/node/bin/orbit.js', 'serve', ...process.argv.slice(2)], {
-    env: toolEnvironment(node),
+    // A variable, so that `--http-port` overrides it.
+    env: { ORBIT_HTTP_PORT: '8080', ...toolEnvironment(node) },
     stdio: ['inherit', 'inherit', 'inherit', 'ipc'],
     started: (server) => {
       const passed = new Set()

@@ -34,3 +34,9 @@ test('a development cluster serves, refuses peers without a certificate and stop
   assert.equal((await run.finished).code, 0)
   for (const { pid } of nodes) assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' })
 })
+
+test('a switch that the action does not take is refused before anything is contacted', async () => {
+  const { code, stderr } = await orbit(['cluster', 'dev', '--dry-run', '--port=0'])
+  assert.equal(code, 2)
+  assert.match(stderr, /--dry-run does not apply to orbit cluster dev/)
+})

@@ -13,6 +13,7 @@ import {
   verifyShard,
 } from '@orbitkv/cluster'
 import type { Context } from '../context.ts'
+import { cliErrors } from '../errors.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { Progress } from '../terminal/progress.ts'
 import { counted, escapeBytes, table } from '../terminal/text.ts'
@@ -39,10 +40,21 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
   split,
   rebalance,
 }
+/** Ignoring one of these would turn a trial into the real thing. */
+const actionsBySwitch: Readonly<Record<string, readonly string[]>> = {
+  'dry-run': ['split', 'rebalance'],
+  undo: ['drain'],
+  'accept-data-loss': ['recover'],
+}
 
 export async function cluster(context: Context): Promise<number> {
   const { args, config, clock, output, interrupts } = context
   const action = args.operand(0)!
+  for (const [name, takenBy] of Object.entries(actionsBySwitch)) {
+    if (args.on(name) && !takenBy.includes(action)) {
+      throw cliErrors.flag_not_here({ flag: `--${name}`, what: `orbit cluster ${action}` })
+    }
+  }
   if (action === 'dev') return dev(context)
   const endpoints = config.text('cluster.coordinator') || `http://127.0.0.1:${devCoordinatorPort}`
   const client = new ClusterClient(await clientOptions(config, clock, endpoints))

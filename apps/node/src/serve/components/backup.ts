@@ -1,6 +1,8 @@
 /** Backups of a server: a service on each shard, requests that cover all shards, a last archive at a clean stop, and metrics. */
 
 import { randomUUID } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { SetMember } from '@orbitkv/backup'
 import type { Family } from '@orbitkv/metrics'
 import { serviceShardMin } from '@orbitkv/routing'
@@ -9,6 +11,7 @@ import { Repository, scheduleConfig, staysAlive } from '../../backup/place.ts'
 import { backupRequests, type StoreBackup } from '../../backup/requests.ts'
 import { type BackupRequest, BackupService } from '../../backup/service.ts'
 import { clusterOf } from '../../cluster/handle.ts'
+import { etcdDirectory } from '../../config/etcd-keys.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { shardName } from '../workers/shard-folder.ts'
 
@@ -47,13 +50,20 @@ export async function start(worker: WorkerContext): Promise<Component> {
     target: repository.where,
     stores: await backUpAll(worker, { id: randomUUID(), kind }),
   })
-  if (worker.index === 0) logger.tell('info', 'backups', { to: repository.where })
+  if (worker.index === 0) {
+    logger.tell('info', 'backups', { to: repository.where })
+    if (hasUnservedEtcdData(worker)) logger.tell('warn', 'the etcd data is not backed up while etcd.port is off')
+  }
   return {
     async drain(deadlineMs) {
       lastArchiveMs = deadlineMs
     },
     metrics: () => metricsOf([...services.values()].filter(({ shard }) => !shard.signal.aborted)),
   }
+}
+
+function hasUnservedEtcdData({ config }: WorkerContext): boolean {
+  return config.number('etcd.port') < 0 && existsSync(join(config.text('persistence.mmap.data_dir'), etcdDirectory))
 }
 
 function serviceName(shard: number): string {
