@@ -17,6 +17,20 @@ export const notOurs = new Set(['node_modules', 'dist', 'build', 'prebuilds', 'd
 const slowFolder = 'tests/'
 const diskFolders = ['foundation/runtime/', 'storage/', 'apps/orbitkv/']
 
+/** Left to `npm run test:all`, so that `npm test` stays under 25 minutes on two slow cores. */
+export const longTests = new Set([
+  'tests/cli/import-redis.fault.test.ts',
+  'tests/cli/transfer.test.ts',
+  'tests/cluster/canaries.test.ts',
+  'tests/cluster/operations.test.ts',
+  'tests/cluster/regions.test.ts',
+  'tests/cluster/split.test.ts',
+  'tests/console/demo.test.ts',
+  'tests/crash/kill.test.ts',
+  'tests/crash/readers.test.ts',
+  'tests/deploy/compose.test.ts',
+])
+
 /** A test that hangs fails after this long; the crash tests, the longest, take a few minutes. */
 const testTimeoutMs = 10 * 60_000
 
@@ -52,6 +66,8 @@ export function onDisk(files) {
 /** By what it or a suite of its package names: a real disk takes a temporary folder. Golden files hold checksums, which are made otherwise there. @param {string} path @returns {boolean} */
 function isReal(path) {
   if (path.endsWith('golden.test.ts')) return true
+  // The manual's examples say nothing about the disk, and each starts a process.
+  if (path.endsWith('readme.test.ts')) return false
   const text = readFileSync(join(root, path), 'utf8')
   if (/tmpdir|realDisk|realNetwork/i.test(text)) return true
   const suites = [...text.matchAll(/ from '(\.[^']*-suite\.ts)'/g)].map((match) => match[1] ?? '')

@@ -2,7 +2,8 @@
 /**
  * `npm test`: sets up what is missing, then types, lint, tidy rules and all tests, on both disks. Runs on Node 18.
  *
- *   npm test                        everything
+ *   npm test                        everything but the longest test files
+ *   npm run test:all  (--all)       those too
  *   npm test -- storage/engine-log  only the tests whose path contains that
  *   npm run check  (--check)        types, lint, and every test but the slow ones in tests/
  *   npm run test:unit  (--unit)     those tests alone
@@ -13,7 +14,7 @@
 
 import { build } from './build.mjs'
 import { setup } from './setup.mjs'
-import { addTotals, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
+import { addTotals, findTests, formatTotals, isSlow, longTests, noTotals, onDisk, runTests } from './suite.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
 await runTool(async () => {
@@ -21,10 +22,12 @@ await runTool(async () => {
   const [filter, ...others] = process.argv.slice(2).filter((arg) => !arg.startsWith('--'))
   if (others.length > 0) throw new ToolError(`name one part of a path, not also ${others.join(', ')}`)
   const isFast = flags.has('--check') || flags.has('--unit')
-  for (const flag of flags) if (!['--check', '--unit'].includes(flag)) throw new ToolError(`unknown flag ${flag}`)
+  for (const flag of flags)
+    if (!['--all', '--check', '--unit'].includes(flag)) throw new ToolError(`unknown flag ${flag}`)
 
   await setup({ forTests: !isFast, dist: false })
-  const files = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
+  const found = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
+  const files = filter !== undefined || flags.has('--all') ? found : found.filter((path) => !longTests.has(path))
   if (files.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
 
   const failures = []
@@ -48,6 +51,8 @@ await runTool(async () => {
     if (result.exitCode !== 0 || result.totals.failed > 0) failures.push(pass.name)
   }
 
+  if (files.length < found.length)
+    console.log(`test: ${found.length - files.length} long files left to npm run test:all`)
   console.log(failures.length === 0 ? 'test: all passed' : `test: failed: ${failures.join(', ')}`)
   console.log(formatTotals(totals))
   return failures.length === 0 ? 0 : 1

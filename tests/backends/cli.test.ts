@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { orbit, orbitOk, startServer, temporaryFolder } from '../cli/orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer, temporaryFolder } from '../cli/orbit.ts'
+
+preferThisProcess()
 
 test('a sharded directory is served, converted and served again', async (context) => {
   const options = { folder: temporaryFolder(context).path }

@@ -6,7 +6,9 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { orbit, orbitJson, orbitOk, startServer, temporaryFolder } from './orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, startServer, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 interface Made {
   readonly store: string

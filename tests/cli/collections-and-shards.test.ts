@@ -8,7 +8,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { RawClient } from '../redis/resp.ts'
-import { orbit, orbitOk, startServer as start, temporaryFolder } from './orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer as start, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 /** Ends with the test, however that ends. */
 async function startServer(context: TestContext, args: readonly string[]) {

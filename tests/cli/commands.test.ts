@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
-import { orbit, orbitJson, orbitOk, startServer, temporaryFolder } from './orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, startServer, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 const binary = Buffer.from([0, 0xff, 0x0a, 0x1b, 0xc3])
 

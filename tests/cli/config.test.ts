@@ -5,7 +5,9 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
-import { orbit, orbitJson, orbitOk, parseDocument, temporaryFolder } from './orbit.ts'
+import { orbit, orbitJson, orbitOk, parseDocument, preferThisProcess, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 test('check prints every fault with its origin and the effective values, and exits with 3', async (context) => {
   const folder = temporaryFolder(context)

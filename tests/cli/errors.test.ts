@@ -7,7 +7,17 @@ import { type AddressInfo, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { exitCodes, schemas } from '@orbitkv/node'
-import { type Finished, orbit, orbitOk, parseDocument, startServer, temporaryFolder } from './orbit.ts'
+import {
+  type Finished,
+  orbit,
+  orbitOk,
+  parseDocument,
+  preferThisProcess,
+  startServer,
+  temporaryFolder,
+} from './orbit.ts'
+
+preferThisProcess()
 
 /** One line with this code and this text, and the exit code; the same as JSON. */
 async function fails(
@@ -44,7 +54,7 @@ test('usage', async () => {
   await fails(['get', 'x', '--url', 'http://localhost'], 2, 'cli.bad_url', /http:\/\/ is not redis:\/\//)
   await fails(['get', 'x', '--url', 'redis://localhost', '--data', 'y'], 2, 'cli.flags_conflict', /--data and --url/)
   await fails(['verify', '--url', 'redis://localhost'], 2, 'cli.unknown_flag', /verify has no flag --url/)
-  await fails(['put', 'k', '-', '--data', 'nowhere'], 2, 'cli.input_too_large', /more than 16777216 bytes/, {
+  await fails(['put', 'k', '-', '--data', 'nowhere'], 2, 'cli.input_too_large', /exceeds 16777216 bytes/, {
     input: Buffer.alloc(16 * 1024 * 1024 + 1),
   })
 })

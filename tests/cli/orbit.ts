@@ -115,9 +115,46 @@ export class Run {
   }
 }
 
+let thisProcess: 'unused' | 'free' | 'busy' = 'unused'
+
+/**
+ * Has `orbit` run this file's commands in the test's own process where it can, since starting one costs a second.
+ * Servers, commands with input or special variables, and commands that overlap still get their own.
+ */
+export function preferThisProcess(): void {
+  thisProcess = 'free'
+}
+
 /** Runs a command to its end. */
 export function orbit(args: readonly string[], options: RunOptions = {}): Promise<Finished> {
-  return new Run(args, options).finished
+  const { input, nodeFlags, env = {} } = options
+  const needsProcess =
+    input !== undefined ||
+    nodeFlags !== undefined ||
+    ['serve', 'bench', 'demo'].includes(args[0] ?? '') ||
+    Object.keys(env).some((name) => !/^(ORBIT_(?!NATIVE|CLIENT)|AWS_)/.test(name))
+  return thisProcess === 'free' && !needsProcess ? runHere(args, options) : new Run(args, options).finished
+}
+
+async function runHere(args: readonly string[], { folder = tmpdir(), env = {} }: RunOptions): Promise<Finished> {
+  thisProcess = 'busy'
+  const [directory, variables] = [process.cwd(), process.env]
+  const own = { ...cleanEnvironment(), ...env } as Record<string, string>
+  try {
+    const { runInProcess } = await import('@orbitkv/node/in-process')
+    process.chdir(folder)
+    process.env = own
+    // In this form the path stays as it was given.
+    const argv = args.flatMap((arg, index) => {
+      if (args[index - 1] === '--data') return [`--data=${arg}`]
+      return arg === '--data' && index + 1 < args.length ? [] : [arg]
+    })
+    return { ...(await runInProcess(argv, { folder: process.cwd(), env: own })), signal: null }
+  } finally {
+    process.env = variables
+    process.chdir(directory)
+    thisProcess = 'free'
+  }
 }
 
 /** As `orbit`, for a command that must succeed. */

@@ -5,7 +5,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
-import { orbit, orbitJson, orbitOk, temporaryFolder } from './orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 interface Figure {
   readonly value: number | null

@@ -5,7 +5,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { schemas } from '@orbitkv/node'
-import { orbit, orbitOk, parseDocument, temporaryFolder } from './orbit.ts'
+import { orbit, orbitOk, parseDocument, preferThisProcess, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 interface Report {
   readonly ok: boolean

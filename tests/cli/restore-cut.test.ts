@@ -9,7 +9,9 @@ import { FolderObjects } from '@orbitkv/objects'
 import { SlotMap } from '@orbitkv/routing'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
-import { orbit, orbitOk, temporaryFolder } from './orbit.ts'
+import { orbit, orbitOk, preferThisProcess, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 const put = (key: string): Change => putChange(0, Buffer.from(key), Buffer.from('x'))
 const owns = (record: object): Change =>

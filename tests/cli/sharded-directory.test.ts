@@ -9,7 +9,9 @@ import { schemas } from '@orbitkv/node'
 import { open } from 'orbitkv'
 import { freePort } from '../cluster/harness.ts'
 import { RawClient } from '../redis/resp.ts'
-import { orbit, orbitJson, orbitOk, startServer, temporaryFolder } from './orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, startServer, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 const keys = Array.from({ length: 30 }, (_, i) => `key:${String(i).padStart(2, '0')}`)
 

@@ -6,7 +6,9 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { open, utf8 } from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
-import { orbit as run, startServer, temporaryFolder } from './orbit.ts'
+import { preferThisProcess, orbit as run, startServer, temporaryFolder } from './orbit.ts'
+
+preferThisProcess()
 
 test('a sharded directory takes files and a Redis, and exports in key order', async (context) => {
   const folder = temporaryFolder(context).path

@@ -15,10 +15,13 @@ import {
   orbitJson,
   orbitOk,
   ordersFile,
+  preferThisProcess,
   Run,
   startServer,
   temporaryFolder,
 } from './orbit.ts'
+
+preferThisProcess()
 
 interface Summary {
   readonly records: number

@@ -30,7 +30,10 @@ test('keys keep revisions and leases through an import and a snapshot', { skip: 
   await Promise.all(Array.from({ length: 150 }, (_, i) => put(i)))
   const { kvs } = await source.call(rpc.range, allKeys)
   const url = reference.url.replace('http', 'etcd')
-  assert.match((await orbitOk(['import', url], { folder })).stdout, /imported 100 of 100 keys.*\n1 lease, revision 152/)
+  assert.match(
+    (await orbitOk(['import', url], { folder })).stdout,
+    /imported 100 of 100 keys.*\n1 lease, revision 152/s,
+  )
   assert.match((await orbit(['import', url], { folder })).stderr, /already exists/)
 
   const imported = await startHarness(t, { path: join(folder, 'data', 'etcd') })

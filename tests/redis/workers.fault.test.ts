@@ -42,7 +42,7 @@ test('a worker that dies ends the server by name; every connection closes, and w
   await Promise.all(writers)
   await Promise.all(clients.map((client) => client.closed))
   assert.deepEqual((await exited)[0], exitSoftware)
-  assert.match(server.complaints(), /worker 1 ended \(a fault made by a test\)/)
+  assert.match(server.complaints(), /worker 1 exited \(a fault made by a test\)/)
 
   const again = await WorkerServer.start(data, '--workers', '2')
   const reader = await RawClient.connect(again.port)

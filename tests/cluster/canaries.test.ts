@@ -1,0 +1,10 @@
+/** The simulation catches every broken rule. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { brokenRules } from './broken-rules.ts'
+import { simulate } from './simulate-process.ts'
+
+for (const rule of Object.keys(brokenRules)) {
+  test(`canary: ${rule} is caught`, () => assert.match(simulate('--break', rule), /^(seed|drill) .* failed: /m))
+}

@@ -1,0 +1,10 @@
+/** Runs the drills and 100 seeds in a process of their own, so that a broken rule affects no other test. */
+
+import { spawnSync } from 'node:child_process'
+import { join } from 'node:path'
+
+export function simulate(...args: string[]): string {
+  const command = ['--conditions=orbit-source', join(import.meta.dirname, 'simulate.ts'), '--seeds=100', ...args]
+  const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: 'utf8' })
+  return stdout + stderr
+}
