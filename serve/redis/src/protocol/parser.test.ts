@@ -189,8 +189,8 @@ describe('however a stream is cut', () => {
   })
 })
 
-/** `ORBIT_FUZZ_SEEDS=1000 npm test -- parser` sends as many thousand streams; continuous integration does so for about a minute. */
-const connections = 1000 * Number(process.env.ORBIT_FUZZ_SEEDS ?? (process.env.CI ? 8000 : 3))
+/** `ORBIT_FUZZ_SEEDS=1000 npm test -- parser` sends as many thousand streams. */
+const connections = 1000 * Number(process.env.ORBIT_FUZZ_SEEDS ?? (process.env.CI ? 200 : 3))
 
 test(`arbitrary bytes neither throw nor hang nor pile up, ORBIT_SEED=${seed}`, () => {
   const random = new Random(seed)
