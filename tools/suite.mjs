@@ -19,6 +19,8 @@ const diskFolders = ['foundation/runtime/', 'storage/', 'apps/orbitkv/']
 
 /** Left to `npm run test:all`, so that `npm test` stays under 25 minutes on two slow cores. */
 export const longTests = new Set([
+  'apps/planner/src/analysis/forecast.test.ts',
+  'apps/planner/src/simulation/simulation.test.ts',
   'tests/cli/import-redis.fault.test.ts',
   'tests/cli/transfer.test.ts',
   'tests/cluster/canaries.test.ts',
@@ -38,7 +40,13 @@ const testTimeoutMs = 10 * 60_000
 const filesAtOnce = 3
 
 /** Variables of OrbitKV that mean something to tests; all others are configuration and must not leak in. */
-export const testVariables = new Set(['ORBIT_SEED', 'ORBIT_FUZZ_SEEDS', 'ORBIT_NATIVE', 'ORBIT_WRITE_GOLDEN'])
+export const testVariables = new Set([
+  'ORBIT_SEED',
+  'ORBIT_FUZZ_SEEDS',
+  'ORBIT_KILLS',
+  'ORBIT_NATIVE',
+  'ORBIT_WRITE_GOLDEN',
+])
 
 /** @typedef {Record<'tests' | 'suites' | 'passed' | 'failed' | 'cancelled' | 'skipped' | 'todo' | 'durationMs', number>} Totals */
 
