@@ -30,6 +30,7 @@ export const longTests = new Set([
   'tests/console/demo.test.ts',
   'tests/crash/kill.test.ts',
   'tests/crash/readers.test.ts',
+  'tests/crash/server.test.ts',
   'tests/deploy/compose.test.ts',
 ])
 

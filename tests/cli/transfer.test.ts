@@ -15,13 +15,10 @@ import {
   orbitJson,
   orbitOk,
   ordersFile,
-  preferThisProcess,
   Run,
   startServer,
   temporaryFolder,
 } from './orbit.ts'
-
-preferThisProcess()
 
 interface Summary {
   readonly records: number
