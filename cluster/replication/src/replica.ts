@@ -119,10 +119,11 @@ export class Replica implements ReplicaProtocol {
   tick(): void {
     if (this.#following !== undefined) this.#following.silentTicks++
     this.#leader?.tick()
-    if (this.#leader?.progress.hasQuorum === false) {
-      this.#context.report('warn', 'stepping down without a quorum', { epoch: this.epoch })
-      this.#endRole()
-    }
+    const progress = this.#leader?.progress
+    if (progress === undefined || (progress.hasQuorum && !progress.isDiskStalled)) return
+    const event = progress.hasQuorum ? 'stepping down with a stalled disk' : 'stepping down without a quorum'
+    this.#context.report('warn', event, { epoch: this.epoch })
+    this.#endRole()
   }
 
   /** Stops leading after a bounded wait for requests in flight to finish and for followers to reach the head. */

@@ -48,6 +48,9 @@ const faults: Readonly<Record<string, Fault>> = {
   'slow disks': ({ machines, random }, victim) => {
     for (const machine of machines) if (machine !== victim) machine.diskDelayMsMax = random.between(20, 300)
   },
+  'stalled disk': (_, victim) => {
+    victim.diskDelayMsMax = 10_000
+  },
   compact: ({ machines }) =>
     Promise.all(machines.flatMap(({ running }) => running?.host.shards.map(({ store }) => store.compact()))),
   'add nodes': (cluster) => {

@@ -162,6 +162,16 @@ scenario('a leader whose sync fails is replaced, and rejoins', async (cluster, l
   await put(a, 'second', { acknowledgement: 'all' })
 })
 
+scenario('a leader whose disk hangs is replaced, and rejoins', async (cluster, leader, a) => {
+  leader.diskDelayMsMax = 3_000_000
+  await assert.rejects(put(a, 'in doubt'), { code: 'routing.outcome_unknown' })
+  await put(a, 'second')
+  assert.notEqual(cluster.leaderOf(0), leader)
+  leader.crash()
+  cluster.heal()
+  await cluster.verify()
+})
+
 scenario('a duplicate id and a second seed are refused', async (cluster, leader) => {
   assert.equal(await failureOf(cluster, cluster.addMachine({ nodeId: leader.name })), 'cluster.duplicate_node')
   const seed = { shards: [0], read: () => assert.fail('it must not be read') }

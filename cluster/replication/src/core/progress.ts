@@ -35,6 +35,8 @@ export class Progress<Reply> {
   /** Each in order of position and round. */
   readonly #waiters: Record<AckLevel, Waiter<Reply>[]> = { one: [], quorum: [], all: [] }
   #tick = 0
+  /** The last tick at which the leader's own disk made progress or held up no commit. */
+  #syncedTick = 0
 
   /** `start` is the position of the epoch's first entry. */
   constructor(set: ReplicaSet, self: ReplicaId, start: number) {
@@ -52,6 +54,11 @@ export class Progress<Reply> {
     return this.#tick - quorumValue(this.#set, (id) => this.#replicas.get(id)?.tick ?? 0) <= electionTicks
   }
 
+  /** Whether the leader's own disk has held up, for an election timeout, entries that a quorum of the others has synced. */
+  get isDiskStalled(): boolean {
+    return this.#tick - this.#syncedTick > electionTicks
+  }
+
   durable(replica: ReplicaId): number {
     return this.#replicas.get(replica)?.durable ?? 0
   }
@@ -67,6 +74,7 @@ export class Progress<Reply> {
 
   /** A replica in this epoch has synced the leader's log up to `durable`, and has answered `round`. */
   acknowledge(replica: ReplicaId, durable: number, round: number): void {
+    if (replica === this.#self && durable > this.durable(replica)) this.#syncedTick = this.#tick
     this.#replicas.set(replica, {
       durable: Math.max(durable, this.durable(replica)),
       round: Math.max(round, this.#replicas.get(replica)?.round ?? 0),
@@ -92,6 +100,7 @@ export class Progress<Reply> {
   /** Removes and returns the waiters that have timed out. */
   tick(): Waiter<Reply>[] {
     this.#tick++
+    if (quorumValue(this.#set, (id) => this.durable(id)) <= this.durable(this.#self)) this.#syncedTick = this.#tick
     return this.#take(({ tick }) => this.#tick - tick > replyTicksMax)
   }
 
