@@ -13,7 +13,11 @@ export interface Machine {
   readonly disk: string
   /** Processes that wanted a core when the run began: above 0.3 or so, figures are of a busy machine. */
   readonly load: string
+  /** The share of the run's CPU time that the hypervisor gave to other machines. Above 10% or so, latencies are the host's. */
+  readonly steal: string
 }
+
+const ticksAtStart = cpuTicks()
 
 export function describeMachine(): Machine {
   const cores = os.cpus()
@@ -27,7 +31,19 @@ export function describeMachine(): Machine {
       .loadavg()
       .map((load) => load.toFixed(2))
       .join(' '),
+    steal: describeSteal(),
   }
+}
+
+function describeSteal(): string {
+  const ticks = cpuTicks().map((count, index) => count - ticksAtStart[index])
+  const total = ticks.reduce((sum, count) => sum + count, 0)
+  return total > 0 ? `${Math.round((100 * ticks[7]) / total)}%` : 'unknown'
+}
+
+/** The first eight counters of /proc/stat, of which steal is the last. */
+function cpuTicks(): number[] {
+  return readIfThere('/proc/stat').split(/\s+/).slice(1, 9).map(Number)
 }
 
 function describeDisk(folder: string): string {

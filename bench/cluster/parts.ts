@@ -1,0 +1,64 @@
+/** What the parts of the cluster benchmark share. */
+
+import { randomBytes } from 'node:crypto'
+import { open } from 'orbitkv'
+import { TestCluster } from '../../tests/cluster/harness.ts'
+import type { BenchOptions } from '../harness/bench.ts'
+import type { Comparison, Findings, Limit } from '../harness/report.ts'
+import { ratiosOf, spreadOf } from '../harness/statistics.ts'
+import { keys, runLoad, value } from './load.ts'
+
+export type Part = (
+  scope: ConstructorParameters<typeof TestCluster>[0],
+  options: BenchOptions,
+) => Promise<Partial<Findings>>
+
+export const writing = { inFlight: 384, durationMs: 1500, writeShare: 1 }
+
+/** One shard with so many values of 1 KiB. */
+export async function seededCluster(scope: Parameters<Part>[0], count: number): Promise<TestCluster> {
+  const cluster = new TestCluster(scope)
+  const store = await open(`${cluster.directory}/n1`, { durability: 'none' })
+  for (let index = 0; index < count; index++) await store.put(`key:${index}`, randomBytes(value.length))
+  await store.close()
+  await cluster.startCoordinator()
+  while (cluster.nodes.length < 3) await (await cluster.addNode()).start()
+  await cluster.untilHealthy()
+  return cluster
+}
+
+export function leaderPorts(nodes: TestCluster): Promise<number[]> {
+  return Promise.all([0, 1, 2].map(async (shard) => (await nodes.leaderOf(shard)).ports.redis))
+}
+
+/** Writes until every key has been set. */
+export async function fill(ports: readonly number[]): Promise<void> {
+  let { durationMs } = writing
+  while ((await runLoad({ ...writing, ports, durationMs })).latenciesMs.length < 2 * keys.length) durationMs *= 2
+}
+
+/** Ours and theirs take turns. A first round warms up and is not counted. */
+export async function compare(
+  label: Pick<Comparison, 'part' | 'name' | 'other' | 'bar'>,
+  rounds: number,
+  sides: readonly (() => Promise<{ perSecond: number }>)[],
+): Promise<Comparison> {
+  const samples: number[][] = [[], []]
+  for (let round = 0; round <= rounds; round++)
+    for (const side of [0, 1]) samples[side].push((await sides[side]()).perSecond)
+  const [ours, theirs] = samples.map((side) => side.slice(1))
+  const ratios = ratiosOf(ours, theirs, false)
+  return {
+    ...label,
+    unit: 'op/s',
+    lessIsBetter: false,
+    ours: spreadOf(ours),
+    theirs: spreadOf(theirs),
+    ratios,
+    ratio: spreadOf(ratios),
+  }
+}
+
+export function atMost(part: string, name: string, measured: number, bound: number, unit: string): Limit {
+  return { part, name, unit, value: measured, bound, isAtMost: true }
+}

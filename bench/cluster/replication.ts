@@ -1,0 +1,115 @@
+/** Quorum writes, strong reads, and what failures cost. */
+
+import { execFileSync } from 'node:child_process'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { MiB } from '@orbitkv/base'
+import { connect } from '@orbitkv/client'
+import { rpc } from '@orbitkv/etcd'
+import { frame } from '@orbitkv/grpc'
+import { startServer } from '../../tests/cli/orbit.ts'
+import { startEtcd, TestCluster } from '../../tests/cluster/harness.ts'
+import { runLoad as runGrpcLoad } from '../etcd/load.ts'
+import { residentMemory } from '../harness/process-facts.ts'
+import { keys, quantile, runLoad, value } from './load.ts'
+import { atMost, compare, fill, leaderPorts, type Part, seededCluster, writing } from './parts.ts'
+
+const oneShard = { env: { ORBIT_CLUSTER_SHARDS: '1' } }
+
+export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
+  const cluster = await new TestCluster(scope).start()
+  const { members, urls } = await startEtcd(`${cluster.directory}/peer`, { members: 3 })
+  scope.after(async () => void (await Promise.all(members.map((member) => member.kill()))))
+  const status = execFileSync('etcdctl', [`--endpoints=${urls}`, 'endpoint', 'status'], { encoding: 'utf8' })
+  const url = /^([^,\n]+),.*, true,/m.exec(status)![1]
+  const requests = keys.map((key) => frame(rpc.put.request, { key: Buffer.from(key), value }))
+  const ports = await leaderPorts(cluster)
+  const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', bar: 5 }, rounds, [
+    () => runLoad({ ...writing, ports }),
+    () => runGrpcLoad({ ...writing, url, requests, path: rpc.put.path }),
+  ])
+  const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })
+  return {
+    comparisons: [comparison],
+    limits: [atMost('writes', 'p99 at half load', quantile(latenciesMs, 0.99), 10, 'ms')],
+  }
+}
+
+export const reads: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
+  const cluster = await new TestCluster(scope).start()
+  const single = await startServer(['--data', `${cluster.directory}/single`])
+  scope.after(async () => void (await single.stop()))
+  const leaders = await leaderPorts(cluster)
+  const sides = [leaders, leaders.map(() => single.port)]
+  for (const ports of sides) await fill(ports)
+  const runs = sides.map((ports) => () => runLoad({ ...writing, ports, writeShare: 0 }))
+  return {
+    comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', bar: 0.7 }, rounds, runs)],
+  }
+}
+
+/** Alternates between a leader that freezes and one that is killed, and times the next write through another node. */
+export const failover: Part = async (scope, { quick, rounds = quick ? 2 : 20 }) => {
+  const cluster = await new TestCluster(scope, oneShard).start()
+  const timesMs: number[] = []
+  for (let round = 0; round < rounds; round++) {
+    const leader = await cluster.leaderOf(0)
+    const client = await connect(cluster.nodes.find((node) => node !== leader)!.url, { discover: false })
+    const startedMs = performance.now()
+    leader.signal(round % 2 === 0 ? 'SIGSTOP' : 'SIGKILL')
+    await client.put('key', value)
+    timesMs.push(performance.now() - startedMs)
+    await client.close()
+    if (round % 2 === 0) leader.signal('SIGCONT')
+    else await leader.start()
+    await cluster.untilHealthy()
+  }
+  return { limits: [atMost('failover', `worst of ${rounds}`, Math.max(...timesMs), 5000, 'ms')] }
+}
+
+export const rebuild: Part = async (scope, { quick, keys: count = quick ? 20_000 : 1_270_000 }) => {
+  const cluster = await seededCluster(scope, count)
+  await cluster.nodes[2].wipe()
+  const startedMs = performance.now()
+  await cluster.nodes[2].start()
+  await cluster.untilHealthy()
+  return {
+    limits: [atMost('rebuild', `a wiped replica of ${count} KiB`, (performance.now() - startedMs) / 1000, 300, 's')],
+  }
+}
+
+export const stall: Part = async (scope) => {
+  const cluster = await new TestCluster(scope, oneShard).start()
+  const leader = await cluster.leaderOf(0)
+  const growth = async (): Promise<number> => {
+    const before = residentMemory(leader.pid).anonymousBytes
+    await runLoad({ ...writing, ports: [leader.ports.redis], durationMs: 5000, perSecond: 20_000 })
+    return (residentMemory(leader.pid).anonymousBytes - before) / MiB
+  }
+  await growth()
+  const usual = await growth()
+  cluster.nodes.find((node) => node !== leader)!.signal('SIGSTOP')
+  return { limits: [atMost('stall', "extra growth of the leader's memory", (await growth()) - usual, 64, 'MiB')] }
+}
+
+export const mixed: Part = async (scope, { quick }) => {
+  const cluster = await new TestCluster(scope).start()
+  const ports = await leaderPorts(cluster)
+  const durationMs = quick ? 10_000 : 600_000
+  await fill(ports)
+  const load = { ...writing, ports, writeShare: 0.3, isZipfian: true }
+  const peak = await runLoad({ ...load, durationMs: 10_000 })
+  const running = runLoad({ ...load, durationMs, perSecond: peak.perSecond / 2 })
+  const lagsMs: number[] = []
+  while ((await Promise.race([running, sleep(200)])) === undefined) {
+    for (const { replicas } of (await cluster.status()).shards)
+      lagsMs.push(...replicas.flatMap(({ lagMs }) => lagMs ?? []))
+  }
+  const { perSecond, latenciesMs } = await running
+  const rows = [
+    { name: `${durationMs / 1000} s`, values: [perSecond, quantile(latenciesMs, 0.99), quantile(latenciesMs, 0.999)] },
+  ]
+  return {
+    grids: [{ part: 'mixed', title: '70% reads, Zipfian, half load', columns: ['op/s', 'p99 ms', 'p99.9 ms'], rows }],
+    limits: [atMost('mixed', 'replication lag p99', quantile(lagsMs, 0.99), 100, 'ms')],
+  }
+}
