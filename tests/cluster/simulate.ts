@@ -52,6 +52,7 @@ for (let seed = first; seed <= last; seed++) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)
     process.exit(1)
   }
+  if (seed % 250 === 0) console.log(`passed up to seed ${seed}`)
   totals.operations += answered
   for (const [name, text] of Object.entries(events))
     totals[name] = (totals[name] ?? 0) + trace.filter((line) => line.includes(text)).length

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The part of run.sh that runs inside the fresh root: what the README promises to somebody who has just cloned.
-# Steps: start (npm start and a Redis client), test (npm test); setup, by name only, sets up and nothing more.
+# Steps: start (npm start and a Redis client), demo (orbit demo and its console), test (npm test); setup, by name only, sets up and nothing more.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -42,11 +42,39 @@ step_start() {
   say 'npm start: redis-cli sets and gets'
 }
 
+step_demo() {
+  say 'orbit demo'
+  npx --no orbit demo &
+  local demo=$!
+  local waited=0
+  until fetch 'v1/kv?limit=1' | grep --quiet '"key"'; do
+    kill -0 "$demo" 2> /dev/null || fail 'the demo ended'
+    [ "$waited" -lt "$wait_seconds_max" ] || fail "no sample keys within $wait_seconds_max s"
+    sleep 1
+    waited=$((waited + 1))
+  done
+  fetch '' | grep --quiet '<title>' || fail 'no console'
+  kill -TERM "$demo"
+  wait "$demo" || say "the demo ended with code $?"
+  waited=0
+  while fetch '' > /dev/null; do
+    [ "$waited" -lt "$stop_seconds_max" ] || fail 'a node outlives the demo'
+    sleep 1
+    waited=$((waited + 1))
+  done
+  say 'orbit demo: the console and sample keys are served'
+}
+
+# Prints a page of the demo's first node. The root has no curl.
+fetch() {
+  node --eval 'fetch(process.argv[1]).then((reply) => reply.text()).then(console.log)' "http://127.0.0.1:7479/$1" 2> /dev/null
+}
+
 step_test() {
   say 'npm test'
   npm test
   say 'npm test: passed'
 }
 
-if [ $# = 0 ]; then set -- start test; fi
+if [ $# = 0 ]; then set -- start demo test; fi
 for step in "$@"; do "step_$step"; done

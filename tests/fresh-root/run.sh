@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Proves the two commands of the README on a machine that has nothing: a fresh Debian 12 root with its own Node 18.
+# Runs the two commands of the README and `orbit demo` on a machine that has nothing: a fresh Debian 12 root with its own Node 18.
 #
-#   tests/fresh-root/run.sh [start|test|setup ...]
+#   tests/fresh-root/run.sh [start|demo|test|setup ...]
 #
 # Without arguments all steps run, in the order that inside.sh gives them. Needs root, Debian or its kin, 3 GB below
-# TMPDIR and about 15 minutes; run by hand, not in CI. The last commit is tested; WORKTREE=1 tests the files as they
+# TMPDIR and about 30 minutes; run by hand, not in CI. The last commit is tested; WORKTREE=1 tests the files as they
 # stand. KEEP=1 leaves the root in place. MIRROR=URL names another Debian mirror than the one that apt uses here.
 #
 # Mounts and processes live in namespaces of their own: whatever happens, none of them outlives this script.

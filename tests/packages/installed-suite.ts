@@ -126,6 +126,19 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     assert.equal(await evaluate(remote), 'value 5\n')
   })
 
+  test("the README's cluster command starts three nodes that share their keys", async (t) => {
+    const args = ['cluster', 'dev', '--nodes', '3', '--port', '0', '--json']
+    const cluster = spawn(command('orbit'), args, { cwd: folder, env, stdio: ['ignore', 'pipe', 'inherit'] })
+    t.after(() => cluster.kill())
+    const exited = once(cluster, 'exit')
+    const [ready] = await Promise.race([once(createInterface(cluster.stdout), 'line'), exited])
+    const [first, , third] = JSON.parse(ready).nodes
+    assert.ok((await fetch(`${first.http}/v1/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
+    assert.equal(await (await fetch(`${third.http}/v1/kv/greeting`)).text(), 'hello')
+    cluster.kill('SIGINT')
+    assert.deepEqual(await exited, [0, null])
+  })
+
   const oldNode = findOldNode()
   test('an old Node is told which version is needed', { skip: !oldNode && 'needs Node 18 or 20 on PATH' }, async () => {
     const message = await evaluate(`await import('orbitkv').catch((error) => console.log(error.message))`, oldNode)
