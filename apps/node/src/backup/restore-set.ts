@@ -137,9 +137,17 @@ function rangesText({ ranges }: SlotMap): string {
   return ranges.map(({ shard, first }) => `${shard}:${first}`).join()
 }
 
+/**
+ * The map from before any split, since member records may be newer than the moment to restore. Each split has raised the
+ * version by one, and given the end of a range to the next shard id.
+ */
 function slotMapOf({ members }: BackupSet): SlotMap | undefined {
-  const [oldest] = members.flatMap(({ slots }) => slots ?? []).sort((a, b) => a.version - b.version)
-  return oldest && new SlotMap(oldest)
+  const recorded = members.find(({ slots }) => slots !== undefined)?.slots
+  if (recorded === undefined) return undefined
+  const shardCount = recorded.ranges.length - (recorded.version - 1)
+  const originals = recorded.ranges.filter(({ shard }) => shard < shardCount)
+  const ranges = originals.map((range, i) => ({ ...range, last: (originals[i + 1]?.first ?? slotCount) - 1 }))
+  return new SlotMap({ version: 1, ranges })
 }
 
 async function planStores(options: RestoreSetOptions, required: readonly number[]): Promise<PlannedStore[]> {
