@@ -1,3 +1,3 @@
 /** Decides which nodes hold and lead each shard. */
 
-export { type PlacementNode, place } from './place.ts'
+export { defaultShardCount, type PlacementNode, place } from './place.ts'

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { place } from './place.ts'
+import { defaultShardCount, place } from './place.ts'
 
 const shards = Array.from({ length: 120 }, (_, shard) => shard)
 const nodes = Array.from({ length: 12 }, (_, index) => ({ id: `${index % 3}-${index}`, zone: String(index % 3) }))
@@ -37,7 +37,17 @@ test('small clusters have every replica, all zones and even leaders', () => {
   }
 })
 
-test('the fullest of 100 nodes is within 1.15 of the mean, and a join or a loss moves at most twice its share', () => {
+test('with the default number of shards, the fullest of 100 nodes is within 1.15 of the mean', () => {
+  const all = Array.from({ length: defaultShardCount(100, 1024) }, (_, shard) => shard)
+  for (const zones of [1, 3, 5]) {
+    const many = Array.from({ length: 100 }, (_, index) => ({ id: `node-${index}`, zone: String(index % zones) }))
+    const replicas = [...place(all, many, 3).values()].flat()
+    const fullest = Math.max(...many.map(({ id }) => replicas.filter((node) => node === id).length))
+    assert.ok(fullest <= (1.15 * replicas.length) / 100, `${fullest} replicas with ${zones} zones`)
+  }
+})
+
+test('with many shards nodes stay even, and a join or a loss moves at most twice its share', () => {
   const many = Array.from({ length: 101 }, (_, index) => ({ id: `n${index}`, zone: String(index % 3) }))
   const all = Array.from({ length: 1000 }, (_, shard) => shard)
   const before = place(all, many.slice(1), 3)

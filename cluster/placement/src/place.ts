@@ -23,6 +23,16 @@ interface Load extends PlacementNode {
   leaders: number
 }
 
+/** Up to this size a few even shards matter more than balance, since each shard syncs a log of its own. */
+const smallClusterNodesMax = 8
+/** With three replicas a node then holds nine, so that one more, which rounding cannot avoid, is within 15%. */
+const shardsPerNode = 3
+
+/** The number of shards for a new cluster. */
+export function defaultShardCount(nodeCount: number, shardCountMax: number): number {
+  return Math.min(shardCountMax, nodeCount <= smallClusterNodesMax ? nodeCount : shardsPerNode * nodeCount)
+}
+
 /** The node ids for each shard, its preferred leader first. Fewer than `replicas` if there are fewer nodes. */
 export function place(
   shards: readonly number[],

@@ -24,7 +24,12 @@ const settings: Readonly<Record<string, Setting<unknown>>> = {
     max: 7,
     why: 'copies of each shard in a new cluster; at most cluster.size',
   }),
-  'cluster.shards': count({ default: 0, min: 0, max: 1024, why: 'shards of a new cluster; 0: cluster.size' }),
+  'cluster.shards': count({
+    default: 0,
+    min: 0,
+    max: 1024,
+    why: 'shards of a new cluster; 0: one for each node, or three if there are more than 8 nodes',
+  }),
   'cluster.host': text({
     default: '127.0.0.1',
     why: 'address of the peer listener; beyond loopback it needs cluster.secret or TLS',

@@ -2,9 +2,10 @@
 
 import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
-import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
+import { ClusterNode, defaultShardCount, type NodeOptions } from '@orbitkv/cluster'
 import { installSnapshot } from '@orbitkv/engine-log'
 import { Region } from '@orbitkv/regions'
+import { shardCountMax } from '@orbitkv/routing'
 import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { clientOptions, configuredPeers } from '../../cluster/connect.ts'
@@ -67,7 +68,8 @@ async function nodeOptions(worker: WorkerContext): Promise<NodeOptions> {
   const root = config.text('persistence.mmap.data_dir')
   const seed = await findSeed(worker, root)
   const size = config.number('cluster.size')
-  const shards = seed?.slots.shards.length ?? (config.number('cluster.shards') || size)
+  const shards =
+    seed?.slots.shards.length ?? (config.number('cluster.shards') || defaultShardCount(size, shardCountMax))
   const replicas = Math.min(size, config.number('cluster.replicas'))
   return {
     ...(await clientOptions(config, clock, config.text('cluster.coordinator'))),
