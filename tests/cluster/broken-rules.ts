@@ -28,10 +28,20 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
   '8-read-without-confirmation': [['core/progress.ts', ' || round > confirmed', '']],
 }
 
+/** Breaks of docs/decisions/cross-shard-transactions.md, for the simulation with --transactions. */
+export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> = {
+  'participant-takes-no-lock': [
+    ['transactions/src/participant.ts', 'locks.acquire(message.slots)', 'locks.acquire([])'],
+    ['transactions/src/participant.ts', 'locks.take(part.slots)', 'locks.take([])'],
+  ],
+  'coordinator-takes-no-lock': [['transactions/src/coordinator.ts', 'locks.acquire(part.slots)', 'locks.acquire([])']],
+}
+
 /** Call before the cluster's code is imported. */
 export function breakRule(name: string): void {
-  const edits = brokenRules[name]
-  assert.ok(edits, `--break must be one of ${Object.keys(brokenRules).join(', ')}`)
+  const rules = { ...brokenRules, ...brokenTransactionRules }
+  const edits = rules[name]
+  assert.ok(edits, `--break must be one of ${Object.keys(rules).join(', ')}`)
   registerHooks({
     load(url, context, nextLoad) {
       const loaded = nextLoad(url, context)
