@@ -16,6 +16,9 @@ interface Scope {
   after(cleanup: () => Promise<void>): void
 }
 
+const transfersMin = 20
+const sampleGapMs = 40
+const pollMs = 20
 const accounts = Array.from({ length: 8 }, (_, index) => `account:${index}`)
 const text = (bytes: Uint8Array | undefined): string => Buffer.from(bytes ?? []).toString()
 
@@ -55,8 +58,11 @@ export async function startRegions(scope: Scope, size: number, delayMs: number) 
 
 type Regions = Awaited<ReturnType<typeof startRegions>>
 
-/** Each transfer also writes `transfer:N`. Fails unless the promoted region has whole transfers only. */
-export async function failOver({ primary, standby, command }: Regions, transfersMin: number, loadMs: number) {
+/**
+ * Runs transfers until `during` ends, then fails over. Each transfer also writes `transfer:N`. Fails unless the promoted region
+ * has whole transfers only. Lag is the time from the acknowledgement of a transfer until a reader in the standby sees it.
+ */
+export async function failOver({ primary, standby, command }: Regions, during: () => Promise<unknown>) {
   const writer = await connect(primary.nodes[0].url, { timeout: 20_000 })
   const acknowledgedAt: number[] = []
   const transfer = (id: number): Promise<void> =>
@@ -69,20 +75,28 @@ export async function failOver({ primary, standby, command }: Regions, transfers
         tx.put(key, String(Number(text(await tx.get(key))) + amount))
       tx.put(`transfer:${id}`, `${from} ${to}`)
     })
+  const reader = await connect(standby.nodes[0].url, { timeout: 60_000 })
+  const lagOf = async (id: number): Promise<number> => {
+    while (!(await reader.has(`transfer:${id}`, { consistency: 'eventual' }))) await sleep(pollMs)
+    return performance.now() - acknowledgedAt[id]
+  }
+  // A sample does not wait for earlier ones, so a stall counts for as many as start during it.
+  const samples: Promise<number>[] = []
+  let nextSampleMs = 0
   let isKilled = false
   const load = (async () => {
-    for (let id = 0; !isKilled; id++) acknowledgedAt[id] = await transfer(id).then(() => performance.now())
+    for (let id = 0; !isKilled; id++) {
+      acknowledgedAt[id] = await transfer(id).then(() => performance.now())
+      if (acknowledgedAt[id] < nextSampleMs) continue
+      nextSampleMs = acknowledgedAt[id] + sampleGapMs
+      samples.push(lagOf(id))
+    }
   })().catch((error: unknown) => assert.ok(isKilled, error as Error))
-
-  const reader = await connect(standby.nodes[0].url, { timeout: 60_000 })
-  const lagsMs: number[] = []
-  // From the acknowledgement of a transfer until a reader in the standby sees it.
-  for (const endMs = performance.now() + loadMs; performance.now() < endMs || acknowledgedAt.length < transfersMin; ) {
-    const id = (await eventually(() => acknowledgedAt.length)) - 1
-    while (!(await reader.has(`transfer:${id}`, { consistency: 'eventual' }))) await sleep(10)
-    lagsMs.push(performance.now() - acknowledgedAt[id])
-    await sleep(10)
-  }
+  await Promise.race([load, eventually(() => acknowledgedAt.length >= transfersMin).then(during)])
+  nextSampleMs = Number.POSITIVE_INFINITY
+  const lagsMs = await Promise.all(samples)
+  // A kill just after a sample has arrived would meet the standby at its best.
+  await sleep(500 * Math.random())
   isKilled = true
   const killedAt = performance.now()
   await Promise.all(primary.nodes.map((node) => node.kill()))
@@ -94,26 +108,29 @@ export async function failOver({ primary, standby, command }: Regions, transfers
   await load
 
   const balances = new Map(accounts.map((key) => [key, 0]))
-  let survived = 0
-  for (; await reader.has(`transfer:${survived}`); survived++) {
-    const [from, to] = text(await reader.get(`transfer:${survived}`)).split(' ')
-    balances.set(from, balances.get(from)! - survived).set(to, balances.get(to)! + survived)
+  const lost: number[] = []
+  // One more may have committed unacknowledged, and a transfer can outlive an earlier one on other shards.
+  for (let id = 0; id <= acknowledgedAt.length; id++) {
+    const [from, to] = text(await reader.get(`transfer:${id}`)).split(' ')
+    if (to !== undefined) balances.set(from, balances.get(from)! - id).set(to, balances.get(to)! + id)
+    else if (id < acknowledgedAt.length) lost.push(id)
   }
   for (const [key, balance] of balances) assert.equal(Number(text(await reader.get(key))), balance, key)
   await reader.close()
-  const lost = acknowledgedAt.slice(survived)
-  const rpoMs = lost.length === 0 ? 0 : killedAt - lost[0]
-  return { acknowledged: acknowledgedAt.length, survived, lagsMs, rpoMs, rtoMs, promotion: promotion.stdout }
+  const rpoMs = lost.length === 0 ? 0 : Math.max(0, killedAt - acknowledgedAt[lost[0]])
+  return { acknowledged: acknowledgedAt.length, lost, lagsMs, rpoMs, rtoMs, promotion: promotion.stdout }
 }
 
 if (import.meta.main) {
   const cleanups: (() => Promise<void>)[] = []
   try {
     const regions = await startRegions({ after: (cleanup) => cleanups.push(cleanup) }, 3, 50)
-    const { lagsMs, promotion: _, ...result } = await failOver(regions, 100, Number(process.argv[2] ?? 40) * 1000)
+    const loadMs = Number(process.argv[2] ?? 40) * 1000
+    const { acknowledged, lost, lagsMs, rpoMs, rtoMs } = await failOver(regions, () => sleep(loadMs))
     lagsMs.sort((a, b) => a - b)
     const at = (share: number): number => lagsMs[Math.ceil(share * lagsMs.length) - 1]
-    console.log({ ...result, lagSamples: lagsMs.length, lagMsP50: at(0.5), lagMsP99: at(0.99) })
+    const lag = { lagSamples: lagsMs.length, lagMsP50: at(0.5), lagMsP99: at(0.99), lagMsMax: at(1) }
+    console.log({ acknowledged, lost: lost.length, rpoMs, rtoMs, ...lag })
   } finally {
     for (const cleanup of cleanups) await cleanup()
   }

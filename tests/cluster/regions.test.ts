@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { connect } from '@orbitkv/client'
 import { schemas } from '@orbitkv/node'
 import { parseDocument } from '../cli/orbit.ts'
 import { RawClient } from '../redis/resp.ts'
@@ -25,21 +26,37 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
     const metrics = await (await fetch(`http://127.0.0.1:${node.ports.metrics}/metrics`)).text()
     assert.equal(metrics.match(/^orbit_region_lag_seconds\{shard="\d"\} [\d.]+$/gm)?.length, 3)
     parseDocument((await command('status', '--json')).stdout, schemas.regionStatus.fields)
-    assert.match((await command('promote')).stderr, /region\.primary_alive/)
   })
 
-  await t.test('is promoted with whole transactions, and the former primary lists the rest and stops', async () => {
-    const { acknowledged, survived, promotion } = await failOver(regions, 20, 0)
-    parseDocument(promotion, schemas.regionPromote.fields)
-    const report = await command('failback', '--data', primary.nodes[0].data, '--json')
-    assert.equal(report.code, 0, report.stdout + report.stderr)
-    for (const line of report.stdout.split('\n').filter(Boolean))
-      parseDocument(`${line}\n`, schemas.regionFailback.fields)
-    for (let id = survived; id < acknowledged; id++)
-      assert.ok(report.stdout.includes(`"transfer:${id}"`) || /"keyspace":289/.test(report.stdout))
-    const [former] = primary.nodes
-    await former.start().catch(() => {})
-    assert.equal(await former.exited, 4)
-    assert.match(former.output, /region\.deposed/)
+  await t.test('is not promoted while the primary is alive, and goes on following', async () => {
+    assert.match((await command('promote')).stderr, /region\.primary_alive/)
+    assert.ok((await fetch(`${primary.nodes[0].url}/v1/kv/later`, { method: 'PUT', body: 'hello' })).ok)
+    const client = await connect(node.url)
+    t.after(() => client.close())
+    await eventually(() => client.has('later', { consistency: 'eventual' }))
+    await assert.rejects(client.put('later', 'bye'), { code: 'region.read_only' })
   })
+
+  await t.test(
+    'is promoted with a split and whole transactions, and the former primary lists the rest and stops',
+    async () => {
+      const { lost, promotion } = await failOver(regions, async () => {
+        assert.equal((await primary.command('split', '0')).code, 0)
+        const admin = await standby.admin()
+        await eventually(() => admin.metadata.refresh().then(() => admin.config.slots.ranges.length === 4))
+      })
+      assert.equal((await standby.status()).shards.length, 4)
+      parseDocument(promotion, schemas.regionPromote.fields)
+      const report = await command('failback', '--data', primary.nodes[0].data, '--json')
+      assert.equal(report.code, 0, report.stdout + report.stderr)
+      for (const line of report.stdout.split('\n').filter(Boolean))
+        parseDocument(`${line}\n`, schemas.regionFailback.fields)
+      for (const id of lost)
+        assert.ok(report.stdout.includes(`"transfer:${id}"`) || /"keyspace":289/.test(report.stdout))
+      const [former] = primary.nodes
+      await former.start().catch(() => {})
+      assert.equal(await former.exited, 4)
+      assert.match(former.output, /region\.deposed/)
+    },
+  )
 })
