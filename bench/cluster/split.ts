@@ -1,41 +1,75 @@
-/** What a split costs the requests that run beside it. */
+/** What a split costs the requests that run beside it. Like a cluster client, the load sends each key to its leader. */
 
-import { requestSplit, shardLoads } from '@orbitkv/cluster'
+import { type ClusterClient, requestSplit, shardLoads } from '@orbitkv/cluster'
+import { SlotMap } from '@orbitkv/routing'
 import { runLoad } from './load.ts'
 import { atMost, fill, type Part, seededCluster, writing } from './parts.ts'
 
+/** The load learns of new leaders between two slices. */
+const sliceMs = 1000
+const steadySlices = 5
+const halves = SlotMap.even(2).ranges
+
+interface Slice {
+  readonly requests: number
+  readonly ms: number
+  readonly longestMs: number
+}
+
 /** The split lasts from its request until both shards have deleted each other's keys. */
-export const split: Part = async (scope, { quick, keys: count = quick ? 10_000 : 200_000 }) => {
-  const cluster = await seededCluster(scope, count)
-  const admin = await cluster.admin()
-  const ports = [(await cluster.leaderOf(0)).ports.redis]
-  const run = (durationMs: number) => runLoad({ ...writing, ports, durationMs, writeShare: 0.3 })
-  await fill(ports)
-  const before = await run(4000)
-  await requestSplit(admin, { parent: 0, first: 8192 })
-  const startedMs = performance.now()
-  const during: number[][] = []
-  const isOver = async (): Promise<boolean> => {
-    const loads = await shardLoads(admin).catch(() => [])
-    return loads.length === 2 && loads.every(({ isSwept }) => isSwept)
+export const split: Part = async (scope, { quick, note, keys: count = quick ? 10_000 : 200_000 }) => {
+  const admin = await (await seededCluster(scope, count)).admin()
+  await admin.metadata.watch()
+  const runSlice = async (phase: string): Promise<Slice> => {
+    const load = { ...writing, ports: leaderPorts(admin), durationMs: sliceMs, writeShare: 0.3 }
+    const { perSecond, latenciesMs } = await runLoad(load)
+    const longestMs = latenciesMs.reduce((a, b) => Math.max(a, b))
+    note(`${phase}: ${Math.round(perSecond)} op/s, longest ${Math.round(longestMs)} ms`)
+    return { requests: latenciesMs.length, ms: (1000 * latenciesMs.length) / perSecond, longestMs }
   }
-  do during.push((await run(2000)).latenciesMs)
-  while (!(await isOver()))
+  const steadyRate = async (phase: string): Promise<number> => {
+    const slices: Slice[] = []
+    while (slices.length < steadySlices) slices.push(await runSlice(phase))
+    return meanRate(slices)
+  }
+  await fill(leaderPorts(admin))
+  await runSlice('warm-up')
+  const before = await steadyRate('before')
+  await requestSplit(admin, { parent: 0, first: halves[1].first })
+  const startedMs = performance.now()
+  const [copying, sweeping]: Slice[][] = [[], []]
+  while (admin.config.split !== undefined) copying.push(await runSlice('copying'))
+  while (!(await isSwept(admin))) sweeping.push(await runSlice('sweeping'))
   const seconds = (performance.now() - startedMs) / 1000
-  const perSecond = during.flat().length / seconds
-  const after = await run(4000)
-  const rows = [{ name: `${count} KiB`, values: [seconds, before.perSecond, perSecond, after.perSecond] }]
+  const during = [...copying, ...sweeping]
+  const after = await steadyRate('after')
+  const columns = ['s', 'op/s before', 'during', 'of which copying', 'after']
+  const rows = [{ name: `${count} KiB`, values: [seconds, before, meanRate(during), meanRate(copying), after] }]
   return {
-    grids: [{ part: 'split', title: '70% reads, 30% writes', columns: ['s', 'op/s before', 'during', 'after'], rows }],
+    grids: [{ part: 'split', title: '70% reads, 30% writes', columns, rows }],
     limits: [
-      { ...atMost('split', 'share of the rate kept', perSecond / before.perSecond, 0.8, ''), isAtMost: false },
-      atMost(
-        'split',
-        'longest request',
-        during.flat().reduce((a, b) => Math.max(a, b)),
-        500,
-        'ms',
-      ),
+      { ...atMost('split', 'share of the rate kept', meanRate(during) / before, 0.8, ''), isAtMost: false },
+      atMost('split', 'longest request', Math.max(...during.map(({ longestMs }) => longestMs)), 500, 'ms'),
     ],
   }
+}
+
+/** For each half of the slots. While a shard has no leader, any node forwards. */
+function leaderPorts({ config, metadata }: ClusterClient): number[] {
+  const slots = new SlotMap(config.slots)
+  return halves.map(({ first }) => {
+    const leader = metadata.get('shards', slots.shardOfSlot(first))?.leader?.split('/')[0]
+    return metadata.get('nodes', leader ?? 'n1')!.endpoints.redis.port
+  })
+}
+
+async function isSwept(admin: ClusterClient): Promise<boolean> {
+  const loads = await shardLoads(admin).catch(() => [])
+  return loads.length > 0 && loads.every((load) => load.isSwept)
+}
+
+/** By time, so that a slice that a stall has made longer counts for more. */
+function meanRate(slices: readonly Slice[]): number {
+  const total = (field: 'requests' | 'ms'): number => slices.reduce((sum, slice) => sum + slice[field], 0)
+  return (1000 * total('requests')) / total('ms')
 }

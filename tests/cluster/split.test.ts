@@ -1,12 +1,13 @@
 /** Splits of a cluster of real processes, under Redis and HTTP clients. */
 
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
 import { shardLoads } from '@orbitkv/cluster'
 import { schemas } from '@orbitkv/node'
 import { Redis } from 'ioredis'
-import { parseDocument } from '../cli/orbit.ts'
+import { orbitOk, parseDocument } from '../cli/orbit.ts'
 import { eventually, missingEtcd, TestCluster } from './harness.ts'
 
 const names = Array.from({ length: 30 }, (_, i) => `name:${i}`)
@@ -73,4 +74,42 @@ test('rebalancing splits a shard under load and keeps every kind of key', { skip
   await eventually(async () => (await shardLoads(await cluster.admin())).every(({ isSwept }) => isSwept))
   assert.equal(await redis.dbsize(), keyCount)
   assert.match((await cluster.command('split', '0', '--at', '16000')).stderr, /must begin at a slot from 1 to 4095/)
+})
+
+test('a backup restores to before and after a split', { skip: missingEtcd }, async (t) => {
+  const cluster = new TestCluster(t, { size: 1, env: { ORBIT_CLUSTER_SHARDS: '1' } })
+  const backups = join(cluster.directory, 'backups')
+  const [node] = (await cluster.start(() => ({ env: { ORBIT_BACKUP_TARGET: backups } }))).nodes
+  const redis = new Redis(node.ports.redis)
+  t.after(() => redis.disconnect())
+  const writeAndBackUp = async (value: string): Promise<void> => {
+    await redis.mset(names.flatMap((name) => [name, value]))
+    await orbitOk(['backup', '--url', `redis://127.0.0.1:${node.ports.redis}`])
+  }
+  await writeAndBackUp('before')
+  const beforeSplit = new Date().toISOString()
+  assert.equal((await cluster.command('split')).code, 0)
+  await writeAndBackUp('after')
+
+  for (const [value, shards, ...moment] of [['before', 1, '--at', beforeSplit] as const, ['after', 2] as const]) {
+    const restored = new TestCluster(t, { size: 1 })
+    await orbitOk(['restore', '--from', backups, '--data', join(restored.directory, 'n1'), ...moment])
+    const reader = new Redis((await restored.start()).nodes[0].ports.redis)
+    t.after(() => reader.disconnect())
+    assert.deepEqual(new Set(await reader.mget(names)), new Set([value]))
+    assert.equal((await restored.status()).shards.length, shards)
+  }
+})
+
+test('a split that waits for a stopped node can be cancelled', { skip: missingEtcd }, async (t) => {
+  const cluster = await new TestCluster(t, { env: { ORBIT_CLUSTER_SHARDS: '1' } }).start()
+  assert.match((await cluster.command('split', '--cancel')).stderr, /cluster\.cannot_cancel/)
+  const leader = await cluster.leaderOf(0)
+  await cluster.nodes.find((node) => node !== leader)!.kill()
+  const waiting = cluster.command('split')
+  await eventually(async () => (await cluster.status()).splitting === 0)
+  assert.match((await cluster.command('split', '--cancel', '--dry-run')).stderr, /cli\.flag_not_here/)
+  parseDocument((await cluster.command('split', '--cancel', '--json')).stdout, schemas.clusterSplit.fields)
+  assert.match((await waiting).stderr, /node\.split_cancelled/)
+  assert.equal((await cluster.status()).splitting, undefined)
 })

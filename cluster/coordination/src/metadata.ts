@@ -24,6 +24,8 @@ export class Metadata {
   readonly #listeners = new Set<() => void>()
   /** The exact text that each record was read from. */
   readonly #texts = new WeakMap<object, string>()
+  /** The results of `all`, until a record of their kind changes. */
+  readonly #byKind = new Map<string, ReadonlyMap<string, Records[Kind]>>()
   #cache = new Map<string, Cached>()
   /** The highest revision seen, and that of the last full read. */
   #revision = 0
@@ -48,14 +50,17 @@ export class Metadata {
     return this.#cache.get(`${kind}/${name}`)?.record as Records[K] | undefined
   }
 
-  /** The records of one kind by name, in name order. */
-  all<K extends Kind>(kind: K): Map<string, Records[K]> {
-    const found: [string, Records[K]][] = []
-    for (const [key, { record }] of this.#cache) {
-      if (record !== undefined && key.startsWith(`${kind}/`))
-        found.push([key.slice(kind.length + 1), record as Records[K]])
+  /** The records of one kind by name, in name order. Returns the same map for as long as none of them can have changed. */
+  all<K extends Kind>(kind: K): ReadonlyMap<string, Records[K]> {
+    if (!this.#byKind.has(kind)) {
+      const prefix = `${kind}/`
+      const found: [string, Records[Kind]][] = []
+      for (const [key, { record }] of this.#cache) {
+        if (record !== undefined && key.startsWith(prefix)) found.push([key.slice(prefix.length), record])
+      }
+      this.#byKind.set(kind, new Map(found.sort(([a], [b]) => (a < b ? -1 : 1))))
     }
-    return new Map(found.sort(([a], [b]) => (a < b ? -1 : 1)))
+    return this.#byKind.get(kind) as ReadonlyMap<string, Records[K]>
   }
 
   onChange(listener: () => void): () => void {
@@ -155,6 +160,7 @@ export class Metadata {
       this.#revision = Math.max(this.#revision, revision)
     }
     this.#cache = cache
+    this.#byKind.clear()
     this.#listedRevision = revision
     for (const listener of this.#listeners) listener()
   }
@@ -165,6 +171,7 @@ export class Metadata {
     )
     for (const entry of fresh) {
       this.#cache.set(entry.key, this.#decode(entry))
+      this.#byKind.delete(entry.key.split('/', 1)[0])
       this.#revision = Math.max(this.#revision, entry.revision)
     }
     if (fresh.length > 0) for (const listener of this.#listeners) listener()

@@ -20,6 +20,8 @@ export interface ClusterRecord {
   readonly seed?: { readonly directory: string; readonly shards: readonly number[] } | undefined
   /** The split that is under way. */
   readonly split?: SplitRecord | undefined
+  /** The last attempt of the last split that was cancelled. Later splits count on from it. */
+  readonly cancelledAttempt?: number | undefined
 }
 
 export interface SplitRecord {

@@ -86,6 +86,10 @@ export class ClusterClient {
   }
 }
 
+export function isNamedIn(record: ShardRecord, node: string): boolean {
+  return record.learners.includes(node) || votersOf(record).some((replica) => nodeOf(replica) === node)
+}
+
 export function voterNodes(record: Pick<ShardRecord, 'members' | 'next'>): string[] {
   return [...new Set(votersOf(record).map(nodeOf))]
 }

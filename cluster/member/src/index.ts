@@ -1,8 +1,17 @@
 /** A cluster node, and the administration of a cluster. */
 
+export { defaultShardCount } from '@orbitkv/placement'
 export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'
-export { type PlannedSplit, planRebalance, planSplit, requestSplit, shardLoads } from './admin/splits.ts'
+export {
+  cancelSplit,
+  isSplitPublished,
+  type PlannedSplit,
+  planRebalance,
+  planSplit,
+  requestSplit,
+  shardLoads,
+} from './admin/splits.ts'
 export {
   type ClusterStatus,
   clusterStatus,

@@ -33,18 +33,23 @@ export class Membership {
   readonly renewalMs: number
   readonly #options: NodeOptions
   readonly #client: ClusterClient
+  readonly #onError: (error: unknown) => void
   readonly #path: string
   readonly #downSinceMs = new Map<string, number>()
   #endpoints: NodeRecord['endpoints']
   #lease: string | undefined
   #renewals = 0
   #isLeaving = false
+  #isSaveQueued = false
   #saving: Promise<void> = Promise.resolve()
+  /** The cached records that node.json was last compared with. */
+  #saved: { cluster?: unknown; nodes?: unknown; shared?: unknown } = {}
 
-  constructor(options: NodeOptions, client: ClusterClient) {
+  constructor(options: NodeOptions, client: ClusterClient, onError: (error: unknown) => void) {
     const { nodeId: node, path, storage } = options
     this.#options = options
     this.#client = client
+    this.#onError = onError
     this.#path = `${path}/node.json`
     this.#endpoints = { peer: options.listen }
     this.renewalMs = options.electionTimeoutMs / 2
@@ -97,6 +102,7 @@ export class Membership {
       if (this.#lease === undefined || !this.#client.isLive(this.state.node)) await this.#claimId()
       await this.#register()
       await this.#markLostNodes()
+      if (metadata.all('nodes') !== this.#saved.nodes) this.#saveInBackground()
       this.isConnected = true
     } catch (error) {
       this.isConnected = false
@@ -105,17 +111,33 @@ export class Membership {
     }
   }
 
+  /** Call when records change. Those of nodes wait for the next renewal: a save for each would be quadratic in their number. */
+  noteChange(): void {
+    const { metadata } = this.#client
+    if (metadata.cluster !== this.#saved.cluster || metadata.all('shared') !== this.#saved.shared)
+      this.#saveInBackground()
+  }
+
+  #saveInBackground(): void {
+    if (!this.#isSaveQueued) this.#save().catch(this.#onError)
+  }
+
   /** Brings node.json up to date with the coordinator's records. */
-  save(): Promise<void> {
+  #save(): Promise<void> {
     const { metadata } = this.#client
     const write = async (): Promise<void> => {
+      this.#isSaveQueued = false
+      const records = { cluster: metadata.cluster, nodes: metadata.all('nodes'), shared: metadata.all('shared') }
       // A restored coordinator must not roll back the copies that recovery relies on.
-      const shared = newestShared([...this.state.shared, ...metadata.all('shared')])
-      const state = { ...this.state, cluster: metadata.cluster, nodes: [...metadata.all('nodes').values()], shared }
-      if (this.#isLeaving || JSON.stringify(state) === JSON.stringify(this.state)) return
-      await writeStateFile(this.#options.storage.disk, this.#path, state)
+      const shared = newestShared([...this.state.shared, ...records.shared])
+      const state = { ...this.state, cluster: records.cluster, nodes: [...records.nodes.values()], shared }
+      if (this.#isLeaving) return
+      if (JSON.stringify(state) !== JSON.stringify(this.state))
+        await writeStateFile(this.#options.storage.disk, this.#path, state)
       this.state = state
+      this.#saved = records
     }
+    this.#isSaveQueued = true
     this.#saving = this.#saving.then(write, write)
     return this.#saving
   }
@@ -137,9 +159,9 @@ export class Membership {
     if (seed !== undefined && config.seed?.directory !== this.state.directory) throw clusterErrors.cannot_seed({ path })
     this.#bindTo(config.id)
     await this.#claimId()
-    await this.save()
+    await this.#save()
     await this.#register()
-    await this.save()
+    await this.#save()
     this.isConnected = true
   }
 
@@ -196,19 +218,24 @@ export class Membership {
 
   async #markLostNodes(): Promise<void> {
     const { clock, replaceAfterMs, report } = this.#options
+    const { metadata } = this.#client
     // One node writes: when a zone fails, every failed swap by the others would reread all records.
-    const [writer] = this.#client.metadata.all('live').keys()
-    for (const [id, node] of this.#client.metadata.all('nodes')) {
+    const live = metadata.all('live')
+    const [writer] = live.keys()
+    const overdue: NodeRecord[] = []
+    for (const [id, node] of metadata.all('nodes')) {
       const sinceMs = this.#downSinceMs.get(id) ?? clock.monotonic()
-      if (node.lost || node.state === 'removed' || this.#client.isLive(id)) this.#downSinceMs.delete(id)
+      if (node.lost || node.state === 'removed' || live.has(id)) this.#downSinceMs.delete(id)
       else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#downSinceMs.set(id, sinceMs)
-      else if (
-        writer === this.state.node &&
-        (await this.#client.metadata.swap('nodes', id, node, { ...node, lost: true }))
-      ) {
-        report('warn', 'node is lost; its replicas will be replaced', { node: id })
-      }
+      else if (writer === this.state.node) overdue.push(node)
     }
+    // All at once, or replicas would start to move under each of the plans in between.
+    await Promise.all(
+      overdue.map(async (node) => {
+        if (await metadata.swap('nodes', node.id, node, { ...node, lost: true }))
+          report('warn', 'node is lost; its replicas will be replaced', { node: node.id })
+      }),
+    )
   }
 }
 

@@ -1,4 +1,4 @@
-/** A cluster node: wires membership and one supervisor per shard to the peer transport, and locates shards for the router. */
+/** A cluster node: wires membership and a supervisor for each of its shards to the peer transport, and locates shards for the router. */
 
 import { AssertionError, hasCode } from '@orbitkv/base'
 import type { NodeRecord } from '@orbitkv/coordination'
@@ -15,12 +15,13 @@ import {
 import { type Call, type Endpoint, type Locator, routingErrors, SlotMap, type SlotMapData } from '@orbitkv/routing'
 import type { Address, Connection, Timer } from '@orbitkv/runtime'
 import { serveVerification } from './admin/verify.ts'
-import { ClusterClient, voterNodes } from './client.ts'
+import { ClusterClient, isNamedIn, voterNodes } from './client.ts'
 import { waitFor } from './election.ts'
 import { LeaderBalancer } from './leader-balance.ts'
 import { Membership, type NodeState } from './membership.ts'
 import type { NodeOptions } from './options.ts'
 import { SharedDocuments } from './shared.ts'
+import { type CopyHeadRequest, copyHeadMethod } from './split/copy.ts'
 import { measure } from './split/plan.ts'
 import { Splitter } from './split/splitter.ts'
 import { Supervisor } from './supervisor.ts'
@@ -67,6 +68,7 @@ export class ClusterNode implements Locator {
   #ticks = 0
   #rotation = 0
   #timer: Timer | undefined
+  #hasNewRecords = true
   #isRenewing = false
   #isStopped = false
 
@@ -75,7 +77,7 @@ export class ClusterNode implements Locator {
     this.client = new ClusterClient(options)
     this.shared = new SharedDocuments(this.client.metadata)
     this.#options = options
-    this.#membership = new Membership(options, this.client)
+    this.#membership = new Membership(options, this.client, (error) => this.#warn(error))
     this.#balancer = new LeaderBalancer(this.client, options)
     this.#throttle = new Throttle(options.clock, options.moveBytesPerSecond)
     this.#tickMs = options.electionTimeoutMs / electionTicks
@@ -95,6 +97,7 @@ export class ClusterNode implements Locator {
       if (shard?.role !== 'leader') throw routingErrors.not_leader({ shard: id })
       return measure(shard)
     })
+    this.handle(copyHeadMethod, (request: CopyHeadRequest) => this.#supervisors.get(request.child)?.copy.head(request))
     serveVerification(this.client, (shard) => this.replica(shard))
   }
 
@@ -124,7 +127,10 @@ export class ClusterNode implements Locator {
       if (signal?.aborted) throw error
       this.#warn(error)
     })
-    this.onChange(() => void this.#membership.save().catch((error: unknown) => this.#warn(error)))
+    this.onChange(() => {
+      this.#membership.noteChange()
+      this.#hasNewRecords = true
+    })
     host.router.locator = this
   }
 
@@ -248,9 +254,21 @@ export class ClusterNode implements Locator {
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
-    for (const shard of this.client.plan.keys()) this.#supervisor(shard).tick()
-    const child = this.client.config.split?.child
-    if (child !== undefined && !this.client.plan.has(child)) this.#supervisor(child).tick()
+    if (this.#hasNewRecords) this.#addSupervisors()
+    for (const supervisor of this.#supervisors.values()) supervisor.tick()
+  }
+
+  /** Only for the shards that concern this node, so that a tick does not cost more in a larger cluster. */
+  #addSupervisors(): void {
+    const { plan, config, metadata } = this.client
+    const { seed } = this.#options
+    this.#hasNewRecords = false
+    for (const [shard, planned] of plan) {
+      const record = metadata.get('shards', shard)
+      const isNamed = record === undefined ? seed !== undefined : isNamedIn(record, this.nodeId)
+      if (isNamed || planned.includes(this.nodeId)) this.#supervisor(shard)
+    }
+    if (config.split !== undefined) this.#supervisor(config.split.child)
   }
 
   async #renew(): Promise<void> {

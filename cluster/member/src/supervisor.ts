@@ -7,7 +7,7 @@
 
 import type { ShardRecord } from '@orbitkv/coordination'
 import { electionTicks, type Leader, nodeOf, Replica, type ReplicaContext, votersOf } from '@orbitkv/replication'
-import { type ClusterClient, voterNodes } from './client.ts'
+import { type ClusterClient, isNamedIn, voterNodes } from './client.ts'
 import { elect, needsElection, raiseEpoch, type ShardScope } from './election.ts'
 import { clusterErrors } from './errors.ts'
 import type { Seed } from './options.ts'
@@ -34,6 +34,8 @@ export class Supervisor implements ShardScope {
   readonly shard: number
   readonly tickMs: number
   readonly replica: Replica
+  /** The replica while a split is filling it. */
+  readonly copy: SplitCopy
   /** Elections that this node has started. */
   elections = 0
   readonly #context: ReplicaContext
@@ -51,6 +53,7 @@ export class Supervisor implements ShardScope {
     this.shard = context.shard
     this.tickMs = context.tickMs
     this.replica = new Replica(context)
+    this.copy = new SplitCopy(this.replica, context, client)
     this.#context = context
     this.#options = options
   }
@@ -111,8 +114,9 @@ export class Supervisor implements ShardScope {
   async #reconcile(): Promise<void> {
     const record = this.#record
     const { replica } = this
+    if (record === undefined && this.copy.isCancelled) return this.#discardCopy()
     if (record === undefined) return this.client.config.split?.child === this.shard ? this.#fork() : this.#create()
-    if (!this.#isNamedIn(record)) return this.#retire()
+    if (!isNamedIn(record, this.#context.node)) return this.#retire()
     if (!replica.isHealthy) return this.open()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     const rank = votersOf(record).indexOf(replica.id)
@@ -147,9 +151,10 @@ export class Supervisor implements ShardScope {
 
   /** Copies the parent of a split for as long as that is undecided, then starts the shard from the copies that were chosen. */
   async #fork(): Promise<void> {
-    const { client, shard, replica } = this
-    const copy = new SplitCopy(replica, this.#context)
-    for (let { split } = client.config; split?.child === shard && !this.#isStopping; { split } = client.config) {
+    const { client, shard, replica, copy } = this
+    const { cancelledAttempt } = client.config
+    const isWanted = (): boolean => !this.#isStopping && client.config.cancelledAttempt === cancelledAttempt
+    for (let { split } = client.config; split?.child === shard && isWanted(); { split } = client.config) {
       if (split.origin !== undefined) {
         const first = { ...split.origin, election: client.newId(), learners: [], forming: false }
         const record = await client.metadata.swap('shards', shard, undefined, first)
@@ -157,9 +162,14 @@ export class Supervisor implements ShardScope {
       }
       const parent = this.#options.replicaOf(split.parent)
       if (parent === undefined) return
-      if (!replica.isHealthy) await this.open()
-      else if (!(await copy.advance(split, parent.store))) await client.clock.sleep(copyPollMs)
+      if (!replica.isHealthy) await copy.begin(split).then(() => this.open())
+      else if (!(await copy.advance(split, parent.store, isWanted))) await client.clock.sleep(copyPollMs)
     }
+  }
+
+  async #discardCopy(): Promise<void> {
+    await this.copy.discard()
+    this.#hasFiles = false
   }
 
   async #retire(): Promise<void> {
@@ -170,7 +180,7 @@ export class Supervisor implements ShardScope {
     // Once closed it cannot be promoted, so a fresh record without it is final.
     await this.client.metadata.refresh()
     const record = this.#record
-    if (record === undefined || this.#isNamedIn(record)) return
+    if (record === undefined || isNamedIn(record, this.#context.node)) return
     if (record.epoch < replica.epoch) throw clusterErrors.coordinator_stale({ shard, epoch: replica.epoch })
     if (replica.isHealthy) return
     await replica.destroy()
@@ -219,9 +229,5 @@ export class Supervisor implements ShardScope {
       .map(nodeOf)
       .filter((node) => this.client.isLive(node))
     return [...new Set([...this.#planned.filter((node) => ready.includes(node)), ...ready])]
-  }
-
-  #isNamedIn(record: ShardRecord): boolean {
-    return [...voterNodes(record), ...record.learners].includes(this.#context.node)
   }
 }

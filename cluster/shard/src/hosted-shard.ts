@@ -18,9 +18,8 @@ import type { Store } from '@orbitkv/store'
 import { LoadMeter } from './load.ts'
 import { SlotLocks } from './locks.ts'
 import { type Ownership, ownershipChange, readOwnership } from './ownership.ts'
+import { Pacer } from './pacer.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
-
-const sweepGapMs = 10
 
 type CommitLevel = Acknowledgement | 'sync'
 
@@ -183,10 +182,12 @@ export class HostedShard implements Shard {
     const { ownership, store } = this
     this.#isSweeping = true
     if (ownership?.isSwept !== false || ownership.freeze !== undefined) return
+    const pacer = new Pacer(this.clock)
     store.owner.beginTurn()
     for (const service of this.services.values()) {
       for (const _ of service.sweep?.() ?? []) {
-        await Promise.all([this.commit(), this.clock.sleep(sweepGapMs)])
+        await this.commit()
+        await pacer.rest()
         this.signal.throwIfAborted()
         store.owner.beginTurn()
       }

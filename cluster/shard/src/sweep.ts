@@ -4,7 +4,7 @@ import { type Change, copyKey, deleteChange, type Keyspace, type RecordView } fr
 import { slotOf } from '@orbitkv/routing'
 import type { Shard } from './service.ts'
 
-const keysPerStep = 256
+const keysPerStep = 1024
 
 /**
  * The steps of `Service.sweep` for a keyspace of user keys. `deleteWith` returns the changes that go in the same batch as

@@ -46,6 +46,7 @@ export const clusterCommand: Command = {
     },
     { name: 'dry-run', kind: 'switch', help: '`split`, `rebalance`: shows the plan and changes nothing.' },
     { name: 'at', kind: 'count', value: 'SLOT', min: 1, max: 16_383, help: '`split`: first slot of the new shard.' },
+    { name: 'cancel', kind: 'switch', help: '`split`: gives up the split that is under way.' },
     { name: 'undo', kind: 'switch', help: '`drain`: lets the node hold replicas again.' },
     {
       name: 'peers',

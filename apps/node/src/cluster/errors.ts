@@ -17,5 +17,6 @@ export const nodeErrors = defineErrors('node', {
     retry: 'later',
     text: 'the split or the moves after it have not ended yet; they go on, see orbit cluster status',
   },
+  split_cancelled: { retry: 'no', text: 'the split of shard {shard} was cancelled' },
   start_failed: { retry: 'no', text: '{name} did not start: {reason}' },
 })

@@ -43,6 +43,7 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
 /** Ignoring one of these would turn a trial into the real thing. */
 const actionsBySwitch: Readonly<Record<string, readonly string[]>> = {
   'dry-run': ['split', 'rebalance'],
+  cancel: ['split'],
   undo: ['drain'],
   'accept-data-loss': ['recover'],
 }

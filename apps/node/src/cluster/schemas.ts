@@ -87,6 +87,10 @@ export const clusterSchemas = {
     where,
     fields: {
       dryRun: field('boolean', 'Whether nothing was changed.'),
+      cancelled: optional(
+        'number',
+        'With --cancel: the shard that is no longer being split. The lists are then empty.',
+      ),
       shards: list('The shards with slots, as measured beforehand.', {
         id: shard,
         first: field('number', 'Its first slot.'),

@@ -3,9 +3,11 @@
 import { hour, MiB } from '@orbitkv/base'
 import {
   type ClusterClient,
+  cancelSplit,
   clusterErrors,
   clusterStatus,
   isHot,
+  isSplitPublished,
   type PlannedSplit,
   planRebalance,
   planSplit,
@@ -14,6 +16,7 @@ import {
   shardLoads,
 } from '@orbitkv/cluster'
 import type { Context } from '../context.ts'
+import { cliErrors } from '../errors.ts'
 import { Progress } from '../terminal/progress.ts'
 import { escapeBytes, shortText, table, thousands } from '../terminal/text.ts'
 import { nodeErrors } from './errors.ts'
@@ -23,6 +26,7 @@ const pollMs = 250
 
 export async function split(context: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
   const { args } = context
+  if (args.on('cancel')) return cancel(context, client)
   const operand = args.operand(1)
   if (operand !== undefined && !/^\d{1,5}$/.test(operand)) {
     throw nodeErrors.missing_argument({ action: 'split', argument: 'the number of a shard, or nothing' })
@@ -65,6 +69,16 @@ export async function rebalance(
   return report(context, loads, splits, moves)
 }
 
+async function cancel({ args }: Context, client: ClusterClient): Promise<{ document: object; lines: string[] }> {
+  const other = args.on('dry-run') ? '--dry-run' : args.number('at') === undefined ? args.operand(1) : '--at'
+  if (other !== undefined) throw cliErrors.flag_not_here({ flag: other, what: 'orbit cluster split --cancel' })
+  const parent = await cancelSplit(client)
+  return {
+    document: { dryRun: false, cancelled: parent, shards: [], splits: [], moves: [] },
+    lines: [`cancelled the split of shard ${parent}`],
+  }
+}
+
 function lastSlotOf(loads: readonly ShardLoad[], slot: number): number {
   return (loads.find(({ slots }) => slots.first <= slot && slot <= slots.last) as ShardLoad).slots.last
 }
@@ -73,9 +87,12 @@ function deadlineOf({ args, clock }: Context): number {
   return clock.monotonic() + (args.number('wait') ?? hour)
 }
 
-async function hasEnded(client: ClusterClient, { child }: PlannedSplit): Promise<boolean> {
+async function hasEnded(client: ClusterClient, planned: PlannedSplit): Promise<boolean> {
   await client.metadata.refresh()
-  return client.config.split?.child !== child
+  const { config } = client
+  if (config.split?.child === planned.child && config.split.first === planned.first) return false
+  if (!isSplitPublished(config, planned)) throw nodeErrors.split_cancelled({ shard: planned.parent })
+  return true
 }
 
 async function waitUntil({ clock }: Context, deadlineMs: number, isDone: () => Promise<boolean>): Promise<void> {

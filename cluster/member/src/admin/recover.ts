@@ -7,6 +7,7 @@
 
 import { type ClusterRecord, coordinatorErrors, type ShardRecord } from '@orbitkv/coordination'
 import { chooseLeader, type Fence, isQuorum, nodeOf, type ReplicaStatus } from '@orbitkv/replication'
+import { SlotMap } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { type ClusterClient, voterNodes } from '../client.ts'
 import { clusterErrors } from '../errors.ts'
@@ -48,7 +49,7 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
     ...nodes.flatMap(({ replicas, record }) => [...replicas.keys(), ...record.serviceShards]),
   ])
   // The copies of a split are no shard before their first election.
-  const child = config.split?.child ?? -1
+  const child = config.split?.child ?? new SlotMap(config.slots).shards.length
   if (!nodes.some(({ replicas }) => replicas.get(child)?.fence.epoch)) shards.delete(child)
   const decisions = Array.from(shards, (id) => {
     const stored = metadata.get('shards', id)
@@ -73,7 +74,8 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
 
 function newestFirst(a: ClusterRecord, b: ClusterRecord): number {
   const attempt = ({ split }: ClusterRecord): number => (split?.origin ? -1 : (split?.attempt ?? 0))
-  return b.slots.version - a.slots.version || attempt(b) - attempt(a)
+  const cancelled = ({ cancelledAttempt = 0 }: ClusterRecord): number => cancelledAttempt
+  return b.slots.version - a.slots.version || cancelled(b) - cancelled(a) || attempt(b) - attempt(a)
 }
 
 function decide(

@@ -1,7 +1,7 @@
 /** Plans and requests splits. The nodes carry a request out, whatever becomes of the client that made it. */
 
 import { MiB } from '@orbitkv/base'
-import type { ClusterRecord } from '@orbitkv/coordination'
+import type { ClusterRecord, SplitRecord } from '@orbitkv/coordination'
 import { place } from '@orbitkv/placement'
 import { nodeOf } from '@orbitkv/replication'
 import { routingErrors, SlotMap, shardCountMax } from '@orbitkv/routing'
@@ -97,6 +97,37 @@ export async function requestSplit(
   })
 }
 
+/** Gives up the split that is under way. Needs no node to be up. Returns its parent, or throws `cluster.cannot_cancel`. */
+export async function cancelSplit(client: ClusterClient): Promise<number> {
+  await client.metadata.refresh()
+  const { split } = client.config
+  if (split === undefined) throw clusterErrors.cannot_cancel({ reason: 'none is under way' })
+  const { parent, child } = split
+  await client.metadata.update('cluster', 'config', () => {
+    const { config } = client
+    if (isSplitPublished(config, split)) throw clusterErrors.cannot_cancel({ reason: `shard ${child} has its slots` })
+    if (isCancelled(config, split)) return config
+    return { ...config, split: undefined, cancelledAttempt: config.split?.attempt }
+  })
+  return parent
+}
+
+/** The first slot is compared too, because a cancelled split leaves its shard id to the next one. */
+export function isSplitPublished(
+  { slots }: ClusterRecord,
+  { child, first }: Pick<SplitRecord, 'child' | 'first'>,
+): boolean {
+  return slots.ranges.some((range) => range.shard === child && range.first === first)
+}
+
+/** For a split that has not been published. */
+export function isCancelled(
+  { cancelledAttempt = 0 }: ClusterRecord,
+  { attempt }: Pick<SplitRecord, 'attempt'>,
+): boolean {
+  return attempt <= cancelledAttempt
+}
+
 /** Throws `cluster.cannot_split` or `cluster.split_running`. */
 export function withSplit(config: ClusterRecord, parent: number, first: number): ClusterRecord {
   const map = new SlotMap(config.slots)
@@ -109,7 +140,8 @@ export function withSplit(config: ClusterRecord, parent: number, first: number):
   if (!Number.isInteger(first) || first <= range.first || first > range.last) {
     throw refuse(`the new shard must begin at a slot from ${range.first + 1} to ${range.last}`)
   }
-  return { ...config, split: { parent, child: Math.max(...map.shards) + 1, first, attempt: 1 } }
+  const attempt = (config.cancelledAttempt ?? 0) + 1
+  return { ...config, split: { parent, child: Math.max(...map.shards) + 1, first, attempt } }
 }
 
 /** Among shards with hardly any data, the one with the most slots. */

@@ -4,17 +4,18 @@
  *   copies keep up -> freeze -> all copies reach the freeze -> the cluster record decides -> thaw
  *
  * Each step starts from the shard's ownership record and the cluster record, so a new leader resumes it. An attempt is decided
- * by one compare-and-swap, which either publishes the new slot map or raises the attempt. The parent thaws only on seeing
- * one of those two facts, and neither is ever taken back, so a stale copy of the record can only delay it.
+ * by one compare-and-swap, which publishes the new slot map, raises the attempt or cancels the split. The parent thaws only
+ * on seeing one of those facts, and none is ever taken back, so a stale copy of the record can only delay it.
  */
 
 import type { ClusterRecord, ShardRecord, SplitRecord } from '@orbitkv/coordination'
 import { electionTicks, type LogHead, nodeOf, type ReplicaContext } from '@orbitkv/replication'
 import { SlotMap, serviceShardMin, shardCountMax } from '@orbitkv/routing'
 import type { Freeze, Ownership, Shard, ShardHost } from '@orbitkv/shard'
-import { withSplit } from '../admin/splits.ts'
+import { isCancelled, isSplitPublished, withSplit } from '../admin/splits.ts'
 import type { ClusterClient } from '../client.ts'
 import { waitFor } from '../election.ts'
+import { type CopyHeadRequest, copyHeadMethod } from './copy.ts'
 import { automaticSplitPoint, isHot, measure, type SplitThresholds } from './plan.ts'
 
 /** Copies that are further behind would keep the shard frozen for too long. */
@@ -81,7 +82,7 @@ export class Splitter {
     if (last < first || record.next !== undefined || this.#ticks < this.#retryAtTick) return
     const { committed } = shard.store.log
     await clock.sleep(lagTicksMax * tickMs)
-    const copies = await this.#copies(child, record)
+    const copies = await this.#copies({ child, attempt }, record)
     if (!copies.every((copy) => copy && copy.position >= committed)) return
     this.#retryAtTick = this.#ticks + electionTicks
     // No transaction may be prepared across the split. One that is stuck fails the barrier, which holds nobody up.
@@ -116,39 +117,41 @@ export class Splitter {
         copies ? published(config, split, copies) : givenUp(config, split),
       )
     }
-    const { slots, split: latest } = this.#client.config
-    if (slots.ranges.some((range) => range.shard === freeze.child)) {
+    const latest = this.#client.config
+    if (isSplitPublished(latest, freeze)) {
       await this.#host.changeOwnership(shard, () => ({
         first: ownership.first,
         last: freeze.first - 1,
         isSwept: false,
       }))
       this.#context.report('info', 'split', { child: freeze.child, slot: freeze.first })
-    } else if (latest?.child === freeze.child && latest.attempt > freeze.attempt) {
+    } else if (isCancelled(latest, freeze)) {
+      await this.#host.changeOwnership(shard, () => ({ ...ownership, freeze: undefined }))
+    } else if (latest.split?.child === freeze.child && latest.split.attempt > freeze.attempt) {
       await this.#host.changeOwnership(shard, () => ({ ...ownership, freeze: undefined }))
       this.#context.report('warn', 'a copy did not keep up; the split will be tried again', { child: freeze.child })
     }
   }
 
   /** Every member must have one, so that the new shard can lose a replica from its first moment. */
-  async #copiesAt({ child, position }: Freeze, record: ShardRecord): Promise<LogHead[] | undefined> {
+  async #copiesAt({ child, attempt, position }: Freeze, record: ShardRecord): Promise<LogHead[] | undefined> {
     const { clock, tickMs } = this.#context
     for (
       const endMs = clock.monotonic() + frozenTicksMax * tickMs;
       clock.monotonic() < endMs;
       await clock.sleep(pollMs)
     ) {
-      const copies = await this.#copies(child, record)
+      const copies = await this.#copies({ child, attempt }, record)
       if (copies.every((copy) => copy?.position === position)) return copies as LogHead[]
     }
     return undefined
   }
 
-  async #copies(child: number, { members }: ShardRecord): Promise<(LogHead | undefined)[]> {
+  async #copies(request: CopyHeadRequest, { members }: ShardRecord): Promise<(LogHead | undefined)[]> {
     const { clock, tickMs } = this.#context
     const copies = members.map((): LogHead | undefined => undefined)
     const calls = members.map(async (member, i) => {
-      copies[i] = await this.#client.replicasOf(child)(nodeOf(member), 'copied')
+      copies[i] = await this.#client.call(nodeOf(member), copyHeadMethod, request)
     })
     await waitFor(clock, calls, 2 * tickMs)
     return [...copies]
