@@ -181,6 +181,38 @@ test('a sharded server over HTTP and gRPC', async (t) => {
   assert.equal((await server.stop()).code, 0)
 })
 
+test('gRPC requests and responses count towards the limit on bytes', async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'orders.toml'), '[instruments."*"]\ntick = "0.01"\nlot = "1"')
+  const users = ['ann', 'bob', 'cem'].map((name) => `user ${name} on >${name}-password ~* +@all\n`)
+  writeFileSync(join(folder, 'users.acl'), users.join(''))
+  const env = { ORBIT_REDIS_ACL_FILE: 'users.acl', ORBIT_ACCESS_USER_BYTES_PER_SECOND_MAX: '100' }
+  const server = await startServer(['--orders=orders.toml', '--orders-port=0', '--backend=memory'], { folder, env })
+  const { port } = JSON.parse((await server.run.says(/^.*\n/))[0]).orders
+  const client = new OrdersClient(`127.0.0.1:${port}`, credentials.createInsecure(), { 'grpc.enable_http_proxy': 0 })
+  const grpc = (user: string, method: string, request: object) =>
+    promisify(client[method]!).call(client, request, metadataOf(user))
+  const limited = { code: status.RESOURCE_EXHAUSTED, details: /^http.rate_limited: .*bytes/ }
+  const place = { ...order, type: 'COMMAND_TYPE_PLACE', side: 'SIDE_BUY' }
+
+  const stream = client.executeStream!(metadataOf('ann'))
+  stream.write({
+    commands: Array.from({ length: 1000 }, (_, i) => ({ ...place, price: String(i + 1), clientOrderId: `c${i}` })),
+  })
+  stream.end()
+  await stream.toArray()
+  await assert.rejects(grpc('ann', 'listInstruments', {}), limited)
+  // A small request with a large response, and a large one that fails.
+  assert.equal((await grpc('bob', 'getDepth', { ...order, levels: 1000 })).bids.length, 1000)
+  await assert.rejects(grpc('bob', 'listInstruments', {}), limited)
+  await assert.rejects(grpc('cem', 'submit', { ...place, price: '1'.repeat(20_000) }), {
+    code: status.INVALID_ARGUMENT,
+  })
+  await assert.rejects(grpc('cem', 'listInstruments', {}), limited)
+  client.close()
+  assert.equal((await server.stop()).code, 0)
+})
+
 test('a faulty orders file stops the server and names the fault', async (t) => {
   const folder = temporaryFolder(t).path
   writeFileSync(join(folder, 'orders.toml'), '[instruments.X]\ntick = 0.01\nlot = "1"')

@@ -1,6 +1,16 @@
-/** The gRPC service of orders.proto. Users, passwords and limits on operations are those of the HTTP API. */
+/** The gRPC service of orders.proto. Users, passwords and rate limits are those of the HTTP API. */
 
-import { bidiStream, type Call, GrpcServer, type Method, type Route, serverStream, unary } from '@orbitkv/grpc'
+import {
+  bidiStream,
+  type Call,
+  GrpcServer,
+  type Init,
+  type Message,
+  type Method,
+  type Route,
+  serverStream,
+  unary,
+} from '@orbitkv/grpc'
 import { Caller, httpErrors, isLoopback, type SharedAccess } from '@orbitkv/http'
 import type { OrderFilter, ReadOptions } from '@orbitkv/orders'
 import type { Clock, TlsOptions } from '@orbitkv/runtime'
@@ -36,19 +46,31 @@ function routesOf(options: OrdersListenerOptions): Route[] {
       throw toStatus(error, options.onError)
     }
   }
-  const sessionOf = (call: Call): Session => {
+  /** Authenticates one request, and counts it and its responses against the rate limits. */
+  const admit = <Request, Response>(method: Method<Request, Response>, { bytes }: Sized<Request>, call: Call) => {
     const authorization = call.header('authorization')
     if (authorization === undefined && options.isProtected && !isLoopback(call.peer.address))
       throw httpErrors.not_local()
     const request = { headers: { authorization }, socket: { remoteAddress: call.peer.address } }
     const caller = new Caller(options.access, options.clock, request as ConstructorParameters<typeof Caller>[2])
     caller.admit()
-    return new Session(options, caller)
+    caller.countBytes(bytes)
+    const counted = (response: Init<Response>): Init<Response> => {
+      if (options.access.rates.isOn) caller.countBytes(method.response.encode(response).length)
+      return response
+    }
+    return { session: new Session(options, caller), counted }
   }
   const serve = <Request, Response>(
     method: Method<Request, Response>,
-    handle: (session: Session, request: Request) => ReturnType<Parameters<typeof unary<Request, Response>>[1]>,
-  ): Route => unary(method, (request, call) => guarded(() => handle(sessionOf(call), request)))
+    handle: (session: Session, request: Request) => Promise<Init<Response>>,
+  ): Route =>
+    unary(sized(method), (input, call) =>
+      guarded(async () => {
+        const { session, counted } = admit(method, input, call)
+        return counted(await handle(session, input.request))
+      }),
+    )
 
   return [
     serve(methods.submit, (session, command) => session.submit(command)),
@@ -64,22 +86,24 @@ function routesOf(options: OrdersListenerOptions): Route[] {
     serve(methods.listInstruments, async (session, request) => ({
       instruments: await session.instruments(reading(request)),
     })),
-    serverStream(methods.watchEvents, (query, call) =>
+    serverStream(sized(methods.watchEvents), (input, call) =>
       guarded(async () => {
-        for await (const page of sessionOf(call).pages(query, call.signal)) {
-          call.send(page)
+        const { session, counted } = admit(methods.watchEvents, input, call)
+        for await (const page of session.pages(input.request, call.signal)) {
+          call.send(counted(page))
           await call.drained()
         }
       }),
     ),
-    bidiStream(methods.executeStream, (requests, call) =>
+    bidiStream(sized(methods.executeStream), (requests, call) =>
       guarded(async () => {
         const replies: Promise<void>[] = []
         try {
-          for await (const { commands } of requests) {
+          for await (const input of requests) {
             // Each batch is authenticated and rate-limited like a call of its own.
-            const pending = sessionOf(call).execute(commands)
-            const reply = Promise.all([pending, replies.at(-1)]).then(([results]) => call.send({ results }))
+            const { session, counted } = admit(methods.executeStream, input, call)
+            const pending = session.execute(input.request.commands)
+            const reply = Promise.all([pending, replies.at(-1)]).then(([results]) => call.send(counted({ results })))
             // The client may be waiting for this reply before it sends more.
             reply.catch((error: unknown) => call.fail(toStatus(error, options.onError)))
             if (replies.push(reply) >= pipelinedMax) await replies.shift()
@@ -91,6 +115,18 @@ function routesOf(options: OrdersListenerOptions): Route[] {
       }),
     ),
   ]
+}
+
+interface Sized<Request> {
+  readonly request: Request
+  /** As received, uncompressed, with any unknown fields. */
+  readonly bytes: number
+}
+
+/** The method for a server, which does nothing with a request's type but decode it. */
+function sized<Request, Response>(method: Method<Request, Response>): Method<Sized<Request>, Response> {
+  const decode = (bytes: Uint8Array): Sized<Request> => ({ request: method.request.decode(bytes), bytes: bytes.length })
+  return { ...method, request: { decode } as Message<Sized<Request>> }
 }
 
 function reading({ eventual }: { eventual: boolean }): ReadOptions {
