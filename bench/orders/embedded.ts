@@ -22,12 +22,12 @@ function anonymousBytes(): number {
 
 async function p99Micros(query: (index: number) => Promise<unknown>): Promise<number> {
   const micros: number[] = []
-  for (let i = 0; i < 4000; i++) {
+  for (let i = 0; i < 6000; i++) {
     const start = performance.now()
     await query(i)
     micros.push((performance.now() - start) * 1000)
   }
-  return percentile(micros.slice(1000), 0.99)
+  return percentile(micros.slice(3000), 0.99)
 }
 
 serveSteps({
@@ -38,7 +38,7 @@ serveSteps({
     while (workload.state.live.length < liveOrders) await run(workload.batch(2000, 0))
   },
   /** One batch at a time, as for SQLite. */
-  round: (batchCount: number) => measure(workload, batchCount, 1, run),
+  round: (seconds: number) => measure(workload, seconds, 1, run),
   bytesPerOrder: () => (anonymousBytes() - baselineBytes) / workload.state.live.length,
   async queries() {
     const { users } = workload
@@ -53,27 +53,32 @@ serveSteps({
     for (; seen < events; seen += 4000) await run(workload.batch(2000, 2000))
   },
   /** Microseconds for each placement, with its share of cancels. */
-  async layers(batchCount: number) {
+  async layers(seconds: number) {
     const { owner } = store
     const { write } = owner
-    const ms = { execute: 0, append: 0 }
+    const ms = { call: 0, append: 0, reply: 0 }
+    let placements = 0
     owner.write = (changes) => {
       const start = performance.now()
       write.call(owner, changes)
       ms.append += performance.now() - start
     }
-    const perSecond = await measure(workload, batchCount, 1, (batch) => {
+    const perSecond = await measure(workload, seconds, 1, async (batch) => {
       const start = performance.now()
-      const done = run(batch)
-      ms.execute += performance.now() - start
-      return done
+      const pending = orders.execute(batch)
+      ms.call += performance.now() - start
+      const results = await pending
+      ms.reply += performance.now() - start
+      placements += batchPlacements
+      workload.accept(batch, results)
     })
     owner.write = write
-    const micros = (total: number): number => (total * 1000) / (batchCount * batchPlacements)
+    const micros = (total: number): number => (total * 1000) / placements
     return {
-      table: micros(ms.execute - ms.append),
-      append: micros(ms.append),
-      sync: 1e6 / perSecond - micros(ms.execute),
+      'rules, record table, indexes, events, checkpoint': micros(ms.call - ms.append),
+      'log append and key index': micros(ms.append),
+      'log write, sync and compaction': micros(ms.reply - ms.call),
+      'load generator': 1e6 / perSecond - micros(ms.reply),
     }
   },
   state: () => workload.state,

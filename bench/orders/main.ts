@@ -1,169 +1,166 @@
-/** The order store beside SQLite in process and MariaDB over a socket, then aged, killed and recovered. All parts are durable. */
+/**
+ * The order store beside SQLite in process, beside MariaDB over a socket, and aged. All parts are durable.
+ * Each part fills a store of its own, and tells each figure as soon as it has it.
+ */
 
 import { fileURLToPath } from 'node:url'
 import { installDebianPackages, onPath } from '../../tools/debian.mjs'
 import { installPeers } from '../engines/peers.ts'
 import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { formatNumber } from '../harness/numbers.ts'
 import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
 import { StepChild } from '../harness/steps.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
-import { codecMicros, serve } from './served.ts'
+import { codecMicros, type Served, serve } from './served.ts'
 import { openMariaDb, openSqlite, type SqlPeer } from './sql.ts'
 import { batchCancels, batchPlacements, Workload, type WorkloadState } from './workload.ts'
 
 const inFlight = 4
 const targetPerSecond = 100_000
+/** For each live order. By then the checkpoint is being written, and recovery has its longest replay. */
+const warmEvents = 3.5
+const agedEvents = 10
+const ageingMsMax = 600_000
 
 interface Run extends BenchOptions {
+  readonly part: string
   readonly liveOrders: number
   readonly folder: string
   readonly ours: StepChild
+  readonly limits: Limit[]
 }
+
+const parts = { embedded, network, aged }
 
 export const orders: Bench = {
   name: 'orders',
   question: 'How fast does the order store take and query orders?',
-  parts: ['embedded', 'aged', 'network'],
+  parts: Object.keys(parts),
   peers: ['better-sqlite3', 'mariadb'],
   keysMin: 50_000,
   async run(options) {
     const liveOrders = options.keys ?? (options.quick ? 50_000 : 1_000_000)
-    const { path: folder, remove } = temporaryFolder('orbit-orders-')
-    const ours = new StepChild(
-      fileURLToPath(new URL('embedded.ts', import.meta.url)),
-      [`${folder}/data`, String(liveOrders)],
-      ['--expose-gc'],
-    )
-    const run = { ...options, liveOrders, folder, ours }
-    const settings = {
-      orders: `${liveOrders} live; batches of ${batchPlacements} placements and ${batchCancels} cancels; each synced`,
+    const batches = `batches of ${batchPlacements} placements and ${batchCancels} cancels`
+    const found: Partial<Findings>[] = [{ settings: { orders: `${liveOrders} live; ${batches}; each synced` } }]
+    for (const [part, measure] of Object.entries(parts)) {
+      if (!isAsked(options, part)) continue
+      const { path: folder, remove } = temporaryFolder('orbit-orders-')
+      const file = fileURLToPath(new URL('embedded.ts', import.meta.url))
+      const ours = new StepChild(file, [`${folder}/data`, String(liveOrders)], ['--expose-gc'])
+      try {
+        options.note(`${part}: placing ${liveOrders} orders`)
+        await ours.run('load')
+        const limits: Limit[] = []
+        found.push({ limits, ...(await measure({ ...options, part, liveOrders, folder, ours, limits })) })
+      } finally {
+        await ours.end()
+        remove()
+      }
     }
-    try {
-      options.note(`placing ${liveOrders} orders`)
-      await ours.run('load')
-      const found: Partial<Findings>[] = [{ settings }]
-      if (isAsked(options, 'embedded')) found.push(await embedded(run))
-      if (isAsked(options, 'aged')) found.push(await aged(run))
-      if (isAsked(options, 'network')) found.push(await network(run))
-      return joinFindings(found)
-    } finally {
-      await ours.end()
-      remove()
-    }
+    return joinFindings(found)
   },
 }
 
-const atMost = (part: string, name: string, unit: string, value: number, bound: number): Limit => ({
-  part,
-  name,
-  unit,
-  value,
-  bound,
-  isAtMost: true,
-})
-
-async function queriesAndMemory(part: string, { ours }: Run): Promise<Limit[]> {
-  const { active, depth } = await ours.run<{ active: number; depth: number }>('queries')
-  return [
-    atMost(part, 'active orders of a user (about 100), p99', 'µs', active, 1000),
-    atMost(part, 'depth of 20 levels, p99', 'µs', depth, 100),
-    atMost(part, 'memory for each live order, without the log cache', 'B', await ours.run('bytesPerOrder'), 400),
-  ]
-}
-
-/** Alternates with the peer, after one round of each to warm up. */
-async function contest(
-  run: Run,
-  part: string,
-  other: string,
-  bar: number,
-  round: (batchCount: number) => Promise<number>,
-  peer?: SqlPeer,
-) {
-  const samples = new Samples()
-  for (let index = -1; index < (run.rounds ?? (run.quick ? 1 : 5)); index++) {
-    const ours = await round(run.quick ? 50 : 250)
-    const theirs = await peer?.round(run.quick ? 10 : 40)
-    if (index >= 0) samples.add('ours', ours)
-    if (index >= 0 && theirs !== undefined) samples.add('theirs', theirs)
-  }
-  await peer?.close()
-  const plan = { part, name: 'placements', unit: '/s', lessIsBetter: false, other, bar, ours: 'ours', theirs: 'theirs' }
-  const rate: Limit = {
-    part,
-    name: 'placements',
-    unit: '/s',
-    value: median(samples.of('ours')),
-    bound: targetPerSecond,
-    isAtMost: false,
-  }
-  return { comparisons: peer ? [samples.compare(plan)] : [], rate }
-}
-
 async function embedded(run: Run): Promise<Partial<Findings>> {
-  const { ours, note } = run
-  const limits = await queriesAndMemory('embedded', run)
-  const isWanted = run.peers?.includes('better-sqlite3') ?? true
-  const problem = isWanted ? installPeers(note) : 'not asked for'
+  const { ours, note, part } = run
+  await queriesAndMemory(run)
+  await age(run, warmEvents)
+  const problem = (run.peers?.includes('better-sqlite3') ?? true) ? installPeers(note) : 'not asked for'
   note(problem === undefined ? 'loading SQLite' : `without better-sqlite3: ${problem}`)
   const peer = problem === undefined ? openSqlite(run.folder, run.liveOrders) : undefined
-  const { comparisons, rate } = await contest(
-    run,
-    'embedded',
-    'better-sqlite3',
-    5,
-    (count) => ours.run('round', count),
-    peer,
-  )
-  const layers = await ours.run<Record<string, number>>('layers', run.quick ? 50 : 500)
+  const comparisons = await contest(run, 'better-sqlite3', 5, (seconds) => ours.run('round', seconds), peer)
   const workload = new Workload(run.liveOrders, { live: Array.from({ length: 1000 }, (_, i) => 1e7 + i), placed: 1e6 })
-  const rows = Object.entries({
-    'protobuf, when served': codecMicros(workload.batch()),
-    'rules, record table, indexes, events': layers.table,
-    'log append and key index': layers.append,
-    'commit and sync': layers.sync,
-  }).map(([name, value]) => ({ name, values: [value] }))
+  const layers = await ours.run<Record<string, number>>('layers', run.quick ? 0.3 : 3)
+  layers['protobuf, when served'] = codecMicros(workload.batch())
+  const rows = Object.entries(layers).map(([name, micros]) => ({ name, values: [micros] }))
   const title = 'Time for each placement with its 0.9 cancels'
-  return { comparisons, limits: [rate, ...limits], grids: [{ part: 'embedded', title, columns: ['µs'], rows }] }
-}
-
-async function aged(run: Run): Promise<Partial<Findings>> {
-  const events = run.liveOrders * 10
-  run.note(`ageing to ${events} events`)
-  await run.ours.run('age', events, 600_000)
-  return { settings: { aged: `${events} events, no archive` }, limits: await queriesAndMemory('aged', run) }
+  return { comparisons, grids: [{ part, title, columns: ['µs'], rows }] }
 }
 
 async function network(run: Run): Promise<Partial<Findings>> {
-  const { ours, folder, note } = run
-  const workload = new Workload(run.liveOrders, await ours.run<WorkloadState>('state'))
-  process.kill(ours.pid, 'SIGKILL')
-  await ours.end()
-  const served = await serve(folder, `${folder}/data`, workload)
+  const { note, part } = run
+  await age(run, warmEvents)
+  const served = await killAndServe(run)
   try {
     const isWanted = run.peers?.includes('mariadb') ?? true
     if (isWanted)
       installDebianPackages(note, [{ command: 'mariadbd', debian: 'mariadb-server', why: 'a peer of the order store' }])
-    note('serving')
-    const peer = isWanted && onPath('mariadbd') ? await openMariaDb(folder, run.liveOrders, inFlight) : undefined
-    const { comparisons, rate } = await contest(
-      run,
-      'network',
-      'mariadb',
-      10,
-      (count) => served.round(count, inFlight),
-      peer,
-    )
-    const p99Ms = await served.p99Ms(targetPerSecond, run.quick ? 0.5 : 5)
-    const limits = [
-      rate,
-      atMost('network', `batch latency at ${targetPerSecond} placements/s, p99`, 'ms', p99Ms, 10),
-      atMost('network', 'recovery after kill -9', 's', served.recoverySeconds, 10),
-    ]
-    return { settings: { network: `gRPC on loopback, ${inFlight} batches in flight` }, comparisons, limits }
+    const hasPeer = isWanted && onPath('mariadbd')
+    note(hasPeer ? 'loading MariaDB' : 'without MariaDB')
+    const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
+    const comparisons = await contest(run, 'mariadb', 10, (seconds) => served.round(seconds, inFlight), peer)
+    const rows = []
+    for (const perSecond of [targetPerSecond / 4, targetPerSecond / 2, targetPerSecond]) {
+      const { p50, p99 } = await served.latencyMs(perSecond, run.quick ? 0.3 : 4)
+      const name = `${perSecond} placements/s`
+      rows.push({ name, values: [p50, p99] })
+      if (perSecond === targetPerSecond) record(run, `batch latency at ${name}, p99`, 'ms', p99, 10)
+      else note(`batch latency at ${name}, p99: ${formatNumber(p99)} ms`)
+    }
+    const grids = [{ part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms'], rows }]
+    return { settings: { network: `gRPC on loopback, ${inFlight} batches in flight` }, comparisons, grids }
   } finally {
     await served.close()
   }
+}
+
+async function aged(run: Run): Promise<Partial<Findings>> {
+  await age(run, agedEvents)
+  await queriesAndMemory(run)
+  await (await killAndServe(run)).close()
+  return { settings: { aged: `${run.liveOrders * agedEvents} events, no archive` } }
+}
+
+function record(
+  { part, limits, note }: Run,
+  name: string,
+  unit: string,
+  value: number,
+  bound: number,
+  isAtMost = true,
+) {
+  limits.push({ part, name, unit, value, bound, isAtMost })
+  note(`${name}: ${formatNumber(value)} ${unit}`)
+}
+
+async function age({ ours, note, liveOrders }: Run, eventsPerOrder: number): Promise<void> {
+  note(`replacing orders up to ${liveOrders * eventsPerOrder} events`)
+  await ours.run('age', liveOrders * eventsPerOrder, ageingMsMax)
+}
+
+async function queriesAndMemory(run: Run): Promise<void> {
+  const { active, depth } = await run.ours.run<{ active: number; depth: number }>('queries')
+  record(run, 'active orders of a user (about 100), p99', 'µs', active, 1000)
+  record(run, 'depth of 20 levels, p99', 'µs', depth, 100)
+  record(run, 'memory for each live order, without the log cache', 'B', await run.ours.run('bytesPerOrder'), 400)
+}
+
+async function killAndServe(run: Run): Promise<Served> {
+  const { ours, folder } = run
+  const workload = new Workload(run.liveOrders, await ours.run<WorkloadState>('state'))
+  process.kill(ours.pid, 'SIGKILL')
+  await ours.end()
+  const served = await serve(folder, `${folder}/data`, workload)
+  record(run, 'server start after kill -9', 's', served.recoverySeconds, 10)
+  return served
+}
+
+/** Alternates with the peer, after one round of each to warm up. */
+async function contest(run: Run, other: string, bar: number, round: SqlPeer['round'], peer: SqlPeer | undefined) {
+  const samples = new Samples()
+  const seconds = run.quick ? 0.3 : 2
+  for (let index = -1; index < (run.rounds ?? (run.quick ? 1 : 5)); index++) {
+    const ours = await round(seconds)
+    const theirs = await peer?.round(seconds)
+    if (index < 0) continue
+    samples.add('ours', ours)
+    if (theirs !== undefined) samples.add('theirs', theirs)
+    run.note(`round ${index + 1}: ${formatNumber(ours)}/s${theirs ? `, ${other} ${formatNumber(theirs)}/s` : ''}`)
+  }
+  await peer?.close()
+  record(run, 'placements', '/s', median(samples.of('ours')), targetPerSecond, false)
+  const plan = { name: 'placements', unit: '/s', lessIsBetter: false, other, bar, ours: 'ours', theirs: 'theirs' }
+  return peer ? [samples.compare({ part: run.part, ...plan })] : []
 }

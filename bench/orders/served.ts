@@ -4,7 +4,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { snakeCase } from '@orbitkv/base'
 import { GrpcClient } from '@orbitkv/grpc'
@@ -15,9 +15,9 @@ import { batchPlacements, measure, percentile, rules, type Workload } from './wo
 
 export interface Served {
   readonly recoverySeconds: number
-  round(batchCount: number, inFlight: number): Promise<number>
+  round(seconds: number, inFlight: number): Promise<number>
   /** Sends at a fixed rate, and times each batch from when it was due. */
-  p99Ms(perSecond: number, seconds: number): Promise<number>
+  latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number }>
   close(): unknown
 }
 
@@ -48,17 +48,20 @@ export async function serve(folder: string, data: string, workload: Workload): P
   }
   return {
     recoverySeconds,
-    round: (batchCount, inFlight) => measure(workload, batchCount, inFlight, run),
-    async p99Ms(perSecond, seconds) {
+    round: (seconds, inFlight) => measure(workload, seconds, inFlight, run),
+    async latencyMs(perSecond, seconds) {
       const intervalMs = (batchPlacements * 1000) / perSecond
       const latencies: Promise<number>[] = []
       for (let dueMs = performance.now(); latencies.length * intervalMs < seconds * 1000; dueMs += intervalMs) {
         const batch = workload.batch()
         const due = dueMs
-        if (due > performance.now()) await sleep(due - performance.now())
+        const waitMs = due - performance.now()
+        // Also when late, so that replies are read.
+        await (waitMs > 0 ? sleep(waitMs) : nextTurn())
         latencies.push(run(batch).then(() => performance.now() - due))
       }
-      return percentile(await Promise.all(latencies), 0.99)
+      const all = await Promise.all(latencies)
+      return { p50: percentile(all, 0.5), p99: percentile(all, 0.99) }
     },
     close() {
       client.close()
@@ -71,10 +74,17 @@ export async function serve(folder: string, data: string, workload: Workload): P
 export function codecMicros(commands: Command[]): number {
   const { request, response } = ordersMethods.execute
   const bytes = request.encode({ commands })
-  const results = commands.map((_, i) => ({ id: 1e6 + i, state: 'open' as const, version: 1, sequence: 1e6 + i }))
+  const results = commands.map((_, i) => ({
+    id: 1e6 + i,
+    state: 'open' as const,
+    version: 1,
+    sequence: 1e6 + i,
+    duplicate: false,
+  }))
   const repeats = 300
-  const start = performance.now()
-  for (let i = 0; i < repeats; i++) {
+  let start = 0
+  for (let i = -repeats; i < repeats; i++) {
+    if (i === 0) start = performance.now()
     request.decode(bytes)
     response.encode({ results })
   }

@@ -6,16 +6,33 @@ import { userInfo } from 'node:os'
 import { createInterface } from 'node:readline'
 import type { Command, Placement } from 'orbitkv/orders'
 import { requirePeer } from '../engines/peers.ts'
-import { measure, Workload } from './workload.ts'
+import { instruments, measure, Workload } from './workload.ts'
 
 export interface SqlPeer {
-  round(batchCount: number): Promise<number>
+  round(seconds: number): Promise<number>
   close(): unknown
 }
 
 const table = `CREATE TABLE orders (id INTEGER PRIMARY KEY, instrument VARCHAR(32), user VARCHAR(32), client_id VARCHAR(36),
   side TINYINT, state TINYINT, price BIGINT, quantity BIGINT, filled BIGINT, version INT, created BIGINT, updated BIGINT)`
 const uniqueIndex = 'CREATE UNIQUE INDEX by_client ON orders (instrument, user, client_id)'
+
+/** The workload after orders 1 to `liveOrders`, and a query for their rows, given a table of those numbers in `seq`. */
+function preloaded(liveOrders: number, numbers: string): { workload: Workload; rows: string } {
+  const live = Array.from({ length: liveOrders }, (_, i) => (i + 1) * instruments.length)
+  const workload = new Workload(liveOrders, { live, placed: liveOrders })
+  // Remainders by different primes, so that the columns are scattered and independent.
+  const scattered = (prime: number, count: number): string => `(seq * 2654435761 % ${prime} % ${count})`
+  const tick = scattered(1_000_003, 2000)
+  const columns = [
+    'seq',
+    `concat('SYM', ${scattered(999_983, instruments.length)})`,
+    `concat('user-', ${scattered(999_979, workload.users.length)})`,
+    "concat('o-', seq)",
+    `${tick} >= 1000, 0, 9000 + ${tick}, 1 + seq % 500, 0, 1, ${Date.now()}, ${Date.now()}`,
+  ]
+  return { workload, rows: `SELECT ${columns.join(', ')} FROM ${numbers}` }
+}
 
 /** The row of a placement, which it also notes as live. */
 function rowOf(workload: Workload, placement: Placement): (string | number)[] {
@@ -53,17 +70,18 @@ export function openSqlite(folder: string, liveOrders: number): SqlPeer {
   const cancel = db.prepare(
     'UPDATE orders SET state = 3, version = version + 1, updated = ? WHERE id = ? AND state = 0',
   )
-  const workload = new Workload(liveOrders)
+  const { workload, rows } = preloaded(liveOrders, 'numbers')
   const run = db.transaction((batch: Command[]) => {
     for (const command of batch) {
       if (command.type === 'place') insert.run(rowOf(workload, command))
       else cancel.run(Date.now(), command.id)
     }
   })
-  while (workload.state.live.length < liveOrders) run(workload.batch(10_000, 0))
+  const numbers = `numbers(seq) AS (SELECT 1 UNION ALL SELECT seq + 1 FROM numbers WHERE seq < ${liveOrders})`
+  db.exec(`WITH RECURSIVE ${numbers} INSERT INTO orders ${rows}`)
   db.exec(`${uniqueIndex}; CREATE INDEX by_user ON orders (user, instrument) WHERE state = 0;
     CREATE INDEX by_level ON orders (instrument, side, price) WHERE state = 0; PRAGMA wal_checkpoint(TRUNCATE)`)
-  return { round: (batchCount) => measure(workload, batchCount, 1, run), close: () => db.close() }
+  return { round: (seconds) => measure(workload, seconds, 1, run), close: () => db.close() }
 }
 
 /** Over a Unix socket, through MariaDB's own client, with one multi-row statement for each kind of command. */
@@ -88,7 +106,7 @@ export async function openMariaDb(folder: string, liveOrders: number, connection
     if ((await client.lines.next()).done) throw new Error('MariaDB refused a statement')
     idle.push(client)
   }
-  const workload = new Workload(liveOrders)
+  const { workload, rows: loaded } = preloaded(liveOrders, `seq_1_to_${liveOrders}`)
   const run = (batch: Command[]): Promise<void> => {
     const rows = batch.flatMap((one) =>
       one.type === 'place' ? `(${JSON.stringify(rowOf(workload, one)).slice(1, -1)})` : [],
@@ -103,13 +121,13 @@ export async function openMariaDb(folder: string, liveOrders: number, connection
     )
   }
   await query(`${table} CHARACTER SET latin1 COLLATE latin1_bin`)
-  while (workload.state.live.length < liveOrders) await run(workload.batch(10_000, 0))
+  await query(`INSERT INTO orders ${loaded}`)
   // MariaDB has no partial indexes.
   await query(
     `${uniqueIndex}; ALTER TABLE orders ADD INDEX (user, instrument, state), ADD INDEX (instrument, side, state, price)`,
   )
   return {
-    round: (batchCount) => measure(workload, batchCount, connections, run),
+    round: (seconds) => measure(workload, seconds, connections, run),
     close() {
       for (const { input } of idle) input.end()
       return server.kill('SIGKILL') && once(server, 'exit')

@@ -61,7 +61,8 @@ export class Workload {
     commands: readonly Command[],
     results: readonly { id?: number; error?: { message: string } | undefined }[] | Result[],
   ): void {
-    for (const [index, command] of commands.entries()) {
+    for (let index = 0; index < commands.length; index++) {
+      const command = commands[index]!
       const result = results[index] as { id: number; error?: { message: string } }
       if (result.error !== undefined) throw new Error(result.error.message)
       if (command.type === 'place') this.notePlaced(command, result.id)
@@ -73,19 +74,19 @@ export class Workload {
   }
 }
 
-/** Runs prepared batches with some in flight, and returns placements a second. */
+/** Runs batches for a time, with some in flight, and returns placements a second. Making them counts too. */
 export async function measure(
   workload: Workload,
-  batchCount: number,
+  seconds: number,
   inFlight: number,
   run: (batch: Command[]) => unknown,
 ): Promise<number> {
-  const batches = Array.from({ length: batchCount }, () => workload.batch())
   const start = performance.now()
-  const lanes = Array.from({ length: inFlight }, async () => {
-    for (let batch = batches.pop(); batch !== undefined; batch = batches.pop()) await run(batch)
+  let batchCount = 0
+  const senders = Array.from({ length: inFlight }, async () => {
+    for (; performance.now() - start < seconds * 1000; batchCount++) await run(workload.batch())
   })
-  await Promise.all(lanes)
+  await Promise.all(senders)
   return (batchCount * batchPlacements * 1000) / (performance.now() - start)
 }
 
