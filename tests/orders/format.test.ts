@@ -34,6 +34,12 @@ test('version 1 opens whole', async (t) => {
     openOrders: 1,
     archiveBacklog: 1,
   })
+  // These two are loaded from a page, not from events.
+  for (const [index, state] of ['cancelled', 'open'].entries()) {
+    const ack = await orders.place(placement('de'[index]!, { instrument: 'ETH' }))
+    assert.deepEqual([ack.id, ack.state, ack.duplicate], [index + 1, state, true])
+  }
+  assert.deepEqual((await orders.top('ETH')).bid, { price: '101', quantity: '2', orders: 1 })
   const fields = { a: u16(), b: u32(), c: u48(), d: u53(), e: u64(), f: decimal(2), g: enumOf('x', 'y'), h: text(8) }
   const { tables } = await openRecords(store, { all: defineTable('all', { fields, key: ['h', 'e'] }) })
   const record = { a: 1, b: 2, c: 2 ** 40, d: 2 ** 52, e: 2n ** 63n, f: '-1.5', g: 'y', h: 'é' }

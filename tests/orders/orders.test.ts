@@ -135,12 +135,14 @@ test('orders expire, rates refill and old events are trimmed as time passes', as
     burst.map(({ error }) => error?.code),
     [undefined, undefined, 'orders.rate_limit', undefined, undefined],
   )
-  await orders.execute(Array.from({ length: 2000 }, (_, i) => placement(`e${i}`, { instrument: 'ETH' })))
+  await orders.execute(Array.from({ length: 1000 }, (_, i) => placement(`e${i}`, { instrument: 'ETH' })))
+  await orders.cancelAll({ instrument: 'ETH' })
   await clock.advanceAwaiting(1500)
   assert.equal((await orders.get({ ...BTC, id: 1 }))?.state, 'expired')
   assert.equal((await orders.place(placement('c'))).duplicate, false)
   await assert.rejects(orders.history({ instrument: 'ETH', after: 0 }), { code: 'orders.events_trimmed' })
   assert.equal((await orders.history({ instrument: 'ETH', after: 1500 })).events.length, 500)
+  assert.equal((await orders.get({ instrument: 'ETH', id: 1 }))?.state, 'cancelled')
 })
 
 test('a stream delivers stored and then new events, and ends with its signal', async (t) => {

@@ -1,26 +1,29 @@
 /**
  * The orders of one shard, and the queries on them.
  *
- * Open orders are rows of a record table in memory. Finished ones stay only in the store, until they are archived.
+ * Open orders are rows of a record table in memory, which the store holds as events (chunks.ts) and a checkpoint
+ * (pages.ts). Finished ones are read from the store (finished.ts).
  * Invariant: memory equals the store at `revision`: the newest state on a leader, a committed one on a follower.
  */
 
-import { hasCode } from '@orbitkv/base'
 import {
   draft,
   formatUnits,
   type GroupIndex,
-  type Index,
   RowTable,
+  UniqueIndex,
   WriteBatch,
   writeAtomically,
 } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
+import { ClientIds, clientHashOf } from './client-ids.ts'
 import { ordersErrors } from './errors.ts'
-import { FinishedOrders } from './finished.ts'
+import { type FinishedOrder, FinishedOrders, finishedOrderAt } from './finished.ts'
 import { type Instrument, Instruments } from './instruments.ts'
+import { Pages } from './pages.ts'
+import { load } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
-import { field, keyspaces, orderBytes, orderTable, readOrder } from './schema.ts'
+import { field, orderBytes, orderTable, readOrder } from './schema.ts'
 import { type ActiveQuery, type Depth, type Level, limits, type Order, type OrderRef, type Side } from './types.ts'
 
 export function integerIn(name: string, value: unknown, min: number, max: number): number {
@@ -28,62 +31,53 @@ export function integerIn(name: string, value: unknown, min: number, max: number
   throw ordersErrors.bad_request({ field: name, expected: `an integer from ${min} to ${max}` })
 }
 
+/** The row of an open order, a finished order, or undefined. */
+export type Found = number | FinishedOrder | undefined
+
 export class Book {
   readonly owner: ShardOwner
   readonly instruments: Instruments
-  readonly finished: FinishedOrders
-  readonly open = new RowTable(orderTable, keyspaces.open)
-  readonly byClientId = this.open.indexes.get('byClientId') as Index
+  readonly finished: FinishedOrders = new FinishedOrders(this)
+  readonly pages: Pages = new Pages(this)
+  readonly clientIds = new ClientIds()
+  readonly open = new RowTable(orderTable)
   readonly byUser = this.open.indexes.get('byUser') as GroupIndex
   readonly byLevel = this.open.indexes.get('byLevel') as GroupIndex
   readonly byExpiry = this.open.indexes.get('byExpiry') as GroupIndex
   readonly batch = new WriteBatch()
   revision: number
+  /** The rows that the current transaction has deleted, in their final state. None is reused before it ends. */
+  readonly #justFinished = new UniqueIndex(this.open.rows, orderTable, { on: orderTable.key })
 
   /** Loads the open orders and builds their indexes. */
   constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>) {
     this.owner = owner
     this.revision = owner.revision
-    this.finished = new FinishedOrders(owner)
     this.instruments = new Instruments(rules)
-    this.instruments.table.load(owner)
-    for (let row = 1; row < this.instruments.table.rows.end; row++) this.instruments.adopt(row)
-    this.open.load(owner)
+    load(this)
   }
 
   /** Stores all that `change` does as one batch, or nothing. */
   write<Result>(change: () => Result): Result {
     try {
-      return writeAtomically(this.owner, [this.instruments.table, this.open], this.batch, change)
+      const result = writeAtomically(this.owner, [this.instruments.table, this.open], this.batch, change)
+      this.clientIds.commit()
+      return result
     } catch (error) {
+      this.clientIds.rollback()
       this.instruments.forgetUnstored()
       throw error
     } finally {
+      this.#justFinished.clear()
       this.revision = this.owner.revision
     }
   }
 
-  /** Applies what another replica has written and committed. Returns false if the book must be loaded anew. */
-  follow(): boolean {
-    const { owner, instruments, open } = this
-    if (owner.revision === this.revision) return true
-    try {
-      for (const { records } of owner.changes(this.revision)) {
-        for (const record of records) {
-          const isInstrument = record.keyspace === keyspaces.instruments
-          if (!isInstrument && record.keyspace !== keyspaces.open) continue
-          // Slots have left the shard.
-          if (record.kind === 'delete-range') return false
-          if (isInstrument) instruments.adopt(instruments.table.apply(record))
-          else open.apply(record)
-        }
-      }
-    } catch (error) {
-      if (hasCode(error, 'engine.compacted')) return false
-      throw error
-    }
-    this.revision = owner.revision
-    return true
+  /** Takes an order off the book, within a transaction. The draft holds its final state. */
+  finish(row: number): void {
+    this.open.delete(row)
+    this.open.rows.copy(draft, row)
+    this.#justFinished.add(row)
   }
 
   /** Writes a user or client order id into the draft. */
@@ -93,33 +87,55 @@ export class Book {
     throw ordersErrors.bad_request({ field: name, expected: `non-empty ${target.expected}` })
   }
 
-  /** The row of an open order, or 0. Leaves the reference in the draft. */
-  findOpen(instrument: Instrument, { id, user, clientOrderId }: OrderRef): number {
-    const { view } = this.open.rows
-    field.instrument.write(view, draft, instrument.number)
+  /** With a user in the reference, the orders of others are not found. Overwrites the draft. */
+  find(instrument: Instrument, { id, user, clientOrderId }: OrderRef): Found {
+    field.instrument.write(this.open.rows.view, draft, instrument.number)
     if ((id === undefined) === (clientOrderId === undefined)) {
       throw ordersErrors.bad_request({ field: 'an order', expected: 'named by either id or clientOrderId' })
     }
     if (user !== undefined || id === undefined) this.draftName('user', user)
     if (id === undefined) {
       this.draftName('clientOrderId', clientOrderId)
-      return this.byClientId.find()
+      return this.findByClientId(instrument, this.clientHash(instrument), user!, clientOrderId!)
     }
-    field.id.write(view, draft, integerIn('id', id, 1, 2 ** 48 - 1))
-    const row = this.open.primary.find()
-    return row !== 0 && (user === undefined || this.byUser.key.equals(row, draft)) ? row : 0
+    const found = this.#findById(instrument, integerIn('id', id, 1, 2 ** 48 - 1))
+    if (user === undefined || found === undefined) return found
+    return (typeof found === 'number' ? this.byUser.key.equals(found, draft) : found.user === user) ? found : undefined
   }
 
-  /** The order, its id if it may be in the archive, or undefined. The caller checks the user of an archived order. */
-  find(instrument: Instrument, ref: OrderRef): Order | number | undefined {
-    const row = this.findOpen(instrument, ref)
+  /** Of the user and client order id in the draft. */
+  clientHash({ seed }: Instrument): number {
+    return clientHashOf(seed, this.open.rows.view, draft, orderBytes)
+  }
+
+  /** The draft has the instrument. Overwrites its id. */
+  findByClientId(instrument: Instrument, clientHash: number, user: string, clientOrderId: string): Found {
     const { view } = this.open.rows
-    if (row !== 0) return readOrder(view, row * orderBytes, instrument)
-    const id = ref.id ?? this.finished.receiptOf(view)?.id
-    if (id === undefined) return undefined
-    const order = this.finished.get(instrument, id)
-    if (order === undefined) return id
-    return ref.user === undefined || ref.user === order.user ? order : undefined
+    // The current transaction may have placed orders beyond the stored sequence number.
+    const idMax = this.instruments.get(instrument, 'sequence') + limits.batchCommandsMax
+    for (const id of this.clientIds.candidates(clientHash, idMax)) {
+      const found = this.#findById(instrument, id)
+      const isMatch =
+        typeof found === 'number'
+          ? field.user.compare(view, found * orderBytes, view, draft) === 0 &&
+            field.clientOrderId.compare(view, found * orderBytes, view, draft) === 0
+          : found?.user === user && found.clientOrderId === clientOrderId
+      if (isMatch) return found
+    }
+    return undefined
+  }
+
+  #findById(instrument: Instrument, id: number): Found {
+    const { view } = this.open.rows
+    field.id.write(view, draft, id)
+    const row = this.open.primary.find()
+    if (row !== 0) return row
+    const base = this.#justFinished.find() * orderBytes
+    return base === 0 ? this.finished.get(instrument, id) : finishedOrderAt(view, base, base + orderBytes, instrument)
+  }
+
+  orderAt(row: number, instrument: Instrument): Order {
+    return readOrder(this.open.rows.view, row * orderBytes, instrument)
   }
 
   /** Visits the user's group in each instrument. */
@@ -169,7 +185,7 @@ export class Book {
       const rows: number[] = []
       for (let row = byUser.first(group); row !== 0; row = byUser.next(row)) if (idOf(row) > afterId) rows.push(row)
       rows.sort((a, b) => idOf(a) - idOf(b))
-      for (const row of rows.slice(0, limit - orders.length)) orders.push(readOrder(view, row * orderBytes, instrument))
+      for (const row of rows.slice(0, limit - orders.length)) orders.push(this.orderAt(row, instrument))
     }
     return orders
   }

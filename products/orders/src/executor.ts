@@ -8,13 +8,13 @@ import { OrbitError } from '@orbitkv/base'
 import { draft } from '@orbitkv/records'
 import { toPlainError } from '@orbitkv/routing'
 import { type Book, integerIn } from './book.ts'
+import { EventBuffer } from './chunks.ts'
 import { ordersErrors } from './errors.ts'
-import { EventBuffer } from './events.ts'
-import { JustFinished, type Receipt } from './finished.ts'
+import type { Receipt } from './finished.ts'
 import type { Instrument } from './instruments.ts'
 import { isActive, type Transition, transitions } from './lifecycle.ts'
 import { RateLimiter } from './rate-limiter.ts'
-import { field, fingerprintOf, orderBytes, readOrder } from './schema.ts'
+import { field, fingerprintOf, orderBytes } from './schema.ts'
 import {
   type Ack,
   type Amendment,
@@ -26,7 +26,6 @@ import {
   type Placement,
   type Result,
   sides,
-  type Target,
 } from './types.ts'
 
 /** What the current transaction has done to an instrument. */
@@ -53,14 +52,11 @@ export class Executor {
   readonly #events = new EventBuffer()
   readonly #rates = new RateLimiter()
   readonly #activity = new Map<Instrument, Activity>()
-  /** Orders that this transaction has finished, which the store does not have yet. */
-  readonly #justFinished: JustFinished
   #nowMs = 0
 
   constructor(book: Book, onEvents: (instrument: string) => void) {
     this.#book = book
     this.#onEvents = onEvents
-    this.#justFinished = new JustFinished(book.open)
   }
 
   execute(commands: readonly Command[]): Result[] {
@@ -118,6 +114,8 @@ export class Executor {
     const book = this.#book
     const { instruments } = book
     this.#nowMs = book.owner.now()
+    // First, so that a failure of the store leaves the commands undone.
+    book.pages.writeDue()
     try {
       const value = book.write(() => {
         const result = run()
@@ -129,15 +127,16 @@ export class Executor {
         }
         return result
       })
-      for (const [{ name }, { eventOffsets }] of this.#activity) {
+      for (const [instrument, { sequenceBefore, eventOffsets }] of this.#activity) {
+        let sequence = sequenceBefore
+        for (const event of eventOffsets) book.pages.noteEvent(instrument, ++sequence, this.#events.view, event)
         this.eventCount += eventOffsets.length
-        this.#onEvents(name)
+        this.#onEvents(instrument.name)
       }
       return value
     } finally {
       this.#activity.clear()
       this.#events.clear()
-      this.#justFinished.clear()
     }
   }
 
@@ -172,8 +171,10 @@ export class Executor {
     const fingerprint = fingerprintOf(view, draft)
 
     // Before the rules: a retry gets the same answer even if they have changed since.
-    const earlier = this.#earlierPlacement()
-    if (earlier !== undefined) {
+    let clientHash = book.clientHash(instrument)
+    const found = book.findByClientId(instrument, clientHash, placement.user, placement.clientOrderId)
+    if (found !== undefined) {
+      const earlier = typeof found === 'number' ? receiptAt(view, found * orderBytes) : found
       const { id, state, version } = earlier
       if (earlier.fingerprint !== fingerprint) throw ordersErrors.client_id_reused({ id })
       return { id, state, version, sequence: id, duplicate: true }
@@ -191,6 +192,7 @@ export class Executor {
     if (instrument.row === 0) {
       book.instruments.store(instrument)
       field.instrument.write(view, draft, instrument.number)
+      clientHash = book.clientHash(instrument)
     }
 
     const activity = this.#activityOf(instrument)
@@ -203,25 +205,19 @@ export class Executor {
     field.fingerprint.write(view, draft, fingerprint)
     field.state.write(view, draft, 'open')
     book.open.insertUnchecked()
+    book.clientIds.insert(clientHash, id)
     activity.placed++
     activity.eventOffsets.push(this.#events.add('placed', book.open.rows, 0, 0))
     return { id, state: 'open', version: 1, sequence: id, duplicate: false }
-  }
-
-  /** The order that has the client order id in the draft. */
-  #earlierPlacement(): Receipt | undefined {
-    const { byClientId, open, finished } = this.#book
-    const { view } = open.rows
-    const row = byClientId.find() || this.#justFinished.byClientId.find()
-    return row === 0 ? finished.receiptOf(view) : receiptAt(view, row * orderBytes)
   }
 
   #change(instrument: Instrument, command: Exclude<Command, { type: 'place' }>): Ack {
     const { open } = this.#book
     const { view } = open.rows
     const { type } = command
-    const row = this.#book.findOpen(instrument, command)
-    if (row === 0) throw this.#whyNotOpen(instrument, type, command)
+    const row = this.#book.find(instrument, command)
+    if (row === undefined) throw ordersErrors.not_found({ instrument: instrument.name })
+    if (typeof row !== 'number') throw ordersErrors.illegal_transition({ command: type, id: row.id, state: row.state })
     open.rows.copy(row, draft)
     const id = field.id.read(view, draft)
     const version = field.version.read(view, draft)
@@ -292,7 +288,7 @@ export class Executor {
     price: number,
     quantity: number,
   ): Ack {
-    const { open, finished, batch } = this.#book
+    const { open } = this.#book
     const { view } = open.rows
     const state = transitions[field.state.read(view, draft)]![command][extent]!
     const version = field.version.read(view, draft) + 1
@@ -302,9 +298,7 @@ export class Executor {
     const activity = this.#activityOf(instrument)
     if (isActive(state)) open.replace(row)
     else {
-      open.delete(row)
-      finished.add(batch, open.rows)
-      this.#justFinished.add(row)
+      this.#book.finish(row)
       activity.finished++
     }
     const count = activity.eventOffsets.push(this.#events.add(eventOf[command], open.rows, price, quantity))
@@ -315,25 +309,6 @@ export class Executor {
       sequence: activity.sequenceBefore + count,
       duplicate: false,
     }
-  }
-
-  /** The reference is in the draft. */
-  #whyNotOpen(instrument: Instrument, command: Transition, { id, user }: Target): Error {
-    const { finished, open } = this.#book
-    const notFound = (): Error => ordersErrors.not_found({ instrument: instrument.name })
-    if (id === undefined) {
-      const receipt = this.#earlierPlacement()
-      return receipt ? ordersErrors.illegal_transition({ command, id: receipt.id, state: receipt.state }) : notFound()
-    }
-    const row = this.#justFinished.byId.find()
-    const order = row === 0 ? finished.get(instrument, id) : readOrder(open.rows.view, row * orderBytes, instrument)
-    if (order === undefined) {
-      // Only the archive knows whose order it was, and commands never wait for the archive.
-      const isArchived = user === undefined && finished.batchOf(instrument, id) !== undefined
-      return isArchived ? ordersErrors.illegal_transition({ command, id, state: 'archived' }) : notFound()
-    }
-    if (user !== undefined && user !== order.user) return notFound()
-    return ordersErrors.illegal_transition({ command, id, state: order.state })
   }
 
   /** Keeps the total at the draft's price exact. */
@@ -362,7 +337,7 @@ export class Executor {
   }
 }
 
-function receiptAt(view: DataView, base: number): Receipt {
+function receiptAt(view: DataView, base: number): Omit<Receipt, 'user' | 'clientOrderId'> {
   return {
     id: field.id.read(view, base),
     state: field.state.read(view, base),

@@ -1,169 +1,180 @@
 /**
- * What the store keeps of finished orders: the order until it is archived, a receipt under its client order id for ever,
- * and the ids of each archive batch. Receipts keep placements idempotent without asking the archive.
+ * What the store keeps of a finished order: its last event until it is archived, and then a receipt for ever.
+ * Receipts keep placements idempotent, and say which batch of the archive has the order. Spec: docs/formats/orders-v1.md
+ *
+ * Invariant: orders are archived in the order in which they finished, so those up to `archived` have receipts.
  */
 
-import { draft, type Rows, type RowTable, UniqueIndex, type WriteBatch } from '@orbitkv/records'
-import type { ShardOwner } from '@orbitkv/store'
+import { assert } from '@orbitkv/base'
+import type { Book } from './book.ts'
+import { chunkEventsMax, eventCountOf, eventEndOf, firstEvent, orderStartOf } from './chunks.ts'
 import type { Instrument } from './instruments.ts'
 import {
+  deleteValue,
   field,
-  keyBytes,
+  getU48,
   keyOf,
-  keysFrom,
   keyspaces,
   numberInKey,
-  orderBytes,
+  putValue,
   readStoredOrder,
-  writeKey,
+  setU48,
+  viewOf,
 } from './schema.ts'
-import { type Order, type OrderState, states } from './types.ts'
+import { type Order, states } from './types.ts'
 
-export interface Receipt {
-  readonly id: number
-  readonly version: number
+export interface Receipt extends Pick<Order, 'id' | 'version' | 'state' | 'user' | 'clientOrderId'> {
   readonly fingerprint: number
-  readonly state: OrderState
 }
 
-const idBytes = 6
-const receiptBytes = 13
-const clientKeyBytesMax = 4 + field.user.bytes + 1 + field.clientOrderId.bytes
+export type FinishedOrder = Receipt &
+  ({ readonly order: Order } | { readonly order?: undefined; readonly batch: number })
+
+/** Finished orders of one instrument: those of the events after one sequence number, up to and including another. */
+export interface Span {
+  readonly after: number
+  readonly last: number
+  readonly count: number
+}
+
+const batchBytes = 6
+const receiptHeaderBytes = 15
+/** A value of receipts ends with the chunk that brings it to this many. */
+const valueReceiptsMin = 256
+const valueBytesMax =
+  batchBytes + (valueReceiptsMin + chunkEventsMax) * (receiptHeaderBytes + field.user.bytes + field.clientOrderId.bytes)
+
+export function finishedOrderAt(view: DataView, start: number, end: number, instrument: Instrument): FinishedOrder {
+  const order = readStoredOrder(view, start, end, instrument)
+  const { id, version, state, user, clientOrderId } = order
+  return { id, version, state, user, clientOrderId, fingerprint: field.fingerprint.read(view, start), order }
+}
 
 export class FinishedOrders {
-  readonly #owner: ShardOwner
-  readonly #key = new Uint8Array(clientKeyBytesMax)
+  readonly #book: Book
 
-  constructor(owner: ShardOwner) {
-    this.#owner = owner
+  constructor(book: Book) {
+    this.#book = book
   }
 
-  /** Stores the order in the draft row as finished. */
-  add(batch: WriteBatch, rows: Rows): void {
-    const length = rows.usedBytes(draft)
-    const start = batch.reserve(length + keyBytes + receiptBytes + clientKeyBytesMax)
-    const { bytes, view } = batch
-    const source = rows.view
-    for (let i = 0; i < length; i += 4) view.setInt32(start + i, source.getInt32(i, true), true)
-    const key = start + length
-    const id = field.id.read(source, draft)
-    writeKey(view, key, field.instrument.read(source, draft), id)
-    batch.put(keyspaces.finished, key, key + keyBytes, bytes, start, key)
-
-    const receipt = key + keyBytes
-    view.setUint32(receipt, id >>> 0, true)
-    view.setUint16(receipt + 4, id / 2 ** 32, true)
-    view.setUint32(receipt + 6, field.version.read(source, draft), true)
-    view.setUint16(receipt + 10, field.fingerprint.read(source, draft), true)
-    bytes[receipt + 12] = source.getUint8(field.state.offset)
-    const clientKey = receipt + receiptBytes
-    batch.put(keyspaces.clientIds, clientKey, writeClientKey(source, bytes, clientKey), bytes, receipt, clientKey)
-  }
-
-  /** For the instrument, user and client order id in the draft row. */
-  receiptOf(source: DataView): Receipt | undefined {
-    const record = this.#owner.get(keyspaces.clientIds, this.#key, 0, writeClientKey(source, this.#key, 0))
-    if (record === undefined) return undefined
-    const value = bufferOf(record)
-    const [id, version, fingerprint] = [value.readUIntLE(0, idBytes), value.readUInt32LE(6), value.readUInt16LE(10)]
-    return { id, version, fingerprint, state: states[value[12]!]! }
-  }
-
-  get(instrument: Instrument, id: number): Order | undefined {
-    const record = this.#owner.get(keyspaces.finished, keyOf(instrument.number, id), 0, keyBytes)
-    return (
-      record && readStoredOrder(record.bytes, record.valueStart, Math.min(record.valueBytes, orderBytes), instrument)
-    )
-  }
-
-  /** The lowest ids that are not archived. */
-  ids({ number }: Instrument, limit: number): number[] {
-    const records = this.#owner.range(keyspaces.finished, { ...keysFrom(number, 0), limit })
-    return Array.from(records, ({ bytes, keyStart }) => numberInKey(bytes, keyStart))
-  }
-
-  remove(batch: WriteBatch, { number }: Instrument, ids: readonly number[]): void {
-    for (const id of ids) {
-      const key = batch.reserve(keyBytes)
-      writeKey(batch.view, key, number, id)
-      batch.delete(keyspaces.finished, key, key + keyBytes)
-    }
-  }
-
-  /** Records the ascending ids of an archive batch under the highest of them. */
-  addBatch(batch: WriteBatch, { number }: Instrument, ids: readonly number[]): void {
-    const value = Buffer.alloc(ids.length * idBytes)
-    for (const [index, id] of ids.entries()) value.writeUIntLE(id, index * idBytes, idBytes)
-    const key = batch.reserve(keyBytes)
-    writeKey(batch.view, key, number, ids.at(-1)!)
-    batch.put(keyspaces.batches, key, key + keyBytes, value, 0, value.length)
-  }
-
-  idsOfBatch({ number }: Instrument, batchId: number): number[] {
-    const value = bufferOf(this.#owner.get(keyspaces.batches, keyOf(number, batchId), 0, keyBytes)!)
-    return Array.from({ length: value.length / idBytes }, (_, index) => value.readUIntLE(index * idBytes, idBytes))
-  }
-
-  /** The archive batch that holds an order, or undefined. Reads the batches whose highest id is not below it. */
-  batchOf({ number }: Instrument, id: number): number | undefined {
-    for (const record of this.#owner.range(keyspaces.batches, keysFrom(number, id))) {
-      const value = bufferOf(record)
-      let low = 0
-      let high = value.length / idBytes - 1
-      while (low < high) {
-        const middle = (low + high) >>> 1
-        if (value.readUIntLE(middle * idBytes, idBytes) < id) low = middle + 1
-        else high = middle
-      }
-      if (value.readUIntLE(low * idBytes, idBytes) === id) return numberInKey(record.bytes, record.keyStart)
-    }
+  /** Reads at most one page and one other value, however many orders have finished. */
+  get(instrument: Instrument, id: number): FinishedOrder | undefined {
+    const { instruments, pages } = this.#book
+    const sequence = pages.finishOf(instrument, id)
+    if (sequence === 0) return undefined
+    const isArchived = sequence <= instruments.get(instrument, 'archived')
+    const keyspace = isArchived ? keyspaces.receipts : keyspaces.finished
+    for (const record of this.#range(keyspace, instrument, sequence - 1))
+      return isArchived ? findReceipt(viewOf(record), id) : findInChunk(viewOf(record), id, instrument)
     return undefined
   }
-}
 
-/** Finds the orders that the current transaction has finished. Their deleted rows are not reused before it ends. */
-export class JustFinished {
-  readonly byId: UniqueIndex
-  readonly byClientId: UniqueIndex
-  readonly #rows: Rows
-
-  constructor({ rows, definition }: RowTable) {
-    this.#rows = rows
-    this.byId = new UniqueIndex(rows, definition, { on: definition.key })
-    this.byClientId = new UniqueIndex(rows, definition, definition.indexes.byClientId!)
+  /** The orders of the batch that is being archived. Without one, starts a batch of at most `countMax`, at least a chunk. */
+  planBatch(instrument: Instrument, countMax: number): Span {
+    const { instruments } = this.#book
+    const after = instruments.get(instrument, 'archived')
+    const pending = instruments.get(instrument, 'archiving')
+    let last = after
+    let count = 0
+    for (const record of this.#range(keyspaces.finished, instrument, after, pending || undefined)) {
+      const more = eventCountOf(viewOf(record))
+      if (pending === 0 && count > 0 && count + more > countMax) break
+      count += more
+      last = numberInKey(record)
+    }
+    assert(count > 0, 'a backlog has orders')
+    instruments.set(instrument, 'archiving', last)
+    return { after, last, count }
   }
 
-  /** The draft holds the final state of the deleted row. */
-  add(row: number): void {
-    this.#rows.copy(draft, row)
-    this.byId.add(row)
-    this.byClientId.add(row)
+  /** Adds whole chunks of a batch to `orders`, until they are `countMin` more. Returns where to go on. */
+  read(instrument: Instrument, after: number, last: number, countMin: number, orders: Order[]): number {
+    const lengthMin = orders.length + countMin
+    for (const record of this.#range(keyspaces.finished, instrument, after, last)) {
+      const chunk = viewOf(record)
+      for (let at = firstEvent; at < chunk.byteLength; at = eventEndOf(chunk, at))
+        orders.push(readStoredOrder(chunk, orderStartOf(chunk, at), eventEndOf(chunk, at), instrument))
+      if (orders.length >= lengthMin) return numberInKey(record)
+    }
+    return last
   }
 
-  clear(): void {
-    this.byId.clear()
-    this.byClientId.clear()
+  /** Replaces the orders of an archived batch with their receipts. */
+  completeBatch(instrument: Instrument, { after, last, count }: Span): void {
+    const { batch, instruments } = this.#book
+    const value = new DataView(new ArrayBuffer(valueBytesMax))
+    setU48(value, 0, last)
+    let end = batchBytes
+    let receipts = 0
+    for (const record of this.#range(keyspaces.finished, instrument, after, last)) {
+      const chunk = viewOf(record)
+      const sequence = numberInKey(record)
+      for (let at = firstEvent; at < chunk.byteLength; at = eventEndOf(chunk, at), receipts++)
+        end = writeReceipt(chunk, orderStartOf(chunk, at), eventEndOf(chunk, at), value, end)
+      deleteValue(batch, keyspaces.finished, instrument.number, sequence)
+      if (receipts < valueReceiptsMin && sequence < last) continue
+      putValue(
+        batch,
+        keyspaces.receipts,
+        instrument.number,
+        sequence,
+        new Uint8Array(value.buffer.slice(0, end)),
+        0,
+        end,
+      )
+      end = batchBytes
+      receipts = 0
+    }
+    instruments.set(instrument, 'archived', last)
+    instruments.set(instrument, 'archiving', 0)
+    instruments.set(instrument, 'finished', instruments.get(instrument, 'finished') - count)
+  }
+
+  #range(keyspace: number, { number }: Instrument, after: number, last = 2 ** 48 - 1) {
+    return this.#book.owner.range(keyspace, { gt: keyOf(number, after), lte: keyOf(number, last) })
   }
 }
 
-export function bufferOf(record: { bytes: Uint8Array; valueStart: number; valueBytes: number }): Buffer {
-  return Buffer.from(record.bytes.buffer, record.bytes.byteOffset + record.valueStart, record.valueBytes)
-}
-
-/** Instrument, user, a zero byte and the client order id. Returns the end of the key. */
-function writeClientKey(source: DataView, key: Uint8Array, start: number): number {
-  for (let i = 0; i < 4; i++) key[start + i] = source.getUint8(field.instrument.offset + 3 - i)
-  const separator = copyText(source, field.user, key, start + 4)
-  key[separator] = 0
-  return copyText(source, field.clientOrderId, key, separator + 1)
-}
-
-function copyText(source: DataView, { offset, bytes }: typeof field.user, target: Uint8Array, start: number): number {
-  let end = start
-  for (let i = offset; i < offset + bytes; i++) {
-    const byte = source.getUint8(i)
-    if (byte === 0) break
-    target[end++] = byte
+function findInChunk(chunk: DataView, id: number, instrument: Instrument): FinishedOrder | undefined {
+  for (let at = firstEvent; at < chunk.byteLength; at = eventEndOf(chunk, at)) {
+    const start = orderStartOf(chunk, at)
+    if (field.id.read(chunk, start) === id) return finishedOrderAt(chunk, start, eventEndOf(chunk, at), instrument)
   }
-  return end
+  return undefined
+}
+
+/** Returns the end of the receipt. */
+function writeReceipt(order: DataView, start: number, end: number, value: DataView, at: number): number {
+  setU48(value, at, field.id.read(order, start))
+  value.setUint32(at + 6, field.version.read(order, start), true)
+  value.setUint16(at + 10, field.fingerprint.read(order, start), true)
+  value.setUint8(at + 12, order.getUint8(start + field.state.offset))
+  let next = at + receiptHeaderBytes
+  for (const [index, { offset, bytes }] of [field.user, field.clientOrderId].entries()) {
+    const text = start + offset
+    let length = 0
+    while (length < bytes && text + length < end && order.getUint8(text + length) !== 0)
+      value.setUint8(next++, order.getUint8(text + length++))
+    value.setUint8(at + 13 + index, length)
+  }
+  return next
+}
+
+function findReceipt(value: DataView, id: number): FinishedOrder | undefined {
+  const bytes = Buffer.from(value.buffer, value.byteOffset, value.byteLength)
+  for (let at = batchBytes, end = at; at < bytes.length; at = end) {
+    const userEnd = at + receiptHeaderBytes + bytes[at + 13]!
+    end = userEnd + bytes[at + 14]!
+    if (getU48(value, at) !== id) continue
+    return {
+      id,
+      version: value.getUint32(at + 6, true),
+      fingerprint: value.getUint16(at + 10, true),
+      state: states[bytes[at + 12]!]!,
+      user: bytes.toString('utf8', at + receiptHeaderBytes, userEnd),
+      clientOrderId: bytes.toString('utf8', userEnd, end),
+      batch: getU48(value, 0),
+    }
+  }
+  return undefined
 }

@@ -2,6 +2,7 @@
 
 import { draft, formatUnits, RowTable } from '@orbitkv/records'
 import { slotOf } from '@orbitkv/routing'
+import { realRandomUint32 } from '@orbitkv/runtime'
 import { ordersErrors } from './errors.ts'
 import { assertInstrumentName, type InstrumentRules, Rules, scalesOf } from './rules.ts'
 import { formatVersion, instrumentTable, keyspaces, type Scales } from './schema.ts'
@@ -12,7 +13,7 @@ const instrumentsMax = 65_535
 const unstored = 0xffff_ffff
 const { fields } = instrumentTable
 
-type Counter = 'sequence' | 'trimmed' | 'open' | 'finished' | 'archiving'
+type Counter = 'sequence' | 'trimmed' | 'open' | 'finished' | 'archived' | 'archiving' | 'checkpointed'
 
 export function slotOfInstrument(name: string): number {
   const bytes = Buffer.from(name)
@@ -28,6 +29,8 @@ export class Instrument implements Scales {
   readonly refusal: Error | undefined
   number = unstored
   row = 0
+  /** Of its client hashes. No result depends on it. */
+  seed = 0
 
   constructor(scales: Scales, configured: InstrumentRules | undefined) {
     this.name = scales.name
@@ -99,8 +102,10 @@ export class Instruments {
     if (this.table.size >= instrumentsMax) throw ordersErrors.too_many_instruments({ max: instrumentsMax })
     instrument.number = slotOfInstrument(instrument.name) * 0x1_0000
     while (this.#byNumber.has(instrument.number)) instrument.number++
+    instrument.seed = realRandomUint32() | 0
     const { rows } = this.table
     rows.clearDraft()
+    fields.seed.write(rows.view, draft, instrument.seed >>> 0)
     fields.format.write(rows.view, draft, formatVersion)
     for (const name of ['number', 'name', 'priceScale', 'quantityScale'] as const) {
       fields[name].write(rows.view, draft, instrument[name])
@@ -121,7 +126,7 @@ export class Instruments {
     const priceScale = fields.priceScale.read(view, base)
     const quantityScale = fields.quantityScale.read(view, base)
     const instrument = new Instrument({ name, priceScale, quantityScale }, this.#rulesOf(name))
-    this.#remember(Object.assign(instrument, { number, row }))
+    this.#remember(Object.assign(instrument, { number, row, seed: fields.seed.read(view, base) | 0 }))
   }
 
   /** After a rollback. */

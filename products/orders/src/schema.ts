@@ -4,12 +4,12 @@
  * Invariant: every key starts with the instrument's number, big-endian, whose upper half is the instrument's slot.
  */
 
-import { defineTable, enumOf, formatUnits, text, u16, u32, u48, u53 } from '@orbitkv/records'
+import { defineTable, enumOf, formatUnits, text, u16, u32, u48, u53, type WriteBatch } from '@orbitkv/records'
 import { isActive } from './lifecycle.ts'
 import { type Order, sides, states } from './types.ts'
 
 export const formatVersion = 1
-export const keyspaces = { instruments: 386, open: 387, finished: 388, clientIds: 389, events: 390, batches: 391 }
+export const keyspaces = { instruments: 386, pages: 387, finished: 388, receipts: 389, events: 390 }
 
 export const instrumentTable = defineTable('instruments', {
   fields: {
@@ -23,8 +23,14 @@ export const instrumentTable = defineTable('instruments', {
     trimmed: u48(),
     open: u48(),
     finished: u48(),
-    /** The highest id in the batch that is being archived, or 0. */
+    /** The orders that finished up to this event are archived. */
+    archived: u48(),
+    /** The last event of the batch that is being archived, or 0. */
     archiving: u48(),
+    /** The pages include all events up to this one. */
+    checkpointed: u48(),
+    /** Of client hashes. Random, so that clients cannot choose ids that collide. */
+    seed: u32(),
   },
   key: ['number'],
 })
@@ -50,7 +56,6 @@ export const orderTable = defineTable('orders', {
   },
   key: ['instrument', 'id'],
   indexes: {
-    byClientId: { on: ['instrument', 'user', 'clientOrderId'], unique: true },
     byUser: { on: ['user', 'instrument'], ordered: true },
     byLevel: { on: ['instrument', 'side', 'price'], ordered: true, sum: 'unfilled' },
     byExpiry: { on: ['expiresAt'], ordered: true, where: (order) => order.expiresAt !== 0 },
@@ -60,25 +65,75 @@ export const orderTable = defineTable('orders', {
 export const field = orderTable.fields
 export const orderBytes = orderTable.recordBytes
 
-/** The key of an order, a chunk of events or an archive batch: instrument and a 48-bit number. */
+/** The key of a page, a chunk of events or receipts: instrument and a 48-bit number. */
 export const keyBytes = 10
 
-export function writeKey(view: DataView, at: number, instrument: number, number: number): void {
-  view.setUint32(at, instrument)
-  view.setUint16(at + 4, number / 2 ** 32)
-  view.setUint32(at + 6, number >>> 0)
+/** What is read here of a record of the store. */
+interface Stored {
+  readonly bytes: Uint8Array
+  readonly keyStart: number
+  readonly valueStart: number
+  readonly valueBytes: number
+}
+
+function writeKey(key: Uint8Array, at: number, instrument: number, number: number): void {
+  for (let i = 0; i < 4; i++) key[at + i] = instrument >>> (24 - 8 * i)
+  for (let i = keyBytes - 1, rest = number; i >= 4; i--, rest = Math.floor(rest / 256)) key[at + i] = rest
 }
 
 export function keyOf(instrument: number, number: number): Uint8Array {
   const key = new Uint8Array(keyBytes)
-  writeKey(new DataView(key.buffer), 0, instrument, number)
+  writeKey(key, 0, instrument, number)
   return key
 }
 
-export function numberInKey(bytes: Uint8Array, keyStart: number): number {
+function readBigEndian(bytes: Uint8Array, start: number, end: number): number {
   let number = 0
-  for (let i = 4; i < keyBytes; i++) number = number * 256 + bytes[keyStart + i]!
+  for (let at = start; at < end; at++) number = number * 256 + bytes[at]!
   return number
+}
+
+export const instrumentInKey = ({ bytes, keyStart }: Stored): number => readBigEndian(bytes, keyStart, keyStart + 4)
+export const numberInKey = ({ bytes, keyStart }: Stored): number =>
+  readBigEndian(bytes, keyStart + 4, keyStart + keyBytes)
+
+/** Valid as long as the record is. */
+export function viewOf({ bytes, valueStart, valueBytes }: Stored): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset + valueStart, valueBytes)
+}
+
+export function putValue(
+  batch: WriteBatch,
+  keyspace: number,
+  instrument: number,
+  number: number,
+  value: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  const key = batch.reserve(keyBytes)
+  writeKey(batch.bytes, key, instrument, number)
+  batch.put(keyspace, key, key + keyBytes, value, start, end)
+}
+
+export function deleteValue(batch: WriteBatch, keyspace: number, instrument: number, number: number): void {
+  const key = batch.reserve(keyBytes)
+  writeKey(batch.bytes, key, instrument, number)
+  batch.delete(keyspace, key, key + keyBytes)
+}
+
+export const getU48 = (view: DataView, at: number): number =>
+  view.getUint32(at, true) + view.getUint16(at + 4, true) * 2 ** 32
+
+export function setU48(view: DataView, at: number, value: number): void {
+  view.setUint32(at, value >>> 0, true)
+  view.setUint16(at + 4, value / 2 ** 32, true)
+}
+
+/** Copies whole four-byte words, and returns their end in the target. At a record's size, a native copy is slower. */
+export function copyWords(source: DataView, start: number, end: number, target: DataView, at: number): number {
+  for (let from = start; from < end; from += 4, at += 4) target.setInt32(at, source.getInt32(from, true), true)
+  return at
 }
 
 /** The keys of an instrument from a number on. */
@@ -114,21 +169,22 @@ export function readOrder(view: DataView, base: number, { name, priceScale, quan
   }
 }
 
-const scratch = new Uint8Array(orderBytes)
-const scratchView = new DataView(scratch.buffer)
+const scratch = new DataView(new ArrayBuffer(orderBytes))
 
 /** Reads an order that is stored without its trailing zeros. */
-export function readStoredOrder(bytes: Uint8Array, start: number, length: number, scales: Scales): Order {
-  for (let i = 0; i < orderBytes; i++) scratch[i] = i < length ? bytes[start + i]! : 0
-  return readOrder(scratchView, 0, scales)
+export function readStoredOrder(view: DataView, start: number, end: number, scales: Scales): Order {
+  for (let at = copyWords(view, start, end, scratch, 0); at < orderBytes; at += 4) scratch.setInt32(at, 0)
+  return readOrder(scratch, 0, scales)
+}
+
+/** One step of the stored hashes. */
+export function mix(hash: number, word: number): number {
+  const product = Math.imul(hash ^ word, 0x9e3779b1)
+  return product ^ (product >>> 15)
 }
 
 /** Part of the format: a retry is compared with it long after the placement. */
 export function fingerprintOf(view: DataView, base: number): number {
-  const mix = (hash: number, word: number): number => {
-    const product = Math.imul(hash ^ word, 0x9e3779b1)
-    return product ^ (product >>> 15)
-  }
   let hash = view.getUint8(base + field.side.offset) + 1
   for (let at = 0; at < 16; at += 4) hash = mix(hash, view.getInt32(base + field.price.offset + at, true))
   return mix(hash, view.getInt32(base + field.expiresAt.offset, true)) >>> 16

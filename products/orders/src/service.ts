@@ -12,6 +12,7 @@ import { EventWaiters } from './event-waiters.ts'
 import { readEvents, trimEvents } from './events.ts'
 import { Executor } from './executor.ts'
 import { slotOfInstrument } from './instruments.ts'
+import { follow } from './replay.ts'
 import { type InstrumentRules, parseRuleSet, type RuleSet } from './rules.ts'
 import { keyspaces } from './schema.ts'
 import type {
@@ -100,7 +101,7 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
-    const isCurrent = store.owner.revision === store.publishedRevision && kept?.follow()
+    const isCurrent = store.owner.revision === store.publishedRevision && kept !== undefined && follow(kept)
     this.#book = isCurrent ? kept! : new Book(store.owner, settings.rules)
     if (shard.role === 'follower') return
     this.#executor = new Executor(this.#book, (instrument) => this.#waiters.wake(instrument))
@@ -125,11 +126,8 @@ export class OrdersService implements Service<OrdersRequest> {
     if (this.#executor === undefined) return
     this.#archiver?.tick()
     this.#executor.expireDue()
-    const nowMs = this.#shard.clock.monotonic()
-    if (nowMs < this.#trimAtMs) return
-    this.#trimAtMs = nowMs + second
-    for (const instrument of this.#book.instruments.stored())
-      trimEvents(this.#book, instrument, this.#settings.eventsKept)
+    this.#trim()
+    this.#book.pages.tick()
   }
 
   drain(): void {
@@ -155,10 +153,18 @@ export class OrdersService implements Service<OrdersRequest> {
     return { ...stats, archive: { backlog, isUp: failure === undefined, archived, failures } }
   }
 
+  #trim(): void {
+    const nowMs = this.#shard.clock.monotonic()
+    if (nowMs < this.#trimAtMs) return
+    this.#trimAtMs = nowMs + second
+    for (const instrument of this.#book.instruments.stored())
+      trimEvents(this.#book, instrument, this.#settings.eventsKept)
+  }
+
   #follow(): void {
     const { role, store } = this.#shard
     if (role === 'leader' || this.#book.revision === store.owner.revision) return
-    if (!this.#book.follow()) this.#book = new Book(store.owner, this.#settings.rules)
+    if (!follow(this.#book)) this.#book = new Book(store.owner, this.#settings.rules)
     const { instruments } = this.#book
     this.#waiters.wakeWhere((name, after) => instruments.get(instruments.named(name), 'sequence') > after)
   }
@@ -193,17 +199,17 @@ export class OrdersService implements Service<OrdersRequest> {
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
     const instrument = this.#book.instruments.named(ref.instrument)
-    const id = this.#book.find(instrument, ref)
-    if (typeof id !== 'number') return id
-    const batch = this.#book.finished.batchOf(instrument, id)
-    if (batch === undefined) return undefined
+    const found = this.#book.find(instrument, ref)
+    if (typeof found === 'number') return this.#book.orderAt(found, instrument)
+    if (found === undefined || found.order !== undefined) return found?.order
+    const { id, batch } = found
     const { archive } = this.#settings
     if (archive === undefined) throw ordersErrors.archive_unavailable({ reason: 'none is configured' })
     const order = await archive.find({ instrument: instrument.name, batch, id }, this.#shard.signal).catch((error) => {
       throw asArchiveError(error)
     })
-    if (order === undefined) throw ordersErrors.archive_mismatch({ instrument: instrument.name, id })
-    return ref.user === undefined || ref.user === order.user ? order : undefined
+    if (order?.user === found.user && order.clientOrderId === found.clientOrderId) return order
+    throw ordersErrors.archive_mismatch({ instrument: instrument.name, id })
   }
 
   async #events(query: EventQuery, wait: boolean): Promise<EventPage> {

@@ -4,6 +4,8 @@
  * Invariant: at most 5/8 full, and without tombstones, so the cost of a lookup does not depend on past deletions.
  */
 
+import { largeBuffer } from '@orbitkv/bytes'
+
 export class HashTable {
   slots: Int32Array = new Int32Array(32)
   /** Wraps an even position. */
@@ -18,7 +20,7 @@ export class HashTable {
   remove(hash: number, entry: number): void {
     const { slots, mask } = this
     let hole = (hash << 1) & mask
-    while (slots[hole + 1] !== entry) hole = (hole + 2) & mask
+    while (slots[hole + 1] !== entry || slots[hole] !== hash) hole = (hole + 2) & mask
     for (let at = (hole + 2) & mask; slots[at + 1] !== 0; at = (at + 2) & mask) {
       // An entry may move back only as far as its home position.
       if (((at - (slots[at]! << 1)) & mask) < ((at - hole) & mask)) continue
@@ -45,7 +47,7 @@ export class HashTable {
 
   #grow(): void {
     const old = this.slots
-    this.slots = new Int32Array(old.length * 2)
+    this.slots = new Int32Array(largeBuffer(old.byteLength * 2))
     this.mask = this.slots.length - 2
     for (let at = 0; at < old.length; at += 2) if (old[at + 1] !== 0) this.#place(old[at]!, old[at + 1]!)
   }

@@ -25,11 +25,12 @@ export class RowTable {
   readonly rows: Rows
   readonly primary: UniqueIndex
   readonly indexes: ReadonlyMap<string, Index>
-  readonly keyspace: Keyspace
+  /** Undefined for a table whose owner stores the changes in a form of its own. */
+  readonly keyspace: Keyspace | undefined
   size = 0
   /** Called before a transaction first changes a row; `existed` is false for an insert. */
   beforeChange: ((row: number, existed: boolean) => void) | undefined
-  readonly #secondary: readonly Index[]
+  #secondary: readonly Index[]
   readonly #prefix: Uint8Array
   /** For each byte of a stored key after the prefix, its offset in the record. */
   readonly #keyOffsets: Int32Array
@@ -39,7 +40,7 @@ export class RowTable {
   #undo = new Int32Array(0)
   #undoEnd = 0
 
-  constructor(definition: TableDefinition, keyspace: Keyspace, prefix: Uint8Array = new Uint8Array(0)) {
+  constructor(definition: TableDefinition, keyspace?: Keyspace, prefix: Uint8Array = new Uint8Array(0)) {
     this.definition = definition
     this.keyspace = keyspace
     this.#prefix = prefix
@@ -63,6 +64,7 @@ export class RowTable {
 
   /** Reads the table from the store. Throws `records.duplicate` or `records.overflow` if the data breaks a new index. */
   load(owner: Owner): void {
+    assert(this.keyspace !== undefined, 'the table is stored by key')
     const end = prefixEnd(this.#prefix)
     for (const record of owner.range(this.keyspace, { gte: this.#prefix, ...(end && { lt: end }) })) {
       this.rows.loadDraft(record.bytes, record.valueStart, record.valueBytes)
@@ -77,20 +79,43 @@ export class RowTable {
     const keyOffsets = this.#keyOffsets
     const start = record.keyStart + this.#prefix.length
     for (let i = 0; i < keyOffsets.length; i++) rows.bytes[keyOffsets[i]!] = record.bytes[start + i]!
-    let row = this.primary.find()
     if (record.kind !== 'put') {
-      if (row === 0) return 0
-      this.#unlink(row)
-      rows.free(row)
+      this.applyDelete()
       return 0
     }
     rows.loadDraft(record.bytes, record.valueStart, record.valueBytes)
+    return this.applyPut()
+  }
+
+  /** Inserts or overwrites a row with the draft, which is already stored: outside a transaction, and without checks. */
+  applyPut(): number {
+    let row = this.primary.find()
     if (row !== 0) this.#overwrite(row)
     else {
       row = this.#allocate()
       this.#link(row)
     }
     return row
+  }
+
+  /** As `applyPut`, for the deletion of the row with the draft's key. */
+  applyDelete(): void {
+    const row = this.primary.find()
+    if (row === 0) return
+    this.#unlink(row)
+    this.rows.free(row)
+  }
+
+  /** Lets `fill` apply changes to an empty table, and then builds the secondary indexes from the result. */
+  restore(fill: () => void): void {
+    assert(this.size === 0, 'the table is empty')
+    const secondary = this.#secondary
+    this.#secondary = []
+    fill()
+    this.#secondary = secondary
+    for (const index of secondary) {
+      for (let row = 1; row < this.rows.end; row++) if (this.has(row) && index.covers(row)) index.add(row)
+    }
   }
 
   /** Stores the draft. Throws `records.duplicate`, `records.overflow` or `records.table_full`. */
@@ -123,7 +148,8 @@ export class RowTable {
 
   /** Adds the transaction's net changes to a batch. Values point into the rows. */
   writeTo(batch: WriteBatch): void {
-    const { rows } = this
+    const { rows, keyspace } = this
+    if (keyspace === undefined) return
     const prefix = this.#prefix
     const keyOffsets = this.#keyOffsets
     const source = rows.bytes
@@ -136,8 +162,8 @@ export class RowTable {
       let end = start
       for (let i = 0; i < prefix.length; i++) key[end++] = prefix[i]!
       for (let i = 0; i < keyOffsets.length; i++) key[end++] = source[base + keyOffsets[i]!]!
-      if ((flags & isLive) === 0) batch.delete(this.keyspace, start, end)
-      else batch.put(this.keyspace, start, end, source, base, base + rows.usedBytes(row))
+      if ((flags & isLive) === 0) batch.delete(keyspace, start, end)
+      else batch.put(keyspace, start, end, source, base, base + rows.usedBytes(row))
     }
   }
 

@@ -8,6 +8,7 @@
 /// <reference lib="es2024.sharedmemory" />
 
 import { GiB, MiB } from '@orbitkv/base'
+import { largeBuffer } from '@orbitkv/bytes'
 import type { TableDefinition } from './definition.ts'
 import { recordsErrors } from './errors.ts'
 
@@ -89,7 +90,9 @@ export class Rows {
 
 /** A copy of the array with room for `length` elements, and as many again. */
 export function grown<List extends Int32Array | Uint8Array | Float64Array>(list: List, length: number): List {
-  const larger = new (list.constructor as new (length: number) => List)(length * 2)
+  const larger = new (list.constructor as new (buffer: ArrayBuffer) => List)(
+    largeBuffer(length * 2 * list.BYTES_PER_ELEMENT),
+  )
   larger.set(list)
   return larger
 }

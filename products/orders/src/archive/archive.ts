@@ -7,7 +7,7 @@ import type { Order } from '../types.ts'
 /** Finished orders of one instrument. A batch that is sent again has the same id and the same orders. */
 export interface ArchiveBatch {
   readonly instrument: string
-  /** The highest order id in it. */
+  /** The sequence number at which it ends. */
   readonly id: number
   readonly orders: readonly Order[]
 }

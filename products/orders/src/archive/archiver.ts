@@ -1,14 +1,16 @@
 /**
  * Moves finished orders to the archive, on a shard's leader and beside trading.
  *
- * 1. Commit the ids of a batch. 2. Store and verify the batch. 3. Delete its orders.
+ * 1. Commit where a batch ends. 2. Store and verify the batch. 3. Replace its orders with receipts.
  * After a crash or a failover the committed batch is sent again unchanged, which the archive absorbs.
  */
 
 import { messageOf, OrbitError, second } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
+import { chunkEventsMax } from '../chunks.ts'
 import { ordersErrors } from '../errors.ts'
+import type { Span } from '../finished.ts'
 import type { Instrument } from '../instruments.ts'
 import type { Order } from '../types.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
@@ -80,7 +82,7 @@ export class Archiver {
   }
 
   async #drain(): Promise<void> {
-    const { instruments } = this.#book
+    const { instruments, finished } = this.#book
     // Orders that finish meanwhile wait for the next run, so that batches stay large and every instrument gets its turn.
     const quotas = new Map<Instrument, number>()
     for (const instrument of instruments.stored()) {
@@ -91,54 +93,39 @@ export class Archiver {
       const planned = this.#write(() => this.#plan(quotas))
       await this.#shard.commit()
       const batches: ArchiveBatch[] = []
-      for (const [instrument, ids] of planned) batches.push(await this.#read(instrument, ids))
+      for (const [instrument, span] of planned) batches.push(await this.#read(instrument, span))
       await this.#archive.store(batches, this.#shard.signal)
-      this.#write(() => this.#complete(planned))
+      this.#write(() => {
+        for (const [instrument, span] of planned) finished.completeBatch(instrument, span)
+      })
       await this.#shard.commit()
-      for (const ids of planned.values()) this.archivedCount += ids.length
+      for (const { count } of planned.values()) this.archivedCount += count
     }
   }
 
   /** Chooses the batches of a round: unfinished ones as they were, and new ones. */
-  #plan(quotas: Map<Instrument, number>): Map<Instrument, number[]> {
-    const { instruments, finished, batch } = this.#book
-    const planned = new Map<Instrument, number[]>()
+  #plan(quotas: Map<Instrument, number>): Map<Instrument, Span> {
+    const planned = new Map<Instrument, Span>()
     let room = roundOrdersMax
     for (const [instrument, quota] of quotas) {
-      if (room <= 0 || planned.size === roundInstrumentsMax) break
-      const pending = instruments.get(instrument, 'archiving')
-      const ids = pending === 0 ? finished.ids(instrument, room) : finished.idsOfBatch(instrument, pending)
-      if (pending === 0) {
-        finished.addBatch(batch, instrument, ids)
-        instruments.set(instrument, 'archiving', ids.at(-1)!)
-      }
-      planned.set(instrument, ids)
-      room -= ids.length
-      if (ids.length >= quota) quotas.delete(instrument)
-      else quotas.set(instrument, quota - ids.length)
+      if (room < chunkEventsMax || planned.size === roundInstrumentsMax) break
+      const span = this.#book.finished.planBatch(instrument, room)
+      planned.set(instrument, span)
+      room -= span.count
+      if (span.count >= quota) quotas.delete(instrument)
+      else quotas.set(instrument, quota - span.count)
     }
     return planned
   }
 
-  async #read(instrument: Instrument, ids: readonly number[]): Promise<ArchiveBatch> {
+  async #read(instrument: Instrument, { after, last }: Span): Promise<ArchiveBatch> {
     const orders: Order[] = []
-    for (const id of ids) {
-      if (orders.length % ordersPerTurn === 0) {
-        await this.#shard.clock.turn()
-        this.#shard.signal.throwIfAborted()
-      }
-      orders.push(this.#book.finished.get(instrument, id)!)
+    while (after < last) {
+      await this.#shard.clock.turn()
+      this.#shard.signal.throwIfAborted()
+      after = this.#book.finished.read(instrument, after, last, ordersPerTurn, orders)
     }
-    return { instrument: instrument.name, id: ids.at(-1)!, orders }
-  }
-
-  #complete(planned: ReadonlyMap<Instrument, readonly number[]>): void {
-    const { instruments, finished, batch } = this.#book
-    for (const [instrument, ids] of planned) {
-      finished.remove(batch, instrument, ids)
-      instruments.set(instrument, 'archiving', 0)
-      instruments.set(instrument, 'finished', instruments.get(instrument, 'finished') - ids.length)
-    }
+    return { instrument: instrument.name, id: last, orders }
   }
 
   #write<Result>(change: () => Result): Result {

@@ -1,0 +1,99 @@
+/** Books with a long history: what they remember, and that their costs follow open orders. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Random, seedsFor } from '@orbitkv/base'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
+import { open, type Store } from 'orbitkv'
+import { openOrders } from 'orbitkv/orders'
+import { temporaryFolder } from '../cli/orbit.ts'
+import { Churn, anyInstrument as instruments, memoryArchive } from './churn.ts'
+import { Embedded, placement } from './harness.ts'
+
+const eventsKeyspace = 390
+
+/** How many values `run` reads from the store, of one keyspace or of all. */
+async function valuesRead({ owner }: Store, run: () => Promise<unknown>, only?: number): Promise<number> {
+  const { get, range } = owner
+  let count = 0
+  owner.get = (...args) => {
+    if ((only ?? args[0]) === args[0]) count++
+    return get.apply(owner, args)
+  }
+  owner.range = function* (...args) {
+    for (const record of range.apply(owner, args)) {
+      if ((only ?? args[0]) === args[0]) count++
+      yield record
+    }
+  }
+  await run()
+  Object.assign(owner, { get, range })
+  return count
+}
+
+for (const seed of seedsFor('aged orders', { kept: [], fresh: 1 })) {
+  test(`a book reopens whole at any point of checkpointing, trimming and archiving, seed ${seed}`, async (t) => {
+    const random = new Random(seed)
+    const clock = new SimulatedClock()
+    const store = await open(temporaryFolder(t).path, { clock, backend: 'memory' })
+    t.after(() => store.close())
+    const options = { instruments, clock, archive: memoryArchive(), archiveIntervalMs: 3000, eventsKept: 1 }
+    let orders = await openOrders(store, options)
+    const churn = new Churn(seed, ['A', 'B'])
+    for (let round = 0; round < 160; round++) {
+      // The book grows, and then shrinks to nothing.
+      await churn.step(orders, round < 120 ? random.below(120) : 0, random.below(100))
+      if (random.chance(10)) await clock.advanceAwaiting(random.below(2000))
+      if (!random.chance(12)) continue
+      await orders.close()
+      orders = await openOrders(store, options)
+      await churn.assertOpen(orders)
+      await churn.assertRemembered(orders, 40)
+    }
+    await assert.rejects(orders.history({ instrument: 'A', after: 0 }), { code: 'orders.events_trimmed' })
+    await orders.close()
+  })
+}
+
+test('look-ups and recovery do not read more as orders finish and are archived', async (t) => {
+  const options = { instruments, archive: memoryArchive(), archiveIntervalMs: 3_600_000 }
+  const embedded = await Embedded.open(t, options)
+  const { store } = embedded
+  const churn = new Churn(1, ['A'])
+  await churn.step(embedded.orders, 1000, 0)
+  for (const rounds of [20, 200]) {
+    for (let round = 0; round < rounds; round++) {
+      await churn.step(embedded.orders, 100, 100)
+      if (round % 4 === 0) await embedded.orders.archiveNow()
+    }
+    const { orders } = embedded
+    const ids = { archived: churn.all.find(({ ack }) => ack.state !== 'open')!.ack.id, missing: 1001, future: 1e9 }
+    for (const [kind, id] of Object.entries(ids)) {
+      const lookUp = async () =>
+        assert.equal((await orders.get({ instrument: 'A', id })) !== undefined, kind === 'archived')
+      assert.ok((await valuesRead(store, lookUp)) <= 2, kind)
+    }
+    await orders.close()
+    const reopen = async () => {
+      embedded.orders = await openOrders(store, options)
+    }
+    // Chunks of 300 events, and a little over two events for each open order.
+    assert.ok((await valuesRead(store, reopen, eventsKeyspace)) <= 12)
+    await churn.assertOpen(embedded.orders)
+  }
+  const keys = [387, 388, 389].reduce((sum, keyspace) => sum + store.owner.count(keyspace), 0)
+  assert.ok(keys < churn.all.length / 50, `${keys} keys`)
+})
+
+test('client order ids with the same hash are different orders', async (t) => {
+  const { orders } = await Embedded.open(t, { instruments })
+  const random = new Random(1)
+  // Among 200,000 hashes of 32 bits, about five pairs are equal.
+  for (let round = 0; round < 20; round++) {
+    const results = await orders.execute(
+      Array.from({ length: 10_000 }, (_, i) => placement(`${random.uint32()}-${round}-${i}`)),
+    )
+    assert.ok(results.every((result) => result.error === undefined && !result.duplicate))
+    if (round === 10) await orders.cancelAll({ user: 'ann' })
+  }
+})
