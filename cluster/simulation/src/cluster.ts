@@ -44,7 +44,7 @@ export class SimulatedCluster implements World {
   constructor({ seed, services, nodes = 3, shards = 1, replicas = 3, split }: SimulationOptions) {
     const { clock } = this
     this.random = new Random(seed)
-    this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048 })
+    this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
     this.coordinator = new SimulatedCoordinator(clock, this.random)
     this.services = services
     this.split = split
@@ -69,7 +69,7 @@ export class SimulatedCluster implements World {
     result.catch(() => {})
     for (let elapsedMs = 0; !isDone; elapsedMs += stepMs) {
       assert.ok(elapsedMs < runMsMax, 'the scenario does not end')
-      await this.clock.advanceAwaiting(stepMs)
+      await this.clock.advanceSettling(stepMs)
       if (this.#violation !== undefined) throw this.#violation
     }
     return result

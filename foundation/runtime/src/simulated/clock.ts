@@ -80,10 +80,19 @@ export class SimulatedClock implements Clock {
   }
 
   /** As `advance`, but lets promises and immediates go on after each timer: for code that awaits between timers. */
-  async advanceAwaiting(ms: number): Promise<void> {
+  advanceAwaiting(ms: number): Promise<void> {
+    return this.#advanceWith(ms, turn)
+  }
+
+  /** As `advanceAwaiting`, but only promises run between timers. That saves a turn of the event loop for each. */
+  advanceSettling(ms: number): Promise<void> {
+    return this.#advanceWith(ms, afterPromises)
+  }
+
+  async #advanceWith(ms: number, pause: () => Promise<void>): Promise<void> {
     const untilMs = this.#monotonicMs + ms
     await turn()
-    while (this.#runNext(untilMs)) await turn()
+    while (this.#runNext(untilMs)) await pause()
     this.#monotonicMs = untilMs
     await turn()
   }
@@ -143,4 +152,9 @@ function isBefore(a: Entry, b: Entry): boolean {
 /** One turn of the event loop: pending promises and immediates run. */
 function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
+}
+
+/** Called from a promise's continuation, resolves once no other is ready to run. */
+function afterPromises(): Promise<void> {
+  return new Promise((resolve) => process.nextTick(resolve))
 }

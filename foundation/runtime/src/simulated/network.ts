@@ -24,6 +24,8 @@ export interface SimulatedNetworkOptions {
   readonly windowBytes?: number
   /** The largest piece that is delivered at once. Default 16 KiB. */
   readonly pieceBytesMax?: number
+  /** One piece in this many is cut short at a random byte. Default 2. */
+  readonly cutsOneIn?: number
   /** How long bytes or a connect may go unanswered before the connection fails. Default 30,000 ms. */
   readonly timeoutMs?: number
 }
@@ -48,6 +50,7 @@ export class SimulatedNetwork implements Network {
       delayMsMax: 2,
       windowBytes: 64 * 1024,
       pieceBytesMax: 16 * 1024,
+      cutsOneIn: 2,
       timeoutMs: 30_000,
       ...options,
     }
@@ -309,8 +312,8 @@ class SimulatedConnection implements Connection {
       const room = settings.windowBytes - peer.#arrivingBytes
       if (first === undefined || room <= 0) break
       const most = Math.min(first.end - first.start, room, settings.pieceBytesMax)
-      // Often a whole piece, else cut at any byte.
-      const pieceBytes = random.chance(2) ? most : random.between(1, most)
+      const isWhole = random.below(settings.cutsOneIn) < settings.cutsOneIn - 1
+      const pieceBytes = isWhole ? most : random.between(1, most)
       // Not `slice`, which for a Buffer is no copy.
       peer.arrive(new Uint8Array(first.bytes.subarray(first.start, first.start + pieceBytes)))
       first.start += pieceBytes
