@@ -3,17 +3,25 @@
 import type { Clock } from '@orbitkv/runtime'
 import type { ReplicaLog } from '@orbitkv/store'
 
+/** Blocking the event loop saves a thread switch, which pays only while the disk is this quick. */
+const inlineSyncMsMax = 2
+
 /** Returns a function that resolves once everything appended before the call is durable. */
 export function groupSync(log: ReplicaLog, clock: Clock): () => Promise<number> {
   let running: Promise<unknown> = Promise.resolve()
   let next: Promise<number> | undefined
+  let lastSyncMs = Number.POSITIVE_INFINITY
   const run = async (): Promise<number> => {
     await running
     // By the end of the turn a leader has sent its batches, so its sync overlaps those of its followers.
     await clock.turn()
     next = undefined
-    const synced = Promise.resolve(log.trySync() ?? log.sync())
-    running = synced.catch(() => {})
+    const startedMs = clock.monotonic()
+    const synced = Promise.resolve((lastSyncMs <= inlineSyncMsMax ? log.trySync() : undefined) ?? log.sync())
+    const measure = (): void => {
+      lastSyncMs = clock.monotonic() - startedMs
+    }
+    running = synced.then(measure, measure)
     return synced
   }
   return () => {
