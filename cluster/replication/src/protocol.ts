@@ -44,8 +44,6 @@ export interface AttachRequest {
 export interface ReplicaProtocol {
   status(): ReplicaStatus
   fence(fence: Fence): Promise<LogHead>
-  /** The durable head of a replica that a split is still filling; undefined once it is part of a shard. */
-  copied(): LogHead | undefined
   /** Tells the winner of an election. */
   lead(election: string): Promise<void>
   /** Makes the replica's log a durable prefix of the leader's. */
@@ -61,7 +59,6 @@ export interface ReplicaProtocol {
 export const replicaMethods: readonly (keyof ReplicaProtocol)[] = [
   'status',
   'fence',
-  'copied',
   'lead',
   'attach',
   'append',

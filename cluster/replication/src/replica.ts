@@ -103,6 +103,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
+  /** The durable head of a replica that a split is still filling; undefined once it is part of a shard. */
   copied(): LogHead | undefined {
     const { head, durable } = this.store.log
     return this.epoch > 0 || head === 0 ? undefined : { ...this.#head(), position: Math.min(head, durable) }

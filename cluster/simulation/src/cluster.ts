@@ -165,7 +165,7 @@ export class SimulatedCluster implements World {
   #observeLogs(): void {
     for (const { running } of this.machines) {
       for (const [shard, replica] of running?.node.replicas ?? [])
-        this.#invariantsOf(shard).observe(replica.store.log, replica.epoch)
+        if (replica.epoch > 0) this.#invariantsOf(shard).observe(replica.store.log, replica.epoch)
     }
   }
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
-import { requestSplit } from '@orbitkv/cluster'
+import { cancelSplit, requestSplit } from '@orbitkv/cluster'
 import { type Entry, KvSession, kvService, type Write } from '@orbitkv/kv'
 import { transactionService } from '@orbitkv/transactions'
 import { SimulatedCluster } from './cluster.ts'
@@ -48,12 +48,14 @@ export async function transactionRun(seed: number): Promise<RunResult> {
 }
 
 async function splitAtRandom({ admin, clock, random }: SimulatedCluster): Promise<void> {
-  for (let count = 0; count < 2; count++) {
+  for (let count = 0; count < 4; count++) {
     const { shard, first, last } = random.pick(admin.config.slots.ranges)
     const split = { parent: shard, first: first + Math.ceil(((last - first) * random.between(30, 70)) / 100) }
     // The coordinator may be down, or the first split still under way.
     await requestSplit(admin, split).catch(() => {})
-    await clock.sleep(random.below(faultMs / 2))
+    await clock.sleep(random.below(700))
+    if (random.chance(2)) await cancelSplit(admin).catch(() => {})
+    await clock.sleep(random.below(faultMs / 6))
   }
 }
 
