@@ -13,9 +13,11 @@ import { residentMemory } from '../harness/process-facts.ts'
 import { keys, quantile, runLoad, value } from './load.ts'
 import { atMost, compare, fill, leaderPorts, type Part, seededCluster, writing } from './parts.ts'
 
+/** Three processes that share two cores take this long to compile their hot code. */
+const warmUpMs = 8000
 const oneShard = { env: { ORBIT_CLUSTER_SHARDS: '1' } }
 
-export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
+export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5 }) => {
   const cluster = await new TestCluster(scope).start()
   const { members, urls } = await startEtcd(`${cluster.directory}/peer`, { members: 3 })
   scope.after(async () => void (await Promise.all(members.map((member) => member.kill()))))
@@ -23,6 +25,7 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => 
   const url = /^([^,\n]+),.*, true,/m.exec(status)![1]
   const requests = keys.map((key) => frame(rpc.put.request, { key: Buffer.from(key), value }))
   const ports = await leaderPorts(cluster)
+  await runLoad({ ...writing, ports, durationMs: warmUpMs })
   const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', bar: 5 }, rounds, [
     () => runLoad({ ...writing, ports }),
     () => runGrpcLoad({ ...writing, url, requests, path: rpc.put.path }),
@@ -34,13 +37,14 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => 
   }
 }
 
-export const reads: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
+export const reads: Part = async (scope, { quick, rounds = quick ? 1 : 5 }) => {
   const cluster = await new TestCluster(scope).start()
   const single = await startServer(['--data', `${cluster.directory}/single`])
   scope.after(async () => void (await single.stop()))
   const leaders = await leaderPorts(cluster)
   const sides = [leaders, leaders.map(() => single.port)]
   for (const ports of sides) await fill(ports)
+  for (const ports of sides) await runLoad({ ...writing, ports, writeShare: 0, durationMs: warmUpMs / 2 })
   const runs = sides.map((ports) => () => runLoad({ ...writing, ports, writeShare: 0 }))
   return {
     comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', bar: 0.7 }, rounds, runs)],

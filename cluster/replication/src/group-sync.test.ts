@@ -1,3 +1,5 @@
+/** When a replica syncs on the event loop, and when in a thread. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
