@@ -11,7 +11,7 @@
 import { hasCode } from '@orbitkv/base'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import type { Shard, Unlock } from '@orbitkv/shard'
-import { participantOf } from './participant.ts'
+import { participantOf, runStep } from './participant.ts'
 import { type Message, type Outcome, type Part, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
 import { append, type Decided, decisionChange, decisionDelete, dependencyChanges, readDecisions } from './records.ts'
 
@@ -52,8 +52,8 @@ export class Coordinator {
       for (const [shard, part] of [...plan.parts].sort(([a], [b]) => a - b)) {
         if (shard === this.#shard.id) {
           unlock = await this.#shard.locks.acquire(part.slots)
-          this.#resume()
-          votes.push(participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>)
+          const vote = () => participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>
+          votes.push(await runStep(this.#shard, vote))
         } else {
           prepared.set(shard, 0)
           const { value: vote, revision } = await this.#prepare<VoteValue>(shard, id, plan.service, part)
@@ -62,12 +62,13 @@ export class Coordinator {
         }
         if (!votes.at(-1)?.canCommit) break
       }
-      this.#resume()
       const participants = [...prepared.keys()]
-      const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
-      const decision = plan.decide(votes, votes.at(-1)?.canCommit ? records : undefined)
-      value = decision.value
-      if (decision.isCommitted) decided = { id, participants, revision: owner.revision }
+      value = await runStep(this.#shard, () => {
+        const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
+        const decision = plan.decide(votes, votes.at(-1)?.canCommit ? records : undefined)
+        if (decision.isCommitted) decided = { id, participants, revision: owner.revision }
+        return decision.value
+      })
     } finally {
       unlock?.()
       if (decided === undefined) this.#abort(id, prepared.keys())
@@ -88,11 +89,6 @@ export class Coordinator {
     this.#retryAtMs = clock.monotonic() + retryMs
     // One that fails is queued again.
     for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
-  }
-
-  #resume(): void {
-    this.#shard.signal.throwIfAborted()
-    this.#shard.store.owner.beginTurn()
   }
 
   async #prepare<Value>(shard: number, id: string, service: string, part: Part): Promise<Step<Vote<Value>>> {

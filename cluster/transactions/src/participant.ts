@@ -6,6 +6,7 @@
 
 /// <reference lib="es2024.collection" />
 
+import { retryCold } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
 import type { Shard, Unlock } from '@orbitkv/shard'
 import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
@@ -26,6 +27,15 @@ export function participantOf(shard: Shard, service: string): Participant {
   return participant as Participant
 }
 
+/** Runs a service's code after a wait, and again whenever a cold value that it needs has been fetched. */
+export function runStep<Result>({ signal, store }: Shard, run: () => Result): Result | Promise<Result> {
+  return retryCold(() => {
+    signal.throwIfAborted()
+    store.owner.beginTurn()
+    return run()
+  })
+}
+
 export class PreparedParts {
   readonly #shard: Shard
   readonly #chunkBytes: number
@@ -43,25 +53,34 @@ export class PreparedParts {
   }
 
   async prepare(message: Prepare): Promise<Step<Vote>> {
-    const { store, locks, signal, clock } = this.#shard
-    const unlock = await locks.acquire(message.slots)
-    let vote: Vote
+    const unlock = await this.#shard.locks.acquire(message.slots)
     try {
-      signal.throwIfAborted()
-      store.owner.beginTurn()
-      vote = participantOf(this.#shard, message.service).vote(message.work)
-      if (!vote.canCommit) return { value: vote, revision: 0 }
-      const changes = preparedChanges(message, this.#chunkBytes)
-      append(store.owner, changes)
-      this.#held.set(message.id, { part: { ...message, chunks: changes.length }, unlock, sinceMs: clock.monotonic() })
-    } finally {
+      return await runStep(this.#shard, () => this.#vote(message, unlock))
+    } catch (error) {
       if (!this.#held.has(message.id)) unlock()
+      throw error
     }
+  }
+
+  #vote(message: Prepare, unlock: Unlock): Step<Vote> | Promise<Step<Vote>> {
+    const { store, clock } = this.#shard
+    const vote = participantOf(this.#shard, message.service).vote(message.work)
+    if (!vote.canCommit) {
+      unlock()
+      return { value: vote, revision: 0 }
+    }
+    const changes = preparedChanges(message, this.#chunkBytes)
+    append(store.owner, changes)
+    this.#held.set(message.id, { part: { ...message, chunks: changes.length }, unlock, sinceMs: clock.monotonic() })
     return this.#durable(vote)
   }
 
   /** Idempotent, but only the first call returns the result. */
-  commit(id: string, decisionRevision: number): Promise<Step<unknown>> {
+  async commit(id: string, decisionRevision: number): Promise<Step<unknown>> {
+    return runStep(this.#shard, () => this.#apply(id, decisionRevision))
+  }
+
+  #apply(id: string, decisionRevision: number): Promise<Step<unknown>> {
     const held = this.#held.get(id)
     if (held === undefined) return this.#durable(undefined)
     const { service, work, coordinator } = held.part

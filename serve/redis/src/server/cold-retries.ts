@@ -32,6 +32,12 @@ export class ColdRetries {
     return false
   }
 
+  /** In place of `end`, for a caller that waits for the fetch by itself. */
+  cancel(): void {
+    this.miss = undefined
+    this.#mayRetry = false
+  }
+
   /** Suspends the command if it met a cold value. */
   end(command: Command, call: Call, isResumed: boolean): boolean {
     const { miss } = this

@@ -1,6 +1,6 @@
 /** The Redis service of a shard's leader: coordinates and takes part in transactions, and wakes pops that wait elsewhere. */
 
-import type { Change } from '@orbitkv/engine'
+import { type Change, retryCold } from '@orbitkv/engine'
 import { type Acknowledgement, type Call, routingErrors } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { type Shard, sweepKeys } from '@orbitkv/shard'
@@ -123,10 +123,12 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     const { locks, signal, store } = this.#hosted
     const unlock = await locks.acquire(slots)
     try {
-      signal.throwIfAborted()
-      store.owner.beginTurn()
-      const { canCommit, value: refusal } = this.vote(work)
-      return canCommit ? { replies: this.apply(work, []) } : { refusal }
+      return await retryCold(() => {
+        signal.throwIfAborted()
+        store.owner.beginTurn()
+        const { canCommit, value: refusal } = this.vote(work)
+        return canCommit ? { replies: this.apply(work, []) } : { refusal }
+      })
     } finally {
       unlock()
     }

@@ -38,9 +38,9 @@ export class PartRunner {
   /** The command was found once already, where it was queued. */
   readonly find = (found: Arguments): Command => this.#turns.executor.find(found) as Command
 
-  /** Writes what the commands change and `records` as one batch. */
+  /** Writes what the commands change and `records` as one batch. If it meets a cold value, it writes nothing and throws the miss. */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
-    const { call, exchange } = this.#turns
+    const { call, exchange, executor } = this.#turns
     const { reply } = call
     const { notifications, owner } = shard
     const changes = new LimitedChanges(hosted, records)
@@ -48,6 +48,7 @@ export class PartRunner {
     this.#turns.enterShard(shard)
     call.session = sessionOf(work)
     call.isInTransaction = true
+    executor.cold.begin(call.session, false)
     owner.endBatch()
     try {
       const runAll = (): void => {
@@ -61,6 +62,7 @@ export class PartRunner {
       notifications.failed(call)
       throw error
     } finally {
+      executor.cold.cancel()
       owner.endBatch()
       call.reply = reply
       exchange.runAdded()
