@@ -51,8 +51,7 @@ test('a standby region', { skip: missingEtcd }, async (t) => {
       assert.equal(report.code, 0, report.stdout + report.stderr)
       for (const line of report.stdout.split('\n').filter(Boolean))
         parseDocument(`${line}\n`, schemas.regionFailback.fields)
-      for (const id of lost)
-        assert.ok(report.stdout.includes(`"transfer:${id}"`) || /"keyspace":289/.test(report.stdout))
+      for (const id of lost) assert.ok(report.stdout.includes(`"transfer:${id}"`))
       const [former] = primary.nodes
       await former.start().catch(() => {})
       assert.equal(await former.exited, 4)

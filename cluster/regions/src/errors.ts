@@ -21,7 +21,7 @@ export const regionErrors = defineErrors('region', {
   not_former_primary: { retry: 'no', text: '{path} is not a node of the former primary, cluster {cluster}' },
   primary_alive: {
     retry: 'later',
-    text: 'the primary region still answers at {address}; stop its nodes before promoting, or both regions would take writes',
+    text: 'the primary region still answers at {address} ({answer}); stop its nodes before promoting, or both regions would take writes',
   },
   incomplete: { retry: 'later', text: 'the region cannot be promoted: {problem}' },
   interrupted: { retry: 'now', text: 'another promotion of this region is running; run the command again' },

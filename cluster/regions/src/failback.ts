@@ -1,9 +1,12 @@
 /** The writes in a former primary's replica that never reached the promoted region. */
 
 import { hasCode, MiB, type OrbitError } from '@orbitkv/base'
-import { type CommittedBatch, copyKey, copyValue, epochKeyspace } from '@orbitkv/engine'
+import { type CommittedBatch, copyKey, copyValue, epochKeyspace, type RecordView } from '@orbitkv/engine'
 import { decodeShipped } from '@orbitkv/engine-log'
+import { type SlotRange, slotOf } from '@orbitkv/routing'
+import { ownershipKeyspace } from '@orbitkv/shard'
 import type { ReplicaLog } from '@orbitkv/store'
+import { dependencyOf, preparedKeyspace } from '@orbitkv/transactions'
 import { NeedScanner } from './cut.ts'
 
 export interface LostWrite {
@@ -18,30 +21,78 @@ export interface LostWrite {
 }
 
 const readBytesMax = 4 * MiB
+/** The records of transactions and splits. */
+const isBookkeeping = (keyspace: number): boolean => preparedKeyspace <= keyspace && keyspace <= ownershipKeyspace
+/** The keys of the Redis databases (docs/formats/redis-collections-v2.md), the first of which every interface uses. */
+const hasUserKeys = (keyspace: number): boolean => keyspace === 0 || (64 < keyspace && keyspace < 80)
 
 /**
- * Yields the records after `revision`, the shard's cut. A shard that a later split made has no cut, and starts at its fork.
+ * Yields the records after the shard's cut. A shard that a later split made has no cut, and starts at its fork.
  * Returns false if compaction has removed some of them from the log.
  */
 export function* lostWrites(
   shard: number,
   log: ReplicaLog,
-  revision: number | undefined,
+  cut: ReadonlyMap<number, number>,
 ): Generator<LostWrite, boolean> {
   const start = oldestPosition(log)
-  const after = revision ?? forkRevision(shard, log, start)
+  const after = cut.get(shard) ?? forkRevision(shard, log, start)
+  const filter = new LossFilter(cut)
   let isComplete = start === 0
   for (const batch of batchesAfter(log, start)) {
     isComplete ||= batch.revision <= after + 1
+    const lost = filter.lostOf([...batch.records])
     if (batch.revision <= after) continue
     const common = { revision: batch.revision, time: batch.time, isCommitted: batch.position <= log.committed }
-    for (const record of batch.records) {
+    for (const record of lost) {
       const { kind, keyspace } = record
-      if (keyspace !== epochKeyspace)
-        yield { ...common, kind, keyspace, key: copyKey(record), value: copyValue(record) }
+      yield { ...common, kind, keyspace, key: copyKey(record), value: copyValue(record) }
     }
   }
   return isComplete
+}
+
+/** Leaves out what must not be replayed. It needs every batch, in log order. */
+class LossFilter {
+  readonly #cut: ReadonlyMap<number, number>
+  readonly #dependencies = new Map<number, number>()
+  #owned: SlotRange | undefined
+
+  constructor(cut: ReadonlyMap<number, number>) {
+    this.#cut = cut
+  }
+
+  lostOf(records: readonly RecordView[]): RecordView[] {
+    const raised: [number, number][] = []
+    let isOwnershipChanged = false
+    for (const record of records.filter(({ keyspace, kind }) => isBookkeeping(keyspace) && kind === 'put')) {
+      const value = copyValue(record)
+      const dependency = dependencyOf(record.keyspace, copyKey(record), value)
+      if (dependency !== undefined) raised.push([dependency.shard, dependency.revision])
+      if (record.keyspace !== ownershipKeyspace) continue
+      this.#owned = JSON.parse(Buffer.from(value).toString())
+      isOwnershipChanged = true
+    }
+    for (const [shard, revision] of raised) this.#dependencies.set(shard, revision)
+    const endsPart = records.some(({ keyspace, kind }) => keyspace === preparedKeyspace && kind === 'delete')
+    // The promoted region applies a part whose decision it has. Without a record of its own, that is no later than the last.
+    if (endsPart && this.#isInCut(raised.length > 0 ? raised : [...this.#dependencies])) return []
+    return records.filter((record) => {
+      if (record.keyspace === epochKeyspace || isBookkeeping(record.keyspace)) return false
+      return record.kind === 'delete-range' ? !isOwnershipChanged : !this.#isSwept(record)
+    })
+  }
+
+  #isInCut(revisions: readonly (readonly [number, number])[]): boolean {
+    return revisions.length > 0 && revisions.every(([shard, revision]) => revision <= (this.#cut.get(shard) ?? 0))
+  }
+
+  /** The key lives on in the other shard of a split. */
+  #isSwept({ kind, keyspace, bytes, keyStart, keyBytes }: RecordView): boolean {
+    if (this.#owned === undefined || kind !== 'delete' || !hasUserKeys(keyspace)) return false
+    const slot = slotOf(bytes, keyStart, keyStart + keyBytes)
+    return slot < this.#owned.first || slot > this.#owned.last
+  }
 }
 
 function forkRevision(shard: number, log: ReplicaLog, start: number): number {

@@ -11,7 +11,8 @@ import type { ServiceDefinition } from '@orbitkv/shard'
 import { type Machine, peerPort, SimulatedCluster, SimulatedCoordinator } from '@orbitkv/simulation'
 import { coordinate, transactionService } from '@orbitkv/transactions'
 import { lostWrites, promoteRegion, Region, readRegion, regionStatus } from './index.ts'
-import { writeRegion } from './protocol.ts'
+import { membersAt } from './progress.ts'
+import { type ReplicaReport, writeRegion } from './protocol.ts'
 import { seedOf } from './standby.ts'
 
 const slots = SlotMap.even(2)
@@ -93,7 +94,7 @@ class Regions {
     await Promise.all(this.standby.map((machine) => this.start(machine)))
   }
 
-  async start(machine: Machine): Promise<void> {
+  async start(machine: Machine, secret = 'simulation'): Promise<void> {
     machine.start()
     const { node, host, process } = machine.running!
     await this.until(() => host.router.locator === node)
@@ -102,7 +103,7 @@ class Regions {
       clock: process,
       network: process.network,
       randomUint32: () => this.world.random.uint32(),
-      secret: 'simulation',
+      secret,
       electionTimeoutMs: 2000,
       joinTimeoutMs: 0,
       initial: this.world.initial,
@@ -190,10 +191,11 @@ for (const seed of seedsFor('region failover', { kept: [], fresh: 1 })) {
       await world.untilHealthy()
       await clock.sleep(3000)
       const { log } = world.leaderOf(0)!.running!.node.replica(0).store
-      const lost = Array.from(lostWrites(0, log, new Map(readRegion(admin).cut).get(0)), ({ key }) =>
+      const lost = Array.from(lostWrites(0, log, new Map(readRegion(admin).cut)), ({ key }) =>
         Buffer.from(key).toString(),
       )
       for (const name of regions.acknowledged) assert.ok(first.includes(name) || lost.includes(name), name)
+      for (const name of lost) assert.match(name, /^\d+$/)
     })
   })
 }
@@ -239,4 +241,48 @@ test('a standby follows a split, and is promoted with the new shard', async () =
     assert.deepEqual([child.owns(4095), child.owns(4096)], [false, true])
     assert.equal((await regions.marksOn(standby[1], 0, 'strong')).length, 10)
   })
+})
+
+test('a promotion is refused while the primary answers in any way, and under load keeps all three replicas', async () => {
+  const regions = new Regions(3)
+  const { world, primary, standby } = regions
+  await world.run(async () => {
+    await regions.startPrimary()
+    await regions.startStandby()
+    await regions.mark(5)
+    await regions.untilCaughtUp(standby[0])
+    const admin = regions.admin()
+    await admin.metadata.refresh()
+    // As an interrupted promotion leaves it.
+    await writeRegion(admin, { ...readRegion(admin), role: 'promoting' })
+    await assert.rejects(promoteRegion(admin), { code: 'region.primary_alive' })
+    assert.equal(readRegion(admin).role, 'standby')
+    const restart = (secret?: string) => {
+      for (const machine of standby) machine.crash()
+      return Promise.all(standby.map((machine) => regions.start(machine, secret)))
+    }
+    await restart('another')
+    await assert.rejects(promoteRegion(regions.admin()), { code: 'region.primary_alive', message: /secrets differ/ })
+    await restart()
+
+    const load = regions.mark(100)
+    await world.clock.sleep(1500)
+    for (const machine of primary) machine.crash()
+    await load
+    await promoteRegion(admin)
+    for (const shard of slots.shards) assert.equal(admin.metadata.get('shards', shard)?.members.length, 3)
+    const [first, second] = await Promise.all(slots.shards.map((shard) => regions.marksOn(standby[0], shard, 'strong')))
+    assert.ok(first.length > 5 && second.length > 5)
+  })
+})
+
+test('every quorum of a promoted shard has a replica at the cut', () => {
+  const revisionsOf = (...revisions: number[]): number[] => {
+    const reports = revisions.map((revisionMax) => ({ revisionMax, epoch: revisionMax && 1 }) as ReplicaReport)
+    return membersAt(9, reports, 3).map(({ revisionMax }) => revisionMax)
+  }
+  assert.deepEqual(revisionsOf(7, 9, 9), [9, 9, 7])
+  assert.deepEqual(revisionsOf(7, 8, 9), [9, 8])
+  assert.deepEqual(revisionsOf(0, 10, 9), [9])
+  assert.deepEqual(revisionsOf(7, 8), [])
 })

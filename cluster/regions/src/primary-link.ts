@@ -1,11 +1,11 @@
 /** A standby's connection to its primary, through any one of the configured addresses. */
 
-import { hasCode, messageOf } from '@orbitkv/base'
+import { hasCode, messageOf, type OrbitError } from '@orbitkv/base'
 import type { ClientOptions } from '@orbitkv/cluster'
 import type { Address } from '@orbitkv/runtime'
 import { Peers } from '@orbitkv/transport'
 import { regionErrors } from './errors.ts'
-import type { Call, PrimaryDescription } from './protocol.ts'
+import type { Call, PrimaryDescription, SignOfLife } from './protocol.ts'
 
 export class PrimaryLink {
   readonly #peers: Peers
@@ -32,11 +32,8 @@ export class PrimaryLink {
   }
 
   /** Asks every address. Fails with `region.primary_unreachable`. */
-  async describe(): Promise<PrimaryDescription & { readonly address: string }> {
-    const asked = this.#addresses.map(async (address) => ({
-      ...(await this.#peers.call<PrimaryDescription>(address, 'region.describe')),
-      address: `${address.host}:${address.port}`,
-    }))
+  async describe(): Promise<PrimaryDescription> {
+    const asked = this.#addresses.map((address) => this.#peers.call<PrimaryDescription>(address, 'region.describe'))
     return Promise.any(asked).catch(({ errors }: AggregateError) => {
       throw regionErrors.primary_unreachable({
         reason: errors.map(messageOf).join('; ') || 'it is not set on this node',
@@ -44,7 +41,27 @@ export class PrimaryLink {
     })
   }
 
+  /** Asks every address. One that refuses this region's credentials may well be serving clients. */
+  async probe(): Promise<SignOfLife | undefined> {
+    const signs = this.#addresses.map(async (address) => {
+      const answer = await this.#peers.call<PrimaryDescription>(address, 'region.describe').then(
+        ({ role }) => (role === 'primary' ? 'it is a primary' : undefined),
+        (error: Error) => (isSilence(error) ? undefined : messageOf(error.cause ?? error)),
+      )
+      return answer === undefined ? [] : { address: `${address.host}:${address.port}`, answer }
+    })
+    return (await Promise.all(signs)).flat()[0]
+  }
+
   close(): Promise<void> {
     return this.#peers.close()
   }
+}
+
+/** Whether a call failed without any reply from the peer, be it in the TLS or the peer handshake. */
+function isSilence(error: Error): boolean {
+  if (hasCode(error, 'routing.outcome_unknown')) return true
+  if (!hasCode(error, 'routing.disconnected')) return false
+  const { code = '', details } = (error.cause ?? {}) as Partial<OrbitError>
+  return !code.startsWith('peer.') && !/SSL|TLS|CERT|SIGNATURE/.test(String(details?.reason))
 }

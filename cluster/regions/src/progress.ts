@@ -15,11 +15,12 @@ export function byShard(replies: ReadonlyMap<string, readonly ReplicaReport[]>):
   return reports
 }
 
-/** The highest consistent cut that `copies` replicas of each shard have received. */
-export function cutOf(reports: Reports, slots: SlotMapData, copies: number): Map<number, number> {
+/** The highest consistent cut that `copies` replicas of each shard have received. Default: half of those with data. */
+export function cutOf(reports: Reports, slots: SlotMapData, copies?: number): Map<number, number> {
   const tails = new Map<number, ShardTail>()
   for (const [shard, replicas] of reports) {
-    const received = replicas.map(({ revisionMax }) => revisionMax).sort((a, b) => b - a)[copies - 1] ?? 0
+    const count = copies ?? Math.ceil(replicas.filter(({ epoch }) => epoch > 0).length / 2)
+    const received = replicas.map(({ revisionMax }) => revisionMax).sort((a, b) => b - a)[count - 1] ?? 0
     // A new shard's own writes wait until its parent has given up the slots.
     const forks = isServing(shard, slots) ? [] : replicas.flatMap(({ forkedAt }) => forkedAt ?? [])
     tails.set(shard, {
@@ -69,6 +70,19 @@ export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: re
     }
   }
   return undefined
+}
+
+/**
+ * The first members of a promoted shard; none if no replica is at the cut. Those behind it catch up like any follower, but
+ * are at most half, so that every quorum elects one that has the cut.
+ */
+export function membersAt(cut: number, replicas: readonly ReplicaReport[], count: number): ReplicaReport[] {
+  const filled = replicas.filter(({ epoch }) => epoch > 0).sort((a, b) => b.revisionMax - a.revisionMax)
+  const level = filled.filter(({ revisionMax }) => revisionMax === cut)
+  const behind = filled.filter(
+    ({ revisionMax, epoch }) => revisionMax < cut && level.every((one) => epoch <= one.epoch),
+  )
+  return [...level, ...behind.slice(0, level.length)].slice(0, count)
 }
 
 export function mostPublished(replicas: readonly ReplicaReport[]): ReplicaReport {

@@ -8,21 +8,33 @@
 
 import type { ClusterClient } from '@orbitkv/cluster'
 import { regionErrors } from './errors.ts'
-import { byShard, cutOf, followSplits, inconsistencyOf, isServing, mostPublished, type Reports } from './progress.ts'
-import { callAll, type RegionRecord, readRegion, writeRegion } from './protocol.ts'
+import {
+  byShard,
+  cutOf,
+  followSplits,
+  inconsistencyOf,
+  isServing,
+  membersAt,
+  mostPublished,
+  type Reports,
+} from './progress.ts'
+import { callAll, type RegionRecord, readRegion, regionDocument, writeRegion } from './protocol.ts'
 
 /** Leaves room for epochs of the former primary that never arrived. The random part tells two promoted regions apart. */
 const epochGapMin = 2 ** 20
 const settleRoundsMax = 64
 
-/** Fails with `region.not_standby`, `region.primary_alive` or `region.incomplete`, and the region is then as it was. */
+/** Fails with `region.not_standby`, `region.primary_alive` or `region.incomplete`, and the region is then a standby. */
 export async function promoteRegion(client: ClusterClient): Promise<RegionRecord> {
   await client.metadata.refresh()
   const region = readRegion(client)
   if (region.role === 'primary' && region.cut !== undefined) return region
-  if (region.role === 'standby') await begin(client)
-  else if (region.role !== 'promoting') throw regionErrors.not_standby({ cluster: client.config.id })
-  if (readRegion(client).cut === undefined) await chooseCut(client)
+  if (region.role !== 'standby' && region.role !== 'promoting')
+    throw regionErrors.not_standby({ cluster: client.config.id })
+  if (region.cut === undefined) {
+    await begin(client)
+    await chooseCut(client)
+  }
   await createShards(client)
   if (client.config.seed)
     await client.metadata.update('cluster', 'config', (config) => ({ ...config!, seed: undefined }))
@@ -30,16 +42,22 @@ export async function promoteRegion(client: ClusterClient): Promise<RegionRecord
   return readRegion(client)
 }
 
+/** Also after an interruption, since the primary may have come back meanwhile. */
 async function begin(client: ClusterClient): Promise<void> {
-  const probes = [...(await callAll(client, 'region.probe')).values()]
-  if (probes.length === 0) throw regionErrors.incomplete({ problem: 'none of its nodes answers' })
-  const address = probes.find((found) => found !== undefined)
-  if (address !== undefined) throw regionErrors.primary_alive({ address })
-  await change(client, { role: 'promoting' })
+  const probes = [...(await callAll(client, 'region.probe')).values()].filter((probe) => probe !== undefined)
+  const [signOfLife] = probes.flatMap((probe) => probe.signOfLife ?? [])
+  const role = probes.length > 0 && signOfLife === undefined ? 'promoting' : 'standby'
+  if (readRegion(client).role !== role) await change(client, { role })
+  if (signOfLife !== undefined) throw regionErrors.primary_alive({ ...signOfLife })
+  if (probes.length === 0) throw regionErrors.incomplete({ problem: 'no node that has region.primary set answers' })
 }
 
 async function chooseCut(client: ClusterClient): Promise<void> {
+  const sequence = (): number | undefined => client.metadata.get('shared', regionDocument)?.sequence
+  const sealedAt = sequence()
   const reports = await settle(client)
+  // Another promotion that gave up has let the replicas pull again.
+  if (sequence() !== sealedAt) throw regionErrors.interrupted()
   const { slots, seed } = client.config
   const shards = seed!.shards.filter((shard) => isServing(shard, slots))
   const problem = inconsistencyOf(reports, slots, shards)
@@ -50,12 +68,12 @@ async function chooseCut(client: ClusterClient): Promise<void> {
   await change(client, { cut: shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin]) })
 }
 
-/** Publishes all that any replica has received and that is consistent. Each split in it takes another round. */
+/** Publishes all that half of the replicas have received and that is consistent. Each split in it takes another round. */
 async function settle(client: ClusterClient): Promise<Reports> {
   let reports = byShard(await callAll(client, 'region.seal', undefined))
   for (let round = 0; round < settleRoundsMax; round++) {
     const { config } = client
-    reports = byShard(await callAll(client, 'region.seal', cutOf(reports, config.slots, 1)))
+    reports = byShard(await callAll(client, 'region.seal', cutOf(reports, config.slots)))
     const slots = followSplits(config, reports)
     if (slots === config.slots) break
     await client.metadata.swap('cluster', 'config', config, { ...config, slots })
@@ -66,16 +84,16 @@ async function settle(client: ClusterClient): Promise<Reports> {
 async function createShards(client: ClusterClient): Promise<void> {
   const reports = byShard(await callAll(client, 'region.cut'))
   const gap = epochGapMin + Number.parseInt(client.newId().slice(0, 7), 16)
-  for (const [shard] of readRegion(client).cut!) {
+  for (const [shard, revision] of readRegion(client).cut!) {
     if (client.metadata.get('shards', shard) !== undefined) continue
-    const replicas = reports.get(shard)?.filter(({ epoch }) => epoch > 0) ?? []
+    const replicas = membersAt(revision, reports.get(shard) ?? [], client.config.replicas)
     if (replicas.length === 0) {
       throw regionErrors.incomplete({ problem: `the nodes with shard ${shard} are down; start one and try again` })
     }
     await client.metadata.swap('shards', shard, undefined, {
       epoch: Math.max(...replicas.map(({ epoch }) => epoch)) + gap,
       election: client.newId(),
-      members: replicas.slice(0, client.config.replicas).map(({ replica }) => replica),
+      members: replicas.map(({ replica }) => replica),
       learners: [],
       forming: false,
     })

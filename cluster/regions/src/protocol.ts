@@ -45,7 +45,14 @@ export interface PrimaryDescription extends RegionRecord {
   readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
 }
 
+export interface SignOfLife {
+  readonly address: string
+  readonly answer: string
+}
+
 export interface ReadRequest {
+  /** The replica that asks. */
+  readonly replica: string
   readonly origin: string
   readonly shard: number
   /** The standby's log. */
@@ -85,11 +92,11 @@ export interface Methods {
   /** To a node of a standby. */
   'region.report'(): ReplicaReport[]
   'region.publish'(publication: Publication): undefined
-  /** The address at which the primary answers, if it does. */
-  'region.probe'(): string | undefined
+  /** What the primary's addresses show of it. Undefined if the node has none. */
+  'region.probe'(): { readonly signOfLife: SignOfLife | undefined } | undefined
   /** Once the record says `promoting`: waits until the node has stopped pulling, then publishes any cut. */
   'region.seal'(cut: Publication['cut'] | undefined): ReplicaReport[]
-  /** Ends the logs at the record's cut, and reports the replicas that are at it. */
+  /** Ends the logs at the record's cut, where they reach it. */
   'region.cut'(): ReplicaReport[]
 }
 

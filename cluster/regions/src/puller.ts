@@ -169,7 +169,8 @@ export class Puller {
     const { replica, shard, origin, clock, callPrimary } = this.#options
     const { log } = replica.store
     const askedAt = clock.now()
-    const reply = await callPrimary('region.read', { origin, shard, head: log.head, epochs: log.epochs() })
+    const request = { replica: replica.id, origin, shard, head: log.head, epochs: log.epochs() }
+    const reply = await callPrimary('region.read', request)
     if (this.#isPaused) return true
     if (reply.kind === 'snapshot') return this.#resync(reply).then(() => true)
     this.#state = 'following'

@@ -47,7 +47,7 @@ export class Region {
     const handlers: Handlers = {
       ...this.#source.handlers,
       ...this.#standby.handlers,
-      'region.probe': () => this.#probe(),
+      'region.probe': async () => (options.primary.length > 0 ? { signOfLife: await this.#link.probe() } : undefined),
     }
     for (const [method, handler] of Object.entries(handlers)) node.handle<never>(method, handler)
   }
@@ -135,11 +135,6 @@ export class Region {
       slots: primary.slots,
       seed: seedOf(primary),
     })
-  }
-
-  async #probe(): Promise<string | undefined> {
-    const primary = await this.#link.describe().catch(() => undefined)
-    return primary?.role === 'primary' ? primary.address : undefined
   }
 
   /** Stops the former primary as soon as it can be reached again. */

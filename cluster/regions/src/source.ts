@@ -28,6 +28,8 @@ const transfersMax = 64
 const transferIdleMsMax = 1 * minute
 
 interface Transfer {
+  /** The standby's replica. */
+  readonly replica: string
   readonly snapshot: LogSnapshot
   readonly chunks: AsyncIterator<Uint8Array>
   timer?: Timer
@@ -86,11 +88,12 @@ export class Source {
     }
   }
 
-  async #read(store: Store, { shard, head, epochs }: ReadRequest): Promise<ReadReply> {
+  async #read(store: Store, request: ReadRequest): Promise<ReadReply> {
+    const { head, epochs } = request
     const { log } = store
     if (commonPosition(log.epochs(), epochs, head) < head) {
       await confirm(store)
-      return this.#offerSnapshot(store, shard, 'it has writes that the primary lacks')
+      return this.#offerSnapshot(store, request, 'it has writes that the primary lacks')
     }
     try {
       const batches = log.read(head, replyBytesMax)
@@ -99,15 +102,17 @@ export class Source {
       return { kind: 'log', batches: batches?.bytes, isCaughtUp }
     } catch (error) {
       if (!hasCode(error, 'engine.compacted')) throw error
-      return this.#offerSnapshot(store, shard, 'the primary has compacted the log that it needs')
+      return this.#offerSnapshot(store, request, 'the primary has compacted the log that it needs')
     }
   }
 
-  async #offerSnapshot(store: Store, shard: number, reason: string): Promise<ReadReply> {
+  async #offerSnapshot(store: Store, { shard, replica }: ReadRequest, reason: string): Promise<ReadReply> {
+    // A replica whose installs keep failing must not use up the transfers of the others.
+    for (const [id, earlier] of this.#transfers) if (earlier.replica === replica) await this.#release(id)
     if (this.#transfers.size >= transfersMax) throw routingErrors.unavailable({ shard })
     const snapshot = await store.log.exportSnapshot()
     const transfer = this.#node.client.newId()
-    this.#transfers.set(transfer, { snapshot, chunks: snapshot.chunks[Symbol.asyncIterator]() })
+    this.#transfers.set(transfer, { replica, snapshot, chunks: snapshot.chunks[Symbol.asyncIterator]() })
     this.#keep(transfer)
     return { kind: 'snapshot', reason, node: this.#node.nodeId, transfer }
   }

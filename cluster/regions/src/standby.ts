@@ -58,7 +58,7 @@ export class Standby implements Locator {
       await this.#seal()
       const cut = new Map(readRegion(this.#node.client).cut)
       for (const [shard, puller] of this.#pullers) if (cut.has(shard)) await puller.cut(cut.get(shard)!)
-      return this.reports().filter(({ shard, revisionMax }) => revisionMax === cut.get(shard))
+      return this.reports()
     },
   }
 

@@ -30,7 +30,7 @@ export async function failback(context: Context, client: ClusterClient): Promise
     for (const shard of local.sort((a, b) => a - b)) {
       const state = readStateFile<{ store: string }>(disk, `${path}/replicas/${shard}/replica.json`)
       if (state === undefined) continue
-      await reportShard(context, shard, `${path}/replicas/${shard}/${state.store}`, revisions.get(shard))
+      await reportShard(context, shard, `${path}/replicas/${shard}/${state.store}`, revisions)
     }
     const others = [...revisions.keys()].filter((shard) => !local.includes(shard))
     if (others.length > 0)
@@ -41,7 +41,12 @@ export async function failback(context: Context, client: ClusterClient): Promise
   }
 }
 
-async function reportShard(context: Context, shard: number, path: string, cut: number | undefined): Promise<void> {
+async function reportShard(
+  context: Context,
+  shard: number,
+  path: string,
+  cut: ReadonlyMap<number, number>,
+): Promise<void> {
   const { config, output, notes, json } = context
   const own = shard >= serviceShardMin ? (await import('@orbitkv/etcd')).etcdStoreOptions : {}
   const store = await open(path, { ...storeOptions(config), ...own, replica: true, createIfMissing: false })
@@ -54,7 +59,7 @@ async function reportShard(context: Context, shard: number, path: string, cut: n
       if (output.add(`${line}\n`)) await output.flush()
     }
     await output.flush()
-    const isComplete = next.value || store.stats().revision <= (cut ?? 0)
+    const isComplete = next.value || store.stats().revision <= (cut.get(shard) ?? 0)
     const caveat = isComplete ? '' : '; earlier ones are no longer in the log'
     notes.line(`shard ${shard}: ${counted(count, 'write')} never reached the promoted region${caveat}`)
   } finally {
