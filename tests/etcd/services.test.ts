@@ -114,6 +114,14 @@ test('server users log in with their ACL rights; tokens end with the password or
   await assert.rejects(put('k', ''), /invalid auth token/)
 })
 
+test('a password that arrives hashed is refused, not taken as empty', async (t) => {
+  const { client } = await startHarness(t)
+  await client.call(rpc.userAdd, { name: 'app', password: 'secret' })
+  for (const method of [rpc.userAdd, rpc.userChangePassword]) {
+    await assert.rejects(client.call(method, { name: 'app', hashedPassword: 'JDJh' }), { status: status.unimplemented })
+  }
+})
+
 test('a remote caller without credentials is refused', async (t) => {
   const { host } = await startHarness(t)
   const caller = { peer: { address: '192.0.2.1' } }

@@ -1,6 +1,6 @@
 /** The RPCs of the Auth service, with the rights that each needs. */
 
-import type { Peer } from '@orbitkv/grpc'
+import { GrpcError, type Peer, status } from '@orbitkv/grpc'
 import type { RandomUint32 } from '@orbitkv/runtime'
 import { randomHex } from '../shard/state.ts'
 import type { RequestOf } from '../wire/methods.ts'
@@ -21,7 +21,10 @@ export function authOperations(
   random: RandomUint32,
   signal: AbortSignal,
 ) {
-  async function hashed(password: string): Promise<string> {
+  async function hashed({ password, hashedPassword }: RequestOf<'userChangePassword'>): Promise<string> {
+    // Ignoring it would set an empty password.
+    if (hashedPassword !== '')
+      throw new GrpcError(status.unimplemented, 'hashedPassword is not supported; send password')
     const hash = await hashPassword(password, randomHex(random))
     signal.throwIfAborted()
     return hash
@@ -35,12 +38,13 @@ export function authOperations(
     authDisable: adminOnly(() => accounts.setEnabled(false)),
     authStatus: () => ({ enabled: authenticator.isRequired, authRevision: accounts.revision }),
 
-    userAdd: adminOnly(async ({ name, password, options }: RequestOf<'userAdd'>) => {
+    userAdd: adminOnly(async (request: RequestOf<'userAdd'>) => {
       // A user without a password gets one that nobody knows, and logs in by certificate.
-      accounts.addUser(name, await hashed(options?.no_password ? randomHex(random) : password))
+      const password = request.options?.no_password ? randomHex(random) : request.password
+      accounts.addUser(request.name, await hashed({ ...request, password }))
     }),
-    userChangePassword: adminOnly(async ({ name, password }: RequestOf<'userChangePassword'>) => {
-      accounts.changePassword(name, await hashed(password))
+    userChangePassword: adminOnly(async (request: RequestOf<'userChangePassword'>) => {
+      accounts.changePassword(request.name, await hashed(request))
     }),
     userGet({ name }: RequestOf<'userGet'>, rights: Rights) {
       if (name !== rights.name) rights.assertAdmin()

@@ -148,7 +148,12 @@ export const rpc = {
   userAdd: auth(
     'UserAdd',
     'user/add',
-    message({ name: string(1), password: string(2), options: nested(3, message({ no_password: bool(1) })) }),
+    message({
+      name: string(1),
+      password: string(2),
+      options: nested(3, message({ no_password: bool(1) })),
+      hashedPassword: string(4),
+    }),
     HeaderOnly,
   ),
   userGet: auth('UserGet', 'user/get', Name, Roles),
@@ -157,7 +162,7 @@ export const rpc = {
   userChangePassword: auth(
     'UserChangePassword',
     'user/changepw',
-    message({ name: string(1), password: string(2) }),
+    message({ name: string(1), password: string(2), hashedPassword: string(3) }),
     HeaderOnly,
   ),
   userGrantRole: auth('UserGrantRole', 'user/grant', message({ user: string(1), role: string(2) }), HeaderOnly),
