@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
+import http2 from 'node:http2'
 import { MiB } from '@orbitkv/base'
 import { allKeys, rpc } from '@orbitkv/etcd'
-import { frame, GrpcClient } from '@orbitkv/grpc'
+import { FrameReader, frame, GrpcClient, message } from '@orbitkv/grpc'
 import { startOrbit } from '../../tests/etcd/process.ts'
 import { type EtcdProcess, noEtcd, startReference } from '../../tests/etcd/reference.ts'
 import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
@@ -53,7 +54,7 @@ async function timeMs(run: () => Promise<unknown>): Promise<number> {
 
 async function fill(servers: readonly Server[], { from = 0, to = 0, valueBytes = 100 }): Promise<void> {
   const value = Buffer.alloc(valueBytes, 'v')
-  for (const { client } of servers) {
+  const fillOne = async ({ client }: Server): Promise<void> => {
     let next = from
     const write = async (): Promise<void> => {
       while (next < to) {
@@ -65,6 +66,7 @@ async function fill(servers: readonly Server[], { from = 0, to = 0, valueBytes =
     }
     await Promise.all(Array.from({ length: 8 }, write))
   }
+  await Promise.all(servers.map(fillOne))
 }
 
 const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
@@ -80,16 +82,18 @@ const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
   const comparisons: Comparison[] = []
   let cpuShare = 0
   for (const [name, workload] of Object.entries(workloads)) {
-    const results = await inTurns(rounds, (side) =>
-      runLoad({ ...workload, url: servers[side]!.url, inFlight: 100, durationMs: 1500 }),
-    )
+    const load = (side: number, durationMs: number) =>
+      runLoad({ ...workload, url: servers[side]!.url, inFlight: 100, durationMs })
+    // The JIT compiler needs some 30,000 requests.
+    if (!quick && name === 'Put') for (const side of [0, 1]) await load(side, 7000)
+    const results = await inTurns(rounds, (side) => load(side, 1500))
     const column = (metric: 'perSecond' | 'p99Ms'): number[][] =>
       results.map((side) => side.map((result) => result[metric]))
     comparisons.push(compare({ part: 'requests', name, unit: 'op/s', bar: 1.5 }, column('perSecond')))
     comparisons.push(compare({ part: 'requests', name: `${name} p99`, unit: 'ms', bar: 1 }, column('p99Ms')))
     cpuShare = Math.max(cpuShare, ...results.flat().map((result) => result.cpuShare))
   }
-  const method = `10,000 keys of 1 KiB, 100 in flight on one connection; the generator used at most ${Math.ceil(100 * cpuShare)}% of a core`
+  const method = `10,000 keys of 1 KiB, 100 in flight on one connection, after a warm-up; the generator used at most ${Math.ceil(100 * cpuShare)}% of a core`
   return { comparisons, settings: { requests: method } }
 }
 
@@ -126,17 +130,23 @@ const scale: Part = async (servers, { quick, keys = quick ? 20_000 : 1_000_000, 
   }
 }
 
-/** The result emits `all` whenever each watcher has had one more response. */
-async function openWatchers({ client }: Server, count: number): Promise<EventEmitter> {
+/** The result emits `all` whenever each watcher has had one more response. Decoding them would cost more than sending. */
+async function openWatchers({ url }: Server, count: number): Promise<EventEmitter> {
   const emitter = new EventEmitter()
+  // The server is killed at the end.
+  const fail = (error: unknown): unknown => emitter.listenerCount('error') > 0 && emitter.emit('error', error)
+  const session = http2.connect(url, { settings: { initialWindowSize: MiB } }).on('error', fail)
+  await once(session, 'connect')
+  session.setLocalWindowSize(16 * MiB)
+  const create = frame(rpc.watch.request, { create_request: { key: keyOf(0) } })
   let received = 0
   for (let opened = 0; opened < count; opened += 100) {
-    const stream = client.stream(rpc.watch)
-    for (let i = 0; i < 100; i++) stream.send({ create_request: { key: keyOf(0) } })
-    const read = async (): Promise<void> => {
-      for await (const _ of stream.responses) if (++received % count === 0) emitter.emit('all')
-    }
-    read().catch((error: unknown) => emitter.listenerCount('error') > 0 && emitter.emit('error', error))
+    const stream = session.request({ ':method': 'POST', ':path': rpc.watch.path, 'content-type': 'application/grpc' })
+    const reader = new FrameReader(message({}), MiB)
+    stream.on('error', fail).write(Buffer.concat(Array(100).fill(create)))
+    stream.on('data', (chunk: Buffer) => {
+      for (const _ of reader.push(chunk)) if (++received % count === 0) emitter.emit('all')
+    })
   }
   await once(emitter, 'all')
   return emitter
@@ -151,7 +161,9 @@ const watchers: Part = async (servers, { quick, rounds = 15 }) => {
   )
   const label = { part: 'watchers', name: `from a put to the last of ${count} watchers`, unit: 'ms' }
   return {
-    settings: { watchers: 'all on one key, 100 to a stream; includes decoding in the client' },
+    settings: {
+      watchers: 'all on one key, 100 to a stream; the client counts responses without decoding their events',
+    },
     comparisons: [compare(label, samples)],
     limits: [{ ...label, value: median(samples[0]!), bound: 100, isAtMost: true }],
   }
@@ -172,12 +184,12 @@ export const etcd: Bench = {
       const folder = temporaryFolder('orbit-bench-etcd-')
       const processes = await Promise.all([startOrbit(folder.path), startReference()])
       try {
-        found.push(
-          await part(
-            processes.map((server) => ({ ...server, client: new GrpcClient(server.url) })),
-            options,
-          ),
-        )
+        const servers = processes.map((server) => ({ ...server, client: new GrpcClient(server.url) }))
+        const findings = await part(servers, options)
+        found.push(findings)
+        for (const { name, unit, ours, theirs } of findings.comparisons ?? []) {
+          options.note(`${name}: ${ours.median.toFixed(1)} ${unit}, etcd ${theirs.median.toFixed(1)}`)
+        }
       } finally {
         await Promise.all(processes.map((server) => server.stop()))
         folder.remove()

@@ -31,6 +31,8 @@ export const etcdStoreOptions = {
   durability: 'always',
   valueBytesMax: valueBytesMaxMax,
   cacheBytesMax: 0,
+  // Private copies of sealed segments save far less time than a gRPC call takes.
+  imageBytesMax: 0,
   historyYields: false,
   historyMs: 3650 * 24 * hour,
   historyVersionsMax: 1e9,

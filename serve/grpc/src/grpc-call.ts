@@ -11,10 +11,14 @@ const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
 const withTrailers = { waitForTrailers: true, sendDate: false }
 const success = { 'grpc-status': '0' }
 const errorTextLengthMax = 1024
+/** Messages sent in one task share a write, until they have this many bytes. */
+const batchBytesMax = 64 * 1024
 
 export class GrpcCall extends ServerCall {
   readonly #stream: ServerHttp2Stream
   #responseType: Message<unknown> | undefined
+  #batch: Buffer[] = []
+  #batchBytes = 0
 
   constructor(peer: Peer, headers: IncomingHttpHeaders, stream: ServerHttp2Stream) {
     super(peer, headers, stream)
@@ -66,8 +70,20 @@ export class GrpcCall extends ServerCall {
 
   send(response: unknown): void {
     if (!this.#isOpen) return
+    const framed = frame(this.#responseType as Message<unknown>, response)
+    if (this.#batch.push(framed) === 1) queueMicrotask(() => this.#flush())
+    this.#batchBytes += framed.length
+    if (this.#batchBytes >= batchBytesMax) this.#flush()
+  }
+
+  #flush(): void {
+    const batch = this.#batch
+    if (batch.length === 0) return
+    this.#batch = []
+    this.#batchBytes = 0
+    if (!this.#isOpen) return
     if (!this.#stream.headersSent) this.#stream.respond(responseHeaders, withTrailers)
-    this.#stream.write(frame(this.#responseType as Message<unknown>, response))
+    this.#stream.write(batch.length === 1 ? batch[0] : Buffer.concat(batch))
   }
 
   fail(error: unknown): void {
@@ -78,6 +94,7 @@ export class GrpcCall extends ServerCall {
 
   #end(trailers: OutgoingHttpHeaders, last?: Buffer): void {
     if (!this.#isOpen) return
+    this.#flush()
     this.markEnded()
     const stream = this.#stream
     if (!stream.headersSent && last === undefined) {

@@ -52,3 +52,13 @@ test('frames are read wherever the stream is split', () => {
     assert.deepEqual([...reader.push(stream.subarray(0, at)), ...reader.push(stream.subarray(at))], values)
   }
 })
+
+test('a cached encoding gives the same bytes, and does not follow a copy', () => {
+  const Inner = message({ text: string(1) })
+  const Outer = message({ inner: nested(1, Inner), after: string(2) })
+  const inner = { text: 'x'.repeat(200) }
+  const plain = Outer.encode({ inner, after: 'a' })
+  Inner.cacheEncoding(inner)
+  assert.deepEqual(Outer.encode({ inner, after: 'a' }), plain)
+  assert.equal(Outer.create({ inner: { ...inner, text: 'y' } }).inner?.text, 'y')
+})

@@ -38,6 +38,7 @@ export class Message<Value> {
   readonly #byNumber: (Member | undefined)[] = []
   readonly #defaults: Values
   readonly #lists: readonly string[]
+  readonly #encodings = new WeakMap<object, Uint8Array>()
 
   constructor(fields: Fields) {
     this.#members = Object.entries(fields).map(([name, declared]) => {
@@ -59,6 +60,11 @@ export class Message<Value> {
     return this.write(protobuf.Writer.create(), value).finish()
   }
 
+  /** Encodes now a value that will be a field of many messages. It must not change afterwards. */
+  cacheEncoding(value: Init<Value> & object): void {
+    this.#encodings.set(value, this.encode(value))
+  }
+
   /** Throws on malformed input. Unknown fields are skipped. */
   decode(bytes: Uint8Array): Value {
     return this.read(protobuf.Reader.create(bytes), bytes.length, 0)
@@ -72,6 +78,11 @@ export class Message<Value> {
       else if (!field.isDefault(value)) field.write(writer.uint32(tag), value)
     }
     return writer
+  }
+
+  writeDelimited(writer: Writer, message: Init<Value>): Writer {
+    const cached = this.#encodings.get(message as object)
+    return cached === undefined ? this.write(writer.fork(), message).ldelim() : writer.bytes(cached)
   }
 
   read(reader: Reader, end: number, depth: number): Value {
@@ -148,10 +159,7 @@ export function nested<Value>(number: number, type: Message<Value> | (() => Mess
     initial: () => undefined,
     isDefault: () => false,
     read: (reader, depth) => resolve().read(reader, reader.uint32() + reader.pos, depth + 1),
-    write(writer, value) {
-      resolve().write(writer.fork(), value as Init<Value>)
-      writer.ldelim()
-    },
+    write: (writer, value) => resolve().writeDelimited(writer, value as Init<Value>),
     toJson: (value) => resolve().toJson(value as Init<Value>),
     fromJson: (json, depth) => resolve().fromJson(json, depth + 1),
   }

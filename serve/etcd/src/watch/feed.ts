@@ -7,7 +7,7 @@
 
 import type { Backend, Output } from '../api/backend.ts'
 import { type Interval, keyText } from '../key-range.ts'
-import type { Event, ResponseHeader } from '../wire/kv.ts'
+import { type Event, KeyValue, ResponseHeader } from '../wire/kv.ts'
 import { IntervalMap } from './interval-map.ts'
 
 export interface Subscriber {
@@ -78,7 +78,9 @@ export class Feed {
   #dispatch(page: Output<'events'>, withPrevious: boolean): void {
     const matches = new Map<Subscriber, Event[]>()
     for (const event of page.events) {
-      for (const subscriber of this.#index.containing(keyText(event.kv.key))) {
+      const subscribers = this.#index.containing(keyText(event.kv.key))
+      if (subscribers.length > 1) KeyValue.cacheEncoding(event.kv)
+      for (const subscriber of subscribers) {
         if (event.kv.mod_revision < subscriber.next) continue
         const events = matches.get(subscriber)
         if (events === undefined) matches.set(subscriber, [event])
@@ -86,6 +88,7 @@ export class Feed {
       }
     }
     const header = headerOf(page)
+    if (matches.size > 1) ResponseHeader.cacheEncoding(header)
     for (const [subscriber, events] of matches) {
       // It may have subscribed while a poll without previous values was in flight.
       const isComplete = withPrevious || !subscriber.withPrevious

@@ -24,10 +24,12 @@ export class IntervalMap<Item extends { readonly interval: Interval }> {
     if (byPrefix?.size === 0) this.#byLength.delete(prefix.length)
   }
 
-  *containing(key: string): Generator<Item> {
+  containing(key: string): Item[] {
+    const found: Item[] = []
     for (const [length, byPrefix] of this.#byLength) {
-      for (const item of byPrefix.get(key.slice(0, length)) ?? []) if (contains(item.interval, key)) yield item
+      for (const item of byPrefix.get(key.slice(0, length)) ?? []) if (contains(item.interval, key)) found.push(item)
     }
+    return found
   }
 }
 
