@@ -11,6 +11,7 @@ import { Pair, WatchRecorder } from './pair.ts'
 import { noEtcd } from './reference.ts'
 
 const steps = 20
+const pairsMax = 4
 
 function randomCall(pair: Pair, random: Random, generate: Generator) {
   const ID = random.pick(leaseIds)
@@ -55,14 +56,21 @@ async function runProgram(pair: Pair, seed: number, history: { compacted: number
 }
 
 test('random programs get the same replies and events', { skip: noEtcd }, async (t) => {
-  const pair = await Pair.start(t)
-  const history = { compacted: 0 }
-  for (const seed of seedsFor('etcd', { kept: [], fresh: Number(process.env.ORBIT_FUZZ_SEEDS ?? 200) })) {
-    await runProgram(pair, seed, history).catch((error: unknown) => {
-      t.diagnostic(`failed at seed ${seed}`)
-      throw error
-    })
+  const seeds = seedsFor('etcd', { kept: [], fresh: Number(process.env.ORBIT_FUZZ_SEEDS ?? 200) })
+  // etcd serves a watch from a past revision on a 100 ms timer. Other pairs run meanwhile.
+  const pairCount = Math.min(pairsMax, Math.ceil(seeds.length / 100))
+  const queue = seeds.values()
+  const work = async (): Promise<void> => {
+    const pair = await Pair.start(t)
+    const history = { compacted: 0 }
+    for (const seed of queue) {
+      await runProgram(pair, seed, history).catch((error: unknown) => {
+        t.diagnostic(`failed at seed ${seed}`)
+        throw error
+      })
+    }
   }
+  await Promise.all(Array.from({ length: pairCount }, work))
 })
 
 test('limits and edge cases get the same answers', { skip: noEtcd }, async (t) => {

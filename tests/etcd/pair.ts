@@ -37,8 +37,9 @@ export class Pair {
     request: NoInfer<Init<Request>>,
   ): Promise<Response | undefined> {
     const results = await Promise.allSettled(this.clients.map((client) => client.call(method, request)))
+    const sent = `${method.path} ${JSON.stringify(method.request.toJson(request)).slice(0, 2000)}`
     const [ours, theirs] = results.map((result) => ({
-      request: `${method.path} ${JSON.stringify(method.request.toJson(request)).slice(0, 2000)}`,
+      request: sent,
       answer:
         result.status === 'fulfilled'
           ? comparable(method.response.toJson(result.value as Init<Response>))
