@@ -26,7 +26,7 @@ test('a sharded directory takes files and a Redis, and exports in key order', as
   assert.equal(await orbit('scan --keys-only --reverse --limit 3 --data one'), 'key:2999\nkey:2998\nkey:2997\n')
   assert.equal((await orbit('get key:0042 --data one')).trim(), 'of key:0042')
 
-  const server = await startServer(['--data', join(folder, 'one')])
+  const server = await startServer(['--data', join(folder, 'one'), '--etcd-port', '0'])
   context.after(() => server.stop())
   const client = await RawClient.connect(server.port)
   for (const key of keys.slice(0, 20)) assert.deepEqual(await client.call('GET', key), { bulk: `of ${key}` })
@@ -37,7 +37,7 @@ test('a sharded directory takes files and a Redis, and exports in key order', as
   assert.match(await orbit('import in.ndjson --data one'), /cli\.folder_in_use/)
   assert.match(await orbit('export beside.ndjson --data one'), /1 key without.*1 key in other Redis databases/s)
   assert.equal(readFileSync(join(folder, 'beside.ndjson'), 'utf8'), lines.join(''))
-  assert.match(await orbit(`export served.ndjson --url ${server.url}`), /not exported: 1 key in database 3/)
+  assert.match(await orbit(`export served.ndjson --url ${server.url}`), /1 key in database 3.*the etcd data/s)
 
   await orbit('put key:0000 single --data single')
   const source = await startServer(['--data', join(folder, 'single')])
@@ -55,11 +55,13 @@ test('a sharded directory takes files and a Redis, and exports in key order', as
   assert.equal(readFileSync(join(folder, 'two.ndjson'), 'utf8'), lines.join(''))
 })
 
-test('an export names typed keyspaces', async (context) => {
+test('an export names typed keyspaces and orders', async (context) => {
   const folder = temporaryFolder(context).path
   const store = await open(join(folder, 'store'))
   await store.keyspace('users', { key: utf8, value: utf8 }).put('ada', 'x')
   await store.close()
+  writeFileSync(join(folder, 'feed.csv'), 'id,timestamp,price,volume,action,direction\n1,1000,2,3,created,bid\n')
+  await run(['orders', 'replay', 'feed.csv', '--data', 'store'], { folder })
   const { stdout } = await run(['export', 'out.csv', '--json', '--data', 'store'], { folder })
-  assert.match(JSON.parse(stdout).notes.join(), /not exported: the keyspace users/)
+  assert.match(JSON.parse(stdout).notes.join(), /not exported: the orders data.*not exported: the keyspace users/)
 })

@@ -140,7 +140,7 @@ export const exportCommand: Command = {
   summary: 'write a CSV, NDJSON or Parquet file',
   description: [
     'Writes plain values in key order, with their expiry times. `orbit import` reads CSV and NDJSON back exactly, and CSV is safe to open in a spreadsheet. Parquet needs `npm install hyparquet-writer`.',
-    'An export is not a backup: Redis collections, databases other than 0 and typed keyspaces are left out. `orbit backup` copies everything.',
+    'An export is not a backup: Redis collections, databases other than 0, typed keyspaces, and etcd, actors and orders data are left out. `orbit backup` copies everything.',
   ],
   operands: [{ name: 'FILE', help: 'The file, or - for standard output.', required: true, completes: 'file' }],
   flags: [

@@ -13,6 +13,8 @@ import { counted } from '../terminal/text.ts'
 /** See docs/formats/keyspaces-v1.md and redis-collections-v2.md. */
 const directoryKeyspace = 16
 const otherDatabaseKeyspaces = Array.from({ length: 15 }, (_, i) => 65 + i)
+/** Actor states and instruments; see docs/formats/actors-v1.md and orders-v1.md. */
+const serviceKeyspaces = { actors: 352, orders: 386 }
 
 export async function notExported(target: Target): Promise<string[]> {
   const shards =
@@ -30,12 +32,13 @@ export function otherDatabases(info: string, own: number): string[] {
 
 async function onServer(target: Target): Promise<string[]> {
   try {
-    const { keyspace = {} } = await target.stats()
+    const { keyspace = {}, server = {} } = await target.stats()
     const lines = Object.entries(keyspace as object).map(([name, value]) => `${name}:${value}`)
-    return otherDatabases(lines.join('\n'), 0)
+    const services = (server as Record<string, string>).orbitkv_services?.match(/\w+/g) ?? []
+    return [...otherDatabases(lines.join('\n'), 0), ...services.map((name) => `the ${name} data`)]
   } catch (error) {
     if (!hasCode(error, 'cli.server_error') && !hasCode(error, 'cli.server_password')) throw error
-    return ['any databases other than 0 (this user may not run INFO)']
+    return ['any databases other than 0, and etcd, actors or orders data (this user may not run INFO)']
   }
 }
 
@@ -44,6 +47,9 @@ function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {
   let otherKeys = 0
   for (const { store } of shards) {
     for (const keyspace of otherDatabaseKeyspaces) otherKeys += store.owner.count(keyspace)
+    for (const [name, keyspace] of Object.entries(serviceKeyspaces)) {
+      if (store.owner.count(keyspace) > 0) parts.add(`the ${name} data`)
+    }
     for (const record of store.owner.range(directoryKeyspace, {})) {
       const { name, keyCodec } = JSON.parse(decodeText(copyValue(record))) as { name: string; keyCodec?: string }
       // Records of indexes have no key codec.

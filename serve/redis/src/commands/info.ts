@@ -77,6 +77,7 @@ function server({ server }: Call): Lines {
     redis_version: redisVersion,
     orbitkv_version: facts.version,
     orbitkv_shards: server.ledShards.length,
+    orbitkv_services: server.services.join(','),
     redis_git_sha1: '00000000',
     redis_git_dirty: 0,
     redis_build_id: 0,

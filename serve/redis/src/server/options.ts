@@ -55,6 +55,8 @@ export interface ServerOptions {
   readonly shutdown?: () => void
   /** Answers ORBIT.BACKUP; without it the command is refused. */
   readonly backup?: (args: readonly string[]) => string
+  /** For INFO: the node's other services, whose data no Redis command shows. */
+  readonly services?: readonly string[]
   readonly log?: Log
   /** Runs `run` at the end of the running turn: the network's `afterDelivery` if absent, or `setImmediate`; for simulation. */
   readonly endOfTurn?: (run: () => void) => void

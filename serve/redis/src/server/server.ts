@@ -79,6 +79,7 @@ export class Server implements RedisServer, ServerView {
   readonly tls: TlsDoor | undefined
   readonly shutdown: ServerOptions['shutdown']
   readonly backup: ServerOptions['backup']
+  readonly services: readonly string[]
   streamNodeEntries = 100
   readonly #version: string
   readonly #placement: Placement | undefined
@@ -98,6 +99,7 @@ export class Server implements RedisServer, ServerView {
     this.log = log
     this.tls = tls
     this.backup = options.backup
+    this.services = options.services ?? []
     this.shutdown = options.shutdown
     this.startedMs = clock.now()
     this.runId = options.runId ?? runIdOf(this.startedMs)

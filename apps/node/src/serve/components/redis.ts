@@ -119,6 +119,11 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
     ...(node === undefined ? {} : { cluster: redisCluster(node) }),
     log: logger.log,
     backup: (args) => worker.shared(backupRequests).command(args),
+    services: [
+      ...(config.number('etcd.port') >= 0 ? ['etcd'] : []),
+      ...(config.text('actors.module') !== '' ? ['actors'] : []),
+      ...(config.text('orders.file') !== '' ? ['orders'] : []),
+    ],
     // Signals reach the process from a worker thread too.
     shutdown: () => void process.kill(process.pid, 'SIGTERM'),
   }
