@@ -43,7 +43,7 @@ function BackupState({ samples }: { samples: readonly MetricSample[] }) {
     <>
       <Stats
         items={{
-          'Greatest age': seconds(Math.round(Math.max(...ages.map(({ value }) => value)))),
+          'Furthest behind': seconds(Math.round(Math.max(...ages.map(({ value }) => value)))),
           'Stale after': seconds(ageMax(ages[0].labels.node)),
           'Failed attempts': integer(total(samples, 'orbit_backup_failures_total')),
         }}

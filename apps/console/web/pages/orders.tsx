@@ -58,7 +58,7 @@ export function Orders({ params }: { params: Params }) {
 
 function Book({ name, openOrders }: Instrument) {
   const query = useQuery(
-    () => api<Depth>(`v1/instruments/${encodeURIComponent(name)}/depth?levels=${chartLevels}`),
+    () => api<Depth>(`v1/instruments/${encodeURIComponent(name)}/depth?levels=${chartLevels}`).then(alignDecimals),
     [name],
     pollMs,
   )
@@ -125,6 +125,24 @@ function Side({ title, side, depth }: { title: string; side: 'bids' | 'asks'; de
   )
 }
 
+/** The server drops trailing zeros, which would misalign a column. */
+function alignDecimals(depth: Depth): Depth {
+  const align = (name: 'price' | 'quantity') => {
+    const decimals = Math.max(0, ...[...depth.bids, ...depth.asks].map((level) => decimalsOf(level[name])))
+    return (text: string): string => {
+      const [whole, fraction = ''] = text.split('.')
+      return decimals === 0 ? text : `${whole}.${fraction.padEnd(decimals, '0')}`
+    }
+  }
+  const [price, quantity] = [align('price'), align('quantity')]
+  const aligned = (level: Level): Level => ({ ...level, price: price(level.price), quantity: quantity(level.quantity) })
+  return { ...depth, bids: depth.bids.map(aligned), asks: depth.asks.map(aligned) }
+}
+
+function decimalsOf(text: string): number {
+  return text.split('.')[1]?.length ?? 0
+}
+
 function cumulative(levels: readonly Level[]): { price: number; total: number }[] {
   let total = 0
   return levels.map((level) => {
@@ -135,6 +153,5 @@ function cumulative(levels: readonly Level[]): { price: number; total: number }[
 
 function spreadOf({ bids: [bid], asks: [ask] }: Depth): string {
   if (bid === undefined || ask === undefined) return '–'
-  const decimals = Math.max(...[bid, ask].map(({ price }) => price.split('.')[1]?.length ?? 0))
-  return (Number(ask.price) - Number(bid.price)).toFixed(decimals)
+  return (Number(ask.price) - Number(bid.price)).toFixed(decimalsOf(bid.price))
 }

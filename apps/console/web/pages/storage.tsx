@@ -39,12 +39,12 @@ export function Storage() {
             }}
           />
           <Tiers samples={samples} />
-          <Card title="Shards, one replica each">
+          <Card title="Size of each shard, counted once">
             <Loaded query={stats}>
               {({ shards, unavailableShards }) => (
                 <Table
                   label="Shards"
-                  head={['Shard', 'Backend', 'Keys', 'Disk', 'Index', 'Revision', 'History from']}
+                  head={['Shard', 'Backend', 'Keys', 'Disk', 'Index', 'Revision', 'Oldest revision']}
                   right={[2, 3, 4, 5, 6]}
                   rows={[
                     ...shards.map((one) => [

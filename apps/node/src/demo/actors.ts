@@ -11,9 +11,9 @@ export const Cart = defineActor({
   methods: {
     add(ctx, item: string): void {
       if (ctx.state.items.push(item) > cartItemsMax) ctx.state = { items: [], checkouts: ctx.state.checkouts + 1 }
-      ctx.remind('empty', { after: 30 * minute })
+      ctx.remind('abandon', { after: 30 * minute })
     },
-    empty(ctx): void {
+    abandon(ctx): void {
       ctx.state.items = []
     },
   },

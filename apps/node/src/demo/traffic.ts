@@ -99,5 +99,5 @@ function productKey(id: number): string {
 
 function product(id: number): string {
   const name = `${materials[id % materials.length]} ${articles[id % articles.length]}`
-  return JSON.stringify({ name, priceCents: 900 + 250 * (id % 40), inStock: randomInt(500) })
+  return JSON.stringify({ name, inStock: randomInt(500), priceCents: 900 + 250 * (id % 40) })
 }
