@@ -17,17 +17,17 @@ test('check prints every fault with its origin and the effective values, and exi
   assert.equal(code, 3)
   assert.match(
     stdout,
-    /^fault {2}orbit\.toml:2: persistence\.backend = "rockdb": must be one of .*; did you mean rocksdb\?$/m,
+    /^error {2}orbit\.toml:2: persistence\.backend = "rockdb": must be one of .*; did you mean rocksdb\?$/m,
   )
-  assert.match(stdout, /^fault {2}orbit\.toml:4: redis\.prot = 1: unknown key; did you mean redis\.port\?$/m)
-  assert.match(stdout, /^fault {2}ORBIT_REDIS_PORT: redis\.port = "99999": must be at most 65535$/m)
-  assert.match(stdout, /^fault {2}--redis-host: redis\.host = "0\.0\.0\.0": must be this machine/m)
+  assert.match(stdout, /^error {2}orbit\.toml:4: redis\.prot = 1: unknown key; did you mean redis\.port\?$/m)
+  assert.match(stdout, /^error {2}ORBIT_REDIS_PORT: redis\.port = "99999": must be at most 65535$/m)
+  assert.match(stdout, /^error {2}--redis-host: redis\.host = "0\.0\.0\.0": must be this machine/m)
   assert.match(
     stdout,
-    /^note {3}ORBIT_MONITORING_EXPORT_INTERVAL: monitoring\.export_interval: this version does not act upon it/m,
+    /^note {3}ORBIT_MONITORING_EXPORT_INTERVAL: monitoring\.export_interval: has no effect: Prometheus/m,
   )
   assert.match(stdout, /^persistence\.mmap\.data_dir +\.\/data +default$/m)
-  assert.match(stdout, /4 faults: orbit\.toml\n$/)
+  assert.match(stdout, /4 errors: orbit\.toml\n$/)
   const json = await orbit(['config', 'check', '--json', '--redis-host', '0.0.0.0'], options)
   assert.equal(json.code, 3)
   const document = parseDocument(json.stdout, schemas.config.fields) as {

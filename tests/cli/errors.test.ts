@@ -68,7 +68,7 @@ test('folders: missing, a file, something else, a newer format, in use', async (
   assert.deepEqual(readdirSync(folder.path), [], 'nothing was made')
   writeFileSync(join(folder.path, 'file'), 'x')
   for (const args of [['put', 'a', 'b'], ['serve']])
-    await fails([...args, '--data', 'file'], 4, 'disk.not_a_directory', /file is not a folder/, options)
+    await fails([...args, '--data', 'file'], 4, 'disk.not_a_directory', /file is not a directory/, options)
   mkdirSync(join(folder.path, 'other'))
   writeFileSync(join(folder.path, 'other', 'letter.txt'), 'x')
   await fails(['put', 'a', 'b', '--data', 'other'], 4, 'engine.not_a_store', /other holds/, options)

@@ -5,7 +5,7 @@ import { defineErrors } from '@orbitkv/base'
 export const diskErrors = defineErrors('disk', {
   not_found: { retry: 'no', text: '{path} does not exist' },
   exists: { retry: 'no', text: '{path} already exists' },
-  not_a_directory: { retry: 'no', text: '{path} is not a folder; name a folder, or a path that does not exist yet' },
+  not_a_directory: { retry: 'no', text: '{path} is not a directory; name a directory or a new path' },
   read_only: {
     retry: 'no',
     text: '{path} cannot be read or written ({reason}); give this user read and write permission',

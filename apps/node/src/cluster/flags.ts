@@ -43,7 +43,7 @@ export const clusterServeFlags: readonly Flag[] = [
     value: 'PORT',
     default: '7390',
     configKey: 'cluster.port',
-    help: 'Port of the peer listener; 0 takes a free one.',
+    help: 'Port of the peer listener; 0 picks a free one.',
   },
   {
     name: 'advertise',

@@ -26,7 +26,7 @@ function checkLines({ config, output }: Context): string[] {
   const { styles } = output
   const { faults, notes } = config
   const lines: string[] = []
-  for (const fault of faults) lines.push(`${styles.bad('fault')}  ${faultLine(fault)}`)
+  for (const fault of faults) lines.push(`${styles.bad('error')}  ${faultLine(fault)}`)
   for (const { key, origin, note } of notes) lines.push(`${styles.accent('note')}   ${origin.label}: ${key}: ${note}`)
   if (faults.length + notes.length > 0) lines.push('')
   const acted = [...config.values.values()].filter(
@@ -43,7 +43,7 @@ function checkLines({ config, output }: Context): string[] {
   lines.push(
     faults.length === 0
       ? `${styles.good('ok')}: ${file}`
-      : `${styles.bad(`${faults.length} ${faults.length === 1 ? 'fault' : 'faults'}`)}: ${file}`,
+      : `${styles.bad(`${faults.length} ${faults.length === 1 ? 'error' : 'errors'}`)}: ${file}`,
   )
   return lines
 }

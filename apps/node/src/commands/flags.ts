@@ -11,7 +11,7 @@ export const commonFlags: readonly Flag[] = [
     name: 'config',
     kind: 'text',
     value: 'FILE',
-    default: 'orbit.toml, if it is there',
+    default: 'orbit.toml, if it exists',
     env: 'ORBIT_CONFIG',
     completes: 'file',
     help: 'The configuration file.',
@@ -19,9 +19,9 @@ export const commonFlags: readonly Flag[] = [
   {
     name: 'json',
     kind: 'switch',
-    help: 'Writes JSON for programs; errors too. docs/operating/json.md describes each document.',
+    help: 'Print results and errors as JSON; see docs/operating/json.md.',
   },
-  { name: 'help', kind: 'switch', help: 'Shows this help (-h).' },
+  { name: 'help', kind: 'switch', help: 'Show this help (-h).' },
 ]
 
 export const dataFlag: Flag = {
@@ -31,7 +31,7 @@ export const dataFlag: Flag = {
   default: './data',
   configKey: 'persistence.mmap.data_dir',
   completes: 'folder',
-  help: 'The folder of the store.',
+  help: 'The data directory.',
 }
 
 export const urlFlag: Flag = {
@@ -39,7 +39,7 @@ export const urlFlag: Flag = {
   kind: 'text',
   value: 'URL',
   env: 'ORBIT_URL',
-  help: 'A running server, redis://[USER@]HOST:PORT, or rediss:// for TLS, in place of a folder; its password goes into ORBIT_REDIS_PASSWORD.',
+  help: 'Use a running server instead of a directory: redis://[USER@]HOST:PORT, or rediss:// for TLS. The password is read from ORBIT_REDIS_PASSWORD.',
 }
 
 /** What every command has that reads or writes a store. */
@@ -57,7 +57,7 @@ export const durabilityFlag: Flag = {
   choices: ['always', 'interval', 'none'],
   default: 'always',
   configKey: 'persistence.mmap.sync_mode',
-  help: 'When a write is acknowledged: always once it is on the disk; interval once the system has it, on the disk within 100 ms; none once the system has it.',
+  help: 'When writes are synced to disk: before they are acknowledged (always), within 100 ms (interval), or when the operating system decides (none).',
 }
 
 export const compressionFlag: Flag = {
@@ -67,7 +67,7 @@ export const compressionFlag: Flag = {
   choices: ['none', 'zstd'],
   default: 'none',
   configKey: 'store.compression',
-  help: 'Whether compaction compresses what it writes: what it wrote before stays as it is until it is compacted again.',
+  help: 'Compression of the files that compaction writes. Existing files change when they are next compacted.',
 }
 
 export const backendFlag: Flag = {
@@ -85,7 +85,7 @@ export const rangeFlags: readonly Flag[] = [
     name: 'prefix',
     kind: 'text',
     value: 'TEXT',
-    help: 'Only keys that begin with it; not together with the four bounds.',
+    help: 'Only keys with this prefix. Cannot be combined with the four bounds.',
   },
   { name: 'gte', kind: 'text', value: 'KEY', help: 'Only keys from this one on.' },
   { name: 'gt', kind: 'text', value: 'KEY', help: 'Only keys after this one.' },
@@ -101,7 +101,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'PORT',
     default: '7379',
     configKey: 'redis.port',
-    help: 'Port of the Redis protocol; 0 takes a free one.',
+    help: 'Port of the Redis protocol; 0 picks a free one.',
   },
   {
     name: 'redis-host',
@@ -109,14 +109,14 @@ export const serveFlags: readonly Flag[] = [
     value: 'HOST',
     default: '127.0.0.1',
     configKey: 'redis.host',
-    help: 'Address to listen on; elsewhere than on this machine only with redis.requirepass or redis.acl_file.',
+    help: 'Address to listen on. Beyond loopback it needs redis.requirepass or redis.acl_file.',
   },
   {
     name: 'tls-port',
     kind: 'count',
     value: 'PORT',
     configKey: 'redis.tls_port',
-    help: 'Port for TLS beside the plain one.',
+    help: 'TLS port, in addition to the plain one.',
   },
   {
     name: 'tls-cert',
@@ -124,7 +124,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'FILE',
     configKey: 'redis.tls_cert_file',
     completes: 'file',
-    help: 'The certificate, in PEM; read again when it changes.',
+    help: 'Server certificate chain (PEM); reloaded when it changes.',
   },
   {
     name: 'tls-key',
@@ -132,7 +132,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'FILE',
     configKey: 'redis.tls_key_file',
     completes: 'file',
-    help: 'The key of the certificate, in PEM.',
+    help: 'Private key of the server certificate (PEM).',
   },
   {
     name: 'tls-ca',
@@ -140,7 +140,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'FILE',
     configKey: 'redis.tls_ca_cert_file',
     completes: 'file',
-    help: "Who may have signed clients' certificates, in PEM.",
+    help: 'Client CA bundle (PEM).',
   },
   {
     name: 'tls-auth-clients',
@@ -149,7 +149,7 @@ export const serveFlags: readonly Flag[] = [
     choices: ['yes', 'optional', 'no'],
     default: 'yes',
     configKey: 'redis.tls_auth_clients',
-    help: 'Whether clients must show a certificate over TLS; optional: none or a good one.',
+    help: 'Whether TLS clients need a certificate; optional verifies one if it is sent.',
   },
   {
     name: 'acl-file',
@@ -157,7 +157,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'FILE',
     configKey: 'redis.acl_file',
     completes: 'file',
-    help: 'The file of users, in the form of Redis.',
+    help: 'Redis ACL file with the users.',
   },
   {
     name: 'workers',
@@ -165,15 +165,15 @@ export const serveFlags: readonly Flag[] = [
     value: 'N',
     default: '1',
     configKey: 'server.workers',
-    help: 'Event loops, each with a part of the keys and a port of its own beside the shared one.',
+    help: 'Number of worker threads. Each has its own shards and port, and also serves the shared port.',
   },
   {
     name: 'shards',
     kind: 'count',
     value: 'N',
-    default: 'as many as workers',
+    default: 'one per worker',
     configKey: 'server.shards',
-    help: 'Parts into which a new folder deals out its keys: the most workers that it can ever have.',
+    help: 'Number of shards of a new data directory. It is fixed, and limits the workers.',
   },
   {
     name: 'http-port',
@@ -188,7 +188,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'PORT',
     default: '9090',
     configKey: 'monitoring.metrics_endpoint',
-    help: 'Port of /metrics for Prometheus, or HOST:PORT; 0 takes a free one.',
+    help: 'Port of /metrics for Prometheus, or HOST:PORT; 0 picks a free one.',
   },
   durabilityFlag,
   compressionFlag,
@@ -199,7 +199,7 @@ export const serveFlags: readonly Flag[] = [
     value: 'TIME',
     default: '10s',
     configKey: 'server.drain_timeout',
-    help: 'How long a stopping server waits for the commands under way.',
+    help: 'How long shutdown waits for running requests.',
   },
   {
     name: 'log-format',
@@ -208,7 +208,7 @@ export const serveFlags: readonly Flag[] = [
     choices: ['human', 'json'],
     default: 'human',
     configKey: 'log.format',
-    help: 'Log lines on standard error: for people, or one JSON document a line.',
+    help: 'Format of the log on standard error: text, or one JSON document per line.',
   },
   actorsFlag,
   ...etcdFlags,

@@ -9,7 +9,7 @@ export const accessKeys: readonly ConfigKey[] = [
     'redis.requirepass',
     text({
       default: '',
-      why: 'the password of the default user, as in Redis; empty lets everybody in who can connect. ORBIT_REDIS_REQUIREPASS keeps it out of files; redis.acl_file has it as a hash',
+      why: 'password of the default user; empty means no authentication. To keep it out of files, use the variable, or a hash in redis.acl_file',
     }),
     { isSecret: true },
   ),
@@ -17,7 +17,7 @@ export const accessKeys: readonly ConfigKey[] = [
     'redis.acl_file',
     text({
       default: '',
-      why: 'a file of users in the form of Redis, read at the start, written by ACL SAVE; it has the last word about the default user',
+      why: 'Redis ACL file, read at startup and written by ACL SAVE; its default user overrides redis.requirepass',
     }),
   ),
   configKey(
@@ -30,21 +30,21 @@ export const accessKeys: readonly ConfigKey[] = [
   ),
   configKey(
     'redis.tls_port',
-    count({ default: 0, min: 0, max: 65_535, why: 'a port for TLS beside the plain one; 0: none' }),
+    count({ default: 0, min: 0, max: 65_535, why: 'TLS port, in addition to the plain one; 0: none' }),
   ),
-  configKey('redis.tls_only', flag({ default: false, why: 'no plain port beside that for TLS' })),
+  configKey('redis.tls_only', flag({ default: false, why: 'close the plain port' })),
   configKey(
     'redis.tls_cert_file',
-    text({ default: '', why: 'the certificate in PEM, with those it depends on; read again when it changes' }),
+    text({ default: '', why: 'server certificate chain (PEM); reloaded when it changes' }),
   ),
-  configKey('redis.tls_key_file', text({ default: '', why: 'the key of the certificate, in PEM' })),
-  configKey('redis.tls_ca_cert_file', text({ default: '', why: "who may have signed clients' certificates, in PEM" })),
+  configKey('redis.tls_key_file', text({ default: '', why: 'private key of the server certificate (PEM)' })),
+  configKey('redis.tls_ca_cert_file', text({ default: '', why: 'client CA bundle (PEM)' })),
   configKey(
     'redis.tls_auth_clients',
     choice({
       default: 'yes',
       choices: ['yes', 'optional', 'no'],
-      why: 'whether clients must show a certificate over TLS, as in Redis; optional: none or a good one',
+      why: 'whether TLS clients need a certificate; optional verifies one if it is sent',
     }),
   ),
 ]
@@ -63,8 +63,7 @@ export function accessFaults(valueOf: (path: string) => unknown): { path: string
       if (!isSet(path)) faults.push({ path, fault: 'must name a file, since redis.tls_port is set' })
     }
     if (valueOf('redis.tls_auth_clients') !== 'no' && !isSet('redis.tls_ca_cert_file')) {
-      const fault =
-        "must name a file, or whose certificates of clients are good is not known; with redis.tls_auth_clients = 'no' none are asked for"
+      const fault = "must name a file to verify client certificates, unless redis.tls_auth_clients = 'no'"
       faults.push({ path: 'redis.tls_ca_cert_file', fault })
     }
   } else if (isSet('redis.tls_only')) faults.push({ path: 'redis.tls_only', fault: 'needs redis.tls_port' })

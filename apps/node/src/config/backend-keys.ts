@@ -44,7 +44,7 @@ export const backendKeys: readonly ConfigKey[] = [
   configKey(
     'persistence.rocksdb.target_file_size_base',
     bytes({ default: 256 * MiB, min: 1 * MiB, max: 64 * GiB, why: 'size of a sorted file' }),
-    { later: 'support in the RocksDB binding, which has no such option' },
+    { later: 'the RocksDB binding has no such option' },
   ),
 ]
 

@@ -12,7 +12,7 @@ export interface ConfigKey {
   readonly setting: Setting<unknown>
   /** Its value is never shown. */
   readonly isSecret: boolean
-  /** This version reads the key but does not act upon it: what will. */
+  /** Why this version accepts the key but never acts on it. */
   readonly later?: string
 }
 

@@ -85,7 +85,7 @@ const ownKeys: readonly ConfigKey[] = [
       default: 2000,
       min: 1,
       max: gibibytesMax,
-      why: 'address space in GiB, at least file_size_gb; store.resident_bytes_max limits memory',
+      why: 'only checked to be at least file_size_gb, since all data is mapped; store.resident_bytes_max limits memory',
     }),
   ),
   storeKeyElsewhere('hugePages'),
@@ -317,7 +317,7 @@ function backendSetting(): Setting<string> {
 
 function folderSetting(): Setting<string> {
   const base = text({ default: './data', why: 'the data directory, relative to the working directory' })
-  return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a folder' } : base.parse(raw)) }
+  return { ...base, parse: (raw) => (raw === '' ? { fault: 'must name a directory' } : base.parse(raw)) }
 }
 
 /** Its value is the durability. */

@@ -197,6 +197,31 @@ peers = ["a:8080", "b:8080"]
   assert.equal(config.text('cluster.peers'), 'a:8080,b:8080')
 })
 
+test('a key of a backend or feature that is not in use gets a note', () => {
+  const notes = (toml: string) => load(toml).notes.map(({ key, note }) => `${key} ${note}`)
+  for (const [setting, enabling, reason] of [
+    ['persistence.lsm_tree.max_levels = 3', 'persistence.backend = "lsm_tree"', /the lsm_tree backend/],
+    ['persistence.rocksdb.enable_statistics = false', 'persistence.backend = "rocksdb"', /the rocksdb backend/],
+    ['etcd.retention_ms = "1h"', 'etcd.port = 0', /etcd\.port is not set/],
+    ['http.connections_max = 5', 'http.port = 0', /http\.port is not set/],
+    ['orders.port = 1', 'orders.file = "orders.toml"', /orders\.file is not set/],
+    ['actors.mailbox_max = 5', 'actors.module = "actors.ts"', /actors\.module is not set/],
+    ['backup.keep = "1d"', 'backup.target = "backups"', /backup\.target is not set/],
+    ['cluster.replicas = 2', 'cluster.coordinator = "http://127.0.0.1:2379"', /cluster\.coordinator is not set/],
+    ['data_tiering.hot_data_threshold_hours = 1', 'data_tiering.warm_directory = "warm"', /neither/],
+    ['redis.tls_cert_file = "cert.pem"', 'redis.tls_port = 1', /redis\.tls_port/],
+  ] as const) {
+    assert.match(notes(setting).join(), reason)
+    assert.deepEqual(notes(`${setting}\n${enabling}`), [])
+  }
+  assert.deepEqual(notes('store.compression = "zstd"\npersistence.backend = "btree"'), [
+    'store.compression has no effect: it applies to the mmap backend',
+  ])
+  const unsynced = 'persistence.mmap.sync_mode = "none"\ncluster.coordinator = "http://127.0.0.1:2379"'
+  assert.match(notes(unsynced).join(), /syncs every write/)
+  assert.deepEqual(notes('orders.port = 7377'), [], 'a default that is spelled out')
+})
+
 test('the keys of [persistence.mmap] reach the store by its own names', () => {
   const config = load(`[persistence.mmap]
 file_size_gb = 3

@@ -2,7 +2,7 @@
  * The effective configuration: defaults, then orbit.toml, then ORBIT_* variables, then flags; the later wins.
  *
  * Everything is read and checked before anything starts, and every fault is reported at once with its origin. Nothing
- * is dropped silently: an unknown key is a fault, a key of a later version is a note. Reads the one file, changes nothing.
+ * is dropped silently: an unknown key is a fault, a key without effect is a note. Reads the one file, changes nothing.
  */
 
 import { existsSync } from 'node:fs'
@@ -15,6 +15,7 @@ import { escapeText } from '../terminal/text.ts'
 import { applyBackendDirectory } from './backend-keys.ts'
 import type { ConfigKey } from './key.ts'
 import { configKeys, otherVariables, relationFaults } from './keys.ts'
+import { unusedReason } from './unused-keys.ts'
 
 export const defaultConfigFile = 'orbit.toml'
 
@@ -148,18 +149,12 @@ class Reading {
     applyBackendDirectory(this.#values)
     // Where a value is wrong by itself its default stands in, so that every other fault is told, too.
     const wrong = new Set(this.#faults.map(({ key }) => key))
-    for (const { path, fault } of relationFaults((wanted) => this.#values.get(wanted)?.value)) {
+    for (const { path, fault } of relationFaults(this.#valueOf)) {
       if (wrong.has(path)) continue
       const { value, origin } = this.#values.get(path) as EffectiveValue
       this.fault({ key: path, value, origin, fault })
     }
-    const notes = [...this.#values.values()]
-      .filter(({ key, origin }) => key.later !== undefined && origin.kind !== 'default')
-      .map(({ key, origin }) => ({
-        key: key.path,
-        origin,
-        note: `this version does not act upon it; it waits for ${key.later}`,
-      }))
+    const notes = [...this.#values.values()].flatMap((value) => this.#noteOn(value) ?? [])
     const bucket = this.#values.get('persistence.s3.bucket') as EffectiveValue
     const usesS3 = [...this.#values.values()].some(
       ({ value }) => typeof value === 'string' && value.startsWith('s3://'),
@@ -170,6 +165,16 @@ class Reading {
     }
     return new Configuration(file, this.#faults, notes, this.#values)
   }
+
+  #noteOn({ key, value, origin }: EffectiveValue): ConfigNote | undefined {
+    if (origin.kind === 'default') return undefined
+    // A file from `orbit config show` spells out every default.
+    const unused = value === key.setting.default ? undefined : unusedReason(key.path, this.#valueOf)
+    const reason = key.later ?? unused
+    return reason === undefined ? undefined : { key: key.path, origin, note: `has no effect: ${reason}` }
+  }
+
+  readonly #valueOf = (path: string): unknown => this.#values.get(path)?.value
 }
 
 interface ConfigFile {

@@ -9,8 +9,11 @@ const { settings } = lsmConfig
 const ratioFields: Readonly<Record<string, string>> = { Leveled: 'size_ratio', Universal: 'ratio_threshold' }
 
 export const lsmKeys: readonly ConfigKey[] = Object.entries<Setting<unknown>>({
-  type: choice({ default: 'lsm_tree', choices: ['lsm_tree'], why: 'names the engine that the section is for' }),
-  data_dir: text({ default: './data', why: 'the data directory' }),
+  type: choice({ default: 'lsm_tree', choices: ['lsm_tree'], why: 'the engine that this section configures' }),
+  data_dir: text({
+    default: './data',
+    why: 'the data directory with this backend, unless persistence.mmap.data_dir overrides it',
+  }),
   memtable_size_mb: count({
     default: 256,
     min: 1,
