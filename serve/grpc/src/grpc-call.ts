@@ -71,6 +71,7 @@ export class GrpcCall extends ServerCall {
   send(response: unknown): void {
     if (!this.#isOpen) return
     const framed = frame(this.#responseType as Message<unknown>, response)
+    // A microtask runs once the sender has yielded, so batching delays nothing.
     if (this.#batch.push(framed) === 1) queueMicrotask(() => this.#flush())
     this.#batchBytes += framed.length
     if (this.#batchBytes >= batchBytesMax) this.#flush()
