@@ -58,10 +58,12 @@ export class WatchRecorder {
   readonly #reached = new Map<bigint, number>()
   readonly #stream: ClientStream<WatchRequest, WatchResponse>
   readonly #emitter = new EventEmitter().on('error', () => {})
+  readonly #recording: Promise<void>
 
   constructor(client: GrpcClient) {
     this.#stream = client.stream(rpc.watch)
-    this.#record().catch((error: unknown) => this.#emitter.emit('error', error))
+    this.#recording = this.#record()
+    this.#recording.catch((error: unknown) => this.#emitter.emit('error', error))
   }
 
   async create(create_request: Init<WatchCreateRequest>): Promise<void> {
@@ -75,7 +77,13 @@ export class WatchRecorder {
       const { watch_id = 0, canceled } = creation as { watch_id?: string; canceled?: boolean }
       return canceled || (this.#reached.get(BigInt(watch_id)) ?? 0) >= last[index]!
     }
-    while (!this.creations.every(isDone)) await once(this.#emitter, 'events', { signal: AbortSignal.timeout(30_000) })
+    while (!this.creations.every(isDone)) {
+      // The stream may have failed while nothing was waiting for it.
+      await Promise.race([
+        this.#recording.then(() => assert.fail('the watch ended')),
+        once(this.#emitter, 'events', { signal: AbortSignal.timeout(30_000) }),
+      ])
+    }
     this.#stream.cancel()
   }
 
