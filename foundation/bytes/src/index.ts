@@ -13,7 +13,15 @@ export {
 } from './compare.ts'
 export { crc32c, crc32cMany, crc32cTables } from './crc32c.ts'
 export { compileGlob, type Glob } from './glob.ts'
-export { freeBuffer, largeBuffer, largeBufferPlacement, type Placement, placeLargeBuffers, takePages } from './large.ts'
+export {
+  freeBuffer,
+  largeBuffer,
+  largeBufferPlacement,
+  mappedBuffer,
+  type Placement,
+  placeLargeBuffers,
+  takePages,
+} from './large.ts'
 export { type Field, layout, raw, u8, u16, u32, u64 } from './layout.ts'
 export { decodeText, encodeText, encodeTextInto, utf8BytesPerCharMax } from './text.ts'
 export { align8, readUint64, writeUint64 } from './words.ts'

@@ -31,7 +31,16 @@ export function placeLargeBuffers(wanted: Placement): void {
 
 /** A zeroed buffer; its pages are taken as they are touched. */
 export function largeBuffer(bytes: number): ArrayBuffer {
-  const buffer = new ArrayBuffer(bytes)
+  return place(new ArrayBuffer(bytes))
+}
+
+/** As `largeBuffer`, for one of many that pile up: V8 would collect its whole heap for every 64 MiB of them. */
+export function mappedBuffer(bytes: number): ArrayBuffer {
+  return native === undefined || bytes < hugeBytesMin ? largeBuffer(bytes) : place(native.mapMemory(bytes))
+}
+
+function place(buffer: ArrayBuffer): ArrayBuffer {
+  const bytes = buffer.byteLength
   if (native === undefined || bytes < hugeBytesMin) return buffer
   if (placement.hugePages) tookHugePages = native.advise(buffer, 0, bytes, 'huge-pages')
   if (placement.numaNode !== undefined) tookNode = native.preferNode(buffer, placement.numaNode)

@@ -10,6 +10,7 @@
 bool prepare_mappings(napi_env env);
 napi_value map_file(napi_env env, napi_callback_info info);
 napi_value map_file_shared(napi_env env, napi_callback_info info);
+napi_value map_memory(napi_env env, napi_callback_info info);
 napi_value unmap_file(napi_env env, napi_callback_info info);
 napi_value advise(napi_env env, napi_callback_info info);
 napi_value take_pages(napi_env env, napi_callback_info info);

@@ -21,6 +21,7 @@
  */
 
 #define _GNU_SOURCE
+#define _DARWIN_C_SOURCE
 #define _FILE_OFFSET_BITS 64
 
 #include "arguments.h"
@@ -174,6 +175,28 @@ static napi_value wrap(napi_env env, struct mapping *mapping) {
   return buffer;
 }
 
+static napi_value new_mapping(napi_env env, int64_t length, int flags, int fd, int64_t offset) {
+  void *address = mmap(NULL, (size_t)length, PROT_READ | PROT_WRITE, flags, fd, (off_t)offset);
+  if (address == MAP_FAILED) {
+    throw_system(env, "map", errno);
+    return NULL;
+  }
+  struct mapping *mapping = calloc(1, sizeof *mapping);
+  struct account *account = thread_account(env);
+  if (mapping == NULL || account == NULL) {
+    free(mapping);
+    munmap(address, (size_t)length);
+    throw_system(env, "map", ENOMEM);
+    return NULL;
+  }
+  mapping->account = account;
+  mapping->address = address;
+  mapping->length = (size_t)length;
+  napi_value buffer = wrap(env, mapping);
+  if (buffer == NULL) throw_internal(env, "map: this runtime refuses an external ArrayBuffer");
+  return buffer;
+}
+
 static napi_value map_as(napi_env env, napi_callback_info info, int flags) {
   napi_value values[3];
   if (!read_arguments(env, info, 3, values)) return NULL;
@@ -200,25 +223,7 @@ static napi_value map_as(napi_env env, napi_callback_info info, int flags) {
     throw_system(env, "map of a range that ends after the file", EINVAL);
     return NULL;
   }
-  void *address = mmap(NULL, (size_t)length, PROT_READ | PROT_WRITE, flags, fd, (off_t)offset);
-  if (address == MAP_FAILED) {
-    throw_system(env, "map", errno);
-    return NULL;
-  }
-  struct mapping *mapping = calloc(1, sizeof *mapping);
-  struct account *account = thread_account(env);
-  if (mapping == NULL || account == NULL) {
-    free(mapping);
-    munmap(address, (size_t)length);
-    throw_system(env, "map", ENOMEM);
-    return NULL;
-  }
-  mapping->account = account;
-  mapping->address = address;
-  mapping->length = (size_t)length;
-  napi_value buffer = wrap(env, mapping);
-  if (buffer == NULL) throw_internal(env, "map: this runtime refuses an external ArrayBuffer");
-  return buffer;
+  return new_mapping(env, length, flags, fd, offset);
 }
 
 /** map(fd, offset, length): an ArrayBuffer over that range of the file, which must lie within the file. */
@@ -233,6 +238,15 @@ napi_value map_file(napi_env env, napi_callback_info info) {
 
 /** mapShared(fd, offset, length): as map_file, but what is written into the buffer is written to the file. */
 napi_value map_file_shared(napi_env env, napi_callback_info info) { return map_as(env, info, MAP_SHARED); }
+
+/** mapMemory(length): zeroed memory that, like any mapping, sets off no collection. */
+napi_value map_memory(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  int64_t length;
+  if (!read_arguments(env, info, 1, values)) return NULL;
+  if (!read_whole(env, values[0], "length", (double)UINT32_MAX, &length)) return NULL;
+  return new_mapping(env, length, MAP_PRIVATE | MAP_ANON, -1, 0);
+}
 
 static bool read_buffer(napi_env env, napi_value value, struct bytes *out) {
   void *data;

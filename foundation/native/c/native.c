@@ -25,6 +25,7 @@ NAPI_MODULE_INIT() {
   const napi_property_descriptor properties[] = {
       FUNCTION("map", map_file),
       FUNCTION("mapShared", map_file_shared),
+      FUNCTION("mapMemory", map_memory),
       FUNCTION("unmap", unmap_file),
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),

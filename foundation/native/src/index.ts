@@ -32,6 +32,8 @@ export interface NativeBinding {
    * for which the system finds no room ends the process.
    */
   mapShared(fd: number, offset: number, length: number): ArrayBuffer
+  /** Zeroed memory of up to 4 GiB. Unlike a new ArrayBuffer, it sets off no garbage collection. */
+  mapMemory(length: number): ArrayBuffer
   /** Detaches the buffer and takes its memory away at once; a second call is an error. */
   unmap(buffer: ArrayBuffer): void
   /** madvise; `buffer` may be any memory (huge pages for an index). False where the kernel knows no such advice. */
@@ -137,6 +139,7 @@ export interface NativeBinding {
 const functionNames = [
   'map',
   'mapShared',
+  'mapMemory',
   'unmap',
   'advise',
   'takePages',

@@ -264,6 +264,24 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     assert.ok(Math.min(...runs) <= segments / 6, `${runs} collections while ${segments} were mapped`)
   })
 
+  test('mapped memory is zeroed, and 32 segments of it set off hardly any collection', () => {
+    const { stdout, stderr } = runChild(`
+      import { PerformanceObserver } from 'node:perf_hooks'
+      let major = 0
+      new PerformanceObserver((list) => {
+        for (const entry of list.getEntries()) if (entry.detail.kind === 4) major++
+      }).observe({ entryTypes: ['gc'] })
+      const images = []
+      for (let i = 0; i < 32; i++) {
+        images.push(new Uint8Array(native.mapMemory(${mappedBytes})))
+        if (images[i][${mappedBytes} - 1]++ !== 0) throw new Error('not zeroed')
+        await new Promise((resolve) => setTimeout(resolve, 10))
+      }
+      console.log(major)`)
+    assert.equal(stderr, '')
+    assert.ok(Number(stdout) <= 6, `${stdout} collections`)
+  })
+
   const endings = {
     'by itself': '',
     'by process.exit': 'process.exit(0)',

@@ -124,6 +124,7 @@ describe('wrong arguments', { skip }, () => {
       ['offset', 0],
       ['length', 10],
     ],
+    mapMemory: [['length', 10]],
     unmap: [['buffer', buffer]],
     advise: [
       ['buffer', buffer],

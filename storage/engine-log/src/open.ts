@@ -73,7 +73,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }
     const steps = loadEngine(loading)
     // A replica opens beside other shards, whose peers take a silent node for dead.
-    const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 20, goesOn: () => true }) : runAtOnce(steps)
+    const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2, goesOn: () => true }) : runAtOnce(steps)
     const { engine, faults, cut, orphans, isFromCheckpoint, opening } = loaded!
     const shard = `${path}/${shardName}`
     const strays = findStrays({ disk, log, storeId, directory: shard }, faults)

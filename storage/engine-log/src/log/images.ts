@@ -5,11 +5,11 @@
  * Sealed segments keep their images as long as there is memory for them and they are not mostly overwritten: the first touch of each page
  * of a new mapping costs microseconds, and reads at random want pages of 2 MiB (docs/decisions/active-segment-image.md).
  *
- * A new image costs the system the first touch of each of its pages, and the runtime, which counts it, a collection of its heap.
+ * A new image costs the first touch of each of its pages. Once images pile up they are mapped, since V8 would collect its heap for each.
  * What must hold: nobody holds a view of an image that is given back. It keeps the bytes that it held.
  */
 
-import { largeBuffer } from '@orbitkv/bytes'
+import { largeBuffer, mappedBuffer } from '@orbitkv/bytes'
 import { comfortBytes } from '@orbitkv/runtime'
 import type { Segment } from './segment.ts'
 
@@ -51,7 +51,7 @@ export class Images {
   take(bytes: number): Uint8Array {
     if (bytes > this.#bytes) return new Uint8Array(largeBuffer(bytes))
     const spare = this.#spares.pop()
-    if (spare === undefined) return new Uint8Array(largeBuffer(this.#bytes))
+    if (spare === undefined) return new Uint8Array((this.#kept.length > 0 ? mappedBuffer : largeBuffer)(this.#bytes))
     heldInAll -= this.#bytes
     return spare
   }
