@@ -9,16 +9,17 @@ import { day, hour, KiB } from '@orbitkv/base'
 import { openObjects } from '@orbitkv/objects'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { restore, tiersOf } from 'orbitkv'
-import { assertWhole, backends, directories, fill, keyOf, openTiered, text, valueOf } from './stores.ts'
-
-function adjustableClock() {
-  let aheadMs = 0
-  const clock = { ...realClock, now: () => realClock.now() + aheadMs }
-  const advance = (ms: number) => {
-    aheadMs += ms
-  }
-  return { clock, advance }
-}
+import {
+  adjustableClock,
+  assertWhole,
+  backends,
+  directories,
+  fill,
+  keyOf,
+  openTiered,
+  text,
+  valueOf,
+} from './stores.ts'
 
 for (const settings of [
   { backend: 'mmap' },
@@ -38,7 +39,9 @@ for (const settings of [
     assert.ok(warm.warmBytes > 0 && warm.coldBytes === 0 && warm.hotBytes < young.hotBytes)
     assert.equal(text(store.get(keyOf(1))), valueOf(1))
     advance(30 * day)
-    assert.ok((await tiersOf(store).move()).coldBytes > 250 * KiB)
+    const cold = await tiersOf(store).move()
+    assert.ok(cold.coldBytes > 250 * KiB)
+    assert.ok(cold.hotBytes + cold.warmBytes < warm.hotBytes + warm.warmBytes)
     await store.compact()
     await store.close()
 
@@ -128,6 +131,49 @@ for (const backend of backends) {
     await store.close()
   })
 
+  test(`${backend}: a copy of the directory deletes nothing of the original's`, async (t) => {
+    const { root, data, warmDirectory, coldTarget } = directories(t)
+    const { clock, advance } = adjustableClock()
+    const reopen = (path: string) => openTiered(path, { warmDirectory, coldTarget }, { backend, clock })
+    let store = await reopen(data)
+    await fill(store)
+    await tiersOf(store).move('cold')
+    const { coldBytes } = await tiersOf(store).move('warm')
+    await store.close()
+    cpSync(data, join(root, 'copy'), { recursive: true })
+    store = await reopen(join(root, 'copy'))
+    await tiersOf(store).move('hot')
+    await store.compact()
+    for (let pass = 0; pass < 2; pass++, advance(hour)) await tiersOf(store).release(new Date(clock.now()))
+    await store.close()
+
+    renameSync(data, join(root, 'renamed'))
+    store = await reopen(join(root, 'renamed'))
+    await assertWhole(store)
+    assert.equal(tiersOf(store).status().coldBytes, coldBytes)
+    await store.close()
+  })
+
+  test(`${backend}: an unmounted warm tier and another bucket are refused`, async (t) => {
+    const { data, warmDirectory, coldTarget } = directories(t)
+    let store = await openTiered(data, { warmDirectory, coldTarget }, { backend })
+    await fill(store)
+    await tiersOf(store).move('cold')
+    await tiersOf(store).move('warm')
+    await store.close()
+    renameSync(warmDirectory, `${warmDirectory}-off`)
+    await assert.rejects(openTiered(data, undefined), { code: 'tier.warm_missing' })
+    renameSync(`${warmDirectory}-off`, warmDirectory)
+
+    store = await openTiered(data, { coldTarget: `${coldTarget}-other` })
+    await assert.rejects(tiersOf(store).move('cold'), { code: 'tier.wrong_bucket' })
+    await assert.rejects(tiersOf(store).release(new Date()), { code: 'tier.wrong_bucket' })
+    cpSync(coldTarget, `${coldTarget}-other`, { recursive: true })
+    await tiersOf(store).move('cold')
+    await assertWhole(store)
+    await store.close()
+  })
+
   test(`${backend}: writes during a move win`, async (t) => {
     const { data, warmDirectory, coldTarget } = directories(t)
     const store = await openTiered(data, { warmDirectory, coldTarget }, { backend })
@@ -197,15 +243,6 @@ test('a reader follows files into the warm tier and values into the cold one', a
   await assert.rejects(tiersOf(reader).move('cold'), { code: 'engine.read_only' })
   await reader.close()
   await store.close()
-
-  renameSync(warmDirectory, `${warmDirectory}-unmounted`)
-  const damaged = await openTiered(data, undefined)
-  assert.match(String(damaged.stats().details.readOnly), /missing/)
-  await damaged.close()
-  renameSync(`${warmDirectory}-unmounted`, warmDirectory)
-  const whole = await openTiered(data, { coldTarget })
-  await assertWhole(whole)
-  await whole.close()
 })
 
 test('bad settings are named, and leave the directory free', async (t) => {

@@ -6,12 +6,14 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { connect } from '@orbitkv/client'
 import { realClock } from '@orbitkv/runtime'
 import { Redis } from 'ioredis'
 import { type TierStatus, tiersOf } from 'orbitkv'
 import { orbit, orbitOk, startServer } from '../cli/orbit.ts'
+import { collect } from '../http/harness.ts'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { assertWhole, backends, directories, fill, openTiered } from './stores.ts'
+import { assertWhole, backends, coldEnv, directories, fill, megabyteOf, openTiered, text } from './stores.ts'
 
 test('commands, transactions and scripts fetch cold values', { skip: noMinio }, async (t) => {
   const s3 = await startS3()
@@ -31,11 +33,9 @@ test('commands, transactions and scripts fetch cold values', { skip: noMinio }, 
       return server.stop()
     })
   }
-  // Each value fills a chunk of the cache, so that reading one does not fetch the next but one.
-  const valueOf = (index: number) => String(index).repeat(1024 * 1024)
   const fields = Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`f${i}`, `${i}`.repeat(200)]))
   await serve(async (redis) => {
-    for (let i = 0; i < 8; i++) await redis.set(`k${i}`, valueOf(i))
+    for (let i = 0; i < 8; i++) await redis.set(`k${i}`, megabyteOf(i))
     await redis.hset('hash', fields)
   })
   await orbitOk(['compact', '--data', data], options)
@@ -44,7 +44,7 @@ test('commands, transactions and scripts fetch cold values', { skip: noMinio }, 
 
   await serve(async (redis) => {
     const [first, pong] = await Promise.all([redis.get('k0'), redis.ping()])
-    assert.ok(first === valueOf(0) && pong === 'PONG')
+    assert.ok(first === megabyteOf(0) && pong === 'PONG')
     await redis.watch('count')
     const replies = await redis.multi().incr('count').getrange('k2', 0, 2).incr('count').select(1).exec()
     assert.deepEqual(
@@ -61,6 +61,47 @@ test('commands, transactions and scripts fetch cold values', { skip: noMinio }, 
     await assert.rejects(redis.get('k6'), /cannot read a value from cold storage: .*no answer/)
     assert.deepEqual([await redis.exists('k6'), await redis.set('k6', 'new'), await redis.get('k6')], [1, 'OK', 'new'])
   })
+})
+
+test('with two workers, HTTP and Redis fetch cold values from both shards', { skip: noMinio }, async (t) => {
+  const s3 = await startS3()
+  t.after(() => s3.close())
+  const { root, data } = directories(t)
+  const options = { folder: root, env: { ...s3Env, ...coldEnv(s3.endpoint), ORBIT_PERSISTENCE_BACKEND: 'lsm_tree' } }
+  const serve = async () => {
+    const server = await startServer(['--data', data, '--workers=2', '--http-port=0'], options)
+    t.after(() => server.stop())
+    const { http } = JSON.parse((await server.run.says(/^.*\n/))[0])
+    const db = await connect(http.url, { timeout: 60_000, attemptTimeout: 60_000 })
+    t.after(() => db.close())
+    return { server, db }
+  }
+  // The two tags lie on different shards.
+  const keysOf = (...indexes: number[]) => ['{a}', '{b}'].flatMap((tag) => indexes.map((index) => tag + index))
+  const assertValues = (values: unknown[], keys: string[]) =>
+    assert.ok(keys.every((key, i) => values[i] === megabyteOf(Number(key.at(-1)))))
+
+  const first = await serve()
+  for (const key of keysOf(0, 1, 2, 3, 4, 5, 6, 7, 8)) await first.db.put(key, megabyteOf(Number(key.at(-1))))
+  await first.server.stop()
+  const moved = await orbitOk(['tier', 'move', '--to', 'cold', '--data', data, '--json'], options)
+  assert.equal(JSON.parse(moved.stdout).stores.filter(({ coldBytes }: TierStatus) => coldBytes > 0).length, 2)
+
+  const { server, db } = await serve()
+  const redis = new Redis(server.url)
+  t.after(() => redis.disconnect())
+  assertValues((await db.getMany(keysOf(0))).map(text), keysOf(0))
+  assertValues(await Promise.all(keysOf(2).map((key) => redis.get(key))), keysOf(2))
+  for (const key of keysOf(4)) {
+    await db.transact(async (tx) => tx.put(`${key}:length`, String((await tx.get(key))?.length)))
+    assert.equal(await redis.get(`${key}:length`), String(1024 * 1024))
+  }
+  const page = (await collect(db.range({ gte: '{b}6' }))).map(({ value }) => text(value))
+  assertValues(page, keysOf(6, 7, 8).slice(3))
+
+  await s3.close()
+  await assert.rejects(db.get('{a}7', { timeout: 20_000 }), /cold storage/)
+  assert.ok(await db.has('{a}7'))
 })
 
 for (const backend of backends) {
@@ -99,4 +140,15 @@ test('a release without a valid time is refused', async (t) => {
   const { code, stderr } = await orbit(['tier', 'release', '--before', '5', '--data', directories(t).data])
   assert.equal(code, 2)
   assert.match(stderr, /--before with a time/)
+})
+
+test('settings that cannot work are named', async () => {
+  const tiers = { ORBIT_DATA_TIERING_WARM_DIRECTORY: 'warm', ORBIT_DATA_TIERING_COLD_BUCKET: 'bucket' }
+  for (const [env, fault] of [
+    [{ ORBIT_PERSISTENCE_BACKEND: 'rocksdb' }, /needs the backend mmap or lsm_tree, not rocksdb/],
+    [{ ORBIT_DATA_TIERING_HOT_DATA_THRESHOLD_HOURS: '9000' }, /must not exceed warm_data_threshold_days/],
+  ] as const) {
+    const { stdout, stderr } = await orbit(['config', 'check'], { env: { ...tiers, ...env } })
+    assert.match(stdout + stderr, fault)
+  }
 })

@@ -5,7 +5,8 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
-import { KiB } from '@orbitkv/base'
+import { KiB, second } from '@orbitkv/base'
+import { type Clock, realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open, type Store, type TierOptions } from 'orbitkv'
 
 export const backends = ['mmap', 'lsm_tree'] as const
@@ -14,12 +15,43 @@ export const keyCount = 300
 export const keyOf = (index: number) => `key:${String(index).padStart(4, '0')}`
 /** Every tenth value is too small for the cold tier. */
 export const valueOf = (index: number, round = 0) => `${index}/${round} `.repeat(index % 10 === 0 ? 2 : 200)
+/** Fills a chunk of the cold cache, so that reading one value does not fetch the next but one. */
+export const megabyteOf = (index: number) => String(index).repeat(1024 * 1024)
 export const text = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString()
+
+/** Settings of a server whose cold tier is the bucket of `startS3`. */
+export const coldEnv = (endpoint: string) => ({
+  ORBIT_PERSISTENCE_S3_ENDPOINT: endpoint,
+  ORBIT_PERSISTENCE_S3_ENABLE_SSL: 'false',
+  ORBIT_PERSISTENCE_S3_REGION: 'us-east-1',
+  ORBIT_DATA_TIERING_COLD_BUCKET: 'bucket/orbit',
+})
 
 export function directories(t: TestContext) {
   const root = mkdtempSync(join(tmpdir(), 'orbit-tiers-'))
   t.after(() => rmSync(root, { recursive: true, force: true }))
   return { root, data: join(root, 'data'), warmDirectory: join(root, 'warm'), coldTarget: join(root, 'cold') }
+}
+
+/** The real clock, except that it can jump ahead, and that timers of 30 s or more fire only then. */
+export function adjustableClock() {
+  let aheadMs = 0
+  const timers = new Set<{ dueMs: number; run(): void }>()
+  const clock: Clock = {
+    ...realClock,
+    now: () => realClock.now() + aheadMs,
+    after(ms, run) {
+      if (ms < 30 * second) return realClock.after(ms, run)
+      const timer = { dueMs: aheadMs + ms, run }
+      timers.add(timer)
+      return { cancel: () => void timers.delete(timer) }
+    },
+  }
+  const advance = (ms: number) => {
+    aheadMs += ms
+    for (const timer of [...timers]) if (timer.dueMs <= aheadMs && timers.delete(timer)) timer.run()
+  }
+  return { clock, advance }
 }
 
 export function openTiered(path: string, tiering: TierOptions | undefined, options: OpenOptions = {}): Promise<Store> {

@@ -7,6 +7,7 @@ import { backendOf, exportSnapshot } from '@orbitkv/engine-log/log'
 import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import type { Disk } from '@orbitkv/runtime'
+import { assertWarmMounted } from '@orbitkv/tiering'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
 
 export const openErrors = defineErrors('open', {
@@ -49,6 +50,7 @@ export async function openEngine(
   values: OpenValues,
   options: Omit<OpenLogOptions, 'config'> & { readonly table?: OpenTable | undefined },
 ): Promise<Engine> {
+  assertWarmMounted(options.disk, path)
   const { backend } = values
   const inMemory = backend === 'memory'
   const config = {

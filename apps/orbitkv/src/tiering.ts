@@ -1,5 +1,6 @@
 /** Tiers of an embedded store: the `tiering` option of `open`, and `tiersOf`. Manual: docs/operating/tiering.md */
 
+import { statSync } from 'node:fs'
 import { type Engine, type RecordView, tierCatalogName } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
 import { defaultKeyspace, isCollectionKeyspace, namedKeyspaceMin, storeErrors } from '@orbitkv/store'
@@ -44,10 +45,20 @@ export async function withTiering<Store extends object>(
     throw storeErrors.bad_argument({ name: 'tiering', expected: 'an object', found: String(options) })
   }
   const { s3 = {}, ...settings } = options ?? {}
-  const tiers = await attachTiering(engine, { ...environment, s3, config: tieringConfig.parse(settings), mayGoCold })
+  const config = tieringConfig.parse(settings)
+  const directoryId = directoryIdOf(environment)
+  const tiers = await attachTiering(engine, { ...environment, directoryId, s3, config, mayGoCold })
   const store = makeStore()
   tiersByStore.set(store, tiers)
   return store
+}
+
+/** The inode and its birth time. Device numbers change between mounts. */
+function directoryIdOf({ disk, path }: Environment): string {
+  if (disk.kind !== 'native' && disk.kind !== 'javascript') return ''
+  const { ino, birthtimeNs, ctimeNs } = statSync(path, { bigint: true })
+  // A system without birth times reports the time of the last change instead.
+  return `${ino}-${birthtimeNs === ctimeNs ? 0 : birthtimeNs}`
 }
 
 /** Users' values. The store and its services read their own records from timers, and tagged keys hold a server's metadata. */

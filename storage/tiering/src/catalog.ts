@@ -29,6 +29,8 @@ export interface Catalog {
   readonly format: number
   /** Random. Replicas share a store id, but not this one. */
   readonly owner: string
+  /** Identifies the directory that it was written in. */
+  directoryId?: string
   /** Oldest first: each revision was published by its time. */
   samples: Cutoff[]
   /** An object is entered before its upload begins. */

@@ -29,9 +29,8 @@ export class ColdStorage {
     return this.#opening
   }
 
-  /** Fails if the object store does not answer. */
-  async probe(): Promise<void> {
-    await (await this.open()).head(objectKey('probe'), { signal: this.#signal })
+  async has(object: string): Promise<boolean> {
+    return (await (await this.open()).head(objectKey(object), { signal: this.#signal })) !== undefined
   }
 
   async put(object: string, body: Uint8Array): Promise<void> {

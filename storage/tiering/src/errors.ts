@@ -5,5 +5,13 @@ import { defineErrors } from '@orbitkv/base'
 export const tierErrors = defineErrors('tier', {
   not_configured: { retry: 'no', text: 'there is no {tier} tier; set {setting}' },
   not_supported: { retry: 'no', text: 'cannot use tiers in {path}: {reason}' },
+  warm_missing: {
+    retry: 'later',
+    text: '{file} links to {target}, whose directory is missing; mount the warm tier, or restore a backup if it is lost',
+  },
+  wrong_bucket: {
+    retry: 'no',
+    text: 'the cold tier lacks the object {object}, which {path} points to; set the earlier bucket again, or copy its objects over',
+  },
   bad_tier: { retry: 'no', text: 'there is no tier {tier}; the tiers are hot, warm and cold' },
 })

@@ -3,7 +3,7 @@
 import { hasCode } from '@orbitkv/base'
 import type { Disk } from '@orbitkv/runtime'
 import { type Catalog, noteCopies, readCatalog } from './catalog.ts'
-import { storeFiles } from './warm.ts'
+import { assertWarmMounted, storeFiles } from './warm.ts'
 
 export interface TierStatus {
   readonly hotBytes: number
@@ -16,6 +16,7 @@ export interface TierStatus {
 }
 
 export function readTierStatus(disk: Disk, path: string): TierStatus {
+  assertWarmMounted(disk, path)
   const catalog = readCatalog(disk, path)
   if (catalog !== undefined) noteCopies(disk, path, catalog)
   return statusOf(disk, path, catalog)

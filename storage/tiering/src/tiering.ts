@@ -30,7 +30,7 @@ import {
   writeCatalog,
 } from './catalog.ts'
 import { ColdCache } from './cold-cache.ts'
-import { ColdStorage } from './cold-storage.ts'
+import { ColdStorage, objectKey } from './cold-storage.ts'
 import type { TieringConfig } from './config.ts'
 import { tierErrors } from './errors.ts'
 import { ObjectWriter } from './object-writer.ts'
@@ -46,6 +46,8 @@ export type Tier = 'hot' | 'warm' | 'cold'
 
 export interface TieringOptions extends OpenObjectsOptions {
   readonly path: string
+  /** Differs in a copy of the directory, and survives a rename. */
+  readonly directoryId: string
   readonly config: TieringConfig
   /** A reader reads cold values and moves nothing. */
   readonly isReadOnly: boolean
@@ -97,9 +99,12 @@ class StoreTiering implements Tiering, StoreTiers {
   }
 
   async start(): Promise<void> {
-    const { disk, path, config, isReadOnly } = this.#options
+    const { disk, path, directoryId, config, isReadOnly } = this.#options
     if (config.coldTarget !== '') await this.#storage.open()
-    this.#catalog = readCatalog(disk, path)
+    const catalog = readCatalog(disk, path)
+    // A copy owns none of the original's warm files and objects, and so deletes none.
+    const isCopy = catalog !== undefined && (catalog.directoryId ?? directoryId) !== directoryId
+    this.#catalog = isCopy ? { ...catalog, owner: this.#randomId(), objects: {} } : catalog
     this.status()
     if (config.enabled && !isReadOnly) this.#schedule(minute)
   }
@@ -182,6 +187,7 @@ class StoreTiering implements Tiering, StoreTiers {
       if (isReadOnly) throw engineErrors.read_only({ path, reason: 'it was opened with readOnly' })
       this.#catalog ??= newCatalog(this.#randomId())
       const catalog = this.#catalog
+      catalog.directoryId = this.#options.directoryId
       addSample(catalog, { time: clock.now(), revision: this.#engine.publishedRevision })
       noteCopies(disk, path, catalog)
       await writeCatalog(disk, path, catalog)
@@ -228,7 +234,7 @@ class StoreTiering implements Tiering, StoreTiers {
     const { disk, path, mayGoCold } = this.#options
     if (cutoff.revision === 0) return
     // Compaction waits while an engine uploads, so do not begin if the object store is down.
-    await this.#storage.probe()
+    await this.#checkBucket(catalog, pause)
     const upload = async (object: string, body: Uint8Array): Promise<void> => {
       catalog.objects[object] = { bytes: body.length }
       await writeCatalog(disk, path, catalog)
@@ -237,10 +243,20 @@ class StoreTiering implements Tiering, StoreTiers {
     await this.#tiers.offload(cutoff, new ObjectWriter({ mayGoCold, newId: () => this.#randomId(), upload }), pause)
   }
 
+  /** Fails if the object store does not answer, or is another one than the store's values went to. */
+  async #checkBucket({ objects }: Catalog, pause: Pause): Promise<void> {
+    // An entry of the catalog may never have been uploaded, so its absence proves nothing.
+    if (await this.#storage.has(Object.keys(objects)[0] ?? 'probe')) return
+    const [object] = await this.#tiers.referencedObjects(pause)
+    if (object === undefined || (await this.#storage.has(object))) return
+    throw tierErrors.wrong_bucket({ path: this.#options.path, object: objectKey(object) })
+  }
+
   /** Deletes the objects that nothing needs and whose grace period is over. */
   async #collect(catalog: Catalog, pause: Pause): Promise<void> {
     const { disk, path, clock } = this.#options
     const objects = Object.entries(catalog.objects)
+    if (objects.length > 0) await this.#checkBucket(catalog, pause)
     const referenced = objects.length === 0 ? new Set() : await this.#tiers.referencedObjects(pause)
     const now = clock.now()
     noteCopies(disk, path, catalog)

@@ -7,8 +7,9 @@
 
 import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode, MiB } from '@orbitkv/base'
-import { type EngineTiers, engineErrors, type Pause } from '@orbitkv/engine'
+import { type EngineTiers, engineErrors, type Pause, tierCatalogName } from '@orbitkv/engine'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { tierErrors } from './errors.ts'
 
 const copiedBytesPerSlice = 1 * MiB
 /** The directories of a store that hold data. */
@@ -19,6 +20,15 @@ const stagedName = 'tiers.staged'
 export function storeFiles(disk: Disk, path: string): string[] {
   const directories = dataDirectories.map((name) => `${path}/${name}`).filter((directory) => disk.exists(directory))
   return directories.flatMap((directory) => disk.list(directory).map((name) => `${directory}/${name}`))
+}
+
+/** Throws `tier.warm_missing`. An engine would take the files of an unmounted disk for lost. */
+export function assertWarmMounted(disk: Disk, path: string): void {
+  if (disk.readLink === undefined || !disk.exists(`${path}/${tierCatalogName}`)) return
+  for (const file of storeFiles(disk, path)) {
+    const target = disk.readLink(file)
+    if (target !== undefined && !disk.exists(dirname(target))) throw tierErrors.warm_missing({ file, target })
+  }
 }
 
 export class WarmTier {

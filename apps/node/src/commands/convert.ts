@@ -1,6 +1,6 @@
 /** `orbit convert`: changes the backend of every store in a data directory. */
 
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import { type Backend, type ConvertReport, convert as convertStore } from 'orbitkv'
@@ -13,7 +13,7 @@ import { Progress } from '../terminal/progress.ts'
 import { counted } from '../terminal/text.ts'
 
 /** Shards, service stores and replicas lie at most this far below the data directory. */
-const depthMax = 3
+const depthMax = 4
 
 export async function convert(context: Context): Promise<number> {
   const { args, config, output, json } = context
@@ -64,8 +64,11 @@ export function storesIn(root: string): string[] {
 function findStores(directory: string, depth: number): string[] {
   const isStore = ['orbit.json', 'convert/orbit.json'].some((name) => existsSync(join(directory, name)))
   const children = depth === 0 ? [] : readdirSync(directory, { withFileTypes: true })
+  // Beside the store that its state file names, a replica may have damaged and half-installed ones.
+  const replica = children.some(({ name }) => name === 'replica.json') && readFileSync(join(directory, 'replica.json'))
   const nested = children
     .filter((child) => child.isDirectory() && child.name !== 'convert')
+    .filter((child) => replica === false || replica.includes(`"${child.name}"`))
     .flatMap((child) => findStores(join(directory, child.name), depth - 1))
   return isStore ? [directory, ...nested] : nested
 }

@@ -5,6 +5,7 @@ import { basename } from 'node:path'
 import { formatBytes, hasCode } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import { realDisk } from '@orbitkv/runtime'
+import { assertWarmMounted } from '@orbitkv/tiering'
 import { type Lost, type RepairReport, repairStore } from 'orbitkv'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
@@ -33,6 +34,7 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
   const disk = realDisk()
   const [found] = disk.exists(target) && stores.length > 1 ? disk.list(target) : []
   if (found !== undefined) throw engineErrors.not_a_store({ path: target, found })
+  for (const store of stores) assertWarmMounted(disk, pathOf(path, store))
   const reports: RepairReport[] = []
   for (const store of stores) {
     const options = { disk, clock: context.clock, target: pathOf(target, store), dryRun: context.args.on('dry-run') }

@@ -24,8 +24,22 @@ export function tierFaults(valueOf: ValueOf): { path: string; fault: string }[] 
   if (String(value('cold_bucket')).includes('://')) {
     return [{ path: 'data_tiering.cold_bucket', fault: 'must be BUCKET or BUCKET/PREFIX, without a scheme' }]
   }
-  if (value('enabled') !== true || value('warm_directory') !== '' || value('cold_bucket') !== '') return []
-  return [{ path: 'data_tiering.enabled', fault: 'needs data_tiering.warm_directory or data_tiering.cold_bucket' }]
+  const tiers = ['warm_directory', 'cold_bucket'].filter((name) => value(name) !== '')
+  if (tiers.length === 0) {
+    if (value('enabled') !== true) return []
+    return [{ path: 'data_tiering.enabled', fault: 'needs data_tiering.warm_directory or data_tiering.cold_bucket' }]
+  }
+  const backend = String(valueOf('persistence.backend'))
+  if (backend !== 'mmap' && backend !== 'lsm_tree') {
+    return [{ path: `data_tiering.${tiers[0]}`, fault: `needs the backend mmap or lsm_tree, not ${backend}` }]
+  }
+  if (
+    tiers.length === 2 &&
+    Number(value('hot_data_threshold_hours')) > 24 * Number(value('warm_data_threshold_days'))
+  ) {
+    return [{ path: 'data_tiering.hot_data_threshold_hours', fault: 'must not exceed warm_data_threshold_days' }]
+  }
+  return []
 }
 
 /** Undefined if no tier is configured. */
