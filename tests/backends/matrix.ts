@@ -1,6 +1,7 @@
 /**
- * `npm run test:backends [-- contract|store|crash [BACKEND]]`: the contract, store and crash suites on every table backend.
- * `npm test` runs them on `mmap`, and a selection on the others.
+ * `npm run test:backends [-- contract|store|crash [BACKEND [FILES]]]`: the contract, store and crash suites on every table
+ * backend. FILES is a regular expression for the test files to run. `npm test` runs the suites on `mmap`, and a selection
+ * on the others.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -10,16 +11,19 @@ import { mmapOnlyFiles, mmapOnlyTests } from './mmap-only.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const allBackends = ['lsm_tree', 'rocksdb', 'btree']
-const [suite, backend] = process.argv.slice(2)
+const [suite, backend, pattern = ''] = process.argv.slice(2)
 const backends = allBackends.filter((name) => (backend ?? name) === name)
 if (![undefined, 'contract', 'store', 'crash'].includes(suite) || backends.length === 0) {
-  console.error(`usage: npm run test:backends -- [contract|store|crash [${allBackends.join('|')}]]`)
+  console.error(`usage: npm run test:backends -- [contract|store|crash [${allBackends.join('|')} [FILES]]]`)
   process.exit(2)
 }
 
-function run(title: string, args: readonly string[], env: Record<string, string> = {}): void {
+function run(title: string, flags: readonly string[], files: readonly string[], env: NodeJS.ProcessEnv = {}): void {
+  const chosen = files.filter((file) => new RegExp(pattern).test(file))
+  if (chosen.length === 0) return
   console.log(`\n== ${title}`)
-  const { status } = spawnSync(process.execPath, [...process.execArgv, '--test', '--test-reporter=spec', ...args], {
+  const args = [...process.execArgv, '--test', '--test-reporter=spec', ...flags, ...chosen]
+  const { status } = spawnSync(process.execPath, args, {
     cwd: root,
     env: { ...process.env, TEST_MATRIX: '1', ...env },
     stdio: 'inherit',
@@ -29,24 +33,24 @@ function run(title: string, args: readonly string[], env: Record<string, string>
 
 /** Runs tests that were written for the default backend. */
 function runOn(name: string, title: string, files: readonly string[]): void {
-  const skips = mmapOnlyTests.map((test) => `--test-skip-pattern=${test}`)
   const preload = `--import=${new URL('use-backend.ts', import.meta.url)}`
-  run(`${title}: ${name}`, [preload, ...skips, ...files], { ORBIT_PERSISTENCE_BACKEND: name })
+  const flags = [preload, ...mmapOnlyTests.map((test) => `--test-skip-pattern=${test}`)]
+  run(`${title}: ${name}`, flags, files, { ORBIT_PERSISTENCE_BACKEND: name })
 }
 
+const storeFiles = globSync('apps/orbitkv/src/store.*.test.ts', { cwd: root }).filter(
+  (file) => !mmapOnlyFiles.some((part) => file.includes(part)),
+)
+
 for (const name of backends) {
-  const only = `--test-name-pattern=${name}`
-  if ((suite ?? 'contract') === 'contract') run(`contract: ${name}`, [only, 'tests/backends/contract.test.ts'])
+  const only = [`--test-name-pattern=${name}`]
+  if ((suite ?? 'contract') === 'contract') run(`contract: ${name}`, only, ['tests/backends/contract.test.ts'])
   if ((suite ?? 'store') === 'store') {
-    const files = globSync('apps/orbitkv/src/store.*.test.ts', { cwd: root })
-    runOn(
-      name,
-      'store',
-      files.filter((file) => !mmapOnlyFiles.some((part) => file.includes(part))),
-    )
+    runOn(name, 'store', storeFiles)
+    run(`a full disk: ${name}`, only, ['tests/backends/full-disk.test.ts'])
   }
   if ((suite ?? 'crash') === 'crash') {
-    run(`kills: ${name}`, [only, 'tests/crash/kill.test.ts'])
+    run(`kills: ${name}`, only, ['tests/crash/kill.test.ts'])
     runOn(name, 'kills of a server and during upkeep', ['tests/crash/server.test.ts', 'tests/crash/upkeep.test.ts'])
   }
 }

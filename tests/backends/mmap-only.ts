@@ -20,8 +20,8 @@ export const mmapOnlyTests: readonly string[] = [
   // They damage log records that a table already holds. store.test.ts and engine-table have their own.
   'a damaged record of a key that is due',
   'a damaged store opens for reading, says what is wrong',
-  // A table takes space for deletes too, so they can use up the reserve (docs/operating/backends.md).
-  'reads served, and every delete works',
+  // They count on the log being the only, uncompressed copy. full-disk.test.ts does the same for tables.
+  'a full disk recovers',
   // It restores an mmap store.
   'a store in memory is backed up as well',
 ]

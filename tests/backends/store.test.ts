@@ -104,6 +104,8 @@ for (const backend of tableBackends) {
       }
       await using(path, options, async (store) => {
         assert.throws(() => store.get('key-5000'), { code: 'engine.corrupt' })
+        assert.equal(store.health.status, 'damaged')
+        await assert.rejects(store.backup(newDirectory()), /damaged/)
         assert.match((await store.verify()).faults[0]?.file ?? '', /table/)
       })
     })

@@ -79,8 +79,8 @@ async function killManyTimes(kills: number, options: WriterOptions): Promise<{ a
 
 describe('kill -9 under load', () => {
   for (const { kills, native } of [
-    { kills: 100, native: true },
-    { kills: 20, native: false },
+    { kills: Number(process.env.ORBIT_KILLS ?? 100), native: true },
+    { kills: Number(process.env.ORBIT_KILLS ?? 20), native: false },
   ]) {
     test(`${kills} times, on the ${native ? 'real' : 'plain JavaScript'} disk`, async (context) => {
       for (const seed of seedsFor(`kill-${native}`, { kept: [], fresh: 1 })) {
@@ -91,7 +91,7 @@ describe('kill -9 under load', () => {
     })
   }
   for (const backend of ['lsm_tree', 'rocksdb', 'btree']) {
-    const kills = process.env.TEST_MATRIX === '1' ? 30 : 3
+    const kills = Number(process.env.ORBIT_KILLS ?? (process.env.TEST_MATRIX === '1' ? 30 : 3))
     test(`${kills} times, on ${backend}`, async () => {
       for (const seed of seedsFor(`kill-${backend}`, { kept: [], fresh: 1 })) {
         await killManyTimes(kills, { seed, native: true, backend, compacts: 40 })

@@ -21,7 +21,7 @@ import { open } from 'orbitkv'
 import { RawClient } from '../redis/resp.ts'
 
 const launcher = fileURLToPath(new URL('../../apps/node/bin/orbit.js', import.meta.url))
-const kills = 20
+const kills = Number(process.env.ORBIT_KILLS ?? 20)
 const connections = 4
 const keysOfConnection = 40
 const underWayMax = 16

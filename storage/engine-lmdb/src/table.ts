@@ -23,6 +23,7 @@ import type { RootDatabase, Transaction } from 'lmdb'
 import { captureRoot, pageBytes, restoreRoot, rootBytes } from './root-file.ts'
 
 type Binding = typeof import('lmdb')
+type TreeStats = Record<'treeDepth' | 'treeBranchPageCount' | 'treeLeafPageCount' | 'overflowPages', number>
 
 /** Each unflushed operation can keep a page from being reused, so flushes bound the growth of the file. */
 const unflushedOperations = { flush: 2048, wait: 8192, max: 32_768 }
@@ -209,8 +210,17 @@ class LmdbTable implements Table {
   }
 
   stats(): TableStats {
-    const { treeDepth } = this.#db.getStats() as { treeDepth: number }
-    return { diskBytes: this.#data.size(), memoryBytes: this.#scratch.length, details: { btreeDepth: treeDepth } }
+    const { treeDepth, treeBranchPageCount, treeLeafPageCount, overflowPages } = this.#db.getStats() as TreeStats
+    const diskBytes = this.#data.size()
+    const treeBytes = (treeBranchPageCount + treeLeafPageCount + overflowPages) * pageBytes
+    // Changed pages are copied, first into the free pages of the file.
+    const copiedBytes = Math.min(treeBytes, unflushedOperations.max * pageBytes)
+    return {
+      diskBytes,
+      headroomBytes: Math.max(0, treeBytes + copiedBytes - diskBytes),
+      memoryBytes: this.#scratch.length,
+      details: { btreeDepth: treeDepth },
+    }
   }
 
   async close(): Promise<void> {

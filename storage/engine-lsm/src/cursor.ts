@@ -1,8 +1,7 @@
 /** The table's cursor: the live entries of a merge within a range. */
 
 import { compareBytes, keyAfter } from '@orbitkv/bytes'
-import type { TableCursor, TableRange } from '@orbitkv/engine'
-import type { EmptyRanges } from './empty-ranges.ts'
+import type { EmptyRanges, TableCursor, TableRange } from '@orbitkv/engine'
 import type { Source } from './merge.ts'
 
 /** Fewer consecutive tombstones are cheaper to step over than to look up and remember. */

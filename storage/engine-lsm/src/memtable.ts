@@ -2,24 +2,41 @@
  * The memtable: recent writes in one shared buffer, which the worker flushes without a copy.
  *
  *   buffer  hash buckets, then entries, values and leaves in the order of their allocation
- *   entry   u32 next in bucket | u32 value start | i32 value bytes (-1: tombstone) | u16 key bytes, u16 hash bits | key
+ *   entry   u32 next in bucket | u32 value start | i32 value bytes (-1: tombstone) | u16 key bytes, u16 hash bits | key | zeros up to a word
  *   leaf    u32 count | entries in key order
  *
  * Lookups and overwrites use the hash chains. Only a new key is inserted into the leaves. Nothing is ever rehashed or
  * moved, so no write pauses. Entries and leaves are named by their word index.
  */
 
-import { compareBytes, copyPiece } from '@orbitkv/bytes'
-import type { TableBatch } from '@orbitkv/engine'
+import { compareBytes, copyBytes, copyPiece } from '@orbitkv/bytes'
+import { type TableBatch, tableKeyBytesMax } from '@orbitkv/engine'
 import { hashKey } from './bloom.ts'
 import { Entry, type Source } from './merge.ts'
 
-const entryHeaderBytes = 16
+const entryHeaderWords = 4
+const entryHeaderBytes = 4 * entryHeaderWords
 const leafEntriesMax = 127
 const leafBytes = 4 * (leafEntriesMax + 1)
 const bytesPerBucket = 128
 /** An entry's header, its padding, and its share of a half-empty leaf. */
-const overheadBytesMax = entryHeaderBytes + 3 + 9
+const overheadBytesMax = entryHeaderBytes + 6 + 9
+
+/** The key that searches compare with, padded as in an entry. */
+const soughtWords = new Int32Array(tableKeyBytesMax / 4 + 1)
+const sought = { key: new Uint8Array(soughtWords.buffer), bytes: 0 }
+
+function setSought(key: Uint8Array, start: number, end: number): void {
+  // No stored key is as long as the buffer, so a longer bound selects the same ones.
+  sought.bytes = Math.min(end - start, tableKeyBytesMax + 1)
+  soughtWords[sought.bytes >>> 2] = 0
+  copyBytes(sought.key, 0, key, start, start + sought.bytes)
+}
+
+/** Orders as the bytes of a little-endian word do. */
+function bigEndian(word: number): number {
+  return ((word << 24) | ((word & 0xff00) << 8) | ((word >>> 8) & 0xff00) | (word >>> 24)) ^ 0x80000000
+}
 
 /** What the worker needs to read a memtable that no longer changes. */
 export interface MemtableImage {
@@ -41,31 +58,40 @@ export class SortedEntries implements MemtableImage {
     this.leaves = leaves
   }
 
-  /** The index of the last leaf that starts before a key; 0 if none does. */
-  findLeaf(key: Uint8Array, start: number, end: number): number {
+  /** The index of the last leaf that starts before the sought key; 0 if none does. */
+  findLeaf(): number {
+    const { words, leaves } = this
     let low = 0
-    for (let high = this.leaves.length - 1; low < high; ) {
+    for (let high = leaves.length - 1; low < high; ) {
       const middle = (low + high + 1) >>> 1
-      if (this.compare(this.words[this.leaves[middle]! + 1]!, key, start, end) < 0) low = middle
+      if (this.isBefore(words[leaves[middle]! + 1]!)) low = middle
       else high = middle - 1
     }
     return low
   }
 
-  /** How many entries of a leaf come before a key. */
-  findSlot(leaf: number, key: Uint8Array, start: number, end: number): number {
+  /** How many entries of a leaf come before the sought key. */
+  findSlot(leaf: number): number {
+    const { words } = this
     let low = 0
-    for (let high = this.words[leaf]!; low < high; ) {
+    for (let high = words[leaf]!; low < high; ) {
       const middle = (low + high) >>> 1
-      if (this.compare(this.words[leaf + 1 + middle]!, key, start, end) < 0) low = middle + 1
+      if (this.isBefore(words[leaf + 1 + middle]!)) low = middle + 1
       else high = middle
     }
     return low
   }
 
-  compare(word: number, key: Uint8Array, start: number, end: number): number {
-    const keyStart = 4 * word + entryHeaderBytes
-    return compareBytes(this.bytes, keyStart, keyStart + (this.words[word + 3]! & 0xffff), key, start, end)
+  /** Compares four bytes at a time. With zeros as padding, only a prefix of a key ties with it. */
+  isBefore(word: number): boolean {
+    const { words } = this
+    const keyBytes = words[word + 3]! & 0xffff
+    const count = (Math.min(keyBytes, sought.bytes) + 3) >>> 2
+    for (let i = 0; i < count; i++) {
+      const own = words[word + entryHeaderWords + i]!
+      if (own !== soughtWords[i]) return bigEndian(own) < bigEndian(soughtWords[i]!)
+    }
+    return keyBytes < sought.bytes
   }
 
   load(word: number, into: Entry): void {
@@ -97,6 +123,10 @@ export class Memtable extends SortedEntries {
 
   get isEmpty(): boolean {
     return this.leaves.length === 0
+  }
+
+  get contentBytes(): number {
+    return this.usedBytes - 4 * this.#bucketCount
   }
 
   hasRoom({ usedBytes, count }: TableBatch): boolean {
@@ -139,25 +169,30 @@ export class Memtable extends SortedEntries {
   #lookUp(hash: number, key: Uint8Array, start: number, end: number): number {
     const { words } = this
     const tag = (hash & 0xffff0000) | (end - start)
-    let word = words[hash & (this.#bucketCount - 1)]!
-    while (word !== 0 && (words[word + 3] !== tag || this.compare(word, key, start, end) !== 0)) word = words[word]!
-    return word
+    for (let word = words[hash & (this.#bucketCount - 1)]!; word !== 0; word = words[word]!) {
+      if (words[word + 3] !== tag) continue
+      const keyStart = 4 * word + entryHeaderBytes
+      if (compareBytes(this.bytes, keyStart, keyStart + end - start, key, start, end) === 0) return word
+    }
+    return 0
   }
 
   /** Adds a key as a tombstone. */
   #insert(hash: number, key: Uint8Array, start: number, end: number): number {
     const { words, leaves } = this
     if (leaves.length === 0) leaves.push(this.#newLeaf())
-    const index = this.findLeaf(key, start, end)
+    setSought(key, start, end)
+    const index = this.findLeaf()
     const leaf = leaves[index]!
-    const slot = this.findSlot(leaf, key, start, end)
-    const word = this.#allocate(entryHeaderBytes + end - start)
+    const slot = this.findSlot(leaf)
+    const keyWords = (end - start + 3) >>> 2
+    const word = this.#allocate(entryHeaderBytes + 4 * keyWords)
     const bucket = hash & (this.#bucketCount - 1)
     words[word] = words[bucket]!
     words[word + 2] = -1
     words[word + 3] = (hash & 0xffff0000) | (end - start)
     words[bucket] = word
-    copyPiece(this.bytes, this.#view, 4 * word + entryHeaderBytes, key, start, end)
+    for (let i = 0; i < keyWords; i++) words[word + entryHeaderWords + i] = soughtWords[i]!
     // A loop: `copyWithin` is slow on shared memory.
     for (let at = leaf + words[leaf]!; at > leaf + slot; at--) words[at + 1] = words[at]!
     words[leaf + 1 + slot] = word
@@ -204,8 +239,9 @@ export class MemtableSource implements Source {
   seek(key: Uint8Array): boolean {
     const entries = this.#entries
     if (entries.leaves.length === 0) return false
-    this.#index = entries.findLeaf(key, 0, key.length)
-    const before = entries.findSlot(entries.leaves[this.#index]!, key, 0, key.length)
+    setSought(key, 0, key.length)
+    this.#index = entries.findLeaf()
+    const before = entries.findSlot(entries.leaves[this.#index]!)
     this.#slot = this.#step > 0 ? before - 1 : before
     return this.next()
   }

@@ -9,6 +9,7 @@
 
 import { second } from '@orbitkv/base'
 import {
+  EmptyRanges,
   engineErrors,
   type Table,
   type TableBatch,
@@ -27,7 +28,6 @@ import { bytesOf, filesOf, pickJob } from './compaction/policy.ts'
 import { type Report, type Request, toError } from './compaction/protocol.ts'
 import type { LsmConfig } from './config.ts'
 import { LiveCursor } from './cursor.ts'
-import { EmptyRanges } from './empty-ranges.ts'
 import { lsmErrors } from './errors.ts'
 import { RunSource } from './files/run-source.ts'
 import { LiveFiles } from './live-files.ts'
@@ -111,11 +111,7 @@ export class LsmTree implements Table {
       void this.#startFlush()
     }
     this.#active.apply(batch)
-    if (this.#emptyRanges.isEmpty) return
-    const { bytes, spans, count } = batch
-    for (let span = 0; span < 3 * count; span += 3) {
-      if (spans[span + 2]! >= 0) this.#emptyRanges.notePut(bytes, spans[span]!, spans[span + 1]!)
-    }
+    this.#emptyRanges.noteWritten(batch)
   }
 
   ready(): Promise<void> | undefined {
@@ -139,8 +135,10 @@ export class LsmTree implements Table {
     return this.#files.checkpoint()
   }
 
-  async compact(): Promise<void> {
+  async compact(garbageBytes = Number.POSITIVE_INFINITY): Promise<void> {
     await this.flush()
+    const { disk, directory } = this.#context
+    if (disk.freeBytes(directory) < bytesOf(filesOf(this.#files.manifest.runs)) - garbageBytes) return
     while (this.#outstanding.has('compact-all')) await this.#outstanding.get('compact-all')?.promise
     this.#assertOpen()
     await this.#request({ kind: 'compact-all' })
@@ -161,8 +159,11 @@ export class LsmTree implements Table {
       (sum, { usedBytes }) => sum + usedBytes,
       this.#spare?.bytes.length ?? 0,
     )
+    const diskBytes = bytesOf(filesOf(manifest.runs))
+    const unflushedBytes = this.#memtables.reduce((sum, { contentBytes }) => sum + contentBytes, 0)
     return {
-      diskBytes: bytesOf(filesOf(manifest.runs)),
+      diskBytes,
+      headroomBytes: unflushedBytes + Math.min(diskBytes, this.#tuning.jobBytesMax),
       memoryBytes: memtableBytes + cache.usedBytes + indexBytes,
       details: {
         ...this.#counters,

@@ -14,6 +14,8 @@ export interface Tuning {
   readonly ratio: number
   /** Largest target size of the level that level 0 is merged into. */
   readonly baseLevelBytes: number
+  /** About the most that one routine compaction writes. */
+  readonly jobBytesMax: number
   readonly fileBytes: number
   /** 0: no filter. */
   readonly bloomBitsPerKey: number
@@ -29,13 +31,16 @@ const presets = {
 export function tuningOf(config: LsmConfig): Tuning {
   const preset = presets[config.lsmTuning]
   const strategy = config.lsmCompaction === 'auto' ? preset.strategy : config.lsmCompaction
+  const baseLevelBytes = preset.runsPerMerge * config.lsmMemtableBytes
   return {
     strategy,
     runsPerMerge: preset.runsPerMerge,
     runsMax: 4 * preset.runsPerMerge,
     lastLevel: config.lsmLevelsMax,
     ratio: (strategy === 'leveled' ? config.lsmLevelPercent : config.lsmUniversalPercent) / 100,
-    baseLevelBytes: preset.runsPerMerge * config.lsmMemtableBytes,
+    baseLevelBytes,
+    // Level 0 and the level below it, with room for both to be behind.
+    jobBytesMax: strategy === 'leveled' ? 4 * baseLevelBytes : Number.POSITIVE_INFINITY,
     fileBytes: Math.min(64 * MiB, Math.max(8 * KiB, config.lsmMemtableBytes / 4)),
     bloomBitsPerKey: config.lsmBloomFilter ? preset.bloomBitsPerKey : 0,
     compresses: config.lsmCompression === 'lz4',

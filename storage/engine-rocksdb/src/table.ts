@@ -1,8 +1,10 @@
 /** An ordered table on RocksDB, without its write-ahead log. The binding is loaded when the first table is opened. */
 
 import type { RocksDatabase } from '@harperfast/rocksdb-js'
-import { copyBytes } from '@orbitkv/bytes'
+import { GiB } from '@orbitkv/base'
+import { compareKeys, copyBytes, keyAfter, ownBytes } from '@orbitkv/bytes'
 import {
+  EmptyRanges,
   engineErrors,
   type OpenTable,
   type Table,
@@ -30,6 +32,8 @@ type SharedValue = Uint8Array & { readonly end?: number }
 
 const checkpointPrefix = 'checkpoint-'
 const stallPollMs = 5
+/** RocksDB limits one compaction to 25 files of 64 MiB, and runs several at once. */
+const compactionBytesMax = 4 * GiB
 const counters = {
   rocksdbCacheHits: 'rocksdb.block.cache.hit',
   rocksdbCacheMisses: 'rocksdb.block.cache.miss',
@@ -59,6 +63,8 @@ class RocksdbTable implements Table {
   readonly #config: RocksdbConfig
   readonly #db: RocksDatabase
   readonly #key: KeyWindow = { bytes: new Uint8Array(0), start: 0, end: 0 }
+  /** What scans passed before their first entry. RocksDB would step over its tombstones each time. */
+  readonly #emptyRanges = new EmptyRanges()
   #checkpoints = 0
 
   constructor(binding: Binding, context: TableContext, config: RocksdbConfig) {
@@ -102,7 +108,9 @@ class RocksdbTable implements Table {
     }
   }
 
-  cursor({ start, end, reverse }: TableRange): TableCursor {
+  cursor(range: TableRange): TableCursor {
+    const { start, end, reverse } = this.#emptyRanges.narrow(range)
+    let isFirst = compareKeys(start, end) < 0
     const [low, high] = [start, end].map((bytes) => ({ bytes, start: 0, end: bytes.length }) as never)
     // In reverse the binding swaps the bounds and not their flags.
     const options = reverse ? { start: high, end: low, reverse } : { start: low, end: high }
@@ -117,6 +125,8 @@ class RocksdbTable implements Table {
       value: start,
       next: (): boolean => {
         const step = this.#attempt(() => entries.next() as IteratorResult<{ key: Uint8Array; value?: SharedValue }>)
+        if (isFirst) this.#notePassed(range, step.done === true ? undefined : step.value.key)
+        isFirst = false
         if (step.done === true) return false
         cursor.key = step.value.key
         cursor.value = trimmed(step.value.value ?? new Uint8Array(0))
@@ -142,6 +152,7 @@ class RocksdbTable implements Table {
         { disableSnapshot: true },
       ),
     )
+    this.#emptyRanges.noteWritten(batch)
   }
 
   ready(): Promise<void> | undefined {
@@ -176,10 +187,13 @@ class RocksdbTable implements Table {
     const sum = (...names: string[]): number =>
       names.reduce((total, name) => total + (this.#db.getDBIntProperty(`rocksdb.${name}`) ?? 0), 0)
     const counted = this.#config.rocksdbStatistics ? Object.entries(counters) : []
+    const diskBytes = sum('total-sst-files-size', 'total-blob-file-size')
     return {
-      diskBytes: sum('total-sst-files-size', 'total-blob-file-size'),
+      diskBytes,
+      headroomBytes: sum('cur-size-all-mem-tables') + Math.min(diskBytes, compactionBytesMax),
       memoryBytes: sum('size-all-mem-tables', 'block-cache-usage', 'estimate-table-readers-mem'),
       details: {
+        fileIndexBytes: sum('estimate-table-readers-mem'),
         rocksdbBlockCacheBytes: sum('block-cache-capacity'),
         ...Object.fromEntries(counted.map(([name, counter]) => [name, Number(this.#db.getStat(counter))])),
       },
@@ -188,6 +202,12 @@ class RocksdbTable implements Table {
 
   async close(): Promise<void> {
     this.#attempt(() => this.#db.close())
+  }
+
+  #notePassed({ start, end, reverse }: TableRange, first: Uint8Array | undefined): void {
+    if (first !== undefined && reverse) start = keyAfter(first)
+    else if (first !== undefined) end = first
+    if (compareKeys(start, end) < 0) this.#emptyRanges.add({ start: ownBytes(start), end: ownBytes(end) })
   }
 
   #removeCheckpoint(path: string): void {

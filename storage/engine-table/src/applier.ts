@@ -38,6 +38,8 @@ export interface LogMarks {
 }
 
 export class Applier {
+  /** Old versions that were dropped, whose space only the table's compaction returns. Its reader resets it. */
+  droppedBytes = 0
   readonly #stored: StoredVersions
   readonly #overlay: Overlay
   readonly #marks: LogMarks
@@ -109,8 +111,8 @@ export class Applier {
     const { oldestRevision } = this.#marks
     if (stored.meta.undoVersions === 0 && stored.total('deleted') === 0) return true
     const end = undoStart(oldestRevision + 1)
-    const keys = this.#undoKeys(end)
-    if (keys.length > 0) this.#drop(keys)
+    const { keys, bytes } = this.#undoEntries(end)
+    if (keys.length > 0) this.#drop(keys, bytes)
     const isDone = keys.length < keysPerStep
     this.#undoResume = isDone ? end : keyAfter(keys.at(-1) as Buffer)
     this.#undoResumeRevision = oldestRevision + 1
@@ -149,7 +151,7 @@ export class Applier {
     }
     // Only the last change at a revision is ever read, so only the first one needs undoing.
     if (previous !== undefined && previous.revision < version.revision) {
-      putVersion(this.#batch, scratchKey, this.#setUndoKey(undoKind.version, version), previous)
+      meta.undoBytes += putVersion(this.#batch, scratchKey, this.#setUndoKey(undoKind.version, version), previous)
       meta.undoVersions++
     } else if (!isPut) this.#addScratchKey(this.#setUndoKey(undoKind.tombstone, version), 0)
   }
@@ -171,21 +173,26 @@ export class Applier {
     copyBytes(this.#batch.bytes, start, scratchKey, 0, keyBytes)
   }
 
-  #undoKeys(end: Uint8Array): Buffer[] {
+  #undoEntries(end: Uint8Array): { keys: Buffer[]; bytes: number } {
     const keys: Buffer[] = []
+    let bytes = 0
     const start = this.#undoResume
-    if (Buffer.compare(start, end) >= 0) return keys
+    if (Buffer.compare(start, end) >= 0) return { keys, bytes }
     const cursor = this.#stored.table.cursor({ start, end, reverse: false })
     try {
-      while (keys.length < keysPerStep && cursor.next()) keys.push(Buffer.from(cursor.key))
+      while (keys.length < keysPerStep && cursor.next()) {
+        keys.push(Buffer.from(cursor.key))
+        bytes += cursor.value.length
+      }
     } finally {
       cursor.close()
     }
-    return keys
+    return { keys, bytes }
   }
 
-  #drop(undoKeys: readonly Buffer[]): void {
+  #drop(undoKeys: readonly Buffer[], undoBytes: number): void {
     const meta = this.#begin()
+    meta.undoBytes = Math.max(0, meta.undoBytes - undoBytes)
     const tombstones = new Map<string, Version>()
     for (const key of undoKeys) {
       const { revision, kind, keyspace } = parseUndoKey(key)
@@ -199,6 +206,7 @@ export class Applier {
       countsOf(meta, tombstone.keyspace).deleted--
     }
     this.#stored.write(this.#batch, meta)
+    this.droppedBytes += undoBytes
     for (const { keyspace, bytes, keyStart, valueStart } of tombstones.values()) {
       this.#overlay.forgetTombstone(keyspace, idOf(bytes, keyStart, valueStart))
     }

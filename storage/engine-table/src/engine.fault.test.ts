@@ -104,6 +104,19 @@ test('the overlay stays small without the event loop turning, also for a range d
   await engine.close()
 })
 
+test('reads seek past the keys of a range delete that is under way', async () => {
+  const { table, open } = setUp()
+  const engine = await open()
+  commit(engine, puts(0, 5000))
+  commit(engine, [deleteRangeChange(0, encodeText(keyOf(2)), encodeText(keyOf(4998))), put(keyOf(20), 'new')])
+  const kept = [0, 1, 20, 4998, 4999].map(keyOf)
+  const keysOf = (reverse: boolean) => Array.from(engine.range(0, { reverse }), (one) => decodeText(copyKey(one)))
+  table.steps = 0
+  assert.deepEqual([keysOf(false), keysOf(true).reverse(), engine.count(0, {})], [kept, kept, kept.length])
+  assert.ok(table.steps < 500, `${table.steps} steps`)
+  await engine.close()
+})
+
 test('reads cost the same after many overwrites and deletes', async () => {
   const { table, open } = setUp()
   const engine = await open()

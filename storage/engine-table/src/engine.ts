@@ -5,7 +5,7 @@
  * is flushed in the background, and a log segment goes when the flushed table holds it and no retained state needs it.
  */
 
-import { assert, hasCode, MiB } from '@orbitkv/base'
+import { assert, MiB, OrbitError } from '@orbitkv/base'
 import {
   type Batch,
   type Capabilities,
@@ -49,6 +49,8 @@ import { OverlayWriter } from './writer.ts'
 const drainAt = { changes: 512, bytes: 1 * MiB }
 /** At this size it is drained even if the table stalls the event loop. */
 const overlayMax = { changes: 65_536, bytes: 64 * MiB }
+/** Beyond that size, a large range delete that holds the overlay back takes this many steps with each write. */
+const rangeStepsPerWrite = 16
 /** Log time between two updates of the commit mark. */
 const commitMarkEveryMs = 100
 
@@ -73,8 +75,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   readonly #maintenance: Maintenance
   #faults: readonly Fault[] = []
   #readOnly: string | undefined
-  /** The last table write found the disk full. */
-  #isFull = false
+  /** Why the last table write failed, if it may succeed later: the disk is full, or too slow. */
+  #refusal: Error | undefined
   #commitMarkTime = 0
 
   constructor(options: TableEngineOptions) {
@@ -100,7 +102,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     this.#maintenance = new Maintenance(options, { engine: this, batches, applier: this.#applier })
     const { files } = stored.table
     const flush = (): Promise<number> => this.#maintenance.flush()
-    this.tiers = files && new TableTiers({ stored, files, flush, assertWritable: () => this.assertWritable() })
+    const compact = (garbageBytes: number): Promise<number> => this.#maintenance.compactTable(garbageBytes)
+    this.tiers = files && new TableTiers({ stored, files, flush, compact, assertWritable: () => this.assertWritable() })
     if (options.replica) this.replication = new Shipping({ disk, log, batches, engine: this, onSealed })
   }
 
@@ -149,6 +152,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   undoBatch(_segment: Segment, head: BatchHead): void {
     this.overlay.truncateAfter(head.position - 1)
+    // Open scans may have skipped the keys of a range delete that is now undone.
+    this.stored.generation++
   }
 
   /** The overlay tells published changes by their position, so log addresses do not matter. */
@@ -168,12 +173,12 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   extend(change: Change, time: number): boolean {
     this.assertWritable()
-    return !this.#isFull && this.#batches.extend(change, time)
+    return this.#refusal === undefined && this.#batches.extend(change, time)
   }
 
   join(changes: readonly Change[], time: number): boolean {
     this.assertWritable()
-    return !this.#isFull && this.#batches.join(changes, time)
+    return this.#refusal === undefined && this.#batches.join(changes, time)
   }
 
   write(): number {
@@ -201,7 +206,11 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
     const isDue =
       this.#isOverlayAt(drainAt) && (this.#isOverlayAt(overlayMax) || this.stored.table.ready?.() === undefined)
-    if (isDue && !this.#isFull) this.#drain()
+    if (!isDue || this.#refusal !== undefined) return
+    this.#drain()
+    for (let step = 1; step < rangeStepsPerWrite && this.#applier.range && this.#isOverlayAt(overlayMax); step++) {
+      this.#drain()
+    }
   }
 
   async truncateAfter(position: number): Promise<void> {
@@ -268,25 +277,25 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       this.#batches.write()
       return this.#applier.drain()
     }
-    if (this.#writeTable(drain) !== undefined) this.#isFull = false
+    if (this.#writeTable(drain) !== undefined) this.#refusal = undefined
   }
 
-  /** For callers that cannot fail: a full disk refuses later puts, and any other error poisons the engine. */
+  /** For callers that cannot fail: an error that may pass refuses later puts, and any other poisons the engine. */
   #writeTable(write: () => boolean): boolean | undefined {
     if (this.#log.poison !== undefined) return undefined
     try {
       return write()
     } catch (error) {
-      if (hasCode(error, 'engine.full')) this.#isFull = true
+      if (error instanceof OrbitError && error.retry === 'later') this.#refusal = error
       else this.#log.poisonWith(error)
       return undefined
     }
   }
 
   #admit(changes: readonly Change[]): void {
-    const { path, config } = this.#options
-    if (this.#isFull) this.#drain()
-    if (this.#isFull && (!mayUseReserve(changes) || this.#isOverlayAt(overlayMax))) throw engineErrors.full({ path })
+    const { config } = this.#options
+    if (this.#refusal !== undefined) this.#drain()
+    if (this.#refusal !== undefined && (!mayUseReserve(changes) || this.#isOverlayAt(overlayMax))) throw this.#refusal
     if (config.storedBytesMax === 0 || mayUseReserve(changes)) return
     const bytes = this.#maintenance.tableBytes + this.storedBytes
     if (bytes > config.storedBytesMax) throw engineErrors.store_full({ bytes, max: config.storedBytesMax })
@@ -296,7 +305,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   get health(): Health {
     if (this.#log.poison !== undefined) return { status: 'failed', reason: this.#log.poison }
-    const fault = this.#faults[0] ?? this.#log.segments.find((segment) => segment?.damage)?.damage
+    const fault = this.#faults[0] ?? this.stored.damage ?? this.#log.segments.find((segment) => segment?.damage)?.damage
     return fault === undefined ? { status: 'ok', reason: '' } : { status: 'damaged', reason: describeFaults([fault]) }
   }
 
@@ -334,6 +343,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   async holdFiles(): Promise<FilesHold> {
     this.assertWritable()
     const { disk, path, clock } = this.#options
+    // The copy would take the place of valid ones.
+    if (this.stored.damage !== undefined) throw engineErrors.corrupt({ ...this.stored.damage })
     return markCopied(await this.#maintenance.holdFiles(this.name), { disk, path, time: clock.now() })
   }
 

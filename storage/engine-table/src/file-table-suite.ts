@@ -71,7 +71,7 @@ export const fileTable: OpenTable = async ({ disk, directory }) => {
       return { files, release: async () => disk.remove(copy) }
     },
     async compact() {},
-    stats: () => ({ diskBytes, memoryBytes: 0, details: {} }),
+    stats: () => ({ diskBytes, headroomBytes: diskBytes, memoryBytes: 0, details: {} }),
     async close() {},
   }
 }

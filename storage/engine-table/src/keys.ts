@@ -25,11 +25,12 @@ export interface IdRange {
 
 /** Holds the key that `setKey` or `setUndoKey` built last. */
 export const scratchKey: Buffer = Buffer.alloc(tableKeyBytesMax)
+const scratchView = new DataView(scratchKey.buffer)
 
 /** Returns the length of the key. */
 export function setKey(first: KeySection, keyspace: number, key: Uint8Array, start: number, end: number): number {
   scratchKey[0] = first
-  scratchKey.writeUInt32BE(keyspace, 1)
+  scratchView.setUint32(1, keyspace)
   copyBytes(scratchKey, keyPrefixBytes, key, start, end)
   return keyPrefixBytes + end - start
 }
@@ -49,7 +50,7 @@ export function setUndoKey(revision: number, kind: number, owner: KeyOwner): num
   const { keyspace, bytes, keyStart, valueStart } = owner
   writeUndoRevision(scratchKey, revision)
   scratchKey[9] = kind
-  scratchKey.writeUInt32BE(keyspace, 10)
+  scratchView.setUint32(10, keyspace)
   copyBytes(scratchKey, undoPrefixBytes, bytes, keyStart, valueStart)
   return undoPrefixBytes + valueStart - keyStart
 }

@@ -1,6 +1,6 @@
 /** Flushing the table, reclaiming the log, holding files and verifying. These run one at a time. */
 
-import { hasCode, MiB, messageOf, type OrbitError } from '@orbitkv/base'
+import { hasCode, MiB, messageOf } from '@orbitkv/base'
 import {
   engineErrors,
   type Fault,
@@ -27,10 +27,15 @@ import type { Disk } from '@orbitkv/runtime'
 import type { Applier, LogMarks } from './applier.ts'
 import type { SegmentSummaries } from './segments.ts'
 import type { TableStateOptions } from './state.ts'
+import { faultOf } from './stored.ts'
 import { verifyVersions } from './verify.ts'
 
 /** The table's size is asked for again after this much log. */
 const sizeEveryBytes = 1 * MiB
+/** At most this share of the store's disk space is kept free for the table. */
+const headroomShareMax = 1 / 2
+/** A table is not compacted early for less garbage than this share of it. */
+const garbageShareMin = 1 / 16
 
 export interface MaintenanceOptions extends TableStateOptions {
   readonly disk: Disk
@@ -64,6 +69,10 @@ export class Maintenance {
     this.#options = options
     this.#parts = parts
     this.#held = new HeldFiles(options)
+    options.log.stateHeadroomBytes = (availableBytes) => {
+      const { diskBytes, headroomBytes } = this.tableStats()
+      return Math.min(headroomBytes, headroomShareMax * (availableBytes + diskBytes + options.log.storedBytes))
+    }
   }
 
   noteReplayed(bytes: number): void {
@@ -130,36 +139,56 @@ export class Maintenance {
   }
 
   get reclaimableBytes(): number {
-    return sizeOf(this.#unneeded(this.#parts.engine.publishedPosition))
+    return sizeOf(this.#unneeded(this.#parts.engine.publishedPosition)) + this.#urgentGarbageBytes
   }
 
-  /** Every sealed segment is redundant once history is given up. */
+  /** Every sealed segment and undo entry is redundant once history is given up. */
   space(): Space {
-    const { log, config } = this.#options
+    const { log, config, stored } = this.#options
     const quotaBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - this.tableBytes
     return {
       freeBytes: Math.max(0, Math.min(log.budget().freeBytes, quotaBytes - log.storedBytes)),
-      deadBytes: log.storedBytes - (log.newestLog?.end ?? 0),
+      deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes,
     }
+  }
+
+  /** Garbage in the table that cannot wait for its routine compaction, because it exceeds the free space. */
+  get #urgentGarbageBytes(): number {
+    const { droppedBytes } = this.#parts.applier
+    return droppedBytes > garbageShareMin * this.tableBytes && droppedBytes > this.space().freeBytes ? droppedBytes : 0
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
     return this.#exclusive(async () => {
       const { engine, batches } = this.#parts
-      const { log, stored } = this.#options
+      const { log } = this.#options
       await this.#drainAll(pause)
       while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
-      if (scope === 'garbage') return this.#reclaim()
+      if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
       await batches.idle()
       if (log.active.lastBatch.revision <= engine.oldestRevision) {
         batches.seal()
         log.sealActive()
       }
-      const logBytes = await this.#reclaim()
-      const bytesBefore = this.tableStats().diskBytes
-      await stored.table.compact()
-      return logBytes + Math.max(0, bytesBefore - this.tableStats().diskBytes)
+      return (await this.#reclaim()) + (await this.#compactTable())
     })
+  }
+
+  compactTable(garbageBytes: number): Promise<number> {
+    this.#parts.applier.droppedBytes += garbageBytes
+    return this.#exclusive(() => this.#compactTable())
+  }
+
+  async #compactTable(): Promise<number> {
+    const { applier } = this.#parts
+    await this.#flushTable()
+    const { diskBytes } = this.tableStats()
+    const { droppedBytes } = applier
+    await this.#options.stored.table.compact(droppedBytes)
+    const freedBytes = Math.max(0, diskBytes - this.tableStats().diskBytes)
+    // RocksDB frees large values over several passes, so the rest counts until a pass frees nothing.
+    applier.droppedBytes -= Math.min(droppedBytes, freedBytes || droppedBytes)
+    return freedBytes
   }
 
   /** A checkpoint of the table, and the retained log. No state older than the checkpoint can be restored from them. */
@@ -195,10 +224,11 @@ export class Maintenance {
         if (files === undefined)
           recordsChecked += await verifyVersions(stored, path, () => this.#pause(() => clock.turn()))
       } catch (error) {
-        if (!hasCode(error, 'engine.corrupt')) throw error
-        const { file, offset, problem } = (error as OrbitError).details
-        faults.push({ file: String(file), offset: Number(offset), problem: String(problem) })
+        const fault = faultOf(error)
+        if (fault === undefined) throw error
+        faults.push(fault)
       }
+      stored.damage ??= faults[report.faults.length]
       return { ...report, faults, recordsChecked, bytesChecked: report.bytesChecked + this.tableStats().diskBytes }
     })
   }

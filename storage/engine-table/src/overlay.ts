@@ -114,6 +114,12 @@ export class Overlay {
     return version
   }
 
+  /** A pending range delete of a view that covers a key, and so hides its version in the table. */
+  rangeOver(keyspace: number, id: string, view: View): PendingRange | undefined {
+    if (this.#ranges.length === 0) return undefined
+    return this.#ranges.find((range) => range.keyspace === keyspace && contains(range, id) && sees(view, range))
+  }
+
   /** The first pending id of a range, in the direction of a scan. */
   first(keyspace: number, ids: IdRange, reverse: boolean): string | undefined {
     const sorted = this.#spaces.get(keyspace)?.sorted

@@ -12,6 +12,7 @@ import type { Version } from './version.ts'
 
 const chunkEntriesMin = 8
 export const chunkEntriesMax = 256
+const noIds: IdRange = { start: '', end: '' }
 
 export interface Sources {
   readonly stored: StoredVersions
@@ -42,7 +43,7 @@ export class Scan {
     const { stored, overlay } = this.#sources
     const { remaining } = this
     for (;;) {
-      const live = this.#live.peek(remaining)
+      const live = this.#peekLive(view)
       const deleted = view.revision < stored.meta.revision ? this.#deleted.peek(remaining) : undefined
       const id = this.#earlier(
         this.#earlier(live?.id, deleted?.id),
@@ -57,6 +58,18 @@ export class Scan {
       if (this.#reverse) remaining.end = id
       else remaining.start = `${id}\0`
       if (version?.kind === 'put') return version === live?.version ? live : { id, version }
+    }
+  }
+
+  /** Seeks past the keys that a large range delete has yet to remove. */
+  #peekLive(view: View): Entry | undefined {
+    const { remaining } = this
+    for (;;) {
+      const live = this.#live.peek(remaining)
+      const range = live && this.#sources.overlay.rangeOver(this.#keyspace, live.id, view)
+      if (range === undefined) return live
+      if (this.#reverse) this.#live.seek({ start: remaining.start, end: range.start })
+      else this.#live.seek(range.end === undefined ? noIds : { start: range.end, end: remaining.end })
     }
   }
 
@@ -92,6 +105,12 @@ class Chunks {
       this.#generation = this.#stored.generation
     }
     return this.#entries[this.#index]
+  }
+
+  /** Goes on in a part of the remaining ids, until the table changes. */
+  seek(ids: IdRange): void {
+    this.#entries = this.#read(ids, this.#countMax)
+    this.#index = 0
   }
 
   take(): Version {

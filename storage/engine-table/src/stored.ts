@@ -1,8 +1,8 @@
 /** Reads the versions in the table, and holds the metadata that describes them. Spec: docs/formats/table-v1.md */
 
-import { MiB } from '@orbitkv/base'
+import { hasCode, MiB, type OrbitError } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
-import { defaultLimits, type Table, type TableBatch } from '@orbitkv/engine'
+import { defaultLimits, type Fault, type Table, type TableBatch } from '@orbitkv/engine'
 import {
   type IdRange,
   idOf,
@@ -33,6 +33,8 @@ export interface Meta {
   resumeIndex: number | undefined
   oldestRevision: number
   undoVersions: number
+  /** The encoded size of those versions. */
+  undoBytes: number
   keyspaces: Record<number, KeyCounts>
 }
 
@@ -41,6 +43,16 @@ export interface Entry {
   readonly version: Version
 }
 
+const emptyMeta: Meta = {
+  position: 0,
+  revision: 0,
+  time: 0,
+  resumeIndex: undefined,
+  oldestRevision: 0,
+  undoVersions: 0,
+  undoBytes: 0,
+  keyspaces: {},
+}
 const metaKey = Uint8Array.of(section.meta)
 /** A scan stops early after this much. */
 const scanBytesMax = 1 * MiB
@@ -50,22 +62,13 @@ export class StoredVersions {
   meta: Readonly<Meta>
   /** Counts table writes, after which scans must start again. */
   generation = 0
+  /** The first damage that a read or a verification found in the table. */
+  damage: Fault | undefined
 
   constructor(table: Table) {
     this.table = table
     const text = table.get(metaKey, 0, 1)
-    this.meta =
-      text === undefined
-        ? {
-            position: 0,
-            revision: 0,
-            time: 0,
-            resumeIndex: undefined,
-            oldestRevision: 0,
-            undoVersions: 0,
-            keyspaces: {},
-          }
-        : (JSON.parse(decodeText(text)) as Meta)
+    this.meta = { ...emptyMeta, ...(text && (JSON.parse(decodeText(text)) as Meta)) }
   }
 
   /** Writes a batch together with the metadata that results from it. */
@@ -82,7 +85,7 @@ export class StoredVersions {
   /** The key's version in one section. */
   find(first: KeySection, keyspace: number, key: Uint8Array, start: number, end: number): Version | undefined {
     if (!this.has(first, keyspace) || end - start > defaultLimits.keyBytesMax) return undefined
-    const encoded = this.table.get(scratchKey, 0, setKey(first, keyspace, key, start, end))
+    const encoded = this.#getScratchKey(setKey(first, keyspace, key, start, end))
     return encoded === undefined ? undefined : decodeVersion(keyspace, key, start, end, encoded)
   }
 
@@ -96,7 +99,7 @@ export class StoredVersions {
     let version = newest
     while (version !== undefined && version.revision > at) {
       const keyBytes = setUndoKey(version.earliestAfter(at), undoKind.version, version)
-      const encoded = this.table.get(scratchKey, 0, keyBytes)
+      const encoded = this.#getScratchKey(keyBytes)
       if (encoded === undefined) return undefined
       version = decodeVersion(version.keyspace, version.bytes, version.keyStart, version.valueStart, encoded)
     }
@@ -115,6 +118,8 @@ export class StoredVersions {
         entries.push({ id: idOf(key, keyPrefixBytes, key.length), version })
         bytes += value.length
       }
+    } catch (error) {
+      throw this.#noted(error)
     } finally {
       cursor.close()
     }
@@ -129,6 +134,26 @@ export class StoredVersions {
   total(kind: keyof KeyCounts): number {
     return Object.values(this.meta.keyspaces).reduce((sum, counts) => sum + counts[kind], 0)
   }
+
+  #getScratchKey(keyBytes: number): Uint8Array | undefined {
+    try {
+      return this.table.get(scratchKey, 0, keyBytes)
+    } catch (error) {
+      throw this.#noted(error)
+    }
+  }
+
+  #noted(error: unknown): unknown {
+    this.damage ??= faultOf(error)
+    return error
+  }
+}
+
+/** Undefined for any error but `engine.corrupt`. */
+export function faultOf(error: unknown): Fault | undefined {
+  if (!hasCode(error, 'engine.corrupt')) return undefined
+  const { file, offset, problem } = (error as OrbitError).details
+  return { file: String(file), offset: Number(offset), problem: String(problem) }
 }
 
 export function copyMeta(meta: Readonly<Meta>): Meta {

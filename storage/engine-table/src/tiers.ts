@@ -22,17 +22,22 @@ import { copyMeta, type StoredVersions } from './stored.ts'
 import { decodeVersion, putVersion, Version } from './version.ts'
 
 const slice = { versions: 256, bytes: 1 * MiB }
+/** Pointers are too small to set off routine compaction, so the table is compacted once they replace this share of it. */
+const replacedShareMax = 1 / 8
 
 export interface TableTiersOptions {
   readonly stored: StoredVersions
   readonly files: TableFiles
   /** Moves every published change to the table, and makes the table durable. */
   readonly flush: () => Promise<unknown>
+  /** Compacts the table, of which about so many bytes are garbage. */
+  readonly compact: (garbageBytes: number) => Promise<unknown>
   readonly assertWritable: () => void
 }
 
 export class TableTiers implements EngineTiers {
   readonly #options: TableTiersOptions
+  #replacedBytes = 0
 
   constructor(options: TableTiersOptions) {
     this.#options = options
@@ -62,11 +67,15 @@ export class TableTiers implements EngineTiers {
       for (const version of versions) {
         if (version.isCold || version.revision > revision || !writer.accepts(version)) continue
         pointers.push(withValue(version, encodePointer(writer.add(version))))
+        this.#replacedBytes += version.valueBytes
         if (writer.isFull) await upload()
       }
     }
     await upload()
     await this.#flush()
+    if (this.#replacedBytes <= replacedShareMax * this.#options.stored.table.stats().diskBytes) return
+    await this.#options.compact(this.#replacedBytes)
+    this.#replacedBytes = 0
   }
 
   /** Retained older versions keep their pointers until they expire. */

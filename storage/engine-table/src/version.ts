@@ -1,7 +1,7 @@
 /** One version of a key, and its encoding as a table value. Versions are immutable. Spec: docs/formats/table-v1.md */
 
 import { KiB } from '@orbitkv/base'
-import { copyBytes } from '@orbitkv/bytes'
+import { copyBytes, copyPiece } from '@orbitkv/bytes'
 import type { RecordView, TableBatch } from '@orbitkv/engine'
 
 const flag = { delete: 1, lineage: 2, expiry: 4, lease: 8, tag: 16, cold: 32 } as const
@@ -90,14 +90,15 @@ const header = new Uint8Array(96)
 /** Offset of the next varint to read or write. */
 let offset = 0
 
-/** Adds a put of a version under the table key `key[0, keyBytes)`. */
-export function putVersion(batch: TableBatch, key: Uint8Array, keyBytes: number, version: Version): void {
+/** Adds a put of a version under the table key `key[0, keyBytes)`. Returns its encoded size. */
+export function putVersion(batch: TableBatch, key: Uint8Array, keyBytes: number, version: Version): number {
   const headerBytes = encodeHeader(version)
   const { bytes, valueStart, valueBytes } = version
   const start = batch.add(keyBytes, headerBytes + valueBytes)
   copyBytes(batch.bytes, start, key, 0, keyBytes)
   copyBytes(batch.bytes, start + keyBytes, header, 0, headerBytes)
-  copyBytes(batch.bytes, start + keyBytes + headerBytes, bytes, valueStart, valueStart + valueBytes)
+  copyPiece(batch.bytes, batch.view, start + keyBytes + headerBytes, bytes, valueStart, valueStart + valueBytes)
+  return headerBytes + valueBytes
 }
 
 function encodeHeader(version: Version): number {

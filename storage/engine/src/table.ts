@@ -22,6 +22,7 @@ export const tableKeyBytesMax = 8 * 1024 + 128
 /** Puts and deletes in one buffer, reused by its owner. A later operation on a key replaces an earlier one. */
 export class TableBatch {
   bytes: Uint8Array = new Uint8Array(4096)
+  view: DataView = new DataView(this.bytes.buffer)
   /** Three numbers per operation: where its key starts, where its key ends and its value starts, where its value ends (-1: delete). */
   spans: Int32Array = new Int32Array(3 * 64)
   count = 0
@@ -46,6 +47,7 @@ export class TableBatch {
       const bytes = new Uint8Array(2 * this.usedBytes)
       bytes.set(this.bytes)
       this.bytes = bytes
+      this.view = new DataView(bytes.buffer)
     }
     const span = 3 * this.count++
     if (span === this.spans.length) {
@@ -110,6 +112,8 @@ export interface TableCheckpoint {
 
 export interface TableStats {
   readonly diskBytes: number
+  /** Free disk space that the next flush and compaction may need. Puts leave it, so that deletes can give space back. */
+  readonly headroomBytes: number
   /** Memtables, caches, filters and indexes. */
   readonly memoryBytes: number
   /** Added to `EngineStats.details`. */
@@ -140,8 +144,11 @@ export interface Table {
   flush(): Promise<void>
   /** Holds every batch written before the call, and perhaps later ones. Reads and writes go on meanwhile. */
   checkpoint(): Promise<TableCheckpoint>
-  /** Reclaims the space of all overwritten and deleted entries now. Routine compaction is the table's own business. */
-  compact(): Promise<void>
+  /**
+   * Reclaims the space of overwritten and deleted entries now. Routine compaction is the table's own business. Given an
+   * estimate of that garbage, it may only flush if the disk has no room for a copy of the rest.
+   */
+  compact(garbageBytes?: number): Promise<void>
   /** Checks the table's files. Absent if reading every entry is the only check. */
   verify?(): Promise<VerifyReport>
   stats(): TableStats

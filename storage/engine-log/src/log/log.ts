@@ -73,6 +73,8 @@ export class Log {
   onStart = (_segment: Segment): void => {}
   /** Bytes of a segment's records that were overwritten. */
   deadBytesOf: (segment: number) => number = () => 0
+  /** What puts must leave of the available disk space to a state that has files of its own. */
+  stateHeadroomBytes: (availableBytes: number) => number = () => 0
   /** Whether a segment that may have pointers to cold values was ever taken in. */
   mayHaveColdValues = false
   readonly #options: LogOptions
@@ -258,6 +260,7 @@ export class Log {
     }
     // Puts resume only once the reserve is held again.
     if (!this.#reserveHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
+    availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
     return diskBudget(availableBytes, this.inOrder(), this.#options.config)
   }
 

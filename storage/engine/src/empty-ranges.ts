@@ -6,6 +6,7 @@
  */
 
 import { compareBytes, compareKeys, keyAfter } from '@orbitkv/bytes'
+import type { TableBatch, TableRange } from './table.ts'
 
 const rangesMax = 1024
 
@@ -20,14 +21,21 @@ export class EmptyRanges {
   readonly #ranges: KeyRange[] = []
   #evictions = 0
 
-  get isEmpty(): boolean {
-    return this.#ranges.length === 0
-  }
-
   containing(key: Uint8Array, start: number, end: number): KeyRange | undefined {
     const range = this.#ranges[this.#firstEndingAfter(key, start, end)]
     if (range === undefined || compareBytes(range.start, 0, range.start.length, key, start, end) > 0) return undefined
     return range
+  }
+
+  /** A scan's range without the empty part that it would begin in. */
+  narrow(range: TableRange): TableRange {
+    const { start, end, reverse } = range
+    if (!reverse) return { ...range, start: this.containing(start, 0, start.length)?.end ?? start }
+    const after = this.#firstEndingAfter(end, 0, end.length)
+    const known = [this.#ranges[after - 1], this.#ranges[after]].find(
+      (one) => one !== undefined && compareKeys(one.start, end) < 0 && compareKeys(end, one.end) <= 0,
+    )
+    return { ...range, end: known?.start ?? end }
   }
 
   add({ start, end }: KeyRange): void {
@@ -44,8 +52,15 @@ export class EmptyRanges {
     if (ranges.length > rangesMax) ranges.splice((389 * this.#evictions++) % rangesMax, 1)
   }
 
+  noteWritten({ bytes, spans, count }: TableBatch): void {
+    if (this.#ranges.length === 0) return
+    for (let span = 0; span < 3 * count; span += 3) {
+      if (spans[span + 2]! >= 0) this.#notePut(bytes, spans[span]!, spans[span + 1]!)
+    }
+  }
+
   /** Splits the range around a key that is now live. */
-  notePut(bytes: Uint8Array, start: number, end: number): void {
+  #notePut(bytes: Uint8Array, start: number, end: number): void {
     const range = this.containing(bytes, start, end)
     if (range === undefined) return
     this.#ranges.splice(this.#firstEndingAfter(bytes, start, end), 1)
