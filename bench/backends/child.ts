@@ -18,6 +18,8 @@ interface Contestant {
   scan(start: Buffer, limit: number): number
   /** The number of keys before one. */
   rank?(key: Buffer): number
+  /** Memory that grows with the keys: indexes and filters. */
+  indexBytes(): number
   /** Saves everything, and drops history and garbage. */
   settle(): Promise<unknown>
   close(): unknown
@@ -45,6 +47,10 @@ async function openStore(backend: Backend, path: string): Promise<Contestant> {
     has: (key) => store.get(key)?.length === valueBytes,
     scan: (gte, limit) => [...store.range({ gte, limit })].length,
     rank: (lt) => store.owner.count(0, { lt }),
+    indexBytes() {
+      const { indexBytes, details } = store.stats()
+      return backend === 'mmap' ? indexBytes : Number(details.fileIndexBytes ?? 0)
+    },
     settle: () => store.compact(),
     close: () => store.close(),
   }
@@ -73,6 +79,7 @@ async function openRawRocksdb(path: string): Promise<Contestant> {
       ),
     has: (key) => db.getSync(key)?.length === valueBytes,
     scan: (start, limit) => [...db.getRange({ start, limit })].length,
+    indexBytes: () => db.getDBIntProperty('rocksdb.estimate-table-readers-mem') ?? 0,
     settle: () => db.flush().then(() => db.compact({ bottommost: true })),
     close: () => db.close(),
   }
@@ -82,7 +89,6 @@ const mix = (value: number): number => Math.imul(value ^ (value >>> 15), 0x2c1b3
 
 /** 16 bytes, distinct for each index and in random order. */
 function setKey(key: Buffer, index: number): Buffer {
-  key.write('user:id:', 'latin1')
   key.writeUInt32BE(mix(mix(index)), 8)
   key.writeUInt32BE(index, 12)
   return key
@@ -98,9 +104,9 @@ function setValue(value: Buffer, index: number): void {
 
 const [name = '', path = ''] = process.argv.slice(2)
 const opening = name === 'raw rocksdb' ? openRawRocksdb(path) : openStore(name as Backend, path)
-const keys = Array.from({ length: batchKeys }, () => Buffer.alloc(16))
+const keys = Array.from({ length: batchKeys }, () => Buffer.alloc(16, 'user:id:'))
 const values = keys.map(() => Buffer.alloc(valueBytes, 'x'))
-const probe = Buffer.alloc(16)
+const probe = Buffer.alloc(16, 'user:id:')
 let draws = 0
 
 export interface Work {
@@ -151,5 +157,11 @@ serveSteps({
     globalThis.gc?.()
   },
   settle: async () => void (await (await opening).settle()),
+  /** A table loads the index of a file when it first reads it. */
+  index: async (stored: number) => {
+    const contestant = await opening
+    for (let i = 0; i < 1000; i++) contestant.has(setKey(probe, i % stored))
+    return contestant.indexBytes()
+  },
   close: async () => void (await (await opening).close()),
 })

@@ -26,6 +26,7 @@ const rows = {
   rank: 'rank at 1% of the keys, per s',
   memory: 'private memory, MiB',
   growth: 'its growth over the second half of the load, B/key',
+  index: 'indexes and filters after compaction, B/key',
   disk: 'disk after compaction, B/key',
 }
 
@@ -60,11 +61,14 @@ async function measure(part: string, keys: number, options: BenchOptions): Promi
     return { name, path, child: new StepChild(childFile, [name, path], ['--expose-gc']) }
   })
   const samples = new Samples()
+  const add = (step: string, name: string, value: number): void => {
+    samples.add(`${step} ${name}`, value)
+    note(`${part}: ${step}, ${name}: ${value.toFixed(1)}`)
+  }
   const inTurns = async (step: string, count: number, stored: number): Promise<void> => {
-    note(`${part}: ${step}`)
     for (const { name, child } of children) {
       if (step === 'rank' && name === raw) continue
-      samples.add(`${step} ${name}`, await child.run<number>(step, { count, stored }, longStepMs))
+      add(step, name, await child.run<number>(step, { count, stored }, longStepMs))
     }
   }
   const memory = async (): Promise<number[]> => {
@@ -81,17 +85,18 @@ async function measure(part: string, keys: number, options: BenchOptions): Promi
       await inTurns('insert', slice, stored)
     }
     const loaded = await memory()
-    const count = Math.min(slice, 20_000)
+    const count = Math.min(slice, 100_000)
     for (const step of ['read', 'scan', 'rank', 'overwrite']) {
       for (let round = 0; round < rounds; round++) await inTurns(step, step === 'rank' ? 1 : count, 2 * half)
     }
     const used = await memory()
-    note(`${part}: compaction`)
     for (const [i, { name, path, child }] of children.entries()) {
-      samples.add(`memory ${name}`, (used[i] as number) / MiB)
-      samples.add(`growth ${name}`, ((loaded[i] as number) - (halfway[i] as number)) / half)
-      for (const step of ['settle', 'close']) await child.run(step, undefined, longStepMs)
-      samples.add(`disk ${name}`, folderDiskBytes(path) / (2 * half))
+      add('memory', name, (used[i] as number) / MiB)
+      add('growth', name, ((loaded[i] as number) - (halfway[i] as number)) / half)
+      await child.run('settle', undefined, longStepMs)
+      add('index', name, (await child.run<number>('index', 2 * half)) / (2 * half))
+      await child.run('close', undefined, longStepMs)
+      add('disk', name, folderDiskBytes(path) / (2 * half))
     }
   } finally {
     await Promise.all(children.map(({ child }) => child.end()))

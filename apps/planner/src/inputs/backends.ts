@@ -1,6 +1,7 @@
 /**
  * What each backend does to bytes and disks, where the plan does not say otherwise. `mmap` is OrbitKV's log engine
  * (storage/engine-log); the others are what the literature and the source documents give for engines of their kind.
+ * Memory per key is what `npm run bench -- backends` measures for entries of 116 bytes; that of `mmap` is rounded up from 45.
  */
 
 export interface Backend {
@@ -30,7 +31,7 @@ export const backends: readonly Backend[] = [
     inputs: {
       'storage.space_amplification': 1.35,
       'storage.write_amplification': 10,
-      'memory.index_bytes_per_key': 1,
+      'memory.index_bytes_per_key': 0.9,
       'memory.bloom_bytes_per_key': 1.25,
       'disk.ios_per_read': 1.1,
       'disk.ios_per_write': 0.1,
@@ -43,7 +44,7 @@ export const backends: readonly Backend[] = [
     inputs: {
       'storage.space_amplification': 1.2,
       'storage.write_amplification': 12,
-      'memory.index_bytes_per_key': 1,
+      'memory.index_bytes_per_key': 0.85,
       'memory.bloom_bytes_per_key': 1.25,
       'disk.ios_per_read': 1.1,
       'disk.ios_per_write': 0.1,
