@@ -32,6 +32,8 @@ export interface OrdersListenerOptions extends OrdersApi {
 
 /** Batches of one stream that are in progress. Further ones wait in HTTP/2 flow control. */
 const pipelinedMax = 16
+/** After this many, a stream yields, so that earlier batches commit and are answered while later ones run. */
+const commandsPerTurn = 500
 
 export function listenOrders(options: OrdersListenerOptions): Promise<GrpcServer> {
   const { host, port, tls, clock } = options
@@ -98,6 +100,7 @@ function routesOf(options: OrdersListenerOptions): Route[] {
     bidiStream(sized(methods.executeStream), (requests, call) =>
       guarded(async () => {
         const replies: Promise<void>[] = []
+        let commandCount = 0
         try {
           for await (const input of requests) {
             // Each batch is authenticated and rate-limited like a call of its own.
@@ -108,6 +111,10 @@ function routesOf(options: OrdersListenerOptions): Route[] {
             reply.catch((error: unknown) => call.fail(toStatus(error, options.onError)))
             if (replies.push(reply) >= pipelinedMax) await replies.shift()
             if (call.isFull) await call.drained()
+            commandCount += input.request.commands.length
+            if (commandCount < commandsPerTurn) continue
+            commandCount = 0
+            await options.clock.turn()
           }
         } finally {
           await replies.at(-1)
