@@ -1,5 +1,6 @@
 /** The embedded order store in a process of its own, so that its memory can be measured and it can be killed. */
 
+import { getHeapSpaceStatistics } from 'node:v8'
 import { open, type Store } from 'orbitkv'
 import { type Command, type Orders, openOrders } from 'orbitkv/orders'
 import { residentMemory } from '../harness/process-facts.ts'
@@ -14,10 +15,12 @@ let baselineBytes = 0
 
 const run = async (batch: Command[]): Promise<void> => workload.accept(batch, await orders.execute(batch))
 
-/** Without the store's cache of recent log segments, which has a limit of its own. */
-function anonymousBytes(): number {
+/** Resident memory. `own` leaves out two parts that have fixed limits: the store's log cache and V8's young generation. */
+function memoryBytes(): { all: number; own: number } {
   globalThis.gc?.()
-  return residentMemory(process.pid).anonymousBytes - Number(store.stats().details.imageBytes)
+  const all = residentMemory(process.pid).anonymousBytes
+  const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space')!.physical_space_size
+  return { all, own: all - young - Number(store.stats().details.imageBytes) }
 }
 
 async function p99Micros(query: (index: number) => Promise<unknown>): Promise<number> {
@@ -34,12 +37,15 @@ serveSteps({
   async load() {
     store = await open(process.argv[2]!, { durability: 'always' })
     orders = await openOrders(store, { instruments: { '*': rules } })
-    baselineBytes = anonymousBytes()
+    baselineBytes = memoryBytes().own
     while (workload.state.live.length < liveOrders) await run(workload.batch(2000, 0))
   },
   /** One batch at a time, as for SQLite. */
   round: (seconds: number) => measure(workload, seconds, 1, run),
-  bytesPerOrder: () => (anonymousBytes() - baselineBytes) / workload.state.live.length,
+  memory() {
+    const { all, own } = memoryBytes()
+    return { processBytes: all, orderBytes: (own - baselineBytes) / workload.state.live.length }
+  },
   async queries() {
     const { users } = workload
     return {

@@ -8,7 +8,7 @@ import { installDebianPackages, onPath } from '../../tools/debian.mjs'
 import { installPeers } from '../engines/peers.ts'
 import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
 import { formatNumber } from '../harness/numbers.ts'
-import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
+import { type Comparison, type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
 import { StepChild } from '../harness/steps.ts'
@@ -17,10 +17,10 @@ import { codecMicros, type Served, serve } from './served.ts'
 import { openMariaDb, openSqlite, type SqlPeer } from './sql.ts'
 import { batchCancels, batchPlacements, Workload, type WorkloadState } from './workload.ts'
 
-const inFlight = 4
+const inFlight = 8
 const targetPerSecond = 100_000
 /** For each live order. By then the checkpoint is being written, and recovery has its longest replay. */
-const warmEvents = 3.5
+const warmEvents = 3
 const agedEvents = 10
 const ageingMsMax = 600_000
 
@@ -70,7 +70,9 @@ async function embedded(run: Run): Promise<Partial<Findings>> {
   const problem = (run.peers?.includes('better-sqlite3') ?? true) ? installPeers(note) : 'not asked for'
   note(problem === undefined ? 'loading SQLite' : `without better-sqlite3: ${problem}`)
   const peer = problem === undefined ? openSqlite(run.folder, run.liveOrders) : undefined
-  const comparisons = await contest(run, 'better-sqlite3', 5, (seconds) => ours.run('round', seconds), peer)
+  const samples = await takeTurns(run, (seconds) => ours.run('round', seconds), peer)
+  record(run, 'placements', '/s', median(samples.of('ours')), targetPerSecond, false)
+  const comparisons = peer ? [compare(run, samples, 'better-sqlite3', 5)] : []
   const workload = new Workload(run.liveOrders, { live: Array.from({ length: 1000 }, (_, i) => 1e7 + i), placed: 1e6 })
   const layers = await ours.run<Record<string, number>>('layers', run.quick ? 0.3 : 3)
   layers['protobuf, when served'] = codecMicros(workload.batch())
@@ -84,21 +86,24 @@ async function network(run: Run): Promise<Partial<Findings>> {
   await age(run, warmEvents)
   const served = await killAndServe(run)
   try {
+    const round = (seconds: number): Promise<number> => served.round(seconds, inFlight)
+    // Before MariaDB starts, since it goes on working between its rounds.
+    record(run, 'placements', '/s', median((await takeTurns(run, round)).of('ours')), targetPerSecond, false)
+    const rows = []
+    for (const perSecond of [targetPerSecond / 4, targetPerSecond]) {
+      const { p50, p99 } = await served.latencyMs(perSecond, (run.quick ? 15_000 : 150_000) / perSecond)
+      const name = `${perSecond} placements/s`
+      rows.push({ name, values: [p50, p99] })
+      if (perSecond === targetPerSecond) record(run, `batch latency at ${name}, p99`, 'ms', p99, 10)
+      else note(`batch latency at ${name}, p99: ${formatNumber(p99)} ms`)
+    }
     const isWanted = run.peers?.includes('mariadb') ?? true
     if (isWanted)
       installDebianPackages(note, [{ command: 'mariadbd', debian: 'mariadb-server', why: 'a peer of the order store' }])
     const hasPeer = isWanted && onPath('mariadbd')
     note(hasPeer ? 'loading MariaDB' : 'without MariaDB')
     const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
-    const comparisons = await contest(run, 'mariadb', 10, (seconds) => served.round(seconds, inFlight), peer)
-    const rows = []
-    for (const perSecond of [targetPerSecond / 4, targetPerSecond / 2, targetPerSecond]) {
-      const { p50, p99 } = await served.latencyMs(perSecond, run.quick ? 0.3 : 4)
-      const name = `${perSecond} placements/s`
-      rows.push({ name, values: [p50, p99] })
-      if (perSecond === targetPerSecond) record(run, `batch latency at ${name}, p99`, 'ms', p99, 10)
-      else note(`batch latency at ${name}, p99: ${formatNumber(p99)} ms`)
-    }
+    const comparisons = peer ? [compare(run, await takeTurns(run, round, peer), 'mariadb', 10)] : []
     const grids = [{ part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms'], rows }]
     return { settings: { network: `gRPC on loopback, ${inFlight} batches in flight` }, comparisons, grids }
   } finally {
@@ -134,7 +139,9 @@ async function queriesAndMemory(run: Run): Promise<void> {
   const { active, depth } = await run.ours.run<{ active: number; depth: number }>('queries')
   record(run, 'active orders of a user (about 100), p99', 'µs', active, 1000)
   record(run, 'depth of 20 levels, p99', 'µs', depth, 100)
-  record(run, 'memory for each live order, without the log cache', 'B', await run.ours.run('bytesPerOrder'), 400)
+  const { processBytes, orderBytes } = await run.ours.run<{ processBytes: number; orderBytes: number }>('memory')
+  record(run, 'memory for each live order, without log cache and young heap', 'B', orderBytes, 400)
+  run.note(`memory of the whole process: ${formatNumber(processBytes / 2 ** 20)} MiB`)
 }
 
 async function killAndServe(run: Run): Promise<Served> {
@@ -148,7 +155,7 @@ async function killAndServe(run: Run): Promise<Served> {
 }
 
 /** Alternates with the peer, after one round of each to warm up. */
-async function contest(run: Run, other: string, bar: number, round: SqlPeer['round'], peer: SqlPeer | undefined) {
+async function takeTurns(run: Run, round: SqlPeer['round'], peer?: SqlPeer): Promise<Samples> {
   const samples = new Samples()
   const seconds = run.quick ? 0.3 : 2
   for (let index = -1; index < (run.rounds ?? (run.quick ? 1 : 5)); index++) {
@@ -157,10 +164,13 @@ async function contest(run: Run, other: string, bar: number, round: SqlPeer['rou
     if (index < 0) continue
     samples.add('ours', ours)
     if (theirs !== undefined) samples.add('theirs', theirs)
-    run.note(`round ${index + 1}: ${formatNumber(ours)}/s${theirs ? `, ${other} ${formatNumber(theirs)}/s` : ''}`)
+    run.note(`round ${index + 1}: ${formatNumber(ours)}/s${theirs ? `, the peer ${formatNumber(theirs)}/s` : ''}`)
   }
   await peer?.close()
-  record(run, 'placements', '/s', median(samples.of('ours')), targetPerSecond, false)
-  const plan = { name: 'placements', unit: '/s', lessIsBetter: false, other, bar, ours: 'ours', theirs: 'theirs' }
-  return peer ? [samples.compare({ part: run.part, ...plan })] : []
+  return samples
+}
+
+function compare({ part }: Run, samples: Samples, other: string, bar: number): Comparison {
+  const plan = { part, name: 'placements', unit: '/s', lessIsBetter: false, other, bar, ours: 'ours', theirs: 'theirs' }
+  return samples.compare(plan)
 }
