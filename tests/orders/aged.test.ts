@@ -77,8 +77,8 @@ test('look-ups and recovery do not read more as orders finish and are archived',
     const reopen = async () => {
       embedded.orders = await openOrders(store, options)
     }
-    // Chunks of 300 events, and a little over two events for each open order.
-    assert.ok((await valuesRead(store, reopen, eventsKeyspace)) <= 12)
+    // Chunks of 300 events, and at most two events for each open order.
+    assert.ok((await valuesRead(store, reopen, eventsKeyspace)) <= 10)
     await churn.assertOpen(embedded.orders)
   }
   const keys = [387, 388, 389].reduce((sum, keyspace) => sum + store.owner.count(keyspace), 0)

@@ -20,7 +20,7 @@ const pageIds = 256
 const headerBytes = 8
 const finishedBytes = 12
 /** Recovery replays about this many events for each open order. Fewer would rewrite open orders more often. */
-const lagEventsPerOrder = 2
+const lagEventsPerOrder = 1.5
 /** Several times what the checkpoint needs to keep up, and little enough that no batch waits long for it. */
 const creditBytesPerEvent = 256
 const creditBytesPerTick = 256 * KiB
