@@ -2,7 +2,7 @@
  * Finds an order by its user and client order id, whether it is open, finished or archived.
  *
  * It holds only a hash and an id for each order, so it gives candidates, which the caller compares with the order itself.
- * It is the one structure in memory that grows with finished orders: 13 to 26 bytes for each.
+ * It is the one structure in memory that grows with finished orders: 10 to 20 bytes for each.
  */
 
 import { HashTable } from '@orbitkv/records'
@@ -10,6 +10,7 @@ import { field, mix } from './schema.ts'
 
 /** Each table grows by itself, which keeps the pauses short. */
 const tableCount = 256
+const loadMax = 0.8
 /** An entry is the low bits of an id under a set top bit, since zero marks a free slot. */
 const idSpan = 2 ** 31
 const none: readonly number[] = []
@@ -25,7 +26,7 @@ export function clientHashOf(seed: number, view: DataView, start: number, end: n
 }
 
 export class ClientIds {
-  readonly #tables = Array.from({ length: tableCount }, () => new HashTable())
+  readonly #tables = Array.from({ length: tableCount }, () => new HashTable(loadMax))
   /** Pairs of a hash and an id. */
   readonly #uncommitted: number[] = []
 

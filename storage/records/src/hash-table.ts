@@ -1,7 +1,7 @@
 /**
  * Open addressing over pairs of a hash and a non-zero entry. Keys stay in the rows.
  *
- * Invariant: at most 5/8 full, and without tombstones, so the cost of a lookup does not depend on past deletions.
+ * Invariant: never more than `loadMax` full, and without tombstones, so the cost of a lookup does not depend on past deletions.
  */
 
 import { largeBuffer } from '@orbitkv/bytes'
@@ -11,9 +11,15 @@ export class HashTable {
   /** Wraps an even position. */
   mask = 30
   #size = 0
+  readonly #loadMax: number
+
+  /** A fuller table takes less memory and longer to search. */
+  constructor(loadMax = 5 / 8) {
+    this.#loadMax = loadMax
+  }
 
   add(hash: number, entry: number): void {
-    if (++this.#size * 16 > this.slots.length * 5) this.#grow()
+    if (++this.#size * 2 > this.slots.length * this.#loadMax) this.#grow()
     this.#place(hash, entry)
   }
 
