@@ -5,6 +5,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { hasCode } from '@orbitkv/base'
 import {
   type Acknowledgement,
   type Call,
@@ -164,7 +165,7 @@ export class HostedShard implements Shard {
     const { owner } = this.store
     const { revision } = owner
     this.load.tick()
-    if (this.role === 'leader' && !this.#isSweeping) this.#sweep().catch((error: unknown) => this.reportError(error))
+    if (this.role === 'leader' && !this.#isSweeping) this.#sweep().catch(this.#sweepFailed)
     for (const service of this.services.values()) {
       if (service.tick === undefined) continue
       try {
@@ -177,7 +178,12 @@ export class HostedShard implements Shard {
     if (owner.revision !== revision) this.commit().catch((error: unknown) => this.reportError(error))
   }
 
-  /** Runs at most once: after a failure, the next leader or restart goes on. */
+  /** A slow quorum is no reason to give up. After any other failure, the next leader or restart goes on. */
+  readonly #sweepFailed = (error: unknown): void => {
+    if (hasCode(error, 'replication.not_acknowledged')) this.#isSweeping = false
+    this.reportError(error)
+  }
+
   async #sweep(): Promise<void> {
     const { ownership, store } = this
     this.#isSweeping = true

@@ -1,6 +1,6 @@
 /** A simulated machine that runs the production cluster node, shard host, router, store and engine. */
 
-import { KiB, MiB, type Random } from '@orbitkv/base'
+import { hasCode, KiB, MiB, type Random } from '@orbitkv/base'
 import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
 import { installSnapshot, openLogEngine } from '@orbitkv/engine-log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
@@ -79,7 +79,11 @@ export class Machine {
       this.crash('keep-all')
     }
     const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, process)
-    const host = new ShardHost({ clock: process, router, onError: fail })
+    // Background work may time out on a slow quorum, which a server only logs.
+    const onError = (error: unknown): void => {
+      if (!hasCode(error, 'replication.not_acknowledged')) fail(error)
+    }
+    const host = new ShardHost({ clock: process, router, onError })
     for (const service of services) host.register(service)
     const node = new ClusterNode({ ...this.#nodeOptions(process), host, onFatal: fail, ...this.#overrides })
     this.running = { process, host, node }

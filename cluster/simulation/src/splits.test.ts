@@ -72,6 +72,29 @@ test('keys, revisions, snapshots, leases and the records of services move with t
   })
 })
 
+test('a sweep whose commit times out is resumed by the same leader', async () => {
+  const sweptIn: number[] = []
+  const stalling: ServiceDefinition = {
+    name: 'stalling',
+    start: ({ id, epoch, store }) => ({
+      *sweep() {
+        if (id !== 0 || sweptIn.push(epoch) > 1) return
+        for (const machine of cluster.machines) machine.diskDelayMsMax = 20_000
+        cluster.clock.after(1000, () => cluster.heal())
+        store.owner.write([putChange(200, Uint8Array.of(0), Uint8Array.of(1))])
+        yield
+      },
+    }),
+  }
+  const cluster: SimulatedCluster = new SimulatedCluster({ seed: 1, services: [stalling] })
+  await cluster.run(async () => {
+    await cluster.untilHealthy()
+    await requestSplit(cluster.admin, { parent: 0, first: 8192 })
+    while (sweptIn.length < 2) await cluster.clock.sleep(100)
+  })
+  assert.equal(sweptIn[1], sweptIn[0])
+})
+
 test('a power cut of all nodes or of the leader at any moment of a split loses nothing', async () => {
   for (let delayMs = 0; delayMs <= 75; delayMs += 15) {
     const { cluster, use, putAll } = setUp({ seed: delayMs })
