@@ -41,6 +41,8 @@ test('lsm_tree: cold values are read before and after a failover', { skip: missi
   const nodes = [await cluster.addNode(), await cluster.addNode(), await cluster.addNode()]
   const seed = await open(nodes[0].data, { backend: 'lsm_tree' })
   for (let i = 0; i < 9; i++) await seed.put(`k${i}`, megabyteOf(i))
+  // Without its log, the other nodes need a snapshot.
+  await seed.compact()
   await seed.close()
   assert.match((await orbitOk(['tier', 'move', '--to', 'cold', '--data', nodes[0].data], { env })).stdout, /cold 9/)
   await nodes[0].start()

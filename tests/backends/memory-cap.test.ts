@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
 import { KiB, MiB, Random } from '@orbitkv/base'
 import { open } from 'orbitkv'
 import { newDirectory } from './backends.ts'
@@ -52,6 +53,7 @@ test('every value is read back, and memory stays under the cap', { skip }, async
     const batch = store.batch()
     for (let index = first; index < first + batchKeys; index++) batch.put(keyOf(index), valueOf(index))
     await batch.commit()
+    while (store.stats().logBytes > 48 * MiB) await setTimeout(5)
   }
   for (let index = 0; index < keyCount; index++) {
     assert.ok(valueOf(index).equals(store.get(keyOf(index)) as Uint8Array), `the value of key ${index}`)

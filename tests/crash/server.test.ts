@@ -53,7 +53,8 @@ class Server {
     ]
     const child = spawn(process.execPath, [...flags, launcher, ...args], {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, NODE_COMPILE_CACHE: cache },
+      // The server refuses variables that are not its settings.
+      env: { ...process.env, ORBIT_KILLS: undefined, ORBIT_SEED: undefined, NODE_COMPILE_CACHE: cache },
     })
     let complaints = ''
     child.stderr.on('data', (bytes: Buffer) => {

@@ -70,7 +70,7 @@ test('with two workers, HTTP and Redis fetch cold values from both shards', { sk
   const options = { folder: root, env: { ...s3Env, ...coldEnv(s3.endpoint), ORBIT_PERSISTENCE_BACKEND: 'lsm_tree' } }
   const serve = async () => {
     const server = await startServer(['--data', data, '--workers=2', '--http-port=0'], options)
-    t.after(() => server.stop())
+    t.after(() => server.run.child.kill('SIGKILL'))
     const { http } = JSON.parse((await server.run.says(/^.*\n/))[0])
     const db = await connect(http.url, { timeout: 60_000, attemptTimeout: 60_000 })
     t.after(() => db.close())
@@ -83,6 +83,7 @@ test('with two workers, HTTP and Redis fetch cold values from both shards', { sk
 
   const first = await serve()
   for (const key of keysOf(0, 1, 2, 3, 4, 5, 6, 7, 8)) await first.db.put(key, megabyteOf(Number(key.at(-1))))
+  await first.db.close()
   await first.server.stop()
   const moved = await orbitOk(['tier', 'move', '--to', 'cold', '--data', data, '--json'], options)
   assert.equal(JSON.parse(moved.stdout).stores.filter(({ coldBytes }: TierStatus) => coldBytes > 0).length, 2)
@@ -100,7 +101,7 @@ test('with two workers, HTTP and Redis fetch cold values from both shards', { sk
   assertValues(page, keysOf(6, 7, 8).slice(3))
 
   await s3.close()
-  await assert.rejects(db.get('{a}7', { timeout: 20_000 }), /cold storage/)
+  await assert.rejects(redis.get('{a}7'), /cold storage/)
   assert.ok(await db.has('{a}7'))
 })
 
