@@ -9,6 +9,8 @@ import { lsmTable } from '@orbitkv/engine-lsm'
 import { rocksdbTable } from '@orbitkv/engine-rocksdb'
 
 export const isWholeMatrix = process.env.TEST_MATRIX === '1'
+/** The `skip` option of tests that are too long for `npm test`. */
+export const matrixOnly = !isWholeMatrix && 'npm run test:backends runs it'
 
 export const tables = {
   lsm_tree: lsmTable({ lsmMemtableBytes: 256 * 1024 }),

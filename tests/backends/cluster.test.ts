@@ -10,6 +10,7 @@ import { missingEtcd, TestCluster, type TestNode } from '../cluster/harness.ts'
 import { underLoad } from '../cluster/load.ts'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { coldEnv, megabyteOf, text } from '../tiering/stores.ts'
+import { matrixOnly } from './backends.ts'
 
 function backendsOf({ data }: TestNode): string[] {
   const manifests = globSync(`${data}/cluster/replicas/0/store-*/orbit.json`)
@@ -17,7 +18,7 @@ function backendsOf({ data }: TestNode): string[] {
 }
 
 test('rocksdb: a new cluster loses nothing when its leader is killed and converted', {
-  skip: missingEtcd,
+  skip: matrixOnly || missingEtcd,
 }, async (t) => {
   const cluster = await new TestCluster(t, { args: ['--backend=rocksdb'] }).start()
   await underLoad(cluster, async (load) => {
@@ -32,7 +33,9 @@ test('rocksdb: a new cluster loses nothing when its leader is killed and convert
   assert.deepEqual(cluster.nodes.flatMap(backendsOf).sort(), ['btree', 'rocksdb', 'rocksdb'])
 })
 
-test('lsm_tree: cold values are read before and after a failover', { skip: missingEtcd || noMinio }, async (t) => {
+test('lsm_tree: cold values are read before and after a failover', {
+  skip: matrixOnly || missingEtcd || noMinio,
+}, async (t) => {
   const s3 = await startS3()
   t.after(() => s3.close())
   const env = { ...s3Env, ...coldEnv(s3.endpoint) }

@@ -48,9 +48,10 @@ for (const name of backends) {
   if ((suite ?? 'store') === 'store') {
     runOn(name, 'store', storeFiles)
     run(`a full disk: ${name}`, only, ['tests/backends/full-disk.test.ts'])
+    if (name === 'lsm_tree') run('a memory cap', [], ['tests/backends/memory-cap.test.ts'])
   }
   if ((suite ?? 'crash') === 'crash') {
-    run(`kills: ${name}`, only, ['tests/crash/kill.test.ts'])
+    run(`kills: ${name}`, only, ['tests/crash/kill.test.ts', 'tests/backends/cluster.test.ts'])
     runOn(name, 'kills of a server and during upkeep', ['tests/crash/server.test.ts', 'tests/crash/upkeep.test.ts'])
   }
 }

@@ -7,7 +7,7 @@ import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { KiB, MiB, Random } from '@orbitkv/base'
 import { open } from 'orbitkv'
-import { newDirectory } from './backends.ts'
+import { matrixOnly, newDirectory } from './backends.ts'
 
 const capBytes = 320 * MiB
 const valueBytes = 4 * KiB
@@ -24,7 +24,7 @@ function memoryBytes(field: 'VmData' | 'RssAnon'): number {
 
 const skip = spawnSync('prlimit', ['--version']).status !== 0 && 'prlimit is not installed (Debian: util-linux)'
 
-test('every value is read back, and memory stays under the cap', { skip }, async (t) => {
+test('every value is read back, and memory stays under the cap', { skip: matrixOnly || skip }, async (t) => {
   const store = await open(newDirectory(), {
     backend: 'lsm_tree',
     durability: 'none',
