@@ -6,7 +6,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import type { Change } from '@orbitkv/engine'
+import { type Change, coldRetriesMax } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { checkSize } from '@orbitkv/transactions'
 import { ourselves, stranger } from '../access/people.ts'
@@ -29,6 +29,7 @@ const recordOverheadBytes = 64
 
 export class PartRunner {
   readonly #turns: Turns
+  readonly #attempts = new WeakMap<Work, number>()
   #reply: ReplyWriter<Session> | undefined
 
   constructor(turns: Turns) {
@@ -38,7 +39,10 @@ export class PartRunner {
   /** The command was found once already, where it was queued. */
   readonly find = (found: Arguments): Command => this.#turns.executor.find(found) as Command
 
-  /** Writes what the commands change and `records` as one batch. If it meets a cold value, it writes nothing and throws the miss. */
+  /**
+   * Writes what the commands change and `records` as one batch. If it meets a cold value, it writes nothing and throws the miss.
+   * A part whose values never fit in the cache together must end too, so after `coldRetriesMax` attempts misses become error replies.
+   */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
     const { call, exchange, executor } = this.#turns
     const { reply } = call
@@ -48,7 +52,9 @@ export class PartRunner {
     this.#turns.enterShard(shard)
     call.session = sessionOf(work)
     call.isInTransaction = true
-    executor.cold.begin(call.session, false)
+    const attempts = this.#attempts.get(work) ?? 0
+    if (attempts < coldRetriesMax) executor.cold.begin(call.session, false)
+    else executor.cold.cancel()
     owner.endBatch()
     try {
       const runAll = (): void => {
@@ -60,6 +66,7 @@ export class PartRunner {
     } catch (error) {
       call.isInTransaction = false
       notifications.failed(call)
+      this.#attempts.set(work, attempts + 1)
       throw error
     } finally {
       executor.cold.cancel()
