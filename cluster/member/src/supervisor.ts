@@ -162,7 +162,8 @@ export class Supervisor implements ShardScope {
       }
       const parent = this.#options.replicaOf(split.parent)
       if (parent === undefined) return
-      if (!replica.isHealthy) await copy.begin(split).then(() => this.open())
+      await copy.begin(split)
+      if (!replica.isHealthy) await this.open()
       else if (!(await copy.advance(split, parent.store, isWanted))) await client.clock.sleep(copyPollMs)
     }
   }

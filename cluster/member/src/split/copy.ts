@@ -58,6 +58,8 @@ export class SplitCopy {
   get isCancelled(): boolean {
     const { config } = this.#client
     if (config.cancelledAttempt === undefined || this.#copy.epoch > 0) return false
+    // The marker outlives a split that succeeded, and a later cancellation covers its attempt.
+    if (config.slots.ranges.some(({ shard }) => shard === this.#context.shard)) return false
     const marker = readStateFile<{ attempt: number }>(this.#context.storage.disk, this.#markerPath)
     return marker !== undefined && isCancelled(config, marker)
   }
@@ -68,7 +70,7 @@ export class SplitCopy {
     return split?.child === child && split.attempt === attempt && !this.isCancelled ? this.#copy.copied() : undefined
   }
 
-  /** Call before the replica is first opened. */
+  /** Call before the replica is opened or extended. */
   async begin({ attempt }: SplitRecord): Promise<void> {
     const { disk } = this.#context.storage
     if (!disk.exists(this.#markerPath)) await writeStateFile(disk, this.#markerPath, { attempt })
