@@ -68,7 +68,7 @@ export class WatchRecorder {
 
   async create(create_request: Init<WatchCreateRequest>): Promise<void> {
     this.#stream.send({ create_request })
-    await once(this.#emitter, 'created')
+    await this.#next('created')
   }
 
   /** Closes the stream once each watcher has an event at or after the revision that `last` gives for its creation. */
@@ -77,14 +77,16 @@ export class WatchRecorder {
       const { watch_id = 0, canceled } = creation as { watch_id?: string; canceled?: boolean }
       return canceled || (this.#reached.get(BigInt(watch_id)) ?? 0) >= last[index]!
     }
-    while (!this.creations.every(isDone)) {
-      // The stream may have failed while nothing was waiting for it.
-      await Promise.race([
-        this.#recording.then(() => assert.fail('the watch ended')),
-        once(this.#emitter, 'events', { signal: AbortSignal.timeout(30_000) }),
-      ])
-    }
+    while (!this.creations.every(isDone)) await this.#next('events')
     this.#stream.cancel()
+  }
+
+  /** The stream may have failed while nothing was waiting for it. */
+  #next(event: string): Promise<unknown> {
+    return Promise.race([
+      this.#recording.then(() => assert.fail('the watch ended')),
+      once(this.#emitter, event, { signal: AbortSignal.timeout(30_000) }),
+    ])
   }
 
   async #record(): Promise<void> {
