@@ -269,8 +269,10 @@ test('a promotion is refused while the primary answers in any way, and under loa
     await world.clock.sleep(1500)
     for (const machine of primary) machine.crash()
     await load
-    await promoteRegion(admin)
-    for (const shard of slots.shards) assert.equal(admin.metadata.get('shards', shard)?.members.length, 3)
+    // The first client's connections died with the restarts, and may not have timed out yet.
+    const promoter = regions.admin()
+    await promoteRegion(promoter)
+    for (const shard of slots.shards) assert.equal(promoter.metadata.get('shards', shard)?.members.length, 3)
     const [first, second] = await Promise.all(slots.shards.map((shard) => regions.marksOn(standby[0], shard, 'strong')))
     assert.ok(first.length > 5 && second.length > 5)
   })
