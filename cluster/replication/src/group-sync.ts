@@ -1,10 +1,7 @@
 /** Group commit for a replica's log: one sync at a time, shared by everything appended before it starts. */
 
 import type { Clock } from '@orbitkv/runtime'
-import type { ReplicaLog } from '@orbitkv/store'
-
-/** Blocking the event loop saves a thread switch, which pays only while the disk is this quick. */
-const inlineSyncMsMax = 2
+import { inlineSyncMsMax, type ReplicaLog } from '@orbitkv/store'
 
 /** Returns a function that resolves once everything appended before the call is durable. */
 export function groupSync(log: ReplicaLog, clock: Clock): () => Promise<number> {

@@ -17,7 +17,7 @@ import type { Durability } from './types.ts'
  * meanwhile is the next turn's, so a sync covers more of it, and no thread is woken, which takes longer than a quick disk
  * does (bench first, durable).
  */
-const inlineSyncMsMax = 2
+export const inlineSyncMsMax = 2
 /** A new store's first syncs go through a thread, and some after a slow one: the loop waits for a disk only once it has shown that it is quick. */
 const syncsAtFirst = 8
 const syncsAfterSlowMax = 200

@@ -1,6 +1,7 @@
 /** The store over any engine, its public types, settings and errors. */
 
 export { type CacheKeys, type CachePolicy, type CacheSettings, type CacheStats, cachedBytes } from './cache/types.ts'
+export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
