@@ -88,13 +88,23 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   // What a cache deletes is up to who writes it.
   const cacheBytesMax = readOnly ? 0 : values.cacheBytesMax
   const config = storeConfig.parse({ ...pick(values, storeConfig.settings), cacheBytesMax })
+  const { valueBytesMax } = values
   try {
     const environment = { path, disk: own, clock, randomUint32, isReadOnly: readOnly }
     return await withTiering(
       engine,
       tiering,
       environment,
-      () => new EmbeddedStore(engine, { path, clock, config, randomUint32, disk: own, targetDisk: disk ?? realDisk() }),
+      () =>
+        new EmbeddedStore(engine, {
+          path,
+          clock,
+          config,
+          valueBytesMax,
+          randomUint32,
+          disk: own,
+          targetDisk: disk ?? realDisk(),
+        }),
     )
   } catch (error) {
     // Damage in the store's own records, with every read checked: the folder is free for who mends it.

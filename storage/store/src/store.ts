@@ -8,6 +8,7 @@
 
 import { isDate } from '@orbitkv/base'
 import {
+  defaultLimits,
   deleteChange,
   type Engine,
   engineErrors,
@@ -66,6 +67,8 @@ export interface EngineStoreOptions {
   readonly path: string
   readonly clock: Clock
   readonly config: StoreConfig
+  /** As the engine was opened with, if that is not the default. */
+  readonly valueBytesMax?: number
   /** For random picks; unforeseeable if absent. */
   readonly randomUint32?: RandomUint32
   /** Transactions leave a part of what they read unchecked: for tests that must notice it. */
@@ -74,6 +77,7 @@ export interface EngineStoreOptions {
 
 export class EngineStore extends StoreReader implements Store {
   readonly path: string
+  readonly valueBytesMax: number
   readonly owner: StoreOwner
   readonly #config: StoreConfig
   readonly #committer: Committer
@@ -100,6 +104,7 @@ export class EngineStore extends StoreReader implements Store {
     const assertOpen = (): void => this.assertReadable()
     const parts = { engine, clock, config, committer, gate, history, compactor, space, watches, assertOpen }
     this.path = path
+    this.valueBytesMax = options.valueBytesMax ?? defaultLimits.valueBytesMax
     this.#config = config
     this.#committer = committer
     this.#gate = gate

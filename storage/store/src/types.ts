@@ -177,6 +177,8 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   /** The newest revision that readers see. */
   readonly publishedRevision: number
   readonly health: Health
+  /** The largest value that a write may have. */
+  readonly valueBytesMax: number
   /** Resolves to the revision of the write. The bytes of key and value are read before it returns. */
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
   /** Resolves to whether the key was there. */
