@@ -67,6 +67,9 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     const found = path === '' ? 'an empty text' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'the name of a folder', found })
   }
+  if (typeof replica !== 'boolean') {
+    throw storeErrors.bad_argument({ name: 'replica', expected: 'true or false', found: String(replica) })
+  }
   const own = disk ?? (raw.backend === 'memory' ? new MemoryDisk() : realDisk())
   const values = openConfig.parse({ ...raw })
   await finishConversion(own, path)

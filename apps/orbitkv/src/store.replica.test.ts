@@ -281,3 +281,14 @@ test('the golden snapshot, batches and commit mark of format 1 are read', async 
   )
   assert.equal(await store.contentHash(3), '357591d25c7eb5d9abb3a815fcbb003c6c3fd40e0ca2423ed49238491a8f098a')
 })
+
+test('an epoch that is not an integer and an option that is not a boolean are refused', async (t) => {
+  const { disk, openAt } = machine(t)
+  const store = await openAt('/a')
+  for (const epoch of [Number.NaN, 1.5, 2 ** 53, '1', undefined])
+    assert.throws(() => store.lead(epoch as number), { code: 'store.bad_argument', message: /epoch/ })
+  assert.deepEqual([store.role, store.lead(1)], ['follower', 1])
+  for (const replica of ['yes', 'false', 1, null])
+    await assert.rejects(openAt('/b', replica as never), { code: 'store.bad_argument', message: /replica/ })
+  assert.equal(disk.exists('/b'), false)
+})

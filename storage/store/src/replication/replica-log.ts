@@ -5,6 +5,7 @@ import type { EncodedBatches, EpochStart, Log, LogReplication, LogSnapshot } fro
 import type { CommitGate } from '../commit-gate.ts'
 import type { Committer } from '../committer.ts'
 import type { Compactor } from '../compactor.ts'
+import { storeErrors } from '../errors.ts'
 import type { History } from '../history.ts'
 import type { SpaceGuard } from '../space-guard.ts'
 import type { ReplicaLog } from './types.ts'
@@ -46,6 +47,9 @@ export class StoreReplicaLog implements ReplicaLog {
   }
 
   startEpoch(epoch: number): number {
+    if (!Number.isSafeInteger(epoch)) {
+      throw storeErrors.bad_argument({ name: 'epoch', expected: 'an integer below 2^53', found: String(epoch) })
+    }
     return this.#replication.startEpoch(epoch)
   }
 
