@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { MiB } from '@orbitkv/base'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { type Command, openOrders } from 'orbitkv/orders'
+import { memoryArchive } from './churn.ts'
 import { Embedded, placement } from './harness.ts'
 
 const max = String(Number.MAX_SAFE_INTEGER)
@@ -108,13 +110,28 @@ test('amounts are exact', async (t) => {
   assert.deepEqual((await orders.top('BTC')).bid, { price, quantity: '0.3', orders: 2 })
 })
 
+test('a store must take values of 64 KiB, which is enough for the largest orders', async (t) => {
+  const refusal = { code: 'orders.bad_config', message: /valueBytesMax .* at least 65536, not 65535/ }
+  await assert.rejects(Embedded.open(t, {}, { valueBytesMax: 65_535 }), refusal)
+  const { orders } = await Embedded.open(t, { archive: memoryArchive() }, { valueBytesMax: 65_536 })
+  const largest = Array.from({ length: 800 }, (_, i) => placement(String(i).padEnd(36, 'x'), { user: 'u'.repeat(32) }))
+  await orders.execute(largest)
+  for (const count of [800, 800, 255, 545]) {
+    const some = count === 800 ? largest : largest.splice(0, count)
+    const quantity = count === 800 ? '0.5' : '1'
+    const results = await orders.execute(some.map((order) => ({ ...order, type: 'fill', quantity })))
+    assert.ok(results.every(({ error }) => error === undefined))
+  }
+  await orders.archiveNow()
+})
+
 test('a batch that the store refuses leaves no order, event or instrument', async (t) => {
-  const embedded = await Embedded.open(t, { instruments: { '*': { tick: '1', lot: '1' } } }, { valueBytesMax: 4096 })
+  const embedded = await Embedded.open(t, { instruments: { '*': { tick: '1', lot: '1' } } }, { storedBytesMax: MiB })
   const { orders } = embedded
   await orders.place(placement('kept'))
-  const tooMany = Array.from({ length: 100 }, (_, i) => placement(`n${i}`, { instrument: 'NEW' }))
+  const tooMany = Array.from({ length: 9999 }, (_, i) => placement(`${i}`.padEnd(36, 'n'), { instrument: 'NEW' }))
   const results = await orders.execute([{ type: 'cancel', ...BTC, id: 1 }, ...tooMany])
-  assert.deepEqual(new Set(results.map(({ error }) => error?.code)), new Set(['engine.value_too_large']))
+  assert.deepEqual(new Set(results.map(({ error }) => error?.code)), new Set(['engine.store_full']))
   assert.deepEqual(await orders.instruments(), [{ name: 'BTC', sequence: 1, openOrders: 1, archiveBacklog: 0 }])
   assert.equal((await orders.place(tooMany[0]!)).id, 1)
   assert.equal((await orders.cancel({ ...BTC, id: 1 })).sequence, 2)

@@ -220,3 +220,12 @@ test('a faulty orders file stops the server and names the fault', async (t) => {
   const { code, stderr } = await orbit(['serve', '--orders=orders.toml', ...flags], { folder })
   assert.deepEqual([code, /"X": tick must be a decimal in quotes/.test(stderr)], [3, true], stderr)
 })
+
+test('a value limit that is too low for orders stops the server', async (t) => {
+  const folder = temporaryFolder(t).path
+  writeFileSync(join(folder, 'orders.toml'), '[instruments.X]\ntick = "1"\nlot = "1"')
+  writeFileSync(join(folder, 'small.toml'), '[store]\nvalue_bytes_max = 16384')
+  const flags = ['--backend=memory', '--redis-port=0', '--metrics-port=0', '--orders-port=0']
+  const { code, stderr } = await orbit(['serve', '--orders=orders.toml', '--config=small.toml', ...flags], { folder })
+  assert.deepEqual([code, /store.value_bytes_max\) must be at least 65536/.test(stderr)], [3, true], stderr)
+})

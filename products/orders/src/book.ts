@@ -142,7 +142,7 @@ export class Book {
   groupsOfUser(user: string, name: string | undefined, visit: (group: number) => void): void {
     const { byUser } = this
     this.draftName('user', user)
-    if (name !== undefined) field.instrument.write(this.open.rows.view, draft, this.instruments.named(name).number)
+    if (name !== undefined) field.instrument.write(this.open.rows.view, draft, this.instruments.loaded(name).number)
     const fieldCount = name === undefined ? 1 : 2
     byUser.scan(fieldCount, false, (group) => {
       const isMatch = byUser.key.compare(byUser.first(group), draft, fieldCount) === 0
@@ -171,6 +171,7 @@ export class Book {
   /** By instrument name and id. The cost follows the user's open orders in the instruments that the page touches. */
   active({ user, instrument: name, after, limit = 1000 }: ActiveQuery): Order[] {
     integerIn('limit', limit, 1, limits.pageOrdersMax)
+    if (name === undefined) this.instruments.assertAllLoaded()
     const { byUser } = this
     const { view } = this.open.rows
     const groups: { group: number; instrument: Instrument }[] = []
@@ -192,7 +193,7 @@ export class Book {
 
   depth(name: string, levelCount: number): Depth {
     integerIn('levels', levelCount, 1, limits.depthLevelsMax)
-    const instrument = this.instruments.named(name)
+    const instrument = this.instruments.loaded(name)
     const { byLevel } = this
     const { view } = this.open.rows
     const read = (side: Side): Level[] => {

@@ -19,7 +19,7 @@ const openStores = new WeakSet<Store>()
 /** Loads the open orders. Fails with `orders.bad_config`, `orders.scale_changed` or `orders.already_open`. */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
-  const definition = ordersService(options)
+  const definition = ordersService(options, store.valueBytesMax)
   const host = hostStore(store, options.clock ?? realClock, options.onError)
   try {
     host.register(definition)

@@ -1,6 +1,6 @@
 /** Errors of the order store; documented in docs/errors.md. A rejected command changes nothing. */
 
-import { defineErrors } from '@orbitkv/base'
+import { defineErrors, OrbitError } from '@orbitkv/base'
 
 export const ordersErrors = defineErrors('orders', {
   bad_config: { retry: 'no', text: 'invalid order store configuration: {problem}' },
@@ -9,6 +9,7 @@ export const ordersErrors = defineErrors('orders', {
     text: '{instrument} stores each {what} with {scale} decimals, so its {rule} cannot be {value}',
   },
   newer_format: { retry: 'no', text: 'the orders of {instrument} have format {version}; upgrade OrbitKV to open them' },
+  unreadable: { retry: 'no', text: 'stored orders of {instrument} cannot be read: {reason}' },
   already_open: { retry: 'no', text: 'the orders of this store are already open' },
   closed: { retry: 'no', text: 'the order store is closed' },
   bad_request: { retry: 'no', text: '{field} must be {expected}' },
@@ -39,3 +40,9 @@ export const ordersErrors = defineErrors('orders', {
     text: 'the archive lacks order {id} of {instrument} or holds a different one; give each store an archive of its own',
   },
 })
+
+/** Names the instrument in a failure to read its records. Throws any other error. */
+export function asUnreadable(instrument: string, error: unknown): OrbitError {
+  if (!(error instanceof OrbitError && /^(engine\.(corrupt|table_failed)$|disk\.)/.test(error.code))) throw error
+  return ordersErrors.unreadable({ instrument, reason: error.message }, error)
+}

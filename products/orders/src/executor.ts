@@ -78,10 +78,13 @@ export class Executor {
     else if (instrument === undefined)
       throw ordersErrors.bad_request({ field: 'user or instrument', expected: 'given' })
     else {
-      const named = book.instruments.named(instrument)
+      const named = book.instruments.loaded(instrument)
       for (const one of side ? [side] : sides) book.levelsOf(named, one, (group) => collect(book.byLevel, group))
     }
-    return this.#finishAll(rows, 'cancel')
+    const count = this.#finishAll(rows, 'cancel')
+    // Only after the last batch, so that all that can be cancelled is.
+    if (instrument === undefined && count < limits.batchCommandsMax) book.instruments.assertAllLoaded()
+    return count
   }
 
   /** Expires at most one batch of the orders whose time has come. */
@@ -142,7 +145,7 @@ export class Executor {
 
   #tryCommand(command: Command): Result {
     try {
-      const instrument = this.#book.instruments.named(command.instrument)
+      const instrument = this.#book.instruments.loaded(command.instrument)
       if (command.type === 'place') return this.#place(instrument, command)
       if (Object.hasOwn(eventOf, command.type)) return this.#change(instrument, command)
       throw ordersErrors.bad_request({ field: 'type', expected: `one of place, ${Object.keys(eventOf).join(', ')}` })

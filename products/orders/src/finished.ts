@@ -8,6 +8,7 @@
 import { assert } from '@orbitkv/base'
 import type { Book } from './book.ts'
 import { chunkEventsMax, eventCountOf, eventEndOf, firstEvent, orderStartOf } from './chunks.ts'
+import { asUnreadable } from './errors.ts'
 import type { Instrument } from './instruments.ts'
 import {
   deleteValue,
@@ -57,8 +58,16 @@ export class FinishedOrders {
     this.#book = book
   }
 
-  /** Reads at most one page and one other value, however many orders have finished. */
+  /** Reads at most one page and one other value, however many orders have finished. Throws `orders.unreadable`. */
   get(instrument: Instrument, id: number): FinishedOrder | undefined {
+    try {
+      return this.#find(instrument, id)
+    } catch (error) {
+      throw asUnreadable(instrument.name, error)
+    }
+  }
+
+  #find(instrument: Instrument, id: number): FinishedOrder | undefined {
     const { instruments, pages } = this.#book
     const sequence = pages.finishOf(instrument, id)
     if (sequence === 0) return undefined

@@ -48,6 +48,8 @@ export class Instrument implements Scales {
 
 export class Instruments {
   readonly table = new RowTable(instrumentTable, keyspaces.instruments)
+  /** Those whose orders could not be loaded. None of their orders is in memory. */
+  readonly unloaded = new Map<Instrument, Error>()
   readonly #rules: ReadonlyMap<string, InstrumentRules>
   readonly #byName = new Map<string, Instrument>()
   readonly #byNumber = new Map<number, Instrument>()
@@ -69,6 +71,18 @@ export class Instruments {
     const rules = this.#rulesOf(name)
     if (rules === undefined) throw ordersErrors.unknown_instrument({ instrument: name })
     return new Instrument({ name, ...scalesOf(rules) }, rules)
+  }
+
+  /** As `named`, for work on its orders. Also throws `orders.unreadable`. */
+  loaded(name: string): Instrument {
+    const instrument = this.named(name)
+    if (this.unloaded.size > 0 && this.unloaded.has(instrument)) throw this.unloaded.get(instrument)
+    return instrument
+  }
+
+  /** For work on the orders of all instruments. */
+  assertAllLoaded(): void {
+    for (const error of this.unloaded.values()) throw error
   }
 
   numbered(number: number): Instrument {

@@ -5,14 +5,16 @@
  * When an instrument has too many events after its checkpoint, its oldest dirty pages are written, a few before each batch.
  *
  * Invariant: a stored page and the events after its sequence number give the present state of its orders. No page is
- * dirty from an event at or before the instrument's `checkpointed`.
+ * dirty from an event at or before the instrument's `checkpointed`. So a page that cannot be read stays dirty and keeps
+ * its events from being trimmed, while commands and the other pages go on.
  */
 
-import { KiB } from '@orbitkv/base'
+import { KiB, minute } from '@orbitkv/base'
 import { draft } from '@orbitkv/records'
 import type { Book } from './book.ts'
 import { eventEndOf, finishesOrder, orderStartOf } from './chunks.ts'
 import { clientHashOf } from './client-ids.ts'
+import { asUnreadable } from './errors.ts'
 import type { Instrument } from './instruments.ts'
 import { copyWords, field, getU48, keyBytes, keyOf, keyspaces, orderBytes, putValue, setU48, viewOf } from './schema.ts'
 
@@ -25,6 +27,7 @@ const lagEventsPerOrder = 1.5
 const creditBytesPerEvent = 256
 const creditBytesPerTick = 256 * KiB
 const creditBytesMax = 4096 * KiB
+const unreadableRetryMs = minute
 const emptyPage = new DataView(new ArrayBuffer(headerBytes))
 
 export const pageOf = (id: number): number => Math.floor(id / pageIds)
@@ -50,6 +53,8 @@ interface DirtyPage {
   readonly since: number
   /** For each order that has finished since: its id, that event's sequence number, and its client hash. */
   readonly finished: number[]
+  /** When to read the stored page again after a failure. */
+  retryAtMs: number
 }
 
 export class Pages {
@@ -59,6 +64,8 @@ export class Pages {
   /** Instruments that may be due, in the order in which they get their turn. */
   readonly #changed = new Set<Instrument>()
   #creditBytes = 0
+  /** The last failure to read a page, until a tick reports it. */
+  #failure: Error | undefined
 
   constructor(book: Book) {
     this.#book = book
@@ -71,7 +78,7 @@ export class Pages {
     const dirty = this.#dirtyOf(instrument)
     let page = dirty.get(pageOf(id))
     if (page === undefined) {
-      page = { since: sequence, finished: [] }
+      page = { since: sequence, finished: [], retryAtMs: 0 }
       dirty.set(pageOf(id), page)
     }
     if (finishesOrder(chunk, event))
@@ -85,6 +92,11 @@ export class Pages {
     this.#dirtyOf(instrument).delete(number)
   }
 
+  forget(instrument: Instrument): void {
+    this.#dirty.delete(instrument)
+    this.#changed.delete(instrument)
+  }
+
   /** The sequence number of the stored event that finished an order, or 0. Reads at most one page. */
   finishOf(instrument: Instrument, id: number): number {
     const recent = this.#dirty.get(instrument)?.get(pageOf(id))?.finished ?? []
@@ -95,10 +107,13 @@ export class Pages {
     return 0
   }
 
-  /** Lets the checkpoint catch up while there are no commands. */
+  /** Lets the checkpoint catch up while there are no commands. Throws `orders.unreadable` after it has done so. */
   tick(): void {
     this.#creditBytes += creditBytesPerTick
     this.writeDue()
+    const failure = this.#failure
+    this.#failure = undefined
+    if (failure !== undefined) throw failure
   }
 
   /** Writes as many due pages as the events since the last call have paid for, in a transaction of its own. */
@@ -127,23 +142,37 @@ export class Pages {
     const target = this.#dueUpTo(instrument) + pageIds
     const written: number[] = []
     let checkpointed = instruments.get(instrument, 'sequence')
-    for (const [number, { since, finished }] of this.#dirtyOf(instrument)) {
-      if (since > target || this.#creditBytes <= 0) {
-        checkpointed = since - 1
-        break
+    for (const [number, page] of this.#dirtyOf(instrument)) {
+      const isDue = page.since <= target && this.#creditBytes > 0
+      const stored = isDue ? this.#storedIfReadable(instrument, number, page) : undefined
+      if (stored === undefined) checkpointed = Math.min(checkpointed, page.since - 1)
+      else {
+        this.#creditBytes -= this.#write(instrument, number, stored, page.finished)
+        written.push(number)
       }
-      this.#creditBytes -= this.#write(instrument, number, finished)
-      written.push(number)
+      if (!isDue) break
     }
-    instruments.set(instrument, 'checkpointed', checkpointed)
+    if (checkpointed !== instruments.get(instrument, 'checkpointed'))
+      instruments.set(instrument, 'checkpointed', checkpointed)
     return written
   }
 
+  #storedIfReadable(instrument: Instrument, number: number, page: DirtyPage): DataView | undefined {
+    const nowMs = this.#book.owner.now()
+    if (nowMs < page.retryAtMs) return undefined
+    try {
+      return this.#stored(instrument, number)
+    } catch (error) {
+      this.#failure = asUnreadable(instrument.name, error)
+      page.retryAtMs = nowMs + unreadableRetryMs
+      return undefined
+    }
+  }
+
   /** Returns the page's size. */
-  #write(instrument: Instrument, number: number, finished: readonly number[]): number {
+  #write(instrument: Instrument, number: number, stored: DataView, finished: readonly number[]): number {
     const { batch, instruments, open } = this.#book
     const sequence = instruments.get(instrument, 'sequence')
-    const stored = this.#stored(instrument, number)
     const rows = this.#openRows(instrument, number, stored, sequence)
     const storedEnd = finishedEndOf(stored)
     const finishedEnd = storedEnd + (finished.length / 3) * finishedBytes

@@ -5,21 +5,40 @@ import { draft } from '@orbitkv/records'
 import type { Book } from './book.ts'
 import { eventCountOf, eventEndOf, eventTypeAt, finishesOrder, firstEvent, orderStartOf } from './chunks.ts'
 import { clientHashOf } from './client-ids.ts'
+import { asUnreadable } from './errors.ts'
 import type { Instrument } from './instruments.ts'
 import { pageOf, readPage, sequenceOfPage } from './pages.ts'
 import { copyWords, field, instrumentInKey, keysFrom, keyspaces, numberInKey, viewOf } from './schema.ts'
 
 const ownKeyspaces = new Set(Object.values(keyspaces))
 
-/** Fills an empty book. */
+/** Fills an empty book. An instrument that cannot be read is left out whole. */
 export function load(book: Book): void {
   const { owner, instruments, open } = book
   instruments.table.load(owner)
   for (let row = 1; row < instruments.table.rows.end; row++) instruments.adopt(row)
   // Pages are of different times, so the totals of price levels mean nothing until all events are applied.
   open.restore(() => {
-    for (const instrument of instruments.stored()) loadInstrument(book, instrument)
+    for (const instrument of instruments.stored()) {
+      try {
+        loadInstrument(book, instrument)
+      } catch (error) {
+        instruments.unloaded.set(instrument, asUnreadable(instrument.name, error))
+      }
+    }
+    if (instruments.unloaded.size > 0) unload(book, new Set(instruments.unloaded.keys()))
   })
+}
+
+/** Removes the orders of instruments from memory. Their client hashes stay, as candidates that match nothing. */
+function unload(book: Book, instruments: ReadonlySet<Instrument>): void {
+  const { open, pages } = book
+  for (const instrument of instruments) pages.forget(instrument)
+  for (let row = 1; row < open.rows.end; row++) {
+    if (!open.has(row) || !instruments.has(book.instrumentOf(row))) continue
+    open.rows.copy(row, draft)
+    open.applyDelete()
+  }
 }
 
 function loadInstrument(book: Book, instrument: Instrument): void {
@@ -77,7 +96,8 @@ function applyChunk(
   chunk: DataView,
   isNew?: (id: number, sequence: number) => boolean,
 ): void {
-  const { open, pages } = book
+  const { instruments, open, pages } = book
+  if (instruments.unloaded.has(instrument)) return
   let sequence = last - eventCountOf(chunk)
   for (let event = firstEvent; event < chunk.byteLength; event = eventEndOf(chunk, event)) {
     const start = orderStartOf(chunk, event)

@@ -1,17 +1,17 @@
 /** The order service of one shard. The leader executes and archives; followers keep a copy in memory for eventual reads. */
 
-import { second } from '@orbitkv/base'
+import { KiB, minute, second } from '@orbitkv/base'
 import type { Call } from '@orbitkv/routing'
 import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
 import { Archiver, asArchiveError } from './archive/archiver.ts'
 import { Book } from './book.ts'
-import { ordersErrors } from './errors.ts'
+import { asUnreadable, ordersErrors } from './errors.ts'
 import { EventWaiters } from './event-waiters.ts'
 import { readEvents, trimEvents } from './events.ts'
 import { Executor } from './executor.ts'
-import { slotOfInstrument } from './instruments.ts'
+import { type Instrument, slotOfInstrument } from './instruments.ts'
 import { follow } from './replay.ts'
 import { type InstrumentRules, parseRuleSet, type RuleSet } from './rules.ts'
 import { keyspaces } from './schema.ts'
@@ -27,6 +27,9 @@ import type {
 } from './types.ts'
 
 export const serviceName = 'orders'
+
+/** Holds the largest page, chunk of events and value of receipts. */
+const valueBytesNeeded = 64 * KiB
 
 export interface OrdersOptions {
   readonly instruments: RuleSet
@@ -68,8 +71,15 @@ interface Settings {
   readonly books: WeakMap<Store, Book>
 }
 
-/** Throws `orders.bad_config`. */
-export function ordersService(options: OrdersOptions): ServiceDefinition<OrdersService> {
+/** `valueBytesMax` is that of the stores. Throws `orders.bad_config`. */
+export function ordersService(
+  options: OrdersOptions,
+  valueBytesMax: number = valueBytesNeeded,
+): ServiceDefinition<OrdersService> {
+  if (valueBytesMax < valueBytesNeeded) {
+    const problem = `valueBytesMax (store.value_bytes_max) must be at least ${valueBytesNeeded}, not ${valueBytesMax}`
+    throw ordersErrors.bad_config({ problem })
+  }
   const { instruments, archive, archiveIntervalMs = 5 * second, eventsKept = 10_000_000 } = options ?? {}
   for (const [name, value] of Object.entries({ archiveIntervalMs, eventsKept })) {
     if (Number.isSafeInteger(value) && value > 0) continue
@@ -93,6 +103,8 @@ export class OrdersService implements Service<OrdersRequest> {
   readonly #archiver: Archiver | undefined
   #book: Book
   #trimAtMs = 0
+  /** When to try again to trim the instruments with unreadable events. */
+  readonly #trimRetries = new Map<Instrument, number>()
 
   constructor(shard: Shard, settings: Settings) {
     const { store } = shard
@@ -102,7 +114,7 @@ export class OrdersService implements Service<OrdersRequest> {
     const kept = settings.books.get(store)
     settings.books.delete(store)
     const isCurrent = store.owner.revision === store.publishedRevision && kept !== undefined && follow(kept)
-    this.#book = isCurrent ? kept! : new Book(store.owner, settings.rules)
+    this.#book = isCurrent ? kept! : this.#load()
     if (shard.role === 'follower') return
     this.#executor = new Executor(this.#book, (instrument) => this.#waiters.wake(instrument))
     this.#archiver = settings.archive && new Archiver(shard, this.#book, settings.archive, settings.archiveIntervalMs)
@@ -137,7 +149,10 @@ export class OrdersService implements Service<OrdersRequest> {
   stop(): void {
     const { store } = this.#shard
     this.#waiters.close()
-    if (this.#book.revision <= store.publishedRevision) this.#settings.books.set(store, this.#book)
+    const { revision, instruments } = this.#book
+    // An instrument that could not be loaded gets another try.
+    if (revision <= store.publishedRevision && instruments.unloaded.size === 0)
+      this.#settings.books.set(store, this.#book)
   }
 
   /** Undefined on a follower. */
@@ -153,18 +168,31 @@ export class OrdersService implements Service<OrdersRequest> {
     return { ...stats, archive: { backlog, isUp: failure === undefined, archived, failures } }
   }
 
+  #load(): Book {
+    const book = new Book(this.#shard.store.owner, this.#settings.rules)
+    for (const error of book.instruments.unloaded.values()) this.#shard.reportError(error)
+    return book
+  }
+
   #trim(): void {
     const nowMs = this.#shard.clock.monotonic()
     if (nowMs < this.#trimAtMs) return
     this.#trimAtMs = nowMs + second
-    for (const instrument of this.#book.instruments.stored())
-      trimEvents(this.#book, instrument, this.#settings.eventsKept)
+    for (const instrument of this.#book.instruments.stored()) {
+      if (nowMs < (this.#trimRetries.get(instrument) ?? 0)) continue
+      try {
+        trimEvents(this.#book, instrument, this.#settings.eventsKept)
+      } catch (error) {
+        this.#shard.reportError(asUnreadable(instrument.name, error))
+        this.#trimRetries.set(instrument, nowMs + minute)
+      }
+    }
   }
 
   #follow(): void {
     const { role, store } = this.#shard
     if (role === 'leader' || this.#book.revision === store.owner.revision) return
-    if (!follow(this.#book)) this.#book = new Book(store.owner, this.#settings.rules)
+    if (!follow(this.#book)) this.#book = this.#load()
     const { instruments } = this.#book
     this.#waiters.wakeWhere((name, after) => instruments.get(instruments.named(name), 'sequence') > after)
   }
@@ -198,7 +226,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
-    const instrument = this.#book.instruments.named(ref.instrument)
+    const instrument = this.#book.instruments.loaded(ref.instrument)
     const found = this.#book.find(instrument, ref)
     if (typeof found === 'number') return this.#book.orderAt(found, instrument)
     if (found === undefined || found.order !== undefined) return found?.order

@@ -9,7 +9,7 @@ import { messageOf, OrbitError, second } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax } from '../chunks.ts'
-import { ordersErrors } from '../errors.ts'
+import { asUnreadable, ordersErrors } from '../errors.ts'
 import type { Span } from '../finished.ts'
 import type { Instrument } from '../instruments.ts'
 import type { Order } from '../types.ts'
@@ -89,8 +89,10 @@ export class Archiver {
       const backlog = instruments.get(instrument, 'finished')
       if (backlog > 0) quotas.set(instrument, backlog)
     }
+    const failures: Error[] = []
     while (quotas.size > 0) {
-      const planned = this.#write(() => this.#plan(quotas))
+      const planned = this.#write(() => this.#plan(quotas, failures))
+      if (planned.size === 0) break
       await this.#shard.commit()
       const batches: ArchiveBatch[] = []
       for (const [instrument, span] of planned) batches.push(await this.#read(instrument, span))
@@ -101,19 +103,25 @@ export class Archiver {
       await this.#shard.commit()
       for (const { count } of planned.values()) this.archivedCount += count
     }
+    if (failures.length > 0) throw failures[0]
   }
 
-  /** Chooses the batches of a round: unfinished ones as they were, and new ones. */
-  #plan(quotas: Map<Instrument, number>): Map<Instrument, Span> {
+  /** Chooses the batches of a round: unfinished ones as they were, and new ones. An unreadable one holds up no other. */
+  #plan(quotas: Map<Instrument, number>, failures: Error[]): Map<Instrument, Span> {
     const planned = new Map<Instrument, Span>()
     let room = roundOrdersMax
     for (const [instrument, quota] of quotas) {
       if (room < chunkEventsMax || planned.size === roundInstrumentsMax) break
-      const span = this.#book.finished.planBatch(instrument, room)
-      planned.set(instrument, span)
-      room -= span.count
-      if (span.count >= quota) quotas.delete(instrument)
-      else quotas.set(instrument, quota - span.count)
+      try {
+        const span = this.#book.finished.planBatch(instrument, room)
+        planned.set(instrument, span)
+        room -= span.count
+        if (span.count >= quota) quotas.delete(instrument)
+        else quotas.set(instrument, quota - span.count)
+      } catch (error) {
+        failures.push(asUnreadable(instrument.name, error))
+        quotas.delete(instrument)
+      }
     }
     return planned
   }

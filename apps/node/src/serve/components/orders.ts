@@ -21,7 +21,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const file = readOrdersFile(config.text('orders.file'))
   const archive = await openArchive(file, config)
   worker.onStop(() => archive?.close())
-  const definition = ordersService({ ...file, archive })
+  const definition = ordersService({ ...file, archive }, config.number('store.value_bytes_max'))
   worker.host.register(definition)
   const services = () => worker.host.shards.map(({ id }) => [id, worker.host.service(id, definition)] as const)
   for (const [, service] of services()) if (service?.conflict !== undefined) throw service.conflict
