@@ -107,6 +107,31 @@ test('messages arrive once and in order; one that always fails becomes a dead le
   assert.equal(world.errors.filter(({ message }) => /gave up .* cannot take this/.test(message)).length, 2)
 })
 
+test('a dead letter that would exceed the value limit loses its arguments, and holds up no later message', async (t) => {
+  const Strict = defineActor({
+    name: 'strict',
+    state: () => ({ taken: 0 }),
+    attempts: 1,
+    methods: {
+      tell(ctx, lengths: number[]): void {
+        for (const length of lengths) ctx.send(Strict, 'b').take('x'.repeat(length))
+      },
+      take(ctx, text: string) {
+        if (text.length > 1) throw new Error('too long')
+        return ++ctx.state.taken
+      },
+    },
+  })
+  const world = new World(t)
+  const actors = await world.open([Strict], { store: { valueBytesMax: 4096 } })
+  await actors.get(Strict, 'a').tell([4000, 1])
+  await world.pass(500)
+  assert.equal(await actors.get(Strict, 'b').take(''), 2)
+  const [{ args, error }] = (await actors.inspect(Strict, 'b')).deadLetters
+  assert.deepEqual([args, world.errors.length], [[], 1])
+  assert.match(error.message, /too long .*valueBytesMax/)
+})
+
 test('a stuck actor with many due reminders delays no other', async (t) => {
   const types = [defineActor({ ...Alarm, timeout: 2000, attempts: 1 })]
   const { world, alarm, times } = await open(t, types)

@@ -5,6 +5,7 @@
  */
 
 import { type Change, deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
+import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner } from '@orbitkv/store'
 import { actorLimits } from '../api/limits.ts'
 import { type ActorAddress, dueKeyOf, dueKeyspace, keyspaces, sequencesPerRevision } from './keys.ts'
@@ -12,6 +13,7 @@ import { encodeRecord, type Headers, type Records, type Table, type Timer } from
 
 export interface BatchTarget {
   readonly owner: ShardOwner
+  readonly shard: Pick<Shard, 'store'>
   readonly records: Records
   /** Called after the write, for each new entry of the due index. */
   onScheduled(dueKey: Buffer): void
@@ -77,6 +79,11 @@ export class Batch {
   addDeadLetter(address: ActorAddress, letter: Omit<Headers['deadLetters'], 'time'>, args: string): void {
     const { code, message } = letter.error
     const header = { time: this.now, source: letter.source, method: letter.method, error: { code, message } }
+    // The store took the message, but a dead letter is longer. Refusing it would hold up all later messages for good.
+    if (encodeRecord(header, args).length > this.#target.shard.store.valueBytesMax) {
+      header.error.message += ' (the arguments are left out: the dead letter would exceed valueBytesMax)'
+      args = '[]'
+    }
     this.put('deadLetters', address.key('', this.nextSequence()), header, args, actorLimits.messageMs)
   }
 
