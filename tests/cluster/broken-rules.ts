@@ -34,6 +34,7 @@ export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> =
     ['transactions/src/participant.ts', 'locks.acquire(message.slots)', 'locks.acquire([])'],
     ['transactions/src/participant.ts', 'locks.take(part.slots)', 'locks.take([])'],
   ],
+  'new-leader-forgets-locks': [['transactions/src/participant.ts', 'locks.take(part.slots)', 'locks.take([])']],
   'coordinator-takes-no-lock': [['transactions/src/coordinator.ts', 'locks.acquire(part.slots)', 'locks.acquire([])']],
 }
 

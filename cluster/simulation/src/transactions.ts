@@ -5,7 +5,8 @@ import { OrbitError, Random } from '@orbitkv/base'
 import { checkLists, type HistoryTransaction, type ListOperation } from '@orbitkv/checker'
 import { cancelSplit, requestSplit } from '@orbitkv/cluster'
 import { type Entry, KvSession, kvService, type Write } from '@orbitkv/kv'
-import { transactionService } from '@orbitkv/transactions'
+import type { ServiceDefinition } from '@orbitkv/shard'
+import { readPrepared, transactionService } from '@orbitkv/transactions'
 import { SimulatedCluster } from './cluster.ts'
 import { injectFaults } from './faults.ts'
 import type { RunResult } from './random-run.ts'
@@ -26,9 +27,10 @@ type Outcome = HistoryTransaction<unknown>['outcome']
 
 export async function transactionRun(seed: number): Promise<RunResult> {
   const random = new Random(~seed)
+  const unlocked: string[] = []
   const cluster = new SimulatedCluster({
     seed,
-    services: [transactionService({ randomUint32: () => random.uint32() }), kvService()],
+    services: [transactionService({ randomUint32: () => random.uint32() }), kvService(), lockCheck(unlocked)],
     nodes: random.pick([3, 3, 4]),
     shards: random.pick([1, 2, 2]),
   })
@@ -37,6 +39,7 @@ export async function transactionRun(seed: number): Promise<RunResult> {
     await cluster.untilHealthy()
     await workload.runDuring(Promise.all([injectFaults(cluster, faultMs), splitAtRandom(cluster)]))
     await cluster.verify()
+    assert.deepEqual(unlocked, [], 'a new leader served without the locks of a prepared part')
     await workload.check()
   }
   const error = await cluster.run(scenario).catch((thrown: Error) => thrown)
@@ -44,6 +47,21 @@ export async function transactionRun(seed: number): Promise<RunResult> {
     trace: cluster.trace,
     answered: workload.committed,
     failure: cluster.machines.find(({ failure }) => failure !== undefined)?.failure ?? error,
+  }
+}
+
+/**
+ * Collects the prepared parts whose slots are free when a leader starts. The history seldom shows that: a client would have
+ * to reach the new leader before the coordinator's decision does.
+ */
+function lockCheck(unlocked: string[]): ServiceDefinition {
+  return {
+    name: 'lock-check',
+    start({ store, locks }) {
+      for (const { id, slots } of readPrepared(store.owner))
+        if ((slots === 'all' ? [0] : slots).some((slot) => locks.isFree([slot]))) unlocked.push(id)
+      return {}
+    },
   }
 }
 

@@ -5,6 +5,7 @@
  * 2. The coordinator's own work and the decision are one batch. Its part needs no prepare record: if it loses its locks
  *    with its role, it can no longer decide either.
  * 3. A transaction that is neither running here nor has a decision never commits (presumed abort).
+ *    One that has a decision in the store always does, whatever `decide` throws.
  * 4. `prepare` is sent once. A repetition could arrive after the part was applied, and be applied again.
  */
 
@@ -12,8 +13,25 @@ import { hasCode } from '@orbitkv/base'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import type { Shard, Unlock } from '@orbitkv/shard'
 import { participantOf, runStep } from './participant.ts'
-import { type Message, type Outcome, type Part, type Plan, type Step, serviceName, type Vote } from './protocol.ts'
-import { append, type Decided, decisionChange, decisionDelete, dependencyChanges, readDecisions } from './records.ts'
+import {
+  type Decision,
+  type Message,
+  type Outcome,
+  type Part,
+  type Plan,
+  type Step,
+  serviceName,
+  type Vote,
+} from './protocol.ts'
+import {
+  append,
+  type Decided,
+  decisionChange,
+  decisionDelete,
+  dependencyChanges,
+  isDecided,
+  readDecisions,
+} from './records.ts'
 
 const retryMs = 500
 const lostReplyCodes = ['routing.outcome_unknown', 'routing.timeout', 'store.leadership_lost']
@@ -46,7 +64,8 @@ export class Coordinator {
     const prepared = new Map<number, number>()
     let unlock: Unlock | undefined
     let decided: Decided | undefined
-    let value: Value
+    /** Undefined if `decide` failed after it had committed. */
+    let decision: Decision<Value> | undefined
     this.#known.add(id)
     try {
       for (const [shard, part] of [...plan.parts].sort(([a], [b]) => a - b)) {
@@ -63,18 +82,25 @@ export class Coordinator {
         if (!votes.at(-1)?.canCommit) break
       }
       const participants = [...prepared.keys()]
-      value = await runStep(this.#shard, () => {
+      await runStep(this.#shard, () => {
         const records = [decisionChange(id, participants), ...dependencyChanges(owner, prepared)]
-        const decision = plan.decide(votes, votes.at(-1)?.canCommit ? records : undefined)
-        if (decision.isCommitted) decided = { id, participants, revision: owner.revision }
-        return decision.value
+        try {
+          decision = plan.decide(votes, votes.at(-1)?.canCommit ? records : undefined)
+          if (!decision.isCommitted) return
+        } catch (error) {
+          if (!isDecided(owner, id)) throw error
+          this.#shard.reportError(error)
+        }
+        decided = { id, participants, revision: owner.revision }
       })
     } finally {
       unlock?.()
       if (decided === undefined) this.#abort(id, prepared.keys())
     }
     const results = decided && (await this.#commit<Result>(decided, plan.acknowledgement))
-    return { isCommitted: decided !== undefined, value, results: results ?? new Map() }
+    if (decision === undefined)
+      throw routingErrors.outcome_unknown({ reason: 'the transaction has committed, but its result was lost' })
+    return { ...decision, results: results ?? new Map() }
   }
 
   /** Those of the transactions that will never commit. */

@@ -3,5 +3,5 @@
 export { consistentCut, resolveTransactions } from './cut.ts'
 export { transactionErrors } from './errors.ts'
 export type { Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
-export { dependenciesOf, dependencyOf, preparedKeyspace } from './records.ts'
+export { dependenciesOf, dependencyOf, preparedKeyspace, readPrepared } from './records.ts'
 export { checkSize, coordinate, type TransactionServiceOptions, transactionService } from './service.ts'

@@ -10,7 +10,15 @@ import { retryCold } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
 import type { Shard, Unlock } from '@orbitkv/shard'
 import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
-import { append, dependencyChanges, type Prepared, preparedChanges, preparedDeletes, readPrepared } from './records.ts'
+import {
+  append,
+  dependencyChanges,
+  isPrepared,
+  type Prepared,
+  preparedChanges,
+  preparedDeletes,
+  readPrepared,
+} from './records.ts'
 
 /** A part that is this old is probably left over from a coordinator that stopped. */
 const inquireAfterMs = 500
@@ -84,8 +92,16 @@ export class PreparedParts {
     const held = this.#held.get(id)
     if (held === undefined) return this.#durable(undefined)
     const { service, work, coordinator } = held.part
-    const dependency = dependencyChanges(this.#shard.store.owner, [[coordinator, decisionRevision]])
-    const result = participantOf(this.#shard, service).apply(work, [...preparedDeletes(held.part), ...dependency])
+    const { owner } = this.#shard.store
+    const records = [...preparedDeletes(held.part), ...dependencyChanges(owner, [[coordinator, decisionRevision]])]
+    let result: unknown
+    try {
+      result = participantOf(this.#shard, service).apply(work, records)
+    } catch (error) {
+      // Once the part is written, another attempt would apply it twice.
+      if (isPrepared(owner, id)) throw error
+      this.#shard.reportError(error)
+    }
     this.#release(held)
     return this.#durable(result)
   }

@@ -23,7 +23,7 @@ export interface Vote<Value = unknown> {
 export interface Participant<Work = unknown, Value = unknown, Result = unknown> {
   /** Writes nothing. It must refuse or throw for whatever would make `apply` fail for good. */
   vote(work: Work): Vote<Value>
-  /** Writes the work and `records` as one batch, or throws with nothing written and is called again later. */
+  /** Writes the work and `records` as one batch. If it throws with nothing written, it is called again later. */
   apply(work: Work, records: readonly Change[]): Result
 }
 

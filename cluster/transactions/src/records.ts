@@ -31,6 +31,10 @@ export function preparedDeletes({ id, chunks }: Prepared): Change[] {
   return Array.from({ length: chunks }, (_, i) => deleteChange(preparedKeyspace, chunkKey(id, i)))
 }
 
+export function isPrepared(owner: ShardOwner, id: string): boolean {
+  return has(owner, preparedKeyspace, chunkKey(id, 0))
+}
+
 export function readPrepared(owner: ShardOwner): Prepared[] {
   const chunksById = new Map<string, Uint8Array[]>()
   for (const record of owner.range(preparedKeyspace, {})) {
@@ -52,6 +56,10 @@ export function decisionChange(id: string, participants: readonly number[]): Cha
 
 export function decisionDelete(id: string): Change {
   return deleteChange(decisionKeyspace, Buffer.from(id))
+}
+
+export function isDecided(owner: ShardOwner, id: string): boolean {
+  return has(owner, decisionKeyspace, Buffer.from(id))
 }
 
 export function readDecisions(owner: ShardOwner): Decided[] {
@@ -101,6 +109,10 @@ export function append(owner: ShardOwner, changes: readonly Change[]): number {
   owner.write(changes)
   owner.endBatch()
   return owner.revision
+}
+
+function has(owner: ShardOwner, keyspace: number, key: Uint8Array): boolean {
+  return owner.get(keyspace, key, 0, key.length) !== undefined
 }
 
 function revisionIn(value: Uint8Array): number {

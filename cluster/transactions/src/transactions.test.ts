@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Random } from '@orbitkv/base'
-import { type Change, putChange } from '@orbitkv/engine'
+import { type Change, coldMiss, putChange } from '@orbitkv/engine'
 import { logConfig, openLogEngine } from '@orbitkv/engine-log'
 import { Router, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
@@ -14,10 +14,16 @@ import { decisionChange, dependencyChanges, preparedChanges, readDecisions, read
 
 const slots = SlotMap.even(3)
 
+/** Called on each shard around the write of its part. */
+type Hook = (shard: number, moment: 'before' | 'after') => void
+
 /** Each part writes the name of its transaction as a key. */
-function marks(shard: Shard) {
-  const apply = (name: string, records: readonly Change[]): void =>
+function marks(shard: Shard, hook: Hook) {
+  const apply = (name: string, records: readonly Change[]): void => {
+    hook(shard.id, 'before')
     shard.store.owner.write([putChange(0, Buffer.from(name), Buffer.from('x')), ...records])
+    hook(shard.id, 'after')
+  }
   const call = (work: string) =>
     coordinate(shard, {
       service: 'marks',
@@ -40,11 +46,17 @@ async function openStores(context: TestContext, clock: SimulatedClock): Promise<
   return stores
 }
 
-function serve(stores: Map<number, Store>, clock: SimulatedClock, random: Random): ShardHost {
+function serve(
+  stores: Map<number, Store>,
+  clock: SimulatedClock,
+  random: Random,
+  hook: Hook = () => {},
+  onError: (error: unknown) => void = assert.ifError,
+): ShardHost {
   const router = new Router({ slots, locate: () => host }, clock)
-  const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
+  const host: ShardHost = new ShardHost({ clock, router, onError })
   host.register(transactionService({ randomUint32: () => random.uint32(), valueBytesMax: 64 }))
-  host.register({ name: 'marks', start: marks })
+  host.register({ name: 'marks', start: (shard) => marks(shard, hook) })
   for (const [id, store] of stores) host.attach(id, store)
   return host
 }
@@ -114,6 +126,39 @@ test('from a consistent cut, recovery leaves every transaction on all shards or 
   }
   assert.ok(Object.values(totals).every(Boolean), JSON.stringify(totals))
 })
+
+for (const [who, shard, moment, outcome, writes] of [
+  ['the coordinator', 0, 'before', 'failure', 0],
+  ['the coordinator', 0, 'after', 'routing.outcome_unknown', 1],
+  ['a participant', 1, 'before', 'routing.outcome_unknown', 1],
+  ['a participant', 1, 'after', 'committed', 1],
+] as const) {
+  test(`if ${who} throws ${moment} its write, every shard applies its part ${writes} times`, async (context) => {
+    const failure = Object.assign(new Error('a defect'), { code: 'failure' })
+    // A cold miss must not repeat a step that has written.
+    for (const error of moment === 'after' ? [failure, coldMiss(Promise.resolve())] : [failure]) {
+      const clock = new SimulatedClock()
+      const stores = await openStores(context, clock)
+      const written = [0, 0, 0]
+      const [toThrow, reported]: unknown[][] = [[error], []]
+      const hook: Hook = (id, now) => {
+        if (now === 'after') written[id]++
+        if (id === shard && now === moment && toThrow.length > 0) throw toThrow.pop()
+      }
+      const host = serve(stores, clock, new Random(1), hook, (one) => reported.push(one))
+      const call = host.router.call(0, 'marks', '1').then(
+        () => 'committed',
+        ({ code }) => code,
+      )
+      await clock.advanceAwaiting(2000)
+      assert.deepEqual([await call, written], [outcome, [writes, writes, writes]])
+      assert.deepEqual(reported, moment === 'after' ? [error] : [])
+      for (const { store, locks } of host.shards)
+        assert.deepEqual([readPrepared(store.owner), readDecisions(store.owner), locks.isEmpty], [[], [], true])
+      host.stop()
+    }
+  })
+}
 
 test('the records have the bytes of version 1', async (context) => {
   const { owner } = (await openStores(context, new SimulatedClock())).get(0)!
