@@ -31,6 +31,11 @@ export class SimulatedCoordinator {
     for (const notify of this.#watchers) notify()
   }
 
+  /** Deletes a key, as an operator might by mistake. */
+  remove(key: string): void {
+    this.#write(key)
+  }
+
   /** A client whose replies arrive on `clock`. Requests and replies are lost while it is not reachable. */
   connect(clock: Clock, isReachable: () => boolean = () => true): Coordinator {
     let isClosed = false

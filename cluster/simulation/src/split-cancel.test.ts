@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { cancelSplit, requestSplit } from '@orbitkv/cluster'
+import { cancelSplit, recoverCluster, requestSplit } from '@orbitkv/cluster'
 import { KvSession, kvService } from '@orbitkv/kv'
 import { SimulatedCluster } from './cluster.ts'
 
@@ -81,5 +81,53 @@ test('a node stops without finishing its copy', async () => {
     machine.start()
     await check([0, 8192])
     assert.equal(cluster.trace.filter((line) => line.includes('n3: copying the parent')).length, 2)
+  })
+})
+
+test('a later cancellation does not delete the copy of a finished split, even if the record of its shard is lost', async () => {
+  const { cluster, fill, check, until } = setUp(4, 1)
+  const { admin, clock, coordinator } = cluster
+  await cluster.run(async () => {
+    await fill(10)
+    const leader = cluster.leaderOf(0)!
+    const machine = cluster.machines.find((one) => one !== leader)!
+    const configOfLeader = () => leader.running!.node.client.config
+    await requestSplit(admin, { parent: 0, first: 8192 })
+    // Its copy is chosen, but never joins an epoch.
+    await until(() => configOfLeader().split?.origin)
+    assert.equal(machine.running!.node.replica(1).epoch, 0)
+    machine.crash('keep-all')
+    await until(() => configOfLeader().split === undefined)
+    await requestSplit(admin, { parent: 0, first: 4096 })
+    await cancelSplit(admin)
+    coordinator.remove('shards/1')
+    cluster.isolate(machine)
+    machine.start()
+    await clock.sleep(3000)
+    assert.equal(machine.running!.node.replicas.get(1)?.epoch, 0)
+    cluster.heal()
+    await recoverCluster(admin, { peers: [], acceptDataLoss: false })
+    await check([0, 8192])
+  })
+})
+
+test('a copy in a directory that a crash left behind is deleted when its split is cancelled', async () => {
+  const { cluster, fill, check, until } = setUp(5, 1)
+  const { admin, clock, machines } = cluster
+  const [machine, stopped] = machines
+  await cluster.run(async () => {
+    await fill(10)
+    machine.crash()
+    machine.disk.makeDirectory('/data/replicas/1')
+    machine.start()
+    await cluster.untilHealthy()
+    stopped.crash()
+    await requestSplit(admin, { parent: 0, first: 8192 })
+    await until(() => machine.running!.node.replicas.get(1)?.store.log.head)
+    await cancelSplit(admin)
+    await clock.sleep(2000)
+    assert.equal(machine.disk.exists('/data/replicas/1'), false)
+    cluster.heal()
+    await check([0])
   })
 })
