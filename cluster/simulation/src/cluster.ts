@@ -7,7 +7,7 @@ import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import type { ServiceDefinition } from '@orbitkv/shard'
 import { SimulatedCoordinator } from './coordinator.ts'
 import { Invariants } from './invariants.ts'
-import { clientSettings, Machine, type World } from './machine.ts'
+import { clientSettings, Machine, type OpenStore, openLogStore, type World } from './machine.ts'
 
 export interface SimulationOptions {
   readonly seed: number
@@ -17,6 +17,8 @@ export interface SimulationOptions {
   readonly shards?: number
   readonly replicas?: number
   readonly split?: NodeOptions['split']
+  /** Default: the log engine, with small files. */
+  readonly openStore?: OpenStore
 }
 
 const stepMs = 100
@@ -31,6 +33,7 @@ export class SimulatedCluster implements World {
   readonly services: readonly ServiceDefinition[]
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
+  readonly openStore: OpenStore
   readonly machines: Machine[] = []
   /** An administrator's client, which no partition affects. */
   readonly admin: ClusterClient
@@ -41,13 +44,22 @@ export class SimulatedCluster implements World {
   readonly #invariants = new Map<number, Invariants>()
   #violation: unknown
 
-  constructor({ seed, services, nodes = 3, shards = 1, replicas = 3, split }: SimulationOptions) {
+  constructor({
+    seed,
+    services,
+    nodes = 3,
+    shards = 1,
+    replicas = 3,
+    split,
+    openStore = openLogStore,
+  }: SimulationOptions) {
     const { clock } = this
     this.random = new Random(seed)
     this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
     this.coordinator = new SimulatedCoordinator(clock, this.random)
     this.services = services
     this.split = split
+    this.openStore = openStore
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)
     this.admin = new ClusterClient({

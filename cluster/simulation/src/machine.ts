@@ -4,10 +4,10 @@ import { hasCode, KiB, MiB, type Random } from '@orbitkv/base'
 import { ClusterNode, type NodeOptions } from '@orbitkv/cluster'
 import { installSnapshot, openLogEngine } from '@orbitkv/engine-log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
-import type { Clock } from '@orbitkv/runtime'
+import type { Clock, Disk } from '@orbitkv/runtime'
 import { type CrashMode, SimulatedDisk, type SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
-import { EngineStore, storeConfig } from '@orbitkv/store'
+import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
 import type { SimulatedCoordinator } from './coordinator.ts'
 import { SimulatedProcess } from './process.ts'
 
@@ -23,6 +23,18 @@ const engineSettings = {
   hugePages: false,
 }
 
+/** Opens a replica's store on a machine's disk. */
+export type OpenStore = (
+  path: string,
+  options: { disk: Disk; clock: Clock; randomUint32: () => number; createIfMissing: boolean; replica: true },
+) => Promise<Store>
+
+export const openLogStore: OpenStore = async (path, options) => {
+  const { clock, randomUint32 } = options
+  const engine = await openLogEngine(path, { ...options, config: engineSettings })
+  return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
+}
+
 export interface World {
   readonly clock: Clock
   readonly random: Random
@@ -31,6 +43,7 @@ export interface World {
   readonly services: readonly ServiceDefinition[]
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
+  readonly openStore: OpenStore
   onEvent(machine: Machine, event: string, fields?: Readonly<Record<string, string | number>>): void
 }
 
@@ -137,7 +150,7 @@ export class Machine {
   }
 
   #nodeOptions(process: SimulatedProcess): Omit<NodeOptions, 'host' | 'onFatal'> {
-    const { coordinator, random, services, initial, split } = this.#world
+    const { coordinator, random, services, initial, split, openStore } = this.#world
     const { name } = this
     return {
       ...clientSettings,
@@ -154,7 +167,7 @@ export class Machine {
       split,
       serviceShards: services.flatMap(({ shard }) => shard ?? []),
       path: '/data',
-      storage: simulatedStorage(process, () => random.uint32()),
+      storage: simulatedStorage(process, () => random.uint32(), openStore),
       joinTimeoutMs: 300_000,
       replaceAfterMs: 3000,
       moveBytesPerSecond: 1 * MiB,
@@ -170,21 +183,16 @@ export class Machine {
   }
 }
 
-function simulatedStorage(clock: SimulatedProcess, randomUint32: () => number): NodeOptions['storage'] {
+function simulatedStorage(
+  clock: SimulatedProcess,
+  randomUint32: () => number,
+  openStore: OpenStore,
+): NodeOptions['storage'] {
   const { disk } = clock
   return {
     disk,
-    async open(_shard, path, createIfMissing) {
-      const engine = await openLogEngine(path, {
-        disk,
-        clock,
-        randomUint32,
-        createIfMissing,
-        replica: true,
-        config: engineSettings,
-      })
-      return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
-    },
+    open: (_shard, path, createIfMissing) =>
+      openStore(path, { disk, clock, randomUint32, createIfMissing, replica: true }),
     install: (path, chunks) => installSnapshot(disk, path, chunks, randomUint32),
     // The simulated disk cannot remove a directory.
     async remove(path) {

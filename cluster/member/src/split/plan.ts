@@ -1,9 +1,8 @@
 /** Decides from measurements whether and where a shard splits. Pure functions. */
 
-import { MiB } from '@orbitkv/base'
 import type { SlotRange } from '@orbitkv/routing'
 import { type LoadReport, loadWindowMs, type Shard } from '@orbitkv/shard'
-import type { Store } from '@orbitkv/store'
+import { estimateBytes } from './size.ts'
 
 export interface ShardLoad extends LoadReport {
   readonly shard: number
@@ -24,33 +23,11 @@ export interface SplitThresholds {
 const hotShare = 0.5
 /** Below this, a shard's load says too little to act on or to report. */
 const operationsPerSecondMin = 100
-const sample = { keysMax: 128, bytesMax: 1 * MiB, overheadBytes: 32 }
 
-export function measure(shard: Shard): ShardLoad {
-  const { id, load, ownership, router, store } = shard
+export function measure(shard: Shard, bytes: number = estimateBytes(shard.store)): ShardLoad {
+  const { id, load, ownership, router } = shard
   const { first, last } = ownership ?? router.slots.rangesOf(id)[0]
-  const bytes = Math.round(liveBytes(store))
   return { ...load.report(), shard: id, slots: { first, last }, bytes, isSwept: ownership?.isSwept ?? true }
-}
-
-function liveBytes(store: Store): number {
-  const { logBytes, keysLive, keysIndexed, versionsRetained, details } = store.stats()
-  // A table's files do not shrink with a sweep, so going by them alone would split a shard again and again.
-  if (details.tableBytes !== undefined)
-    return Math.min(Number(details.tableBytes) + logBytes, keysLive * meanRecordBytes(store))
-  const usedBytes = Math.max(0, logBytes - Number(details.reclaimableBytes ?? 0))
-  return (usedBytes * keysLive) / Math.max(1, keysIndexed + versionsRetained)
-}
-
-/** Of the first ordinary keys. */
-function meanRecordBytes({ owner }: Store): number {
-  let [count, bytes] = [0, 0]
-  for (const { keyBytes, valueBytes } of owner.range(0, { limit: sample.keysMax })) {
-    count++
-    bytes += keyBytes + valueBytes
-    if (bytes >= sample.bytesMax) break
-  }
-  return sample.overheadBytes + bytes / Math.max(1, count)
 }
 
 /** Whether one key, or one hash tag, has most of the shard's load. */

@@ -17,6 +17,7 @@ import type { ClusterClient } from '../client.ts'
 import { waitFor } from '../election.ts'
 import { type CopyHeadRequest, copyHeadMethod } from './copy.ts'
 import { automaticSplitPoint, isHot, measure, type SplitThresholds } from './plan.ts'
+import { SizeCheck } from './size.ts'
 
 /** Copies that are further behind would keep the shard frozen for too long. */
 const lagTicksMax = 0.5
@@ -29,6 +30,8 @@ export class Splitter {
   readonly #host: ShardHost
   readonly #context: ReplicaContext
   readonly #thresholds: SplitThresholds
+  /** A split restarts the shard, so no finding outlives it. */
+  readonly #sizes = new WeakMap<Shard, SizeCheck>()
   #ticks = 0
   #retryAtTick = 0
   #hotSlot: number | undefined
@@ -48,7 +51,7 @@ export class Splitter {
     const { split } = config
     this.#ticks++
     if (shard.ownership?.freeze !== undefined) return this.#decide(shard, shard.ownership, record)
-    if (split?.parent !== shard.id) return this.#ticks % measureTicks === 0 ? this.#watchLoad(shard) : undefined
+    if (split?.parent !== shard.id) return this.#watchLoad(shard)
     if (split.origin === undefined) return this.#begin(shard, split, record)
     if (metadata.get('shards', split.child)?.leader === undefined) return
     await metadata.swap('cluster', 'config', config, { ...config, split: undefined })
@@ -56,7 +59,9 @@ export class Splitter {
 
   async #watchLoad(shard: Shard): Promise<void> {
     const { config, metadata } = this.#client
-    const load = measure(shard)
+    const bytes = this.#checkSize(shard)
+    if (this.#ticks % measureTicks !== 0) return
+    const load = measure(shard, bytes)
     const hotSlot = isHot(load) ? load.hotSlot?.slot : undefined
     // The key itself is user data, and stays out of the log.
     if (hotSlot !== undefined && hotSlot !== this.#hotSlot) {
@@ -71,9 +76,17 @@ export class Splitter {
       this.#context.report('info', 'splitting', {
         slot: first,
         operationsPerSecond: load.operationsPerSecond,
-        bytes: load.bytes,
+        ...(bytes > 0 && { bytes }),
       })
     }
+  }
+
+  #checkSize(shard: Shard): number {
+    if (this.#thresholds.bytes === 0 || shard.ownership?.isSwept === false) return 0
+    const check = this.#sizes.get(shard) ?? new SizeCheck(shard.store, this.#thresholds.bytes)
+    this.#sizes.set(shard, check)
+    check.step()
+    return check.bytes
   }
 
   async #begin(shard: Shard, { child, first, attempt }: SplitRecord, record: ShardRecord): Promise<void> {

@@ -1,0 +1,122 @@
+/**
+ * The size of a shard's live data.
+ *
+ * The log engine knows its garbage. A table's files are only an upper bound: they do not shrink with a sweep, so going by
+ * them would split a shard again and again. A sample of records can be far off too, since keys of one kind sort together.
+ * So a table is sampled only for reports, and read whole before it is split automatically.
+ */
+
+import { MiB } from '@orbitkv/base'
+import type { ShardOwner, Store, StoreStats } from '@orbitkv/store'
+
+/** Those of Redis and the services. The keyspaces above are named ones, which a split does not divide. */
+const keyspaceCount = 1024
+const recordOverheadBytes = 32
+const sampleLimits = { records: 128, bytes: 1 * MiB }
+const stepLimits = { records: 1024, bytes: 2 * MiB }
+/** Idle steps between checks, and more for each step that a count took. */
+const restStepsMin = 20
+const restPerStep = 4
+
+/** An estimate, at once. */
+export function estimateBytes(store: Store): number {
+  const { owner } = store
+  const stats = store.stats()
+  if (!hasTable(stats)) return liveLogBytes(stats)
+  let total = 0
+  for (const keyspace of usedKeyspaces(owner)) {
+    const { records, bytes } = readPage(owner, keyspace, undefined, sampleLimits)
+    total += (owner.count(keyspace) * bytes) / Math.max(1, records)
+  }
+  return Math.min(Math.round(total), fileBytes(stats))
+}
+
+/** Finds out in short steps whether a shard is larger than a threshold. */
+export class SizeCheck {
+  /** The finding of the last check. On a table, it is above the threshold only if the live data is. */
+  bytes = 0
+  readonly #store: Store
+  readonly #thresholdBytes: number
+  #steps: Iterator<void> = this.#run(0)
+
+  constructor(store: Store, thresholdBytes: number) {
+    this.#store = store
+    this.#thresholdBytes = thresholdBytes
+  }
+
+  step(): void {
+    // A failed read ends the generator.
+    if (this.#steps.next().done) this.#steps = this.#run(restStepsMin)
+  }
+
+  *#run(rest: number): Generator<void> {
+    const store = this.#store
+    let countedRevision: number | undefined
+    for (;;) {
+      for (; rest > 0; rest--) yield
+      rest = restStepsMin
+      const stats = store.stats()
+      if (!hasTable(stats)) this.bytes = liveLogBytes(stats)
+      else if (fileBytes(stats) <= this.#thresholdBytes) this.bytes = 0
+      else if (stats.revision !== countedRevision) {
+        countedRevision = stats.revision
+        rest += restPerStep * (yield* this.#count())
+      }
+    }
+  }
+
+  /** Adds up records until they end or pass the threshold. Returns the number of steps. */
+  *#count(): Generator<void, number> {
+    const { owner } = this.#store
+    let [total, steps] = [0, 0]
+    for (const keyspace of usedKeyspaces(owner)) {
+      for (let after: Uint8Array | undefined; total <= this.#thresholdBytes; ) {
+        const page = readPage(owner, keyspace, after, stepLimits)
+        total += page.bytes
+        steps++
+        yield
+        after = page.last
+        if (after === undefined) break
+      }
+    }
+    this.bytes = total
+    return steps
+  }
+}
+
+function hasTable({ details }: StoreStats): boolean {
+  return details.tableBytes !== undefined
+}
+
+function fileBytes({ details, logBytes }: StoreStats): number {
+  return Number(details.tableBytes) + logBytes
+}
+
+function liveLogBytes({ logBytes, keysLive, keysIndexed, versionsRetained, details }: StoreStats): number {
+  const usedBytes = Math.max(0, logBytes - Number(details.reclaimableBytes ?? 0))
+  return Math.round((usedBytes * keysLive) / Math.max(1, keysIndexed + versionsRetained))
+}
+
+function usedKeyspaces(owner: ShardOwner): number[] {
+  return Array.from({ length: keyspaceCount }, (_, id) => id).filter((id) => owner.count(id, { limit: 1 }) > 0)
+}
+
+/** `last` is undefined at the end of the keyspace. */
+function readPage(
+  owner: ShardOwner,
+  keyspace: number,
+  after: Uint8Array | undefined,
+  limits: typeof stepLimits,
+): { records: number; bytes: number; last?: Uint8Array } {
+  let [records, bytes] = [0, 0]
+  for (const record of owner.range(keyspace, after === undefined ? {} : { gt: after })) {
+    bytes += recordOverheadBytes + record.keyBytes + record.valueBytes
+    if (++records < limits.records && bytes < limits.bytes) continue
+    return {
+      records,
+      bytes,
+      last: new Uint8Array(record.bytes.subarray(record.keyStart, record.keyStart + record.keyBytes)),
+    }
+  }
+  return { records, bytes }
+}
