@@ -12,6 +12,7 @@
 import { hasCode } from '@orbitkv/base'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
 import type { Shard, Unlock } from '@orbitkv/shard'
+import { Admission } from './admission.ts'
 import { participantOf, runStep } from './participant.ts'
 import {
   type Decision,
@@ -39,6 +40,7 @@ const lostReplyCodes = ['routing.outcome_unknown', 'routing.timeout', 'store.lea
 export class Coordinator {
   readonly #shard: Shard
   readonly #idPrefix: string
+  readonly #admission: Admission
   #count = 0
   /** Transactions that may still commit, or that have a decision record. */
   readonly #known = new Set<string>()
@@ -52,12 +54,27 @@ export class Coordinator {
   constructor(shard: Shard, idPrefix: string) {
     this.#shard = shard
     this.#idPrefix = idPrefix
+    this.#admission = new Admission(shard.clock)
     this.#unsent = readDecisions(shard.store.owner)
     for (const { id } of this.#unsent) this.#known.add(id)
   }
 
   async run<Work, VoteValue, Value, Result>(plan: Plan<Work, VoteValue, Value>): Promise<Outcome<Value, Result>> {
     const id = `${this.#idPrefix}.${(++this.#count).toString(36)}`
+    const admitted = this.#admission.enter(id)
+    try {
+      if (admitted !== undefined) await admitted
+      this.#shard.signal.throwIfAborted()
+      return await this.#run(id, plan)
+    } finally {
+      this.#admission.leave(id)
+    }
+  }
+
+  async #run<Work, VoteValue, Value, Result>(
+    id: string,
+    plan: Plan<Work, VoteValue, Value>,
+  ): Promise<Outcome<Value, Result>> {
     const { owner } = this.#shard.store
     const votes: Vote<VoteValue>[] = []
     /** The other shards that may have prepared, with the revision of their record. */
@@ -110,6 +127,7 @@ export class Coordinator {
 
   tick(): void {
     const { clock } = this.#shard
+    this.#admission.tick()
     this.#forgetApplied()
     if (this.#unsent.length === 0 || clock.monotonic() < this.#retryAtMs) return
     this.#retryAtMs = clock.monotonic() + retryMs

@@ -17,7 +17,7 @@ const slots = SlotMap.even(3)
 /** Called on each shard around the write of its part. */
 type Hook = (shard: number, moment: 'before' | 'after') => void
 
-/** Each part writes the name of its transaction as a key. */
+/** Each part writes the name of its transaction as a key. The number that the name starts with selects the slots. */
 function marks(shard: Shard, hook: Hook) {
   const apply = (name: string, records: readonly Change[]): void => {
     hook(shard.id, 'before')
@@ -27,7 +27,9 @@ function marks(shard: Shard, hook: Hook) {
   const call = (work: string) =>
     coordinate(shard, {
       service: 'marks',
-      parts: new Map(slots.shards.map((id) => [id, { slots: [slots.lastSlotOf(id) - (Number(work) % 3)], work }])),
+      parts: new Map(
+        slots.shards.map((id) => [id, { slots: [slots.lastSlotOf(id) - Number.parseInt(work, 10)], work }]),
+      ),
       acknowledgement: 'quorum',
       decide: (_, records) => ({ isCommitted: true, value: apply(work, records!) }),
     })
@@ -92,7 +94,7 @@ test('from a consistent cut, recovery leaves every transaction on all shards or 
   const original = await openStores(context, clock)
   const host = serve(original, clock, random)
   const calls = Array.from({ length: 15 }, (_, i) =>
-    clock.sleep(10 * i - 10 * (i % 5)).then(() => host.router.call(i % 3, 'marks', String(i))),
+    clock.sleep(10 * i - 10 * (i % 5)).then(() => host.router.call(i % 3, 'marks', `${i % 3}-${i}`)),
   )
   await Promise.all([...calls, clock.advanceAwaiting(1000)])
   host.stop()
@@ -159,6 +161,38 @@ for (const [who, shard, moment, outcome, writes] of [
     }
   })
 }
+
+test('a burst of transactions is spread over turns of the event loop', async (context) => {
+  const clock = new SimulatedClock()
+  const stores = await openStores(context, clock)
+  let [written, writtenMax] = [0, 0]
+  const turn = clock.turn.bind(clock)
+  clock.turn = async () => {
+    await turn()
+    written = 0
+  }
+  const host = serve(stores, clock, new Random(1), (shard, moment) => {
+    if (shard === 0 && moment === 'after') writtenMax = Math.max(writtenMax, ++written)
+  })
+  const calls = Array.from({ length: 1000 }, (_, i) => host.router.call(0, 'marks', `${i}`))
+  await Promise.all([...calls, clock.advanceAwaiting(1000)])
+  host.stop()
+  assert.ok(writtenMax <= 512, `${writtenMax} decisions in one turn`)
+  for (const { owner } of stores.values()) assert.equal(owner.count(0), 1000)
+})
+
+test('transactions that wait for a lock do not keep others from starting', async (context) => {
+  const clock = new SimulatedClock()
+  const host = serve(await openStores(context, clock), clock, new Random(1))
+  host.shard(0)!.locks.take([slots.lastSlotOf(0)])
+  const stuck = Array.from({ length: 600 }, (_, i) => host.router.call(0, 'marks', `0-${i}`))
+  const endedAtMs = host.router.call(0, 'marks', '1').then(() => clock.monotonic())
+  const settled = Promise.allSettled(stuck)
+  await clock.advanceAwaiting(2000)
+  host.stop()
+  assert.ok((await endedAtMs) <= 2000)
+  await settled
+})
 
 test('the records have the bytes of version 1', async (context) => {
   const { owner } = (await openStores(context, new SimulatedClock())).get(0)!
