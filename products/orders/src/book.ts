@@ -21,7 +21,7 @@ import { ordersErrors } from './errors.ts'
 import { type FinishedOrder, FinishedOrders, finishedOrderAt } from './finished.ts'
 import { type Instrument, Instruments } from './instruments.ts'
 import { Pages } from './pages.ts'
-import { load } from './replay.ts'
+import { loadInstruments, loadOrders } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
 import { field, orderBytes, orderTable, readOrder } from './schema.ts'
 import { type ActiveQuery, type Depth, type Level, limits, type Order, type OrderRef, type Side } from './types.ts'
@@ -49,12 +49,13 @@ export class Book {
   /** The rows that the current transaction has deleted, in their final state. None is reused before it ends. */
   readonly #justFinished = new UniqueIndex(this.open.rows, orderTable, { on: orderTable.key })
 
-  /** Loads the open orders and builds their indexes. */
-  constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>) {
+  /** Loads the open orders and builds their indexes, unless the caller does that in steps. */
+  constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, { loadsOrders = true } = {}) {
     this.owner = owner
     this.revision = owner.revision
     this.instruments = new Instruments(rules)
-    load(this)
+    loadInstruments(this)
+    if (loadsOrders) for (const _ of loadOrders(this));
   }
 
   /** Stores all that `change` does as one batch, or nothing. */

@@ -21,15 +21,17 @@ export async function openOrders(store: Store, options: EmbeddedOptions): Promis
   if (openStores.has(store)) throw ordersErrors.already_open()
   const definition = ordersService(options, store.valueBytesMax)
   const host = hostStore(store, options.clock ?? realClock, options.onError)
+  openStores.add(store)
   try {
     host.register(definition)
-    const { conflict } = host.service(0, definition)!
-    if (conflict !== undefined) throw conflict
+    const service = host.service(0, definition)!
+    if (service.conflict !== undefined) throw service.conflict
+    await service.loaded()
   } catch (error) {
+    openStores.delete(store)
     host.stop()
     throw error
   }
-  openStores.add(store)
   return new EmbeddedOrders(host, async () => {
     openStores.delete(store)
     await options.archive?.close()

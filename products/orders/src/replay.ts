@@ -1,6 +1,6 @@
 /** Brings a book's memory up to the store: from pages and events at the start, and from a leader's writes on a follower. */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, KiB } from '@orbitkv/base'
 import { draft } from '@orbitkv/records'
 import type { Book } from './book.ts'
 import { eventCountOf, eventEndOf, eventTypeAt, finishesOrder, firstEvent, orderStartOf } from './chunks.ts'
@@ -12,22 +12,47 @@ import { copyWords, field, instrumentInKey, keysFrom, keyspaces, numberInKey, vi
 
 const ownKeyspaces = new Set(Object.values(keyspaces))
 
-/** Fills an empty book. An instrument that cannot be read is left out whole. */
-export function load(book: Book): void {
-  const { owner, instruments, open } = book
+/** Work that yields whenever the event loop should get a turn. */
+export type Steps<Result = void> = Generator<void, Result>
+
+const stepBytes = 256 * KiB
+/** What a seek or a batch counts for beside its values. */
+const overheadBytes = 1 * KiB
+
+class Budget {
+  #bytes = 0
+
+  /** True if the step is over. */
+  spend(bytes: number): boolean {
+    this.#bytes += bytes
+    if (this.#bytes < stepBytes) return false
+    this.#bytes = 0
+    return true
+  }
+}
+
+export function loadInstruments({ owner, instruments }: Book): void {
   instruments.table.load(owner)
   for (let row = 1; row < instruments.table.rows.end; row++) instruments.adopt(row)
+}
+
+/** Fills an empty book from a revision, or from a state that does not change. An unreadable instrument is left out whole. */
+export function loadOrders(book: Book, at?: number): Steps {
   // Pages are of different times, so the totals of price levels mean nothing until all events are applied.
-  open.restore(() => {
-    for (const instrument of instruments.stored()) {
-      try {
-        loadInstrument(book, instrument)
-      } catch (error) {
-        instruments.unloaded.set(instrument, asUnreadable(instrument.name, error))
-      }
+  return book.open.restoreInSteps(loadRows(book, at))
+}
+
+function* loadRows(book: Book, at: number | undefined): Steps {
+  const { instruments } = book
+  const budget = new Budget()
+  for (const instrument of instruments.stored()) {
+    try {
+      yield* loadInstrument(book, instrument, at, budget)
+    } catch (error) {
+      instruments.unloaded.set(instrument, asUnreadable(instrument.name, error))
     }
-    if (instruments.unloaded.size > 0) unload(book, new Set(instruments.unloaded.keys()))
-  })
+  }
+  if (instruments.unloaded.size > 0) unload(book, new Set(instruments.unloaded.keys()))
 }
 
 /** Removes the orders of instruments from memory. Their client hashes stay, as candidates that match nothing. */
@@ -41,35 +66,59 @@ function unload(book: Book, instruments: ReadonlySet<Instrument>): void {
   }
 }
 
-function loadInstrument(book: Book, instrument: Instrument): void {
+function* loadInstrument(book: Book, instrument: Instrument, at: number | undefined, budget: Budget): Steps {
   const { owner, instruments, clientIds } = book
+  /** No range stays open from one step to the next. */
+  function* read(keyspace: number, first: number, visit: (number: number, value: DataView) => void): Steps {
+    if (budget.spend(overheadBytes)) yield
+    for (let isPaused = true; isPaused; ) {
+      isPaused = false
+      for (const record of owner.range(keyspace, {
+        ...keysFrom(instrument.number, first),
+        ...(at !== undefined && { at }),
+      })) {
+        first = numberInKey(record) + 1
+        isPaused = budget.spend(record.valueBytes)
+        visit(first - 1, viewOf(record))
+        if (isPaused) break
+      }
+      if (isPaused) yield
+    }
+  }
   const checkpointed = instruments.get(instrument, 'checkpointed')
   const newerPages = new Map<number, number>()
-  for (const record of owner.range(keyspaces.pages, keysFrom(instrument.number, 0))) {
-    const page = viewOf(record)
-    if (sequenceOfPage(page) > checkpointed) newerPages.set(numberInKey(record), sequenceOfPage(page))
-    readPage(numberInKey(record), page, {
+  yield* read(keyspaces.pages, 0, (number, page) => {
+    if (sequenceOfPage(page) > checkpointed) newerPages.set(number, sequenceOfPage(page))
+    readPage(number, page, {
       finished: (id, clientHash) => clientIds.add(clientHash, id),
       open: (view, start, end) => putOrder(book, instrument, view, start, end, true),
     })
-  }
+  })
   const isNew = (id: number, sequence: number): boolean => sequence > (newerPages.get(pageOf(id)) ?? checkpointed)
-  for (const record of owner.range(keyspaces.events, keysFrom(instrument.number, checkpointed + 1)))
-    applyChunk(book, instrument, numberInKey(record), viewOf(record), isNew)
+  yield* read(keyspaces.events, checkpointed + 1, (last, chunk) => applyChunk(book, instrument, last, chunk, isNew))
 }
 
 /** Applies what another replica has written and committed. Returns false if the book must be loaded anew. */
-export function follow(book: Book): boolean {
+export function* follow(book: Book): Steps<boolean> {
+  for (;;) {
+    const progress = followStep(book)
+    if (progress !== 'paused') return progress === 'current'
+    yield
+  }
+}
+
+function followStep(book: Book): 'current' | 'paused' | 'lost' {
   const { owner, instruments, pages } = book
-  if (owner.revision === book.revision) return true
+  if (owner.revision === book.revision) return 'current'
+  const budget = new Budget()
   try {
-    for (const { records } of owner.changes(book.revision)) {
+    for (const { revision, records } of owner.changes(book.revision)) {
       // The record of a new instrument comes after its first events.
       const chunks: { number: number; last: number; chunk: DataView }[] = []
       for (const record of records) {
         const { keyspace, kind, bytes, valueStart, valueBytes } = record
         // Slots have left the shard.
-        if (kind === 'delete-range' && ownKeyspaces.has(keyspace)) return false
+        if (kind === 'delete-range' && ownKeyspaces.has(keyspace)) return 'lost'
         if (kind !== 'put') continue
         if (keyspace === keyspaces.instruments) instruments.adopt(instruments.table.apply(record))
         else if (keyspace === keyspaces.pages)
@@ -80,13 +129,18 @@ export function follow(book: Book): boolean {
         }
       }
       for (const { number, last, chunk } of chunks) applyChunk(book, instruments.numbered(number), last, chunk)
+      // A batch of events has a revision of its own, so the next step can resume after it.
+      if (chunks.length > 0 && budget.spend(chunks.reduce((sum, { chunk }) => sum + chunk.byteLength, overheadBytes))) {
+        book.revision = revision
+        return 'paused'
+      }
     }
   } catch (error) {
-    if (hasCode(error, 'engine.compacted')) return false
+    if (hasCode(error, 'engine.compacted') || hasCode(error, 'engine.corrupt')) return 'lost'
     throw error
   }
   book.revision = owner.revision
-  return true
+  return 'current'
 }
 
 function applyChunk(

@@ -6,13 +6,13 @@ import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
 import { Archiver, asArchiveError } from './archive/archiver.ts'
-import { Book } from './book.ts'
+import type { Book } from './book.ts'
 import { asUnreadable, ordersErrors } from './errors.ts'
 import { EventWaiters } from './event-waiters.ts'
 import { readEvents, trimEvents } from './events.ts'
 import { Executor } from './executor.ts'
 import { type Instrument, slotOfInstrument } from './instruments.ts'
-import { follow } from './replay.ts'
+import { Loader } from './loader.ts'
 import { type InstrumentRules, parseRuleSet, type RuleSet } from './rules.ts'
 import { keyspaces } from './schema.ts'
 import type {
@@ -98,10 +98,10 @@ export class OrdersService implements Service<OrdersRequest> {
   readonly #shard: Shard
   readonly #settings: Settings
   readonly #waiters: EventWaiters
-  /** Both exist only on a leader. */
-  readonly #executor: Executor | undefined
-  readonly #archiver: Archiver | undefined
-  #book: Book
+  readonly #loader: Loader
+  /** Both exist only on a leader, once its book has loaded. */
+  #executor: Executor | undefined
+  #archiver: Archiver | undefined
   #trimAtMs = 0
   /** When to try again to trim the instruments with unreadable events. */
   readonly #trimRetries = new Map<Instrument, number>()
@@ -113,11 +113,13 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
-    const isCurrent = store.owner.revision === store.publishedRevision && kept !== undefined && follow(kept)
-    this.#book = isCurrent ? kept! : this.#load()
-    if (shard.role === 'follower') return
-    this.#executor = new Executor(this.#book, (instrument) => this.#waiters.wake(instrument))
-    this.#archiver = settings.archive && new Archiver(shard, this.#book, settings.archive, settings.archiveIntervalMs)
+    this.#loader = new Loader(shard, settings.rules, (book) => this.#onCurrent(book))
+    this.#loader.update(store.owner.revision === store.publishedRevision ? kept : undefined)
+  }
+
+  /** Resolves once the book is in memory. Calls wait for that. */
+  async loaded(): Promise<void> {
+    await this.#loader.pending
   }
 
   /** A named instrument's rule that its stored orders cannot follow. Such an instrument takes no new orders. */
@@ -126,10 +128,14 @@ export class OrdersService implements Service<OrdersRequest> {
     return stored.find(({ name, refusal }) => refusal !== undefined && this.#settings.rules.has(name))?.refusal
   }
 
-  call(request: OrdersRequest, { consistency }: Call): unknown {
-    if (consistency === 'strong') return this.#run(request)
+  call(request: OrdersRequest, call: Call): unknown {
     this.#follow()
-    return this.#runEventual(request)
+    const { pending } = this.#loader
+    if (pending === undefined) return call.consistency === 'strong' ? this.#run(request) : this.#runEventual(request)
+    return pending.then(() => {
+      this.#shard.store.owner.beginTurn()
+      return this.call(request, call)
+    })
   }
 
   tick(): void {
@@ -147,15 +153,12 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   stop(): void {
-    const { store } = this.#shard
+    const { reusable } = this.#loader
     this.#waiters.close()
-    const { revision, instruments } = this.#book
-    // An instrument that could not be loaded gets another try.
-    if (revision <= store.publishedRevision && instruments.unloaded.size === 0)
-      this.#settings.books.set(store, this.#book)
+    if (reusable !== undefined) this.#settings.books.set(this.#shard.store, reusable)
   }
 
-  /** Undefined on a follower. */
+  /** Undefined on a follower, and while the book loads. */
   stats(): OrdersStats | undefined {
     const executor = this.#executor
     if (executor === undefined) return undefined
@@ -168,10 +171,17 @@ export class OrdersService implements Service<OrdersRequest> {
     return { ...stats, archive: { backlog, isUp: failure === undefined, archived, failures } }
   }
 
-  #load(): Book {
-    const book = new Book(this.#shard.store.owner, this.#settings.rules)
-    for (const error of book.instruments.unloaded.values()) this.#shard.reportError(error)
-    return book
+  get #book(): Book {
+    return this.#loader.book
+  }
+
+  #onCurrent(book: Book): void {
+    const { instruments } = book
+    const { archive, archiveIntervalMs } = this.#settings
+    this.#waiters.wakeWhere((name, after) => instruments.get(instruments.named(name), 'sequence') > after)
+    if (this.#shard.role === 'follower') return
+    this.#executor = new Executor(book, (instrument) => this.#waiters.wake(instrument))
+    this.#archiver = archive && new Archiver(this.#shard, book, archive, archiveIntervalMs)
   }
 
   #trim(): void {
@@ -191,10 +201,8 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #follow(): void {
     const { role, store } = this.#shard
-    if (role === 'leader' || this.#book.revision === store.owner.revision) return
-    if (!follow(this.#book)) this.#book = this.#load()
-    const { instruments } = this.#book
-    this.#waiters.wakeWhere((name, after) => instruments.get(instruments.named(name), 'sequence') > after)
+    if (role === 'leader' || this.#loader.pending !== undefined) return
+    if (this.#book.revision !== store.owner.revision) this.#loader.update(this.#book)
   }
 
   /** A leader's memory is ahead of what has committed, and the host holds back only strong replies. */

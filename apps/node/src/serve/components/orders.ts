@@ -25,6 +25,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   worker.host.register(definition)
   const services = () => worker.host.shards.map(({ id }) => [id, worker.host.service(id, definition)] as const)
   for (const [, service] of services()) if (service?.conflict !== undefined) throw service.conflict
+  await Promise.all(services().map(([, service]) => service?.loaded()))
   const api = { orders: new Orders(worker.router), operators: file.operators }
   worker.shared(httpExtensions).routes.push(...ordersRoutes(api))
   let server: Awaited<ReturnType<typeof listenOrders>> | undefined

@@ -1,0 +1,85 @@
+/**
+ * Keeps a service's book up to date with its store, in steps, so that a large book does not stop the node's event loop.
+ *
+ * Invariant: while `pending` is set, nothing else uses the book's orders.
+ */
+
+import { hasCode } from '@orbitkv/base'
+import type { Shard } from '@orbitkv/shard'
+import { Book } from './book.ts'
+import { follow, loadOrders, type Steps } from './replay.ts'
+import type { InstrumentRules } from './rules.ts'
+
+export class Loader {
+  book!: Book
+  /** Set until the book is up to date. After a failure it stays, rejected. */
+  pending: Promise<void> | undefined
+  readonly #shard: Shard
+  readonly #rules: ReadonlyMap<string, InstrumentRules>
+  readonly #onCurrent: (book: Book) => void
+  #isWhole = false
+
+  /** `onCurrent` is called whenever the book has caught up: on a leader, once. */
+  constructor(shard: Shard, rules: ReadonlyMap<string, InstrumentRules>, onCurrent: (book: Book) => void) {
+    this.#shard = shard
+    this.#rules = rules
+    this.#onCurrent = onCurrent
+  }
+
+  /** The book, if it can serve the next role. One that lacks an instrument cannot, so that the instrument gets another try. */
+  get reusable(): Book | undefined {
+    const { book } = this
+    const isCommitted = book.revision <= this.#shard.store.publishedRevision
+    return this.#isWhole && isCommitted && book.instruments.unloaded.size === 0 ? book : undefined
+  }
+
+  /** Goes on from a book with committed state, or loads one. A little work is done before it returns. */
+  update(from: Book | undefined): void {
+    const steps = this.#steps(from)
+    if (steps.next().done) return
+    this.pending = this.#finish(steps)
+    this.pending.catch((error: unknown) => this.#shard.reportError(error))
+  }
+
+  async #finish(steps: Steps): Promise<void> {
+    const { clock, signal } = this.#shard
+    try {
+      do {
+        await clock.turn()
+        signal.throwIfAborted()
+      } while (!steps.next().done)
+      this.pending = undefined
+    } finally {
+      steps.return()
+    }
+  }
+
+  *#steps(from: Book | undefined): Steps {
+    this.#isWhole = from !== undefined
+    if (from !== undefined) this.book = from
+    while (!this.#isWhole || !(yield* follow(this.book))) {
+      yield* this.#load()
+      // Only this service writes a leader's orders, and the log beyond the book may not be published yet.
+      if (this.#shard.role === 'leader') break
+    }
+    this.#onCurrent(this.book)
+  }
+
+  *#load(): Steps {
+    const { store, role } = this.#shard
+    this.book = new Book(store.owner, this.#rules, { loadsOrders: false })
+    this.#isWhole = false
+    // A follower's store moves on meanwhile.
+    const snapshot = role === 'follower' ? store.snapshot({ name: 'orders' }) : undefined
+    try {
+      yield* loadOrders(this.book, snapshot?.revision)
+    } catch (error) {
+      if (snapshot !== undefined && hasCode(error, 'engine.compacted')) return
+      throw error
+    } finally {
+      snapshot?.close()
+    }
+    this.#isWhole = true
+    for (const error of this.book.instruments.unloaded.values()) this.#shard.reportError(error)
+  }
+}
