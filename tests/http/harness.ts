@@ -23,10 +23,10 @@ export interface Shards {
   readonly stores: readonly Store[]
 }
 
-export async function openShards(t: TestContext, count = 1, options: OpenOptions = {}): Promise<Shards> {
+export async function openShards(t: TestContext, count = 1, options: OpenOptions = {}, path = 'data'): Promise<Shards> {
   const router = new Router({ slots: SlotMap.even(count), locate: () => host }, clock)
   const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
-  const stores = await Promise.all(router.slots.shards.map(() => open('data', { backend: 'memory', ...options })))
+  const stores = await Promise.all(router.slots.shards.map(() => open(path, { backend: 'memory', ...options })))
   for (const [id, store] of stores.entries()) host.attach(id, store, { role: store.role, epoch: 0 })
   host.register(transactionService({ randomUint32: realRandomUint32 }))
   host.register(kvService())

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { TestContext } from 'node:test'
 import { KiB, second } from '@orbitkv/base'
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open, type Store, type TierOptions } from 'orbitkv'
@@ -27,7 +26,7 @@ export const coldEnv = (endpoint: string) => ({
   ORBIT_DATA_TIERING_COLD_BUCKET: 'bucket/orbit',
 })
 
-export function directories(t: TestContext) {
+export function directories(t: { after(cleanup: () => void): void }) {
   const root = mkdtempSync(join(tmpdir(), 'orbit-tiers-'))
   t.after(() => rmSync(root, { recursive: true, force: true }))
   return { root, data: join(root, 'data'), warmDirectory: join(root, 'warm'), coldTarget: join(root, 'cold') }
@@ -54,9 +53,10 @@ export function adjustableClock() {
   return { clock, advance }
 }
 
+export const smallFiles = { segmentBytes: 128 * KiB, zeroAheadBytes: 4 * KiB, imageBytesMax: 0, reserveBytes: 0 }
+
 export function openTiered(path: string, tiering: TierOptions | undefined, options: OpenOptions = {}): Promise<Store> {
-  const small = { segmentBytes: 128 * KiB, zeroAheadBytes: 4 * KiB, imageBytesMax: 0, reserveBytes: 0 }
-  return open(path, { ...small, durability: 'none', tiering, ...options })
+  return open(path, { ...smallFiles, durability: 'none', tiering, ...options })
 }
 
 /** Writes every key and drops the history, which would keep it in the log. */

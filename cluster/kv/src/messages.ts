@@ -72,6 +72,7 @@ export interface Idempotency {
 export interface Get {
   readonly kind: 'get'
   readonly key: Uint8Array
+  readonly keysOnly?: boolean | undefined
   readonly at?: number | undefined
 }
 

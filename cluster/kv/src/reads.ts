@@ -1,10 +1,10 @@
 /** Reads of one shard at one state. Results are copies; the header of a Redis collection is never returned as a value. */
 
-import { type At, copyKey, copyValue, latest, type RecordView } from '@orbitkv/engine'
+import { type At, ColdRecord, copyKey, copyValue, latest, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import type { ShardOwner, Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
-import { dataKeyspace, type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
+import { dataKeyspace, type Entry, type Get, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { ownsKey } from './ranges.ts'
 
 /** By record tag; see docs/decisions/redis-types.md. */
@@ -23,10 +23,11 @@ export function findRecord(owner: ShardOwner, key: Uint8Array, at: At = latest):
   return owner.get(dataKeyspace, key, 0, key.length, at)
 }
 
-export function getEntry(owner: ShardOwner, key: Uint8Array, at: At): Entry | undefined {
-  const record = findRecord(owner, key, at)
+/** The version is chosen at once; only a value in cold storage is waited for. */
+export function entryOf({ key, keysOnly }: Get, record: RecordView | undefined): Entry | undefined | Promise<Entry> {
   refuseCollection(record)
-  return record && toEntry(key, record)
+  if (record instanceof ColdRecord && !keysOnly) return record.fetch().then(() => toEntry(key, record))
+  return record && toEntry(key, record, keysOnly)
 }
 
 export function scanPage(shard: Shard, { range, reverse, limit, keysOnly }: Scan, at: At): Page {

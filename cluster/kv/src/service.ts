@@ -1,7 +1,7 @@
 /** The key-value service of one shard. The shard host holds each reply until what it saw has committed. */
 
 import { OrbitError } from '@orbitkv/base'
-import { type At, type Change, coldFetchOf, latest, published, retryCold } from '@orbitkv/engine'
+import { type At, type Change, latest, published, retryCold } from '@orbitkv/engine'
 import { type Call, slotCount, toPlainError } from '@orbitkv/routing'
 import { type LockedSlots, type Service, type ServiceDefinition, type Shard, sweepKeys } from '@orbitkv/shard'
 import type { Participant, Vote } from '@orbitkv/transactions'
@@ -20,7 +20,7 @@ import {
   type WriteResult,
 } from './messages.ts'
 import { ownsKey, slotOfKey, slotOfRange } from './ranges.ts'
-import { getEntry, historyPage, scanPage, stateAt } from './reads.ts'
+import { entryOf, findRecord, historyPage, scanPage, stateAt } from './reads.ts'
 import { receiptKeyspace } from './receipt.ts'
 import { WatchTable } from './watch-table.ts'
 import { append, applyWrite } from './writes.ts'
@@ -131,7 +131,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     store.owner.endBatch()
     switch (request.kind) {
       case 'get':
-        return getEntry(store.owner, request.key, this.#state(request.at, call))
+        return entryOf(request, findRecord(store.owner, request.key, this.#state(request.at, call)))
       case 'write':
         return this.#write(request)
       case 'batch':
@@ -188,26 +188,25 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       .catch((error: unknown) => shard.reportError(error))
   }
 
-  #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] {
+  /** Runs every request now, in order. The values that they find in cold storage are then fetched together. */
+  #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] | Promise<Outcome[]> {
     let bytes = 0
-    let hasWritten = false
-    return requests.map((request) => {
+    let isFetching = false
+    const outcomes = requests.map((request): Outcome | Promise<Outcome> => {
       try {
-        if (request.kind === 'write') {
-          const value = this.#write(request)
-          hasWritten = true
-          return { value }
-        }
+        if (request.kind === 'write') return { value: this.#write(request) }
         if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
-        const value = getEntry(this.#shard.store.owner, request.key, this.#state(request.at, call))
-        bytes += value?.size ?? 0
-        return { value }
+        const record = findRecord(this.#shard.store.owner, request.key, this.#state(request.at, call))
+        const entry = entryOf(request, record)
+        if (!request.keysOnly) bytes += record?.valueBytes ?? 0
+        if (!(entry instanceof Promise)) return { value: entry }
+        isFetching = true
+        return entry.then((value) => ({ value }), failedOutcome)
       } catch (error) {
-        // Until it has written, the whole batch can run again once a cold value is fetched.
-        if (!(error instanceof OrbitError) || (!hasWritten && coldFetchOf(error) !== undefined)) throw error
-        return { error: toPlainError(error) }
+        return failedOutcome(error)
       }
     })
+    return isFetching ? Promise.all(outcomes) : (outcomes as Outcome[])
   }
 
   /** Every action is idempotent, so a caller can repeat one that reached only some shards. */
@@ -243,6 +242,11 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       leases: leasesHeld,
     }
   }
+}
+
+function failedOutcome(error: unknown): Outcome {
+  if (!(error instanceof OrbitError)) throw error
+  return { error: toPlainError(error) }
 }
 
 function keysOf(request: KvRequest): Uint8Array[] {

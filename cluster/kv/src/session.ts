@@ -47,8 +47,8 @@ export class KvSession {
     return formatPosition(this.#router.slots, this.#seen)
   }
 
-  get(key: Uint8Array): Promise<Entry | undefined> {
-    return this.#onShardOf(key, (target) => this.#read(target, { kind: 'get', key, at: this.#snapshotOf(target) }))
+  get(key: Uint8Array, keysOnly = false): Promise<Entry | undefined> {
+    return this.#onShardOf(key, (to) => this.#read(to, { kind: 'get', key, keysOnly, at: this.#snapshotOf(to) }))
   }
 
   /** The shard of the first key runs it, and coordinates it if it spans shards. */

@@ -14,6 +14,7 @@ export interface JsonEntry extends Pick<Entry, 'revision' | 'expiresAt' | 'time'
 export interface Operation {
   readonly op: 'get' | 'put' | 'delete'
   readonly key: JsonBytes
+  readonly keysOnly?: true | undefined
   readonly value?: JsonBytes
   readonly ttl?: number | undefined
   readonly lease?: number | undefined

@@ -29,11 +29,16 @@ export abstract class BaseReader implements Reader {
 
   async has(key: Bytes, options?: ReadOptions): Promise<boolean> {
     try {
-      return (await this.getEntry(key, options)) !== undefined
+      return (await this.getMetadata(key, options)) !== undefined
     } catch (error) {
       if (hasCode(error, 'kv.wrong_type')) return true
       throw error
     }
+  }
+
+  /** An entry whose value may be left out. */
+  protected getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+    return this.getEntry(key, options)
   }
 
   readonly getAsync: Reader['get'] = (key, options) => this.get(key, options)
@@ -50,10 +55,18 @@ export class RemoteReader extends BaseReader {
     this.remote = remote
   }
 
-  async getEntry(key: Bytes, options: ReadOptions = {}): Promise<Entry | undefined> {
+  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+    return this.#readEntry(key, options)
+  }
+
+  protected override getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+    return this.#readEntry(key, options, true)
+  }
+
+  async #readEntry(key: Bytes, options: ReadOptions = {}, keysOnly?: true): Promise<Entry | undefined> {
     const { transport, batcher } = this.remote
     const query = { ...transport.readQuery(options), snapshot: this.snapshotToken() }
-    const operation = { op: 'get', key: encodeBytes(key, 'key') } as const
+    const operation = { op: 'get', key: encodeBytes(key, 'key'), keysOnly } as const
     const { entry } = await batcher.run<{ entry: JsonEntry | null }>(operation, query, options)
     return entry === null ? undefined : decodeEntry(entry)
   }

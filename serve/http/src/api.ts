@@ -153,6 +153,7 @@ export class HttpApi {
 }
 
 class RouteRequest implements ApiRequest {
+  readonly isHead: boolean
   readonly headers: IncomingHttpHeaders
   /** Stored values must never be rendered as a page, nor served from a cache. */
   readonly replyHeaders: Record<string, string> = { 'x-content-type-options': 'nosniff', 'cache-control': 'no-store' }
@@ -163,7 +164,8 @@ class RouteRequest implements ApiRequest {
   readonly #template: readonly string[]
   readonly #path: string
 
-  constructor(template: readonly string[], { headers, url = '' }: IncomingMessage) {
+  constructor(template: readonly string[], { method, headers, url = '' }: IncomingMessage) {
+    this.isHead = method === 'HEAD'
     this.headers = headers
     this.#template = template
     this.#path = pathOf(url)

@@ -10,6 +10,8 @@ import type { Statuses } from './errors.ts'
 
 export interface ApiRequest<Query = unknown, Body = unknown> {
   readonly caller: Caller
+  /** A `GET` route also answers `HEAD`, whose reply loses its body. */
+  readonly isHead: boolean
   readonly headers: IncomingHttpHeaders
   readonly query: Query
   readonly body: Body

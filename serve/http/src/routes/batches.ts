@@ -47,7 +47,7 @@ const deleteFields = { op: v.literal('delete'), key: bytes }
 const independentFields = { ifRevision: v.optional(integer()), idempotencyKey: v.optional(idempotencyKey) }
 
 const operationSchema = v.variant('op', [
-  v.strictObject({ op: v.literal('get'), key: bytes }),
+  v.strictObject({ op: v.literal('get'), key: bytes, keysOnly: v.optional(v.boolean()) }),
   v.strictObject({ ...putFields, ...independentFields }),
   v.strictObject({ ...deleteFields, ...independentFields }),
 ])
@@ -114,7 +114,7 @@ function admit(request: CallRequest, operation: Operation, index: number): Get |
   if (index > 0) caller.admit()
   if (operation.op === 'get') {
     caller.authorize('get', key)
-    return { kind: 'get', key }
+    return { kind: 'get', key, keysOnly: operation.keysOnly }
   }
   authorizeMutation(caller, operation)
   const idempotency = idempotencyOf(request, operation.idempotencyKey)
@@ -132,7 +132,7 @@ function toResult(operation: Operation, outcome: Outcome): Result {
   if ('error' in outcome) return { error: errorBody(fromPlainError(outcome.error) as OrbitError) }
   const { value } = outcome
   if (value === undefined) return { entry: null }
-  if ('key' in value) return { entry: toJsonEntry(value) }
+  if ('key' in value) return { entry: toJsonEntry(value, operation.op === 'get' && operation.keysOnly) }
   if (value.failedCondition >= 0 && operation.op !== 'get') {
     return { error: errorBody(storeErrors.conflict({ found: value.revision, expected: operation.ifRevision })) }
   }

@@ -42,9 +42,9 @@ function getRoute(router: Router): Route {
       const { caller, replyHeaders } = request
       const key = request.param('key')
       caller.authorize('get', key)
-      const entry = await withSession(router, request, (session) => session.get(key))
+      const entry = await withSession(router, request, (session) => session.get(key, request.isHead))
       if (entry === undefined) throw kvErrors.not_found()
-      const { value, revision, expiresAt } = entry
+      const { value, size, revision, expiresAt } = entry
       replyHeaders.etag = etagOf(revision)
       if (expiresAt !== 0) replyHeaders['orbit-expires-at'] = String(expiresAt)
       const match = ifMatch(request, key)
@@ -52,7 +52,7 @@ function getRoute(router: Router): Route {
       const noneMatch = ifNoneMatch(request, key)
       if (noneMatch !== undefined && !holds(noneMatch, revision)) return { bytes: null, status: 304 }
       // Set here so that HEAD has it too.
-      replyHeaders['content-length'] = String(value.length)
+      replyHeaders['content-length'] = String(size)
       return { bytes: value }
     },
   })

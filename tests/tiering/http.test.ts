@@ -1,0 +1,48 @@
+/** The HTTP API and its client over cold values, with a directory as the object store. */
+
+import assert from 'node:assert/strict'
+import { mkdtempSync, renameSync } from 'node:fs'
+import { after, type TestContext, test } from 'node:test'
+import { tiersOf } from 'orbitkv'
+import { clientOf, openShards, serve } from '../http/harness.ts'
+import { directories, fill, keyOf, valueOf } from './stores.ts'
+
+// Removed at the end, since the stores close in their tests' hooks.
+const { root } = directories({ after })
+
+async function serveCold(t: TestContext) {
+  const directory = mkdtempSync(`${root}/`)
+  const [data, coldTarget] = [`${directory}/data`, `${directory}/cold`]
+  const shards = await openShards(t, 1, { backend: 'lsm_tree', tiering: { coldTarget } }, data)
+  await fill(shards.stores[0])
+  await tiersOf(shards.stores[0]).move('cold')
+  return { server: await serve(t, shards), takeDown: () => renameSync(coldTarget, `${coldTarget}-down`) }
+}
+
+const operations = [
+  { op: 'put', key: 'new', value: 'once', ifRevision: 0 },
+  { op: 'get', key: keyOf(1) },
+  { op: 'put', key: keyOf(1), value: 'replaced' },
+  { op: 'get', key: keyOf(1) },
+]
+type Result = { entry?: { value: string }; error?: { code: string } }
+const summaryOf = ({ entry, error }: Result) => entry?.value ?? error?.code ?? 'written'
+
+test('a batch fetches a value between its writes, and keeps its order', async (t) => {
+  const { server } = await serveCold(t)
+  const { json } = await server.send('POST /v1/batch', { operations })
+  assert.deepEqual(json.results.map(summaryOf), ['written', valueOf(1), 'written', 'replaced'])
+})
+
+test('without the object store, only reads of cold values fail', async (t) => {
+  const { server, takeDown } = await serveCold(t)
+  takeDown()
+  const { json } = await server.send('POST /v1/batch', { operations })
+  assert.deepEqual(json.results.map(summaryOf), ['written', 'engine.cold_failed', 'written', 'replaced'])
+  const path = `/v1/kv/${keyOf(2)}`
+  assert.equal((await server.send(`GET ${path}`)).json.error.code, 'engine.cold_failed')
+  const { status, headers } = await server.send(`HEAD ${path}`)
+  assert.deepEqual([status, Number(headers['content-length'])], [200, valueOf(2).length])
+  const db = await clientOf(t, server.url, { timeout: 5000 })
+  assert.deepEqual([await db.has(keyOf(2)), await db.has('absent')], [true, false])
+})
