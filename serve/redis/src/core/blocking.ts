@@ -46,8 +46,8 @@ interface Waiting extends Wait {
 export interface BlockingHost {
   readonly clock: Clock
   readonly blockedClientsMax: number
-  /** Tries to serve one of the keys; false where there is nothing to take. */
-  serve(wait: Wait, name: string): boolean
+  /** Tries to serve one of the keys; false where there is nothing to take. A promise is the fetch of a cold element. */
+  serve(wait: Wait, name: string): boolean | Promise<void>
   /** Replies, and lets the client go on. */
   end(wait: Wait, how: End): void
   /** The client has its reply and goes on with its commands. */
@@ -58,13 +58,16 @@ export const tooManyBlocked = 'ERR max number of blocked clients reached. Try ag
 
 export class Blocking {
   readonly #host: BlockingHost
+  readonly #inTurn: (run: () => void) => void
   readonly #bySession = new Map<Session, Waiting>()
   /** By database and key, in the order in which they came. */
   readonly #byName = new Map<string, Set<Waiting>>()
   #ready = new Set<string>()
 
-  constructor(host: BlockingHost) {
+  /** `inTurn` runs work of the shard that no command has asked for. */
+  constructor(host: BlockingHost, inTurn: (run: () => void) => void) {
     this.#host = host
+    this.#inTurn = inTurn
   }
 
   /** Clients that wait. */
@@ -146,10 +149,20 @@ export class Blocking {
 
   #serveKey(name: string): void {
     for (const waiting of [...(this.#byName.get(name) ?? [])]) {
-      if (!this.#host.serve(waiting, name.slice(1))) continue
+      const served = this.#host.serve(waiting, name.slice(1))
+      if (served === false) continue
+      // Those behind it wait too, which keeps their order.
+      if (served !== true) return this.#serveAfter(served, name)
       this.#remove(waiting.session)
       this.#host.release(waiting.session)
     }
+  }
+
+  #serveAfter(fetched: Promise<void>, name: string): void {
+    void fetched.then(() => {
+      this.#ready.add(name)
+      this.#inTurn(() => this.serveReady())
+    })
   }
 
   #remove(session: Session): Waiting | undefined {

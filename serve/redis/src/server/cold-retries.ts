@@ -4,6 +4,7 @@
  */
 
 import { coldFetchOf, coldRetriesMax } from '@orbitkv/engine'
+import type { Wait } from '../core/blocking.ts'
 import type { Call, Command } from '../core/command.ts'
 import type { Session } from '../core/session.ts'
 
@@ -11,7 +12,7 @@ export class ColdRetries {
   /** The first miss of the command that is running. */
   miss: unknown
   #mayRetry = false
-  readonly #retries = new WeakMap<Session, number>()
+  readonly #retries = new WeakMap<Session | Wait, number>()
 
   begin(session: Session, isResumed: boolean): void {
     this.miss = undefined
@@ -30,6 +31,13 @@ export class ColdRetries {
     if (this.miss !== undefined) return flags.includes('pubsub') || flags.includes('admin')
     if (flags.includes('pubsub') || flags.includes('admin')) this.#mayRetry = false
     return false
+  }
+
+  /** For an error in serving a blocked client: the fetch after which to serve it again, if there is one. */
+  fetchFor(wait: Wait, error: unknown): Promise<void> | undefined {
+    const retries = this.#retries.get(wait) ?? 0
+    this.#retries.set(wait, retries + 1)
+    return retries < coldRetriesMax ? coldFetchOf(error) : undefined
   }
 
   /** In place of `end`, for a caller that waits for the fetch by itself. */

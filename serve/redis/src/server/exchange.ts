@@ -93,19 +93,19 @@ export class Exchange implements BlockingHost {
     else this.#encodeFor(client, () => encode(this.#host.reply))
   }
 
-  serve(wait: Wait, name: string): boolean {
+  serve(wait: Wait, name: string): boolean | Promise<void> {
     const client = wait.session as Client
     const { call, executor } = this.#host
     const { mayWrite } = wait.command
-    let isServed = true
+    let served: boolean | Promise<void> = true
     this.#host.hold(client, mayWrite ? client.acknowledgement : 'quorum')
     if (mayWrite) client.noteWrite()
     this.#encodeFor(client, () => {
       call.databases.enter(call, client)
       call.arguments = wait.arguments
-      isServed = executor.runServed(wait, call, name)
+      served = executor.runServed(wait, call, name)
     })
-    return isServed
+    return served
   }
 
   end(wait: Wait, how: End): void {

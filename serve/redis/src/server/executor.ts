@@ -216,7 +216,8 @@ export class Executor implements CommandRunner {
   }
 
   /** Lets a client that waits take something; what goes wrong becomes its reply. Returns whether it has one. */
-  runServed({ command, take }: Wait, call: Call, name: string): boolean {
+  runServed(wait: Wait, call: Call, name: string): boolean | Promise<void> {
+    const { command, take } = wait
     const { server, session } = call
     session.lastCommand = command
     // Rights may have changed since it began to wait.
@@ -232,8 +233,10 @@ export class Executor implements CommandRunner {
       noteRevision(call)
       return isServed
     } catch (error) {
-      this.#answer(error, command, call)
-      return true
+      const fetched = this.cold.fetchFor(wait, error)
+      if (fetched === undefined) this.#answer(error, command, call)
+      else this.#undo(call)
+      return fetched ?? true
     }
   }
 
@@ -300,13 +303,18 @@ export class Executor implements CommandRunner {
 
   /** Turns what a command threw into its reply. */
   #answer(error: unknown, command: Command, call: Call): void {
-    // What this one has encoded so far is no reply; the limits are not the command's to answer for.
-    call.reply.rewind()
-    call.databases.drop()
-    call.server.notifications.failed(call)
+    this.#undo(call)
+    // The limits are not the command's to answer for.
     if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) throw error
     if (!this.cold.noteError(error)) command.failures++
     call.reply.error(this.#textOf(error, command))
+  }
+
+  /** Drops what a command that threw has encoded and changed so far. */
+  #undo(call: Call): void {
+    call.reply.rewind()
+    call.databases.drop()
+    call.server.notifications.failed(call)
   }
 
   #subcommand(found: Arguments, container: Command): Command | undefined {

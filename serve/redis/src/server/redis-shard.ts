@@ -67,7 +67,7 @@ export class RedisShard implements LocalShard {
       run()
     }
     const databases = new Databases(owner, clock, server.compactLimits, isLeader)
-    const blocking = new Blocking(exchange)
+    const blocking = new Blocking(exchange, inTurn)
     databases.onReady = (database, key, start, end) => {
       this.onCollectionWritten(database, key, start, end)
       if (blocking.note(database, key, start, end)) server.later(() => blocking.serveReady())
