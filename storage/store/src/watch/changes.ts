@@ -1,7 +1,7 @@
 /** Changes as a watch hands them out, made of the log's records: copied, since the log moves on. */
 
 import { compareBytes } from '@orbitkv/bytes'
-import type { Engine, RecordView } from '@orbitkv/engine'
+import { ColdRecord, type Engine, type RecordView } from '@orbitkv/engine'
 import { evictedTag } from '../cache/types.ts'
 import { copyEntry, copyOut, copySpan } from '../reader.ts'
 import type { PreviousEntry, WatchedDelete, WatchedPut } from './types.ts'
@@ -52,9 +52,24 @@ export function removal(
   return { kind, key, value: undefined, revision, time, last: false, previous, lease }
 }
 
+/** Entries whose value is still to be fetched. It is a view of the record's bytes, which the fetch fills. */
+const coldRecords = new WeakMap<PreviousEntry, ColdRecord>()
+
+/** The value is valid only after `fetchPrevious`. */
 export function toPrevious(record: RecordView): PreviousEntry {
   const { revision, createRevision, version, lease } = record
-  return { value: copyOut(record), revision, createRevision, version, lease }
+  const isCold = record instanceof ColdRecord
+  const value = isCold ? record.bytes.subarray(record.keyBytes) : copyOut(record)
+  const entry = { value, revision, createRevision, version, lease }
+  if (isCold) coldRecords.set(entry, record)
+  return entry
+}
+
+/** Starts to fetch a value from cold storage; undefined if the entry needs no fetch, or has had it. */
+export function fetchPrevious(entry: PreviousEntry): Promise<unknown> | undefined {
+  const record = coldRecords.get(entry)
+  coldRecords.delete(entry)
+  return record?.fetch()
 }
 
 /** What the key of a record was before it: in its own batch, whose drafts stand in `earlier` from `first` on, or in the state before that. */

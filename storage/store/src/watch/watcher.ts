@@ -12,7 +12,7 @@ import type { Engine, RecordView } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import type { History, Pin } from '../history.ts'
-import { type Draft, eventBytes, previousOf, toDraft } from './changes.ts'
+import { type Draft, eventBytes, fetchPrevious, previousOf, toDraft } from './changes.ts'
 import type { Interest } from './interest.ts'
 import { readChanges } from './reading.ts'
 import type { WatchChange, WatchEvent, Watcher } from './types.ts'
@@ -69,6 +69,8 @@ export class StoreWatcher implements Watcher {
   /** It has said that there is nothing, and owes a call of `ready`. */
   #isAwaited = true
   #isReadQueued = false
+  /** The previous value of the next event is being fetched from cold storage. */
+  #isFetching = false
   #failure: Error | undefined
   #isEnded = false
   #progressTimer: Timer | undefined
@@ -104,7 +106,8 @@ export class StoreWatcher implements Watcher {
       }
       return undefined
     }
-    this.#isAwaited = false
+    this.#isAwaited = this.#options.previous && this.#waitsForFetch()
+    if (this.#isAwaited) return undefined
     const event = this.#queue[this.#head++] as WatchEvent
     if (event.kind === 'progress') this.#resumeFrom = event.revision + 1
     else {
@@ -122,11 +125,33 @@ export class StoreWatcher implements Watcher {
     return event
   }
 
+  #waitsForFetch(): boolean {
+    if (this.#isFetching) return true
+    const event = this.#queue[this.#head] as WatchEvent
+    const fetch = event.kind === 'progress' ? undefined : event.previous && fetchPrevious(event.previous)
+    if (fetch === undefined) return false
+    this.#isFetching = true
+    const onFetched = (): void => {
+      this.#isFetching = false
+      this.tell()
+    }
+    fetch.then(onFetched, (error: Error) => {
+      // Unless it was closed meanwhile.
+      if (this.#queue[this.#head] === event) this.#discard(error)
+    })
+    return true
+  }
+
   close(): void {
+    this.#discard(undefined)
+  }
+
+  /** Ends it, and drops what waits. */
+  #discard(failure: Error | undefined): void {
     this.#end(undefined)
     this.#queue = []
     this.#head = this.#queuedBytes = 0
-    this.#failure = undefined
+    this.#failure = failure
     this.tell()
   }
 
