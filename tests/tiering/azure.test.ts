@@ -9,7 +9,9 @@ import { openAzureObjects } from '@orbitkv/objects'
 import { realClock } from '@orbitkv/runtime'
 import { tiersOf } from 'orbitkv'
 import { azuriteScript } from '../../tools/azurite.mjs'
+import { collect } from '../http/harness.ts'
 import { objectStoreSuite } from '../objects/suite.ts'
+import { roundTrip } from './round-trip.ts'
 import { assertWhole, backends, directories, fill, openTiered } from './stores.ts'
 
 const script = azuriteScript()
@@ -72,3 +74,9 @@ for (const backend of backends) {
     await store.close()
   })
 }
+
+test('the commands move values to Azure and back', { skip }, async (t) => {
+  const env = { ORBIT_DATA_TIERING_COLD_STORAGE_BACKEND: 'azure', ORBIT_DATA_TIERING_COLD_BUCKET: 'data/commands' }
+  await roundTrip(t, env)
+  assert.notDeepEqual(await collect((await open('azure://data/commands')).list('cold/')), [])
+})

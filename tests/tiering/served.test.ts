@@ -104,6 +104,10 @@ test('settings that cannot work are named', async () => {
   for (const [env, fault] of [
     [{ ORBIT_PERSISTENCE_BACKEND: 'rocksdb' }, /needs the backend mmap or lsm_tree, not rocksdb/],
     [{ ORBIT_DATA_TIERING_HOT_DATA_THRESHOLD_HOURS: '9000' }, /must not exceed warm_data_threshold_days/],
+    [
+      { ORBIT_DATA_TIERING_COLD_STORAGE_BACKEND: 'azure', ORBIT_DATA_TIERING_COLD_ENDPOINT: '127.0.0.1:1' },
+      /not for azure/,
+    ],
   ] as const) {
     const { stdout, stderr } = await orbit(['config', 'check'], { env: { ...tiers, ...env } })
     assert.match(stdout + stderr, fault)

@@ -3,8 +3,16 @@
 import { type ObjectStore, type OpenObjectsOptions, openAzureObjects, openObjects } from '@orbitkv/objects'
 import { tierErrors } from './errors.ts'
 
-/** Google Cloud Storage through its S3 interface. It always encrypts, and refuses the header that asks for it. */
-const googleSettings = { endpoint: 'storage.googleapis.com', region: 'auto', enableServerSideEncryption: false }
+/**
+ * Google Cloud Storage through its S3 interface. These replace the S3 settings, which may be meant for another service;
+ * the query of a target replaces both. Google always encrypts, and refuses the header that asks for it.
+ */
+const googleSettings = {
+  endpoint: 'storage.googleapis.com',
+  enableSsl: true,
+  region: 'auto',
+  enableServerSideEncryption: false,
+}
 
 export function objectKey(object: string): string {
   return `cold/${object}`

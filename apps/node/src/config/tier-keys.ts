@@ -16,13 +16,25 @@ export const tierKeys: readonly ConfigKey[] = Object.entries<Setting<unknown>>({
   warm_directory: text({ default: '', why: 'directory of the warm tier; empty for none' }),
   cold_storage_backend: choice({ default: 's3', choices: ['s3', 'azure', 'gcs'], why: 'the service of the cold tier' }),
   cold_bucket: text({ default: '', why: 'BUCKET or BUCKET/PREFIX (in Azure, a container); empty for no cold tier' }),
+  cold_endpoint: text({
+    default: '',
+    why: 'address of the s3 or gcs service; empty for that of [persistence.s3], or Google',
+  }),
   cold_cache_size: tieringConfig.settings.coldCacheBytes,
 }).map(([name, setting]) => configKey(`data_tiering.${name}`, setting))
+
+export function hasTiers(backend: string): boolean {
+  return backend === 'mmap' || backend === 'lsm_tree'
+}
 
 export function tierFaults(valueOf: ValueOf): { path: string; fault: string }[] {
   const value = (name: string): unknown => valueOf(`data_tiering.${name}`)
   if (String(value('cold_bucket')).includes('://')) {
     return [{ path: 'data_tiering.cold_bucket', fault: 'must be BUCKET or BUCKET/PREFIX, without a scheme' }]
+  }
+  if (value('cold_endpoint') !== '' && value('cold_storage_backend') === 'azure') {
+    const fault = 'is not for azure, whose address is in AZURE_STORAGE_CONNECTION_STRING'
+    return [{ path: 'data_tiering.cold_endpoint', fault }]
   }
   const tiers = ['warm_directory', 'cold_bucket'].filter((name) => value(name) !== '')
   if (tiers.length === 0) {
@@ -30,7 +42,7 @@ export function tierFaults(valueOf: ValueOf): { path: string; fault: string }[] 
     return [{ path: 'data_tiering.enabled', fault: 'needs data_tiering.warm_directory or data_tiering.cold_bucket' }]
   }
   const backend = String(valueOf('persistence.backend'))
-  if (backend !== 'mmap' && backend !== 'lsm_tree') {
+  if (!hasTiers(backend)) {
     return [{ path: `data_tiering.${tiers[0]}`, fault: `needs the backend mmap or lsm_tree, not ${backend}` }]
   }
   if (
@@ -48,10 +60,12 @@ export function tierOptions(valueOf: ValueOf, s3: Record<string, unknown>): Tier
   const bucket = String(value('cold_bucket'))
   const warmDirectory = String(value('warm_directory'))
   if (bucket === '' && warmDirectory === '') return undefined
+  const endpoint = String(value('cold_endpoint'))
+  const query = endpoint === '' ? '' : `${bucket.includes('?') ? '&' : '?'}${new URLSearchParams({ endpoint })}`
   return {
     enabled: value('enabled') === true,
     warmDirectory,
-    coldTarget: bucket === '' ? '' : `${schemes[String(value('cold_storage_backend'))]}://${bucket}`,
+    coldTarget: bucket === '' ? '' : `${schemes[String(value('cold_storage_backend'))]}://${bucket}${query}`,
     warmAfterMs: Number(value('hot_data_threshold_hours')) * hour,
     coldAfterMs: Number(value('warm_data_threshold_days')) * day,
     coldCacheBytes: Number(value('cold_cache_size')),

@@ -5,7 +5,7 @@
 
 import { assert } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
-import { type Change, copyKey, copyValue, deleteChange, putChange, type Range } from '@orbitkv/engine'
+import { type Change, ColdRecord, copyKey, copyValue, deleteChange, putChange, type Range } from '@orbitkv/engine'
 import type { Store } from 'orbitkv'
 import { cliErrors } from '../errors.ts'
 import type { Entry } from '../formats/mapping.ts'
@@ -32,7 +32,7 @@ export class FolderTarget implements Target {
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
     this.store.owner.beginTurn()
-    return this.#isThere(key) ? this.store.get(key) : undefined
+    return this.#isThere(key) ? this.store.getAsync(key) : undefined
   }
 
   async put(key: Uint8Array, value: Uint8Array, ttlMs?: number): Promise<number> {
@@ -68,6 +68,7 @@ export class FolderTarget implements Target {
         this.keysLeftOut++
         continue
       }
+      if (!keysOnly && record instanceof ColdRecord) await record.fetch()
       const value = keysOnly ? noBytes : copyValue(record)
       page.push({ key, value, expiresAt: record.expiresAt, revision: record.revision })
       pageBytes += key.length + value.length
