@@ -1,15 +1,15 @@
 /** Real clusters on table backends: failover and a conversion under load, and cold values behind every node. */
 
 import assert from 'node:assert/strict'
-import { globSync, readFileSync } from 'node:fs'
+import { globSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { test } from 'node:test'
 import { connect } from '@orbitkv/client'
-import { open } from 'orbitkv'
+import { open, tiersOf } from 'orbitkv'
 import { orbitOk } from '../cli/orbit.ts'
-import { missingEtcd, TestCluster, type TestNode } from '../cluster/harness.ts'
+import { eventually, missingEtcd, TestCluster, type TestNode } from '../cluster/harness.ts'
 import { underLoad } from '../cluster/load.ts'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
-import { coldEnv, megabyteOf, text } from '../tiering/stores.ts'
+import { coldEnv, directories, megabyteOf, text } from '../tiering/stores.ts'
 import { matrixOnly } from './backends.ts'
 
 function backendsOf({ data }: TestNode): string[] {
@@ -33,11 +33,12 @@ test('rocksdb: a new cluster loses nothing when its leader is killed and convert
   assert.deepEqual(cluster.nodes.flatMap(backendsOf).sort(), ['btree', 'rocksdb', 'rocksdb'])
 })
 
-test('lsm_tree: cold values are read before and after a failover', {
+test('lsm_tree: cold values are read before and after a failover, and a rebuilt replica leaves no warm files', {
   skip: matrixOnly || missingEtcd || noMinio,
 }, async (t) => {
   const s3 = await startS3()
   t.after(() => s3.close())
+  const { warmDirectory } = directories(t)
   const env = { ...s3Env, ...coldEnv(s3.endpoint) }
   const cluster = new TestCluster(t, { env })
   await cluster.startCoordinator()
@@ -69,4 +70,16 @@ test('lsm_tree: cold values are read before and after a failover', {
     await leader.start()
     await cluster.untilHealthy()
   })
+
+  const rebuilt = nodes[2]
+  await rebuilt.kill()
+  const [path] = globSync(`${rebuilt.data}/cluster/replicas/0/store-*`)
+  const replica = await open(path, { replica: true, tiering: { warmDirectory } })
+  assert.ok((await tiersOf(replica).move('warm')).warmBytes > 0)
+  await replica.close()
+  rmSync(`${path}/../replica.json`)
+  await rebuilt.start()
+  await eventually(() => readdirSync(warmDirectory).length === 0)
+  await cluster.untilHealthy()
+  await assertRead(rebuilt, 8, 'eventual')
 })

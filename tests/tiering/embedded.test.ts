@@ -1,11 +1,12 @@
 /** Tiers of an embedded store on both engines, with a directory as the object store. */
 
 import assert from 'node:assert/strict'
-import { cpSync, readdirSync, renameSync } from 'node:fs'
+import { cpSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { day, hour, KiB } from '@orbitkv/base'
+import { readCheckedJson, writeCheckedJson } from '@orbitkv/engine'
 import { openObjects } from '@orbitkv/objects'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { restore, tiersOf } from 'orbitkv'
@@ -242,6 +243,23 @@ test('a reader follows files into the warm tier and values into the cold one', a
   assert.equal(text(await reader.getAsync(keyOf(1))), valueOf(1))
   await assert.rejects(tiersOf(reader).move('cold'), { code: 'engine.read_only' })
   await reader.close()
+  await store.close()
+})
+
+test('a directory is no copy if only its birth time was unknown', async (t) => {
+  const { data, coldTarget } = directories(t)
+  let store = await openTiered(data, { coldTarget })
+  await fill(store)
+  const { coldBytes } = await tiersOf(store).move('cold')
+  await store.close()
+  const catalog = readCheckedJson(realDisk(), `${data}/tiers`) as { directoryId: string }
+  rmSync(`${data}/tiers`)
+  await writeCheckedJson(realDisk(), `${data}/tiers`, {
+    ...catalog,
+    directoryId: catalog.directoryId.replace(/-\d+/, '-0'),
+  })
+  store = await openTiered(data, { coldTarget })
+  assert.equal(tiersOf(store).status().coldBytes, coldBytes)
   await store.close()
 })
 

@@ -13,6 +13,7 @@ import { importLogStore, readCommitMark } from '@orbitkv/engine-log/log'
 import { type Disk, diskErrors, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, type OpenValues, openConfig } from './config.ts'
 import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
+import { removeWarmFiles, type TierOptions, withTiering } from './tiering.ts'
 
 export const convertErrors = defineErrors('convert', {
   not_durable: { retry: 'no', text: 'cannot convert {path} to the backend memory, which keeps nothing on disk' },
@@ -22,6 +23,8 @@ export const convertErrors = defineErrors('convert', {
 export interface ConvertOptions extends Partial<OpenValues> {
   /** The backend to convert to. The other settings are those of `open`. */
   readonly backend: Backend
+  /** Needed if the store has cold values. They are fetched, and the new store has everything in its directory. */
+  readonly tiering?: TierOptions | undefined
   readonly progress?: (step: 'copy' | 'verify', recordsDone: number, recordsTotal: number) => void
   /** Aborts with the store unchanged. */
   readonly signal?: AbortSignal
@@ -42,12 +45,12 @@ const shippedBytesMax = 1024 * 1024
 
 /** Keys keep their values, revisions, versions, expiries and leases. History before the newest revision is dropped. */
 export async function convert(path: string, options: ConvertOptions): Promise<ConvertReport> {
-  const { progress, signal, ...settings } = options
+  const { progress, signal, tiering, ...settings } = options
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
   const values = openConfig.parse({ ...settings })
   const disk = realDisk()
-  await finishConversion(disk, path)
+  await finishConversion(disk, path, tiering?.warmDirectory)
   const from = backendIn(disk, path)
   const replica = from !== undefined && readCommitMark(disk, `${path}/log-00`) !== undefined
   const source = await openEngine(
@@ -64,6 +67,8 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
     if (source.health !== undefined && source.health.status !== 'ok') {
       throw engineErrors.read_only({ path, reason: source.health.reason })
     }
+    const environment = { path, disk, clock: realClock, randomUint32: realRandomUint32, isReadOnly: true }
+    await withTiering(source, tiering, environment, () => source)
     const total = source.keyspaces().reduce((sum, keyspace) => sum + source.count(keyspace, {}), 0)
     const read = (step: 'copy' | 'verify'): AsyncGenerator<RecordView> =>
       recordsOf(source, (done) => {
@@ -90,12 +95,12 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
   } finally {
     await source.close()
   }
-  await finishConversion(disk, path)
+  await finishConversion(disk, path, tiering?.warmDirectory)
   return { from: from as Backend, to, records, revision }
 }
 
 /** Completes a conversion that was committed. Every step can be repeated after a crash. */
-export async function finishConversion(disk: Disk, path: string): Promise<void> {
+export async function finishConversion(disk: Disk, path: string, warmDirectory?: string): Promise<void> {
   const staging = `${path}/convert`
   const isCommitted = (): boolean => !disk.exists(`${path}/orbit.json`) && disk.exists(`${staging}/orbit.json`)
   if (!isCommitted()) return
@@ -104,6 +109,7 @@ export async function finishConversion(disk: Disk, path: string): Promise<void> 
     if (!isCommitted()) return
     const syncBoth = (): Promise<unknown> => Promise.all([disk.syncDirectory(path), disk.syncDirectory(staging)])
     if (disk.exists(`${staging}/replaced.json`)) {
+      await removeWarmFiles(disk, path, warmDirectory)
       for (const part of parts) await rm(`${path}/${part}`, { recursive: true, force: true })
       await syncBoth()
       disk.rename(`${staging}/replaced.json`, `${staging}/moving`)

@@ -1,11 +1,14 @@
 /** Tiers of an embedded store: the `tiering` option of `open`, and `tiersOf`. Manual: docs/operating/tiering.md */
 
 import { statSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
 import { type Engine, type RecordView, tierCatalogName } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
+import type { Disk } from '@orbitkv/runtime'
 import { defaultKeyspace, isCollectionKeyspace, namedKeyspaceMin, storeErrors } from '@orbitkv/store'
 import {
   attachTiering,
+  ownWarmDirectories,
   type StoreTiers,
   type TieringConfig,
   type TieringOptions,
@@ -53,8 +56,17 @@ export async function withTiering<Store extends object>(
   return store
 }
 
+/** Removes the warm files of a closed store whose data files are about to be removed. */
+export async function removeWarmFiles(disk: Disk, path: string, warmDirectory?: string): Promise<void> {
+  if (!disk.exists(`${path}/${tierCatalogName}`)) return
+  for (const directory of ownWarmDirectories(disk, path, directoryIdOf({ disk, path }), warmDirectory)) {
+    // A failing warm disk must not keep the store from being replaced.
+    await rm(directory, { recursive: true, force: true }).catch(() => undefined)
+  }
+}
+
 /** The inode and its birth time. Device numbers change between mounts. */
-function directoryIdOf({ disk, path }: Environment): string {
+function directoryIdOf({ disk, path }: Pick<Environment, 'disk' | 'path'>): string {
   if (disk.kind !== 'native' && disk.kind !== 'javascript') return ''
   const { ino, birthtimeNs, ctimeNs } = statSync(path, { bigint: true })
   // A system without birth times reports the time of the last change instead.

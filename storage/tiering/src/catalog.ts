@@ -44,6 +44,13 @@ export function newCatalog(owner: string): Catalog {
   return { format: formatVersion, owner, samples: [], objects: {}, copyMarkTime: 0, coldPassTime: 0 }
 }
 
+/** Whether the catalog was copied here from another directory. An id is `INODE-BIRTH`, with 0 for an unknown birth time. */
+export function isCopied(catalog: Catalog, directoryId: string): boolean {
+  const [inode, birth] = directoryId.split('-')
+  const [ownInode, ownBirth] = (catalog.directoryId ?? directoryId).split('-')
+  return inode !== ownInode || (birth !== ownBirth && birth !== '0' && ownBirth !== '0')
+}
+
 export function readCatalog(disk: Disk, path: string): Catalog | undefined {
   const catalog = readIfPresent(disk, `${path}/${tierCatalogName}`) as Catalog | undefined
   if (catalog === undefined || catalog.format <= formatVersion) return catalog

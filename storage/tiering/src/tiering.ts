@@ -24,6 +24,7 @@ import {
   type Catalog,
   cutoffAt,
   graceMs,
+  isCopied,
   newCatalog,
   noteCopies,
   readCatalog,
@@ -103,7 +104,7 @@ class StoreTiering implements Tiering, StoreTiers {
     if (config.coldTarget !== '') await this.#storage.open()
     const catalog = readCatalog(disk, path)
     // A copy owns none of the original's warm files and objects, and so deletes none.
-    const isCopy = catalog !== undefined && (catalog.directoryId ?? directoryId) !== directoryId
+    const isCopy = catalog !== undefined && isCopied(catalog, directoryId)
     this.#catalog = isCopy ? { ...catalog, owner: this.#randomId(), objects: {} } : catalog
     this.status()
     if (config.enabled && !isReadOnly) this.#schedule(minute)

@@ -9,6 +9,7 @@ import { basename, dirname, resolve } from 'node:path'
 import { assert, hasCode, MiB } from '@orbitkv/base'
 import { type EngineTiers, engineErrors, type Pause, tierCatalogName } from '@orbitkv/engine'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
+import { isCopied, readCatalog } from './catalog.ts'
 import { tierErrors } from './errors.ts'
 
 const copiedBytesPerSlice = 1 * MiB
@@ -28,6 +29,24 @@ export function assertWarmMounted(disk: Disk, path: string): void {
   for (const file of storeFiles(disk, path)) {
     const target = disk.readLink(file)
     if (target !== undefined && !disk.exists(dirname(target))) throw tierErrors.warm_missing({ file, target })
+  }
+}
+
+/**
+ * The warm directories that belong to a closed store alone: those that it links to, and its own under `warmDirectory`.
+ * There are none for a copy, or if the catalog is damaged.
+ */
+export function ownWarmDirectories(disk: Disk, path: string, directoryId: string, warmDirectory = ''): string[] {
+  try {
+    const catalog = readCatalog(disk, path)
+    if (catalog === undefined || isCopied(catalog, directoryId)) return []
+    const targets = storeFiles(disk, path).flatMap((file) => disk.readLink?.(file) ?? [])
+    const directories = new Set(targets.map(dirname))
+    if (warmDirectory !== '') directories.add(resolve(warmDirectory, catalog.owner))
+    return [...directories].filter((directory) => basename(directory) === catalog.owner)
+  } catch (error) {
+    if (hasCode(error, 'engine.corrupt')) return []
+    throw error
   }
 }
 

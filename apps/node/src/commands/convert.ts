@@ -5,10 +5,11 @@ import { join } from 'node:path'
 import { hasCode } from '@orbitkv/base'
 import { type Backend, type ConvertReport, convert as convertStore } from 'orbitkv'
 import { storeSettings } from '../config/keys.ts'
+import { hasTiers } from '../config/tier-keys.ts'
 import type { Context } from '../context.ts'
 import { cliErrors } from '../errors.ts'
 import { exitCodes } from '../exit-codes.ts'
-import { folderInUse } from '../targets/open-target.ts'
+import { folderInUse, storeOptions } from '../targets/open-target.ts'
 import { Progress } from '../terminal/progress.ts'
 import { counted } from '../terminal/text.ts'
 
@@ -16,12 +17,18 @@ import { counted } from '../terminal/text.ts'
 const depthMax = 4
 
 export async function convert(context: Context): Promise<number> {
-  const { args, config, output, json } = context
+  const { args, config, output, notes, json } = context
   const backend = args.text('to') as Backend | undefined
   if (backend === undefined) throw cliErrors.missing_argument({ argument: '--to BACKEND', command: 'convert' })
   const root = config.text('persistence.mmap.data_dir')
+  const paths = storesIn(root)
+  if (storeOptions(config).tiering !== undefined && !hasTiers(backend)) {
+    notes.line(
+      `${notes.styles.bold('warning')}: ${backend} has no tiers: all data moves to ${root}, and [data_tiering] must be removed from the configuration before it is served`,
+    )
+  }
   const stores = []
-  for (const path of storesIn(root)) {
+  for (const path of paths) {
     const report = await convertOne(context, path, backend)
     stores.push({ path, ...report })
     if (json) continue
@@ -45,7 +52,8 @@ async function convertOne(context: Context, path: string, backend: Backend): Pro
     bar.progress.update(done, done)
   }
   try {
-    return await convertStore(path, { ...storeSettings((key) => config.get(key)), backend, progress })
+    const { tiering } = storeOptions(config)
+    return await convertStore(path, { ...storeSettings((key) => config.get(key)), backend, tiering, progress })
   } catch (error) {
     throw hasCode(error, 'disk.locked') ? folderInUse(path, args, error) : error
   } finally {

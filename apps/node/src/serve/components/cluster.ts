@@ -1,13 +1,13 @@
 /** The shards of a cluster node: joins the cluster, which then attaches replicas to the host. Replaces shards.ts. */
 
-import { rm } from 'node:fs/promises'
+import { readdir, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { ClusterNode, defaultShardCount, type NodeOptions } from '@orbitkv/cluster'
 import { installSnapshot } from '@orbitkv/engine-log'
 import { Region } from '@orbitkv/regions'
 import { shardCountMax } from '@orbitkv/routing'
 import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
-import { open } from 'orbitkv'
+import { open, removeWarmFiles } from 'orbitkv'
 import { clientOptions, configuredPeers } from '../../cluster/connect.ts'
 import { clusterPath } from '../../cluster/directory.ts'
 import { clusterHandle } from '../../cluster/handle.ts'
@@ -102,6 +102,7 @@ function replicaStorage(
 ): NodeOptions['storage'] {
   const disk = realDisk()
   const options = shareOfMachine(storeOptions(config), replicasPerNode)
+  const warmDirectory = config.text('data_tiering.warm_directory')
   return {
     disk,
     open(shard, path, createIfMissing) {
@@ -109,6 +110,12 @@ function replicaStorage(
       return open(path, { ...options, ...own, durability: 'always', replica: true, createIfMissing, clock })
     },
     install: (path, chunks) => installSnapshot(disk, path, chunks),
-    remove: (path) => rm(path, { recursive: true, force: true }),
+    async remove(path) {
+      // The path is that of a store, or of a replica with its stores.
+      const entries = disk.exists(path) ? await readdir(path, { withFileTypes: true }) : []
+      const children = entries.filter((entry) => entry.isDirectory()).map(({ name }) => `${path}/${name}`)
+      for (const store of [path, ...children]) await removeWarmFiles(disk, store, warmDirectory)
+      await rm(path, { recursive: true, force: true })
+    },
   }
 }

@@ -34,6 +34,14 @@ test('a shard that is missing after the first start is refused', async () => {
   await assert.rejects(start(), missing)
 })
 
+test('a shard whose conversion was killed between its renames is not taken for lost', async () => {
+  const { disk, start } = await halfCreated({ hasWrites: true })
+  const path = shardPath('/data', 0)
+  disk.makeDirectory(`${path}/convert`)
+  disk.rename(`${path}/orbit.json`, `${path}/convert/orbit.json`)
+  await assert.rejects(start(), { code: 'server.convert_interrupted', message: /shard-000.*run orbit convert again/ })
+})
+
 test('without the marker, a write in another shard shows that the first start had ended', async () => {
   const { start } = await halfCreated({ hasWrites: true })
   await assert.rejects(start(), missing)

@@ -88,12 +88,13 @@ export async function markShardsCreated(disk: Disk, path: string): Promise<void>
   await disk.syncDirectory(path)
 }
 
-/** Fails with `server.shard_missing`. A directory without the marker counts as created once any shard has a write. */
+/** Fails with `server.shard_missing` or `server.convert_interrupted`. A directory without the marker counts as created once any shard has a write. */
 export async function assertNoShardLost(disk: Disk, path: string, shards: readonly number[]): Promise<void> {
   const paths = shards.map((shard) => shardPath(path, shard))
   const present = paths.filter((shard) => disk.exists(`${shard}/orbit.json`))
   const missing = paths.find((shard) => !present.includes(shard))
   if (missing === undefined) return
+  if (disk.exists(`${missing}/convert/orbit.json`)) throw serverErrors.convert_interrupted({ path: missing })
   if (disk.exists(`${path}/${createdName}`)) throw serverErrors.shard_missing({ path: missing })
   for (const shard of present) {
     const store = await open(shard, { disk, readOnly: true })
