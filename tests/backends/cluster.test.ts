@@ -39,7 +39,7 @@ test('lsm_tree: cold values are read before and after a failover, and a rebuilt 
   const s3 = await startS3()
   t.after(() => s3.close())
   const { warmDirectory } = directories(t)
-  const env = { ...s3Env, ...coldEnv(s3.endpoint) }
+  const env = { ...s3Env, ...coldEnv(s3.endpoint), ORBIT_DATA_TIERING_WARM_DIRECTORY: warmDirectory }
   const cluster = new TestCluster(t, { env })
   await cluster.startCoordinator()
   const nodes = [await cluster.addNode(), await cluster.addNode(), await cluster.addNode()]

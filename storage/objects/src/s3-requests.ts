@@ -161,9 +161,12 @@ function hostOf(endpoint: string | undefined): string {
 /** The full URL; undefined for AWS. */
 function endpointOf({ endpoint, enableSsl }: S3Config): string | undefined {
   if (endpoint === '') return undefined
-  if (!/^https?:\/\//.test(endpoint)) return `${enableSsl ? 'https' : 'http'}://${endpoint}`
+  const url = endpoint.includes('://') ? endpoint : `${enableSsl ? 'https' : 'http'}://${endpoint}`
+  if (!/^https?:/.test(url) || !URL.canParse(url)) {
+    throw objectsErrors.bad_target({ target: endpoint, problem: 'an endpoint is HOST:PORT, or an http or https URL' })
+  }
   if (enableSsl && endpoint.startsWith('http://')) {
     throw objectsErrors.bad_target({ target: endpoint, problem: 'it is not encrypted, but enable_ssl is true' })
   }
-  return endpoint
+  return url
 }

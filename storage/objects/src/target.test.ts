@@ -15,6 +15,8 @@ const refused: [target: string, message: RegExp][] = [
   ['s3://', /is no name of a bucket/],
   ['s3://UPPER/prefix', /'UPPER' is no name of a bucket/],
   ['s3://bucket?retry_count=x', /retryCount/],
+  ['s3://bucket?endpoint=ftp://127.0.0.1:1', /an endpoint is HOST:PORT/],
+  ['s3://bucket?endpoint=http://', /an endpoint is HOST:PORT/],
   ['s3://bucket?no_such=1', /noSuch/],
 ]
 

@@ -42,6 +42,8 @@ import { WarmTier } from './warm.ts'
 const passesPerThreshold = 24
 /** An automatic pass rests this many times as long as a slice took, up to the limit. */
 const rest = { times: 4, msMax: 20 }
+/** A move to the warm tier begins again if compaction has replaced one of its files meanwhile. */
+const warmRoundsMax = 4
 
 export type Tier = 'hot' | 'warm' | 'cold'
 
@@ -221,13 +223,16 @@ class StoreTiering implements Tiering, StoreTiers {
   }
 
   async #moveToWarm({ owner }: Catalog, cutoff: Cutoff, pause: Pause): Promise<void> {
+    const { disk } = this.#options
     const { warmDirectory } = this.#options.config
     if (warmDirectory === '') {
       throw tierErrors.not_configured({ tier: 'warm', setting: 'warmDirectory (data_tiering.warm_directory)' })
     }
     this.#stopping.signal.throwIfAborted()
-    for (const { path } of await this.#tiers.filesUpTo(cutoff, pause)) {
-      await this.#warm.moveOut(path, `${warmDirectory}/${owner}`, pause)
+    for (let round = 0; round < warmRoundsMax; round++) {
+      const files = await this.#tiers.filesUpTo(cutoff, pause)
+      for (const { path } of files) await this.#warm.moveOut(path, `${warmDirectory}/${owner}`, pause)
+      if (files.every(({ path }) => disk.exists(path))) return
     }
   }
 
