@@ -10,10 +10,11 @@ import { realClock } from '@orbitkv/runtime'
 import { Redis } from 'ioredis'
 import { type TierStatus, tiersOf } from 'orbitkv'
 import { orbit, orbitOk, startServer } from '../cli/orbit.ts'
+import { eventually } from '../cluster/harness.ts'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { assertWhole, backends, directories, fill, megabyteOf, openTiered } from './stores.ts'
 
-test('commands, transactions and scripts fetch cold values', { skip: noMinio }, async (t) => {
+test('commands, blocked clients, transactions and scripts fetch cold values', { skip: noMinio }, async (t) => {
   const s3 = await startS3()
   t.after(() => s3.close())
   const { root, data, warmDirectory } = directories(t)
@@ -35,12 +36,18 @@ test('commands, transactions and scripts fetch cold values', { skip: noMinio }, 
   await serve(async (redis) => {
     for (let i = 0; i < 8; i++) await redis.set(`k${i}`, megabyteOf(i))
     await redis.hset('hash', fields)
+    await redis.rpush('list', ...Object.values(fields))
   })
   await orbitOk(['compact', '--data', data], options)
   const moved = await orbitOk(['tier', 'move', '--to', 'cold', '--data', data, '--json'], options)
   assert.ok((JSON.parse(moved.stdout).stores[0] as TierStatus).coldBytes > 8 * 1024 * 1024 + 100_000)
 
   await serve(async (redis) => {
+    const blocked = redis.duplicate()
+    const popped = blocked.blpop('queue', 0).finally(() => blocked.disconnect())
+    await eventually(async () => /blocked_clients:1/.test(await redis.info('clients')))
+    await redis.rename('list', 'queue')
+    assert.deepEqual([await popped, await redis.llen('queue')], [['queue', fields.f0], 299])
     const [first, pong] = await Promise.all([redis.get('k0'), redis.ping()])
     assert.ok(first === megabyteOf(0) && pong === 'PONG')
     await redis.watch('count')

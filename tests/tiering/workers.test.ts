@@ -6,7 +6,6 @@ import { connect } from '@orbitkv/client'
 import { Redis } from 'ioredis'
 import type { TierStatus } from 'orbitkv'
 import { orbitOk, startServer } from '../cli/orbit.ts'
-import { eventually } from '../cluster/harness.ts'
 import { collect } from '../http/harness.ts'
 import { noMinio, s3Env, startS3 } from '../objects/servers.ts'
 import { coldEnv, directories, megabyteOf, text } from './stores.ts'
@@ -29,13 +28,8 @@ test('with two workers, HTTP and Redis fetch cold values from both shards', { sk
   const assertValues = (values: unknown[], keys: string[]) =>
     assert.ok(keys.every((key, i) => values[i] === megabyteOf(Number(key.at(-1)))))
 
-  const elements = Array.from({ length: 300 }, (_, i) => `${i}`.repeat(200))
-
   const first = await serve()
   for (const key of keysOf(0, 1, 2, 3, 4, 5, 6, 7, 8)) await first.db.put(key, megabyteOf(Number(key.at(-1))))
-  const firstRedis = new Redis(first.server.url)
-  await firstRedis.rpush('{a}old', ...elements)
-  firstRedis.disconnect()
   await first.db.close()
   await first.server.stop()
   const moved = await orbitOk(['tier', 'move', '--to', 'cold', '--data', data, '--json'], options)
@@ -44,12 +38,6 @@ test('with two workers, HTTP and Redis fetch cold values from both shards', { sk
   const { server, db } = await serve()
   const redis = new Redis(server.url)
   t.after(() => redis.disconnect())
-  const blocked = new Redis(server.url)
-  t.after(() => blocked.disconnect())
-  const popped = blocked.blpop('{a}queue', 0)
-  await eventually(async () => /blocked_clients:1/.test(await redis.info('clients')))
-  await redis.rename('{a}old', '{a}queue')
-  assert.deepEqual(await popped, ['{a}queue', elements[0]])
   assertValues((await db.getMany(keysOf(0))).map(text), keysOf(0))
   assertValues(await Promise.all(keysOf(2).map((key) => redis.get(key))), keysOf(2))
   for (const key of keysOf(4)) {

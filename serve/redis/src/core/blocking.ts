@@ -151,8 +151,11 @@ export class Blocking {
     for (const waiting of [...(this.#byName.get(name) ?? [])]) {
       const served = this.#host.serve(waiting, name.slice(1))
       if (served === false) continue
-      // Those behind it wait too, which keeps their order.
-      if (served !== true) return this.#serveAfter(served, name)
+      if (served !== true) {
+        // Those behind it wait too, which keeps their order.
+        this.#serveAfter(served, name)
+        return
+      }
       this.#remove(waiting.session)
       this.#host.release(waiting.session)
     }
