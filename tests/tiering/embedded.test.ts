@@ -6,7 +6,8 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { day, hour, KiB } from '@orbitkv/base'
-import { readCheckedJson, writeCheckedJson } from '@orbitkv/engine'
+import { type OpenTable, readCheckedJson, writeCheckedJson } from '@orbitkv/engine'
+import { lsmTable } from '@orbitkv/engine-lsm'
 import { openObjects } from '@orbitkv/objects'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { restore, tiersOf } from 'orbitkv'
@@ -244,6 +245,26 @@ test('a reader follows files into the warm tier and values into the cold one', a
   await assert.rejects(tiersOf(reader).move('cold'), { code: 'engine.read_only' })
   await reader.close()
   await store.close()
+})
+
+test('the compaction after a cold pass counts compressed bytes as garbage', async (t) => {
+  const { data, coldTarget } = directories(t)
+  const shares: number[] = []
+  const table: OpenTable = async (context) => {
+    const opened = await lsmTable({})(context)
+    const compact = opened.compact.bind(opened)
+    opened.compact = (garbageBytes = 0) => {
+      shares.push(garbageBytes / opened.stats().diskBytes)
+      return compact(garbageBytes)
+    }
+    return opened
+  }
+  const store = await openTiered(data, { coldTarget }, { backend: 'lsm_tree', table })
+  await fill(store)
+  shares.length = 0
+  await tiersOf(store).move('cold')
+  await store.close()
+  assert.ok(shares.length === 1 && shares[0] > 1 / 8 && shares[0] < 1, `${shares}`)
 })
 
 test('a directory is no copy if only its birth time was unknown', async (t) => {

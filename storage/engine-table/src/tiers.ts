@@ -37,6 +37,7 @@ export interface TableTiersOptions {
 
 export class TableTiers implements EngineTiers {
   readonly #options: TableTiersOptions
+  /** On disk, by estimate. */
   #replacedBytes = 0
 
   constructor(options: TableTiersOptions) {
@@ -54,6 +55,9 @@ export class TableTiers implements EngineTiers {
 
   async offload({ revision }: Cutoff, writer: ColdWriter, pause: Pause): Promise<void> {
     await this.#flush()
+    const { table } = this.#options.stored
+    const { diskBytes } = table.stats()
+    let [scannedBytes, movedBytes] = [0, 0]
     const pointers: Version[] = []
     const upload = async (): Promise<void> => {
       await writer.upload()
@@ -65,15 +69,18 @@ export class TableTiers implements EngineTiers {
     }
     for await (const versions of this.#slices(section.live, pause)) {
       for (const version of versions) {
+        scannedBytes += version.keyBytes + version.valueBytes
         if (version.isCold || version.revision > revision || !writer.accepts(version)) continue
         pointers.push(withValue(version, encodePointer(writer.add(version))))
-        this.#replacedBytes += version.valueBytes
+        movedBytes += version.valueBytes
         if (writer.isFull) await upload()
       }
     }
     await upload()
     await this.#flush()
-    if (this.#replacedBytes <= replacedShareMax * this.#options.stored.table.stats().diskBytes) return
+    // The table is compressed. Too high an estimate would start a compaction whose result does not fit on the disk.
+    if (movedBytes > 0) this.#replacedBytes += Math.floor(movedBytes * Math.min(1, diskBytes / scannedBytes))
+    if (this.#replacedBytes <= replacedShareMax * table.stats().diskBytes) return
     await this.#options.compact(this.#replacedBytes)
     this.#replacedBytes = 0
   }
