@@ -176,6 +176,8 @@ async function run(seed: number): Promise<number> {
   await history.open()
   for (let step = 0; step < steps; step++) {
     await history.step()
+    // Some histories would otherwise spend nearly all of their steps building indexes.
+    if (history.compared < step / 3) await history.items.index('bySize').ready()
     history.check()
   }
   // In the end every index is built, and has an entry for each value and no more.
