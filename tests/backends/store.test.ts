@@ -90,6 +90,22 @@ for (const backend of tableBackends) {
       assert.deepEqual(await using(replica, { backend: 'mmap', replica: true }, entriesOf), states.newest)
     })
 
+    test('a backup does not reuse the changing files of an interrupted one', async () => {
+      const [target, restored] = [newDirectory(), newDirectory()]
+      const expected = await using(newDirectory(), { backend }, async (store) => {
+        const backUp = async () => {
+          await fill(store)
+          await store.compact()
+          return store.backup(target)
+        }
+        rmSync(join(target, (await backUp()).storeId, 'manifests'), { recursive: true })
+        await backUp()
+        return entriesOf(store)
+      })
+      await restore(target, restored)
+      assert.deepEqual(await using(restored, {}, entriesOf), expected)
+    })
+
     test('a damaged value is an error, never data', async () => {
       const path = newDirectory()
       const options = { backend, historyMs: 0, lsmCompression: 'none', rocksdbCompression: 'none' } as const

@@ -10,7 +10,10 @@ import { segmentFileName, shardName } from './format.ts'
 
 export const tableDirectoryName = 'table'
 
-/** Adds a table's checkpoint to a hold of the log. A file that can change gets a new seed, so that it is copied again. */
+/**
+ * Adds a table's checkpoint to a hold of the log. A file that can change gets a new seed and number, so that it is copied
+ * again. Its CRC-32C cannot tell it from an earlier copy: all files of one size that end with their own CRC have the same.
+ */
 export function holdTableFiles(
   log: FilesHold,
   backend: string,
@@ -19,9 +22,11 @@ export function holdTableFiles(
 ): FilesHold {
   const names: Record<number, string> = {}
   const tableFiles = checkpoint.files.map(({ name, path, bytes, immutable }): HeldFile => {
-    const number = createHash('sha256').update(name).digest().readUIntBE(0, 6)
+    const seed = immutable ? 0 : 1 + randomUint32()
+    const identity = immutable ? name : `${name}/${seed}`
+    const number = createHash('sha256').update(identity).digest().readUIntBE(0, 6)
     names[number] = name
-    return { kind: 'table', number, seed: immutable ? 0 : 1 + randomUint32(), path, bytes }
+    return { kind: 'table', number, seed, path, bytes }
   })
   const files = [...tableFiles, ...log.files]
   const left = new Set(tableFiles)
