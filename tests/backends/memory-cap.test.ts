@@ -1,66 +1,43 @@
-/** `lsm_tree` with four times as much data as its process may have memory. The page cache is not limited. */
+/** `lsm_tree` with four times as much data as its process may have memory, page cache included, as in a container. */
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
-import { test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
-import { KiB, MiB, Random } from '@orbitkv/base'
-import { open } from 'orbitkv'
+import { mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { type TestContext, test } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { MiB } from '@orbitkv/base'
 import { matrixOnly, newDirectory } from './backends.ts'
 
-const capBytes = 320 * MiB
-const valueBytes = 4 * KiB
-const keyCount = (4 * capBytes) / valueBytes
-const batchKeys = 256
-const noise = Buffer.from(new Random(1).bytes(MiB + valueBytes))
+const capBytes = 384 * MiB
+const program = fileURLToPath(new URL('fill-and-read.ts', import.meta.url))
 
-const keyOf = (index: number) => `${(Math.imul(index, 0x9e3779b1) >>> 0).toString(16)}:${index}`
-const valueOf = (index: number) => noise.subarray((3 * index) % MiB, ((3 * index) % MiB) + valueBytes)
-
-function memoryBytes(field: 'VmData' | 'RssAnon'): number {
-  return KiB * Number(new RegExp(`${field}:\\s*(\\d+)`).exec(readFileSync('/proc/self/status', 'utf8'))?.[1])
+/** A control group inside this process's own, with the cap as its memory limit. Undefined if none can be made. */
+function cappedGroup(t: TestContext): string | undefined {
+  try {
+    const groups = readFileSync('/proc/self/cgroup', 'utf8')
+    const v1 = /^\d+:memory:(.*)$/m.exec(groups)?.[1]
+    const parent = v1 === undefined ? /^0::(.*)$/m.exec(groups)?.[1] : `/memory${v1}`
+    const group = `/sys/fs/cgroup${parent}/orbit-test-${process.pid}`
+    mkdirSync(group)
+    t.after(() => rmdirSync(group))
+    writeFileSync(`${group}/${v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes'}`, String(capBytes))
+    return group
+  } catch {
+    return undefined
+  }
 }
 
-const skip = spawnSync('prlimit', ['--version']).status !== 0 && 'prlimit is not installed (Debian: util-linux)'
+test('every value is read back under a memory limit of a quarter of the data', { skip: matrixOnly }, (t) => {
+  const group = cappedGroup(t)
+  if (group === undefined) return t.skip('a memory limit needs root and control groups')
+  const runCapped = (...args: string[]) =>
+    spawnSync('sh', ['-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group, process.execPath, ...args], {
+      encoding: 'utf8',
+    })
+  assert.equal(runCapped('-e', `Buffer.alloc(${capBytes}, 1)`).signal, 'SIGKILL', 'the limit is enforced')
 
-test('every value is read back, and memory stays under the cap', { skip: matrixOnly || skip }, async (t) => {
-  const store = await open(newDirectory(), {
-    backend: 'lsm_tree',
-    durability: 'none',
-    lsmTuning: 'write_heavy',
-    lsmMemtableBytes: 16 * MiB,
-    lsmCacheBytes: 16 * MiB,
-    // The kernel counts the mappings of the retained log too.
-    segmentBytes: 4 * MiB,
-    garbageBytesMin: 16 * MiB,
-    historyMs: 0,
-  })
-  t.after(() => store.close())
-  await store.put('first', 'starts the compaction thread')
-  await store.compact()
-  // V8 reserves a gigabyte that it never touches, so the limit is what is reserved now plus the rest of the cap.
-  const limitBytes = memoryBytes('VmData') + capBytes - memoryBytes('RssAnon')
-  assert.equal(spawnSync('prlimit', [`--pid=${process.pid}`, `--data=${limitBytes}`]).status, 0)
-  assert.throws(() => new ArrayBuffer(capBytes), RangeError)
-
-  let peakBytes = 0
-  const sample = async () => {
-    peakBytes = Math.max(peakBytes, memoryBytes('RssAnon'))
-    await new Promise(setImmediate)
-  }
-  for (let first = 0; first < keyCount; first += batchKeys, await sample()) {
-    const batch = store.batch()
-    for (let index = first; index < first + batchKeys; index++) batch.put(keyOf(index), valueOf(index))
-    await batch.commit()
-    while (store.stats().logBytes > 48 * MiB) await setTimeout(5)
-  }
-  for (let index = 0; index < keyCount; index++) {
-    assert.ok(valueOf(index).equals(store.get(keyOf(index)) as Uint8Array), `the value of key ${index}`)
-    if (index % batchKeys === 0) await sample()
-  }
-  const { tableBytes, fileIndexBytes } = store.stats().details
-  t.diagnostic(`${tableBytes} bytes on disk, ${fileIndexBytes} of indexes, at most ${peakBytes} of private memory`)
-  assert.ok(Number(tableBytes) > 3.9 * capBytes)
-  assert.ok(peakBytes < capBytes)
+  const { status, stdout, stderr } = runCapped('--conditions=orbit-source', program, newDirectory(), `${4 * capBytes}`)
+  assert.equal(status, 0, stderr)
+  t.diagnostic(stdout)
+  assert.ok(JSON.parse(stdout).tableBytes > 3.9 * capBytes)
 })
