@@ -7,7 +7,7 @@
 import { spawnSync } from 'node:child_process'
 import { globSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { mmapOnlyFiles, mmapOnlyTests } from './mmap-only.ts'
+import { mmapOnlyFiles, mmapOnlyTests, simulatedDiskTests } from './mmap-only.ts'
 
 const root = fileURLToPath(new URL('../../', import.meta.url))
 const allBackends = ['lsm_tree', 'rocksdb', 'btree']
@@ -34,7 +34,8 @@ function run(title: string, flags: readonly string[], files: readonly string[], 
 /** Runs tests that were written for the default backend. */
 function runOn(name: string, title: string, files: readonly string[]): void {
   const preload = `--import=${new URL('use-backend.ts', import.meta.url)}`
-  const flags = [preload, ...mmapOnlyTests.map((test) => `--test-skip-pattern=${test}`)]
+  const skipped = name === 'lsm_tree' ? mmapOnlyTests : [...mmapOnlyTests, ...simulatedDiskTests]
+  const flags = [preload, ...skipped.map((test) => `--test-skip-pattern=${test}`)]
   run(`${title}: ${name}`, flags, files, { ORBIT_PERSISTENCE_BACKEND: name })
 }
 

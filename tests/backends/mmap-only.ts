@@ -25,3 +25,12 @@ export const mmapOnlyTests: readonly string[] = [
   // It restores an mmap store.
   'a store in memory is backed up as well',
 ]
+
+/** They fill a simulated disk, which a native table does not write to. full-disk.test.ts runs the same cases on a real one. */
+export const simulatedDiskTests: readonly string[] = [
+  '^a full disk$',
+  'old history yields before the disk',
+  'pinned history never yields',
+  'with historyYields off',
+  'a disk that something else filled',
+]

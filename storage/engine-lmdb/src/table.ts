@@ -5,6 +5,8 @@
  * with a CRC-32C of its key and itself.
  */
 
+import { constants } from 'node:os'
+import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import {
   engineErrors,
@@ -205,8 +207,9 @@ class LmdbTable implements Table {
   }
 
   /** LMDB reuses freed pages and never shrinks its file. A flush frees them. */
-  compact(): Promise<void> {
-    return this.flush()
+  async compact(): Promise<boolean> {
+    await this.flush()
+    return true
   }
 
   stats(): TableStats {
@@ -302,7 +305,10 @@ class LmdbTable implements Table {
   }
 
   #error(error: unknown): Error {
-    return tableError('btree', this.#context.directory, error)
+    const { disk, directory } = this.#context
+    // LMDB reports a write that the disk took only in part as EIO.
+    const isShortWrite = (error as { code?: unknown }).code === constants.errno.EIO && disk.freeBytes(directory) < MiB
+    return isShortWrite ? engineErrors.full({ path: directory }, error) : tableError('btree', directory, error)
   }
 }
 

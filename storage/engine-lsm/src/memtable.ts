@@ -10,7 +10,7 @@
  */
 
 import { compareBytes, copyBytes, copyPiece } from '@orbitkv/bytes'
-import { type TableBatch, tableKeyBytesMax } from '@orbitkv/engine'
+import { TableBatch, tableKeyBytesMax } from '@orbitkv/engine'
 import { hashKey } from './bloom.ts'
 import { Entry, type Source } from './merge.ts'
 
@@ -164,6 +164,21 @@ export class Memtable extends SortedEntries {
       words[word + 2] = valueBytes
       if (valueBytes > 0) copyPiece(this.bytes, this.#view, words[word + 1]!, source, keyEnd, valueEnd)
     }
+  }
+
+  /** Takes over the entries of a newer memtable, if they fit. */
+  absorb(newer: Memtable): boolean {
+    if (this.usedBytes + newer.contentBytes > this.bytes.length) return false
+    const batch = new TableBatch()
+    const source = new MemtableSource(newer, false)
+    for (let hasEntry = source.seek(new Uint8Array(0)); hasEntry; hasEntry = source.next()) {
+      const { bytes, keyStart, keyEnd, valueStart, valueEnd } = source.entry
+      if (valueEnd < 0) batch.delete(bytes.subarray(keyStart, keyEnd))
+      else batch.put(bytes.subarray(keyStart, keyEnd), bytes.subarray(valueStart, valueEnd))
+    }
+    if (!this.hasRoom(batch)) return false
+    this.apply(batch)
+    return true
   }
 
   #lookUp(hash: number, key: Uint8Array, start: number, end: number): number {

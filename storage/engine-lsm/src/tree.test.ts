@@ -172,6 +172,33 @@ test('a full disk refuses writes, loses nothing, and passes', async () => {
   await tree.close()
 })
 
+test('deletes shrink a memtable that did not fit on the disk', async () => {
+  const tree = await openTree(new SimulatedDisk({ capacityBytes: 32 * KiB }), '/tree', {
+    lsmMemtableBytes: 256 * KiB,
+    lsmCompression: 'none',
+  })
+  write(tree, puts(0, 600))
+  await assert.rejects(tree.flush(), { code: 'engine.full' })
+  write(
+    tree,
+    puts(1, 599).map(([key]) => [key, undefined]),
+  )
+  await tree.flush()
+  assert.deepEqual(scan(tree), puts(0, 1))
+  await tree.close()
+})
+
+test('a compaction without room for its output is skipped, and says so', async () => {
+  const tree = await openTree(new SimulatedDisk({ capacityBytes: 64 * KiB }), '/tree', {
+    lsmMemtableBytes: 256 * KiB,
+    lsmCompression: 'none',
+  })
+  write(tree, puts(0, 600))
+  assert.equal(await tree.compact(0), false)
+  assert.equal(await tree.compact(0.75 * tree.stats().diskBytes), true)
+  await tree.close()
+})
+
 test('a flipped bit anywhere is named, and never returned', async () => {
   const disk = new SimulatedDisk()
   const tree = await openTree(disk, '/tree')

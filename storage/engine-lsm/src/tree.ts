@@ -11,6 +11,7 @@ import { second } from '@orbitkv/base'
 import {
   EmptyRanges,
   engineErrors,
+  hasRoomFor,
   type Table,
   type TableBatch,
   type TableCheckpoint,
@@ -64,6 +65,8 @@ export class LsmTree implements Table {
   #flushFailure: Error | undefined
   #compactionFailure: Error | undefined
   #workerFailure: Error | undefined
+  /** Writers block for one flush until then, and are refused at once afterwards. */
+  #stallEndsMs: number | undefined
   #isCompacting = false
   #snapshotTimer: Timer | undefined
   #closing: Promise<void> | undefined
@@ -135,14 +138,14 @@ export class LsmTree implements Table {
     return this.#files.checkpoint()
   }
 
-  async compact(garbageBytes = Number.POSITIVE_INFINITY): Promise<void> {
+  async compact(garbageBytes = Number.POSITIVE_INFINITY): Promise<boolean> {
     await this.flush()
-    const { disk, directory } = this.#context
-    if (disk.freeBytes(directory) < bytesOf(filesOf(this.#files.manifest.runs)) - garbageBytes) return
+    if (!hasRoomFor(this.#context, bytesOf(filesOf(this.#files.manifest.runs)) - garbageBytes)) return false
     while (this.#outstanding.has('compact-all')) await this.#outstanding.get('compact-all')?.promise
     this.#assertOpen()
     await this.#request({ kind: 'compact-all' })
     await this.#files.settle()
+    return true
   }
 
   async verify(): Promise<VerifyReport> {
@@ -233,7 +236,8 @@ export class LsmTree implements Table {
     // Tries a failed flush again.
     void this.#startFlush()
     const channel = this.#connect()
-    const deadlineMs = clock.monotonic() + stallMsMax
+    this.#stallEndsMs ??= clock.monotonic() + stallMsMax
+    const deadlineMs = this.#stallEndsMs
     while (channel.block !== undefined && this.#outstanding.has('flush')) {
       const leftMs = deadlineMs - clock.monotonic()
       if (leftMs <= 0) throw lsmErrors.stalled({ path: directory, seconds: stallMsMax / second })
@@ -291,10 +295,20 @@ export class LsmTree implements Table {
 
   #flushEnded(error: Error | undefined): void {
     this.#flushFailure = error
-    if (error !== undefined) return
+    this.#stallEndsMs = undefined
+    if (error !== undefined) {
+      this.#undoRotation()
+      return
+    }
     this.#counters.flushes++
     this.#recycle(this.#memtables.pop()!)
     if (this.#closing === undefined) void this.#startFlush()
+  }
+
+  /** Writes go on in a memtable that could not be flushed, so that deletes can shrink it to what a full disk takes. */
+  #undoRotation(): void {
+    const [active, waiting] = this.#memtables
+    if (this.#memtables.length === 2 && waiting!.absorb(active!)) this.#recycle(this.#memtables.shift()!)
   }
 
   #failOutstanding(error: Error): void {

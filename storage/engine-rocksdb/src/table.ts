@@ -1,11 +1,12 @@
 /** An ordered table on RocksDB, without its write-ahead log. The binding is loaded when the first table is opened. */
 
 import type { RocksDatabase } from '@harperfast/rocksdb-js'
-import { GiB } from '@orbitkv/base'
+import { GiB, hasCode, MiB, messageOf } from '@orbitkv/base'
 import { compareKeys, copyBytes, keyAfter, ownBytes } from '@orbitkv/bytes'
 import {
   EmptyRanges,
   engineErrors,
+  hasRoomFor,
   type OpenTable,
   type Table,
   type TableBatch,
@@ -48,6 +49,10 @@ export function rocksdbTable(settings: Partial<RocksdbConfig> = {}): OpenTable {
     try {
       return withLongKeys(new RocksdbTable(binding, context, config))
     } catch (error) {
+      if (/previous close failed/.test(messageOf(error))) {
+        const reason = 'it could not be closed on a full disk; restart the process'
+        throw engineErrors.table_failed({ backend: 'rocksdb', path: context.directory, reason }, error)
+      }
       throw tableError('rocksdb', context.directory, error)
     }
   }
@@ -94,6 +99,8 @@ class RocksdbTable implements Table {
       // Flushed memtables are otherwise kept to detect conflicts, of which a single writer has none.
       maxWriteBufferSizeToMaintain: 1,
       parallelismThreads: config.rocksdbBackgroundJobs,
+      // RocksDB keeps five of its own log files, outside the table's size.
+      maxLogFileSize: 1 * MiB,
       enableStats: config.rocksdbStatistics,
       noBlockCache: config.rocksdbBlockCacheBytes === 0,
     })
@@ -161,13 +168,16 @@ class RocksdbTable implements Table {
     return this.#context.clock.sleep(stallPollMs)
   }
 
+  /** After it has met a full disk, RocksDB refuses writes until a whole write buffer is free. So it is not led into one. */
   async flush(): Promise<void> {
+    this.#assertRoomToFlush()
     await this.#db.flush({ allowWriteStall: true }).catch((error) => Promise.reject(this.#error(error)))
   }
 
   async checkpoint(): Promise<TableCheckpoint> {
     const { disk, directory } = this.#context
     const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
+    this.#assertRoomToFlush()
     await this.#db.createCheckpoint(path).catch((error) => Promise.reject(this.#error(error)))
     const files = disk.list(path).map((name) => {
       const file = disk.open(`${path}/${name}`, 'read')
@@ -178,9 +188,11 @@ class RocksdbTable implements Table {
     return { files, release: async () => this.#attempt(() => this.#removeCheckpoint(path)) }
   }
 
-  async compact(): Promise<void> {
+  async compact(garbageBytes = 0): Promise<boolean> {
     await this.flush()
+    if (!hasRoomFor(this.#context, Math.min(this.stats().diskBytes - garbageBytes, compactionBytesMax))) return false
     await this.#db.compact({ bottommost: true }).catch((error) => Promise.reject(this.#error(error)))
+    return true
   }
 
   stats(): TableStats {
@@ -190,7 +202,8 @@ class RocksdbTable implements Table {
     const diskBytes = sum('total-sst-files-size', 'total-blob-file-size')
     return {
       diskBytes,
-      headroomBytes: sum('cur-size-all-mem-tables') + Math.min(diskBytes, compactionBytesMax),
+      // A routine compaction may run beside the flush of as many undo entries.
+      headroomBytes: sum('cur-size-all-mem-tables') + Math.min(2 * diskBytes, compactionBytesMax),
       memoryBytes: sum('size-all-mem-tables', 'block-cache-usage', 'estimate-table-readers-mem'),
       details: {
         fileIndexBytes: sum('estimate-table-readers-mem'),
@@ -201,7 +214,18 @@ class RocksdbTable implements Table {
   }
 
   async close(): Promise<void> {
-    this.#attempt(() => this.#db.close())
+    try {
+      this.#db.close()
+    } catch (error) {
+      // The binding always flushes. What does not fit is replayed from the log.
+      const coded = tableError('rocksdb', this.#context.directory, error)
+      if (!hasCode(coded, 'engine.full')) throw coded
+    }
+  }
+
+  #assertRoomToFlush(): void {
+    const memtableBytes = this.#db.getDBIntProperty('rocksdb.cur-size-all-mem-tables') ?? 0
+    if (!hasRoomFor(this.#context, memtableBytes)) throw engineErrors.full({ path: this.#context.directory })
   }
 
   #notePassed({ start, end, reverse }: TableRange, first: Uint8Array | undefined): void {

@@ -44,6 +44,8 @@ export class Applier {
   readonly #overlay: Overlay
   readonly #marks: LogMarks
   #batch = new TableBatch()
+  /** Old versions that the batch drops without an undo entry, since no retained state needs them. */
+  #batchDroppedBytes = 0
   /** Where the range delete at the head of the overlay continues. */
   #rangeResume: string | undefined
   /** No undo entry sorts before this key. Starting here avoids the table's own tombstones. */
@@ -100,6 +102,7 @@ export class Applier {
       }
     }
     this.#stored.write(this.#batch, meta)
+    this.droppedBytes += this.#batchDroppedBytes
     this.#rangeResume = rangeResume
     if (count > 0) this.#overlay.shift(count)
     return range === undefined
@@ -122,6 +125,7 @@ export class Applier {
   #begin(): Meta {
     if (this.#batch.bytes.length > keptBatchBytesMax) this.#batch = new TableBatch()
     this.#batch.clear()
+    this.#batchDroppedBytes = 0
     return { ...copyMeta(this.#stored.meta), oldestRevision: this.#marks.oldestRevision }
   }
 
@@ -150,10 +154,14 @@ export class Applier {
       }
     }
     // Only the last change at a revision is ever read, so only the first one needs undoing.
-    if (previous !== undefined && previous.revision < version.revision) {
+    const isUndone = previous !== undefined && previous.revision < version.revision
+    if (isUndone && version.revision > meta.oldestRevision) {
       meta.undoBytes += putVersion(this.#batch, scratchKey, this.#setUndoKey(undoKind.version, version), previous)
       meta.undoVersions++
-    } else if (!isPut) this.#addScratchKey(this.#setUndoKey(undoKind.tombstone, version), 0)
+      return
+    }
+    if (isUndone) this.#batchDroppedBytes += previous.valueBytes
+    if (!isPut) this.#addScratchKey(this.#setUndoKey(undoKind.tombstone, version), 0)
   }
 
   #setUndoKey(kind: number, version: Version): number {

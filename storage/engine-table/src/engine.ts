@@ -204,8 +204,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       this.#updateCommitMark()
     }
     if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
-    const isDue =
-      this.#isOverlayAt(drainAt) && (this.#isOverlayAt(overlayMax) || this.stored.table.ready?.() === undefined)
+    const isDue = this.#isOverlayAt(drainAt) && (this.#isOverlayAt(overlayMax) || this.#isTableReady)
     if (!isDue || this.#refusal !== undefined) return
     this.#drain()
     for (let step = 1; step < rangeStepsPerWrite && this.#applier.range && this.#isOverlayAt(overlayMax); step++) {
@@ -262,6 +261,11 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   #isOverlayAt({ changes, bytes }: typeof drainAt): boolean {
     return this.overlay.bytes >= bytes || (this.overlay.queue.length >= changes && this.#applier.backlog >= changes)
+  }
+
+  /** On a full disk the changes wait for history to yield, after which they need no undo entries. */
+  get #isTableReady(): boolean {
+    return !this.#log.lacksRoom && this.stored.table.ready?.() === undefined
   }
 
   /** Writers wait for the table once the overlay is a quarter full. */
@@ -371,6 +375,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         disk: this.#options.disk.kind,
         oldestRevision: this.oldestRevision,
         syncs: this.#log.syncs,
+        compactions: this.#maintenance.reclaims + Number(table.details.compactions ?? 0),
         reclaimableBytes: this.reclaimableBytes,
         tableBytes: table.diskBytes,
         tablePosition: stored.meta.position,

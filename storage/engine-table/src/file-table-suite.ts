@@ -70,7 +70,7 @@ export const fileTable: OpenTable = async ({ disk, directory }) => {
       const files = [{ name: 'entries', path: copy, bytes: await save(copy), immutable: false }]
       return { files, release: async () => disk.remove(copy) }
     },
-    async compact() {},
+    compact: async () => true,
     stats: () => ({ diskBytes, headroomBytes: diskBytes, memoryBytes: 0, details: {} }),
     async close() {},
   }

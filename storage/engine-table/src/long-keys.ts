@@ -26,7 +26,7 @@ export function withLongKeys(table: Table): Table {
     ready: () => table.ready?.(),
     flush: () => table.flush(),
     checkpoint: () => table.checkpoint(),
-    compact: () => table.compact(),
+    compact: (garbageBytes) => table.compact(garbageBytes),
     stats: () => table.stats(),
     close: () => table.close(),
   }

@@ -25,6 +25,7 @@ import {
 } from '@orbitkv/engine-log/log'
 import type { Disk } from '@orbitkv/runtime'
 import type { Applier, LogMarks } from './applier.ts'
+import type { Sources } from './scan.ts'
 import type { SegmentSummaries } from './segments.ts'
 import type { TableStateOptions } from './state.ts'
 import { faultOf } from './stored.ts'
@@ -33,7 +34,7 @@ import { verifyVersions } from './verify.ts'
 /** The table's size is asked for again after this much log. */
 const sizeEveryBytes = 1 * MiB
 /** At most this share of the store's disk space is kept free for the table. */
-const headroomShareMax = 1 / 2
+const headroomShareMax = 2 / 3
 /** A table is not compacted early for less garbage than this share of it. */
 const garbageShareMin = 1 / 16
 
@@ -47,7 +48,7 @@ export interface MaintenanceOptions extends TableStateOptions {
 }
 
 interface Parts {
-  readonly engine: LogMarks & { retain(revision: number): boolean; timeAt(revision: number): number }
+  readonly engine: LogMarks & Sources & { retain(revision: number): boolean }
   readonly batches: BatchLog
   readonly applier: Applier
 }
@@ -55,6 +56,8 @@ interface Parts {
 export class Maintenance {
   /** Why the last background flush failed; empty if it did not. */
   flushProblem = ''
+  /** Times that log segments were reclaimed. */
+  reclaims = 0
   readonly #options: MaintenanceOptions
   readonly #parts: Parts
   readonly #held: HeldFiles
@@ -113,8 +116,10 @@ export class Maintenance {
   /** After `stop`, with the log durable. A large range delete is left for the next opening. */
   async flushAtClose(): Promise<void> {
     try {
-      this.#parts.applier.drain()
-      await this.#flushTable()
+      await this.#options.log.reserveFile.spendOn(() => {
+        this.#parts.applier.drain()
+        return this.#flushTable()
+      })
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
     }
@@ -142,13 +147,13 @@ export class Maintenance {
     return sizeOf(this.#unneeded(this.#parts.engine.publishedPosition)) + this.#urgentGarbageBytes
   }
 
-  /** Every sealed segment and undo entry is redundant once history is given up. */
+  /** Every sealed segment and undo entry is redundant once history is given up, as are the old versions in the overlay. */
   space(): Space {
     const { log, config, stored } = this.#options
     const quotaBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - this.tableBytes
     return {
       freeBytes: Math.max(0, Math.min(log.budget().freeBytes, quotaBytes - log.storedBytes)),
-      deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes,
+      deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes + this.#parts.engine.overlay.bytes,
     }
   }
 
@@ -159,32 +164,42 @@ export class Maintenance {
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
-    return this.#exclusive(async () => {
-      const { engine, batches } = this.#parts
-      const { log } = this.#options
-      await this.#drainAll(pause)
-      while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
-      if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
-      await batches.idle()
-      if (log.active.lastBatch.revision <= engine.oldestRevision) {
-        batches.seal()
-        log.sealActive()
-      }
-      return (await this.#reclaim()) + (await this.#compactTable())
-    })
+    return this.#exclusive(() => this.#options.log.reserveFile.spendOn(() => this.#compact(scope, pause)))
   }
 
   compactTable(garbageBytes: number): Promise<number> {
     this.#parts.applier.droppedBytes += garbageBytes
-    return this.#exclusive(() => this.#compactTable())
+    return this.#exclusive(() => this.#compactTable('garbage'))
   }
 
-  async #compactTable(): Promise<number> {
+  async #compact(scope: 'garbage' | 'all', pause: () => Promise<void>): Promise<number> {
+    const { engine, batches } = this.#parts
+    const { log } = this.#options
+    await this.#drainAll(pause)
+    while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
+    if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
+    await batches.idle()
+    if (log.active.lastBatch.revision <= engine.oldestRevision) {
+      batches.seal()
+      log.sealActive()
+    }
+    return (await this.#reclaim()) + (await this.#compactTable(scope))
+  }
+
+  async #compactTable(scope: 'garbage' | 'all'): Promise<number> {
     const { applier } = this.#parts
+    const { table } = this.#options.stored
     await this.#flushTable()
     const { diskBytes } = this.tableStats()
     const { droppedBytes } = applier
-    await this.#options.stored.table.compact(droppedBytes)
+    try {
+      // The estimate lacks what was dropped before the store was opened, so an explicit compaction goes on without it.
+      if (!(await table.compact(droppedBytes)) && !(scope === 'all' && (await table.compact()))) return 0
+    } catch (error) {
+      // The estimate was too high: it still counts what routine compaction has freed.
+      if (hasCode(error, 'engine.full')) applier.droppedBytes = Math.floor(Math.min(droppedBytes, diskBytes) / 2)
+      throw error
+    }
     const freedBytes = Math.max(0, diskBytes - this.tableStats().diskBytes)
     // RocksDB frees large values over several passes, so the rest counts until a pass frees nothing.
     applier.droppedBytes -= Math.min(droppedBytes, freedBytes || droppedBytes)
@@ -290,6 +305,7 @@ export class Maintenance {
     await stageContents(disk, `${path}/${shardName}`, storeId, contents)
     await commitContents(disk, `${path}/${shardName}`)
     log.contents = contents
+    this.reclaims++
     directory.forgetBefore(logStart)
     for (const segment of segments) log.drop(segment, true)
     for (const segment of segments) await this.#held.discard(segment.file.path)

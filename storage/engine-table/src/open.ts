@@ -18,6 +18,7 @@ import {
   Log,
   openManifest,
   prepareFolder,
+  ReserveFile,
   readCommitMark,
   readContents,
   recoverLog,
@@ -57,7 +58,9 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
   try {
     const { storeId } = await openManifest(disk, path, { randomUint32, now: clock.now(), backend })
     for (const name of ['log-00', shardName, tableDirectoryName]) await makeDurableDirectory(disk, `${path}/${name}`)
-    table = await options.openTable({ directory: `${path}/${tableDirectoryName}`, disk, clock })
+    const openTable = (): Promise<Table> =>
+      options.openTable({ directory: `${path}/${tableDirectoryName}`, disk, clock })
+    table = await new ReserveFile(disk, `${path}/log-00`, config.reserveBytes).spendOn(openTable)
     const stored = new StoredVersions(table)
     const isReplica = readCommitMark(disk, `${path}/log-00`) !== undefined
     let readOnly = isReplica && !replica ? 'it is a replica; write through its cluster' : undefined

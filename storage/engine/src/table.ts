@@ -146,9 +146,9 @@ export interface Table {
   checkpoint(): Promise<TableCheckpoint>
   /**
    * Reclaims the space of overwritten and deleted entries now. Routine compaction is the table's own business. Given an
-   * estimate of that garbage, it may only flush if the disk has no room for a copy of the rest.
+   * estimate of that garbage, it only flushes if the disk has no room for a copy of the rest, and resolves to false.
    */
-  compact(garbageBytes?: number): Promise<void>
+  compact(garbageBytes?: number): Promise<boolean>
   /** Checks the table's files. Absent if reading every entry is the only check. */
   verify?(): Promise<VerifyReport>
   stats(): TableStats
@@ -161,6 +161,11 @@ export interface TableContext {
   readonly directory: string
   readonly disk: Disk
   readonly clock: Clock
+}
+
+/** Whether a flush or compaction of this size leaves some of the disk to the log. */
+export function hasRoomFor({ disk, directory }: TableContext, outputBytes: number): boolean {
+  return disk.freeBytes(directory) >= (9 / 8) * outputBytes
 }
 
 export type OpenTable = (context: TableContext) => Promise<Table>

@@ -20,6 +20,7 @@ import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { retractDurableLine, writeDurableLine } from './durable-line.ts'
 import { segmentFileName, segmentHeaderBytes } from './format.ts'
 import { Images } from './images.ts'
+import { ReserveFile } from './reserve-file.ts'
 import { createSegment, type Segment } from './segment.ts'
 
 export interface LogOptions {
@@ -96,7 +97,7 @@ export class Log {
   /** Up to here the pages of the active image were asked for. */
   #pagesTaken: LogAddress = { segment: 0, bytes: 0 }
   #poison: string | undefined
-  #reserveHeld = false
+  readonly reserveFile: ReserveFile
   /** Whether there was room when more of the disk was last wanted. */
   #isRoomFound = true
   #nextNumber = 1
@@ -106,6 +107,7 @@ export class Log {
   constructor(options: LogOptions) {
     this.#options = options
     this.directory = options.directory
+    this.reserveFile = new ReserveFile(options.disk, options.directory, options.config.reserveBytes)
     const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
     // In memory a mapping is the file itself, whose pages are there.
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
@@ -217,7 +219,7 @@ export class Log {
 
   /** Ends recovery: cuts a torn tail, and goes on in the newest segment if it can be appended to, else in a new one. */
   async start(tornAt: LogAddress | undefined): Promise<void> {
-    this.#takeReserve()
+    this.reserveFile.take()
     this.#active = this.newestLog
     if (tornAt !== undefined) await this.cut(tornAt)
     const newest = this.#active
@@ -230,10 +232,7 @@ export class Log {
   /** Makes sure that `bytes` can be appended to the active segment; throws `engine.full` with nothing changed. */
   reserve(bytes: number, deletesOnly: boolean): void {
     this.#assertHealthy()
-    if (!deletesOnly && !this.#reserveHeld) {
-      this.#takeReserve()
-      if (!this.#reserveHeld) throw engineErrors.full({ path: this.directory })
-    }
+    if (!deletesOnly && !this.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
     this.#isRoomFound = false
@@ -247,7 +246,7 @@ export class Log {
 
   /** What deletes and compaction can still get by giving up the reserve file. */
   get reservedBytes(): number {
-    return this.#reserveHeld ? this.#options.config.reserveBytes : 0
+    return this.reserveFile.isHeld ? this.#options.config.reserveBytes : 0
   }
 
   budget(): DiskBudget {
@@ -259,14 +258,14 @@ export class Log {
       if (!(error instanceof OrbitError)) throw error
     }
     // Puts resume only once the reserve is held again.
-    if (!this.#reserveHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
+    if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
     availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
     return diskBudget(availableBytes, this.inOrder(), this.#options.config)
   }
 
   /** Whether the log could take no more of the disk when it last wanted to, or has given up its reserve. */
   get lacksRoom(): boolean {
-    return !this.#isRoomFound || !this.#reserveHeld
+    return !this.#isRoomFound || !this.reserveFile.isHeld
   }
 
   /** Looked at where the log takes more of the disk: what was taken ahead is the log's. */
@@ -280,7 +279,7 @@ export class Log {
 
   /** Whether `bytes` more can be appended as things stand, without making room first. */
   hasRoom(bytes: number): boolean {
-    return this.#reserveHeld && this.active.end + bytes <= this.active.zeroedEnd
+    return this.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
   }
 
   /** Hands every appended byte to the system. */
@@ -528,43 +527,14 @@ export class Log {
       return allocate()
     } catch (error) {
       if (!hasCode(error, 'disk.full')) throw error
-      const canGiveUp = deletesOnly && this.#reserveHeld && this.#options.config.reserveBytes > 0
-      if (!canGiveUp) throw engineErrors.full({ path: this.directory }, error)
+      const hasFreed = deletesOnly && this.reserveFile.isHeld && this.reserveFile.release()
+      if (!hasFreed) throw engineErrors.full({ path: this.directory }, error)
     }
-    this.#options.disk.remove(this.#reservePath)
-    this.#reserveHeld = false
     try {
       return allocate()
     } catch (error) {
       if (hasCode(error, 'disk.full')) throw engineErrors.full({ path: this.directory }, error)
       throw error
-    }
-  }
-
-  get #reservePath(): string {
-    return `${this.directory}/reserve`
-  }
-
-  /** Fills the reserve file if it is not there whole; without the space for it, it is simply not held. */
-  #takeReserve(): void {
-    const { disk, config } = this.#options
-    if (config.reserveBytes === 0) {
-      this.#reserveHeld = true
-      return
-    }
-    const present = disk.exists(this.#reservePath)
-    // Without twice the room there is no point in trying: what is free would be gone again at once.
-    if (!present && disk.freeBytes(this.directory) < 2 * config.reserveBytes) return
-    const file = disk.open(this.#reservePath, present ? 'write' : 'create')
-    try {
-      const size = file.size()
-      if (size < config.reserveBytes) writeZeros(file, size, config.reserveBytes - size)
-      this.#reserveHeld = true
-    } catch (error) {
-      if (!hasCode(error, 'disk.full')) throw error
-      file.truncate(0)
-    } finally {
-      file.close()
     }
   }
 
