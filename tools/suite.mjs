@@ -32,6 +32,8 @@ export const longTests = new Set([
   'tests/crash/readers.test.ts',
   'tests/crash/server.test.ts',
   'tests/deploy/compose.test.ts',
+  'tests/tiering/convert-kills.test.ts',
+  'tests/tiering/workers.test.ts',
 ])
 
 /** A test that hangs fails after this long; the crash tests, the longest, take a few minutes. */
