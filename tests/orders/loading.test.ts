@@ -12,15 +12,16 @@ import { open, type Store } from 'orbitkv'
 import { Churn, anyInstrument as instruments } from './churn.ts'
 
 async function replica(t: TestContext, clock: SimulatedClock) {
+  const errors: unknown[] = []
   const store = await open('/data', { disk: new MemoryDisk(), clock, replica: true })
   const router = new Router({ slots: SlotMap.even(1), locate: () => host }, clock)
-  const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
+  const host: ShardHost = new ShardHost({ clock, router, onError: (error) => errors.push(error) })
   host.register(ordersService({ instruments }))
   t.after(() => {
     host.stop()
-    return store.close()
+    return store.close().then(() => assert.deepEqual(errors, []))
   })
-  return { store, host, orders: new Orders(router) }
+  return { store, host, errors, orders: new Orders(router) }
 }
 
 async function ship({ log: leader }: Store, { log: follower }: Store): Promise<void> {
@@ -96,4 +97,17 @@ test('a role that ends during the load leaves no part of a book to the next', as
   host.attach(0, store, { role: 'follower', epoch: 2 })
   await churn.assertOpen(orders, 'eventual')
   assert.equal(store.stats().snapshotsOpen, 0)
+})
+
+test('a load that failed is tried again', async (t) => {
+  const { clock, follower, churn } = await setUp(t)
+  const { store, host, errors, orders } = follower
+  store.lead(2)
+  const failure = new Error('the load failed')
+  t.mock.method(clock, 'turn', () => Promise.reject(failure), { times: 1 })
+  host.attach(0, store, { role: 'leader', epoch: 2 })
+  await assert.rejects(churn.assertOpen(orders))
+  await clock.advanceAwaiting(11_000)
+  await churn.assertOpen(orders)
+  assert.equal(errors.splice(0)[0], failure)
 })

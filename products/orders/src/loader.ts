@@ -4,20 +4,23 @@
  * Invariant: while `pending` is set, nothing else uses the book's orders.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, second } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
 import { Book } from './book.ts'
 import { follow, loadOrders, type Steps } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
 
+const retryMs = 10 * second
+
 export class Loader {
   book!: Book
-  /** Set until the book is up to date. After a failure it stays, rejected. */
+  /** Set until the book is up to date. After a failure it stays, rejected, until `tick` loads the book again. */
   pending: Promise<void> | undefined
   readonly #shard: Shard
   readonly #rules: ReadonlyMap<string, InstrumentRules>
   readonly #onCurrent: (book: Book) => void
   #isWhole = false
+  #retryAtMs = Number.POSITIVE_INFINITY
 
   /** `onCurrent` is called whenever the book has caught up: on a leader, once. */
   constructor(shard: Shard, rules: ReadonlyMap<string, InstrumentRules>, onCurrent: (book: Book) => void) {
@@ -36,9 +39,20 @@ export class Loader {
   /** Goes on from a book with committed state, or loads one. A little work is done before it returns. */
   update(from: Book | undefined): void {
     const steps = this.#steps(from)
-    if (steps.next().done) return
+    if (!steps.next().done) this.#goOn(steps)
+  }
+
+  tick(): void {
+    if (this.#shard.clock.monotonic() >= this.#retryAtMs) this.#goOn(this.#steps(undefined))
+  }
+
+  #goOn(steps: Steps): void {
+    this.#retryAtMs = Number.POSITIVE_INFINITY
     this.pending = this.#finish(steps)
-    this.pending.catch((error: unknown) => this.#shard.reportError(error))
+    this.pending.catch((error: unknown) => {
+      this.#retryAtMs = this.#shard.clock.monotonic() + retryMs
+      this.#shard.reportError(error)
+    })
   }
 
   async #finish(steps: Steps): Promise<void> {

@@ -139,6 +139,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   tick(): void {
+    this.#loader.tick()
     this.#follow()
     this.#waiters.wakeOverdue()
     if (this.#executor === undefined) return
