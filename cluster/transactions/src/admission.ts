@@ -10,14 +10,14 @@ import type { Clock } from '@orbitkv/runtime'
 
 const runningMax = 512
 const waitingMax = 65_536
-/** One that takes longer is waiting for a lock or for a shard that is down, and gives its place to the next. */
+/** One that takes longer is waiting for a lock or for a shard that is down, and gives its slot to the next. */
 const runningMsMax = 1000
 
 export class Admission {
   readonly #clock: Clock
   /** When each started, oldest first. */
   readonly #running = new Map<string, number>()
-  /** Empty unless all places are taken. */
+  /** Empty unless all slots are taken. */
   readonly #waiting = new Map<string, () => void>()
 
   constructor(clock: Clock) {

@@ -63,6 +63,8 @@ export class Blocking {
   /** By database and key, in the order in which they came. */
   readonly #byName = new Map<string, Set<Waiting>>()
   #ready = new Set<string>()
+  /** Keys that are served again once a cold value is fetched. */
+  readonly #fetching = new Set<string>()
 
   /** `inTurn` runs work of the shard that no command has asked for. */
   constructor(host: BlockingHost, inTurn: (run: () => void) => void) {
@@ -148,6 +150,7 @@ export class Blocking {
   }
 
   #serveKey(name: string): void {
+    if (this.#fetching.has(name)) return
     for (const waiting of [...(this.#byName.get(name) ?? [])]) {
       const served = this.#host.serve(waiting, name.slice(1))
       if (served === false) continue
@@ -162,7 +165,9 @@ export class Blocking {
   }
 
   #serveAfter(fetched: Promise<void>, name: string): void {
+    this.#fetching.add(name)
     void fetched.then(() => {
+      this.#fetching.delete(name)
       this.#ready.add(name)
       this.#inTurn(() => this.serveReady())
     })
