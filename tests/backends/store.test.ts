@@ -106,6 +106,23 @@ for (const backend of tableBackends) {
       assert.deepEqual(await using(restored, {}, entriesOf), expected)
     })
 
+    test('a backup does not reuse the files of a history that was rolled back', async () => {
+      const [path, copy, target, restored] = [newDirectory(), newDirectory(), newDirectory(), newDirectory()]
+      const writeAndBackUp = (directory: string, value: string, keys: number) =>
+        using(directory, { backend }, async (store) => {
+          for (let i = 0; i < keys; i++) await store.put(`key-${i}`, value)
+          await store.compact()
+          await store.backup(target)
+          return entriesOf(store)
+        })
+      await writeAndBackUp(path, 'one', 5)
+      cpSync(path, copy, { recursive: true })
+      await writeAndBackUp(path, 'old', 5)
+      const expected = await writeAndBackUp(copy, 'new', 6)
+      await restore(target, restored)
+      assert.deepEqual(await using(restored, {}, entriesOf), expected)
+    })
+
     test('a damaged value is an error, never data', async () => {
       const path = newDirectory()
       const options = { backend, historyMs: 0, lsmCompression: 'none', rocksdbCompression: 'none' } as const
@@ -233,3 +250,27 @@ describe('convert', () => {
     }
   })
 })
+
+for (const reverse of [false, true]) {
+  test(`rocksdb: ${reverse ? 'reverse ' : ''}scans step over the tombstones between live keys only once`, async () => {
+    await using(newDirectory(), { backend: 'rocksdb', durability: 'none' }, async (store) => {
+      const keys = Array.from({ length: 9001 }, (_, i) => String(i).padStart(4, '0'))
+      const [puts, deletes] = [store.batch(), store.batch()]
+      for (const key of keys) puts.put(key, key)
+      for (const key of keys) if (Number(key) % 3000 !== 0) deletes.delete(key)
+      await puts.commit()
+      await deletes.commit()
+      const scan = () => Array.from(store.range({ reverse }), ({ value }) => Number(Buffer.from(value)))
+      const inOrder = (numbers: number[]) => (reverse ? numbers.toReversed() : numbers)
+      for (let i = 0; i < 20; i++) assert.deepEqual(scan(), inOrder([0, 3000, 6000, 9000]))
+      const skipped = Number(store.stats().details.rocksdbEntriesSkipped)
+      assert.ok(skipped > keys.length && skipped < 6 * keys.length, `${skipped} entries were skipped`)
+      const first = () => Array.from(store.range({ reverse, limit: 1 }))
+      for (let i = 0; i < 20; i++) assert.equal(first().length, 1)
+      assert.ok(Number(store.stats().details.rocksdbEntriesSkipped) < skipped + 100)
+      await store.put('4000', '4000')
+      await store.compact()
+      assert.deepEqual(scan(), inOrder([0, 3000, 4000, 6000, 9000]))
+    })
+  })
+}

@@ -25,6 +25,8 @@ export interface Disk {
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
   open(path: string, mode: OpenMode): DiskFile
   exists(path: string): boolean
+  /** When a file was last written, in milliseconds since 1970. Only real disks have it. */
+  modifiedAt?(path: string): number
   /** The names in a folder, sorted; an error if it is no folder. */
   list(directory: string): string[]
   /** Makes a folder and its parents; no error if it is there. */

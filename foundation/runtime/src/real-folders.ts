@@ -37,6 +37,10 @@ export abstract class RealFolders implements Disk {
     return attempt('look-up', path, () => fs.statSync(path, { throwIfNoEntry: false }) !== undefined)
   }
 
+  modifiedAt(path: string): number {
+    return attempt('look-up', path, () => fs.statSync(path).mtimeMs)
+  }
+
   list(directory: string): string[] {
     return attempt('listing', directory, () => fs.readdirSync(directory).sort())
   }

@@ -2,7 +2,7 @@
 
 import type { RocksDatabase } from '@harperfast/rocksdb-js'
 import { GiB, hasCode, MiB, messageOf } from '@orbitkv/base'
-import { compareKeys, copyBytes, keyAfter, ownBytes } from '@orbitkv/bytes'
+import { copyBytes } from '@orbitkv/bytes'
 import {
   EmptyRanges,
   engineErrors,
@@ -18,6 +18,7 @@ import {
 } from '@orbitkv/engine'
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
+import { type Entries, SkippingCursor } from './cursor.ts'
 
 type Binding = typeof import('@harperfast/rocksdb-js')
 
@@ -39,6 +40,7 @@ const counters = {
   rocksdbCacheHits: 'rocksdb.block.cache.hit',
   rocksdbCacheMisses: 'rocksdb.block.cache.miss',
   rocksdbCompactionWriteBytes: 'rocksdb.compact.write.bytes',
+  rocksdbEntriesSkipped: 'rocksdb.number.iter.skip',
   rocksdbStallMicroseconds: 'rocksdb.stall.micros',
 } as const
 
@@ -68,7 +70,6 @@ class RocksdbTable implements Table {
   readonly #config: RocksdbConfig
   readonly #db: RocksDatabase
   readonly #key: KeyWindow = { bytes: new Uint8Array(0), start: 0, end: 0 }
-  /** What scans passed before their first entry. RocksDB would step over its tombstones each time. */
   readonly #emptyRanges = new EmptyRanges()
   #checkpoints = 0
 
@@ -92,6 +93,8 @@ class RocksdbTable implements Table {
     this.#db = binding.RocksDatabase.open(directory, {
       disableWAL: true,
       encoding: 'binary',
+      // With a decoder, iterators reuse one buffer instead of allocating two for each entry.
+      decoder: { decode: (value: SharedValue) => value } as never,
       keyEncoder: { writeKey, readKey } as never,
       compression: config.rocksdbCompression,
       writeBufferSize: config.rocksdbWriteBufferBytes,
@@ -116,32 +119,8 @@ class RocksdbTable implements Table {
   }
 
   cursor(range: TableRange): TableCursor {
-    const { start, end, reverse } = this.#emptyRanges.narrow(range)
-    let isFirst = compareKeys(start, end) < 0
-    const [low, high] = [start, end].map((bytes) => ({ bytes, start: 0, end: bytes.length }) as never)
-    // In reverse the binding swaps the bounds and not their flags.
-    const options = reverse ? { start: high, end: low, reverse } : { start: low, end: high }
-    const entries =
-      Buffer.compare(start, end) >= 0
-        ? [].values()
-        : this.#attempt(() =>
-            this.#db.getRange({ ...options, exclusiveStart: false, inclusiveEnd: false })[Symbol.iterator](),
-          )
-    const cursor = {
-      key: start,
-      value: start,
-      next: (): boolean => {
-        const step = this.#attempt(() => entries.next() as IteratorResult<{ key: Uint8Array; value?: SharedValue }>)
-        if (isFirst) this.#notePassed(range, step.done === true ? undefined : step.value.key)
-        isFirst = false
-        if (step.done === true) return false
-        cursor.key = step.value.key
-        cursor.value = trimmed(step.value.value ?? new Uint8Array(0))
-        return true
-      },
-      close: () => void entries.return?.(),
-    }
-    return cursor
+    const iterate = (part: TableRange): Entries => this.#iterate(part)
+    return new SkippingCursor({ emptyRanges: this.#emptyRanges, clock: this.#context.clock, iterate }, range)
   }
 
   write(batch: TableBatch): void {
@@ -183,11 +162,14 @@ class RocksdbTable implements Table {
       const file = disk.open(`${path}/${name}`, 'read')
       const bytes = file.size()
       file.close()
-      return { name, path: file.path, bytes, immutable: /\.(sst|blob)$/.test(name) }
+      // RocksDB numbers its files, so a directory that was rolled back gives the same names to other contents.
+      const version = String(disk.modifiedAt?.(file.path))
+      return { name, path: file.path, bytes, immutable: /\.(sst|blob)$/.test(name), version }
     })
     return { files, release: async () => this.#attempt(() => this.#removeCheckpoint(path)) }
   }
 
+  /** Without an estimate it assumes no garbage, since a failed attempt would stop writes. */
   async compact(garbageBytes = 0): Promise<boolean> {
     await this.flush()
     if (!hasRoomFor(this.#context, Math.min(this.stats().diskBytes - garbageBytes, compactionBytesMax))) return false
@@ -228,10 +210,20 @@ class RocksdbTable implements Table {
     if (!hasRoomFor(this.#context, memtableBytes)) throw engineErrors.full({ path: this.#context.directory })
   }
 
-  #notePassed({ start, end, reverse }: TableRange, first: Uint8Array | undefined): void {
-    if (first !== undefined && reverse) start = keyAfter(first)
-    else if (first !== undefined) end = first
-    if (compareKeys(start, end) < 0) this.#emptyRanges.add({ start: ownBytes(start), end: ownBytes(end) })
+  #iterate({ start, end, reverse }: TableRange): Entries {
+    const [low, high] = [start, end].map((bytes) => ({ bytes, start: 0, end: bytes.length }) as never)
+    // In reverse the binding swaps the bounds and not their flags.
+    const bounds = reverse ? { start: high, end: low, reverse } : { start: low, end: high }
+    const options = { ...bounds, exclusiveStart: false, inclusiveEnd: false }
+    const entries = this.#attempt(() => this.#db.getRange(options)[Symbol.iterator]())
+    return {
+      next: () => {
+        const step = this.#attempt(() => entries.next() as IteratorResult<{ key: Uint8Array; value?: SharedValue }>)
+        if (step.done === true) return step
+        return { value: { key: step.value.key, value: trimmed(step.value.value ?? new Uint8Array(0)) } }
+      },
+      return: () => entries.return?.() as IteratorReturnResult<undefined>,
+    }
   }
 
   #removeCheckpoint(path: string): void {

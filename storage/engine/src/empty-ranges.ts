@@ -27,15 +27,20 @@ export class EmptyRanges {
     return range
   }
 
-  /** A scan's range without the empty part that it would begin in. */
-  narrow(range: TableRange): TableRange {
-    const { start, end, reverse } = range
-    if (!reverse) return { ...range, start: this.containing(start, 0, start.length)?.end ?? start }
-    const after = this.#firstEndingAfter(end, 0, end.length)
-    const known = [this.#ranges[after - 1], this.#ranges[after]].find(
-      (one) => one !== undefined && compareKeys(one.start, end) < 0 && compareKeys(end, one.end) <= 0,
-    )
-    return { ...range, end: known?.start ?? end }
+  /** The first part of a scan's range, in its direction, that lies between known ranges. Empty if there is none. */
+  firstPart({ start, end, reverse }: TableRange): TableRange {
+    const ranges = this.#ranges
+    if (reverse) {
+      let index = this.#firstEndingAfter(end, 0, end.length)
+      if (index === ranges.length || compareKeys(ranges[index]!.start, end) >= 0) index--
+      for (; index >= 0 && compareKeys(ranges[index]!.end, end) >= 0; index--) end = ranges[index]!.start
+      const before = ranges[index]?.end
+      return { start: before !== undefined && compareKeys(before, start) > 0 ? before : start, end, reverse }
+    }
+    let index = this.#firstEndingAfter(start, 0, start.length)
+    for (; index < ranges.length && compareKeys(ranges[index]!.start, start) <= 0; index++) start = ranges[index]!.end
+    const after = ranges[index]?.start
+    return { start, end: after !== undefined && compareKeys(after, end) < 0 ? after : end, reverse }
   }
 
   add({ start, end }: KeyRange): void {

@@ -100,8 +100,10 @@ export interface TableFile {
   /** Where its bytes can be read until the checkpoint is released. */
   readonly path: string
   readonly bytes: number
-  /** No other content ever has this name in this table, so an incremental backup need not copy it again. */
+  /** No other content ever has this name and version in this table, so an incremental backup need not copy it again. */
   readonly immutable: boolean
+  /** For a table that may reuse a name after its directory was replaced by an older copy. */
+  readonly version?: string
 }
 
 /** Files that, copied into an empty directory, open as the table did at one moment. */
@@ -147,6 +149,7 @@ export interface Table {
   /**
    * Reclaims the space of overwritten and deleted entries now. Routine compaction is the table's own business. Given an
    * estimate of that garbage, it only flushes if the disk has no room for a copy of the rest, and resolves to false.
+   * Without one it tries, unless running out of space would harm it.
    */
   compact(garbageBytes?: number): Promise<boolean>
   /** Checks the table's files. Absent if reading every entry is the only check. */

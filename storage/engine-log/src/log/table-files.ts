@@ -21,9 +21,10 @@ export function holdTableFiles(
   randomUint32: RandomUint32,
 ): FilesHold {
   const names: Record<number, string> = {}
-  const tableFiles = checkpoint.files.map(({ name, path, bytes, immutable }): HeldFile => {
+  const tableFiles = checkpoint.files.map(({ name, path, bytes, immutable, version }): HeldFile => {
     const seed = immutable ? 0 : 1 + randomUint32()
-    const identity = immutable ? name : `${name}/${seed}`
+    const suffix = immutable ? version : seed
+    const identity = suffix === undefined ? name : `${name}/${suffix}`
     const number = createHash('sha256').update(identity).digest().readUIntBE(0, 6)
     names[number] = name
     return { kind: 'table', number, seed, path, bytes }
