@@ -18,6 +18,15 @@ test('a sharded directory is served, converted and served again', async (context
 
   const { stdout } = await orbitOk(['convert', '--to', 'lsm_tree'], options)
   assert.equal(stdout.match(/converted: rocks\/shard-00\d from rocksdb to lsm_tree/g)?.length, 2)
+  const { bytesAfter } = JSON.parse(
+    (
+      await orbitOk(['compact', '--json', '--data', 'rocks'], {
+        folder: options.folder,
+        env: { ORBIT_PERSISTENCE_BACKEND: 'lsm_tree' },
+      })
+    ).stdout,
+  )
+  assert.ok(bytesAfter > 200, `${bytesAfter} bytes include the table`)
   const refused = await orbit(['serve', '--redis-port', '0', '--metrics-port', '0'], options)
   assert.match(refused.stderr, /uses the backend lsm_tree, not rocksdb/)
   assert.equal(refused.code, 4)

@@ -60,12 +60,12 @@ export class Maintenance {
   }
 
   status(): BodyOf<'status'> {
-    const { diskBytes, logBytes, publishedPosition } = this.#shard.store.stats()
+    const { diskBytes, logBytes, publishedPosition, details } = this.#shard.store.stats()
     const { clusterId } = this.#state
     return {
       version: apiVersion,
       dbSize: diskBytes,
-      dbSizeInUse: Math.min(logBytes, diskBytes),
+      dbSizeInUse: Math.min(logBytes + Number(details.tableBytes ?? 0), diskBytes),
       leader: clusterId,
       raftIndex: publishedPosition,
       raftAppliedIndex: publishedPosition,
