@@ -81,10 +81,12 @@ export class SkippingCursor implements TableCursor {
 
   /** Passes the gap once more, since a cache miss or a pause of the thread makes a move slow too. */
   #rememberIfSlow({ start, end }: KeyRange): void {
-    if (compareKeys(start, end) >= 0) return
     const { clock, emptyRanges } = this.#source
+    // The gap includes the known range before it, so that the two merge. Only the rest is timed.
+    const unknown = emptyRanges.firstPart({ start, end, reverse: false })
+    if (compareKeys(unknown.start, unknown.end) >= 0) return
     const startedMs = clock.monotonic()
-    this.#source.iterate({ start, end, reverse: false }).return?.()
+    this.#source.iterate(unknown).return?.()
     if (clock.monotonic() - startedMs > moveMsMax) emptyRanges.add({ start: ownBytes(start), end: ownBytes(end) })
   }
 
