@@ -2,6 +2,7 @@
 
 import { statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
+import { messageOf } from '@orbitkv/base'
 import { type Engine, type RecordView, tierCatalogName } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
 import type { Disk } from '@orbitkv/runtime'
@@ -61,7 +62,9 @@ export async function removeWarmFiles(disk: Disk, path: string, warmDirectory?: 
   if (!disk.exists(`${path}/${tierCatalogName}`)) return
   for (const directory of ownWarmDirectories(disk, path, directoryIdOf({ disk, path }), warmDirectory)) {
     // A failing warm disk must not keep the store from being replaced.
-    await rm(directory, { recursive: true, force: true }).catch(() => undefined)
+    await rm(directory, { recursive: true, force: true }).catch((error: unknown) => {
+      process.emitWarning(`cannot remove the unused warm files in ${directory}: ${messageOf(error)}`)
+    })
   }
 }
 
