@@ -3,6 +3,7 @@
 export { type CacheKeys, type CachePolicy, type CacheSettings, type CacheStats, cachedBytes } from './cache/types.ts'
 export { inlineSyncMsMax } from './committer.ts'
 export { type StoreConfig, storeConfig } from './config.ts'
+export { dataBytesOf } from './data-bytes.ts'
 export { storeErrors } from './errors.ts'
 export type { Holder, PinStats } from './history.ts'
 export type {

@@ -2,7 +2,7 @@
 
 import { formatBytes } from '@orbitkv/base'
 import { etcdShard } from '@orbitkv/routing'
-import type { Store } from 'orbitkv'
+import { dataBytesOf } from '@orbitkv/store'
 import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { readDirectory, total } from '../targets/directory.ts'
@@ -13,18 +13,13 @@ export async function compact(context: Context): Promise<number> {
   const directory = await readDirectory(context.config)
   const { path } = directory
   const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {
-    const before = dataBytes(store)
+    const before = dataBytesOf(store.stats())
     // Only etcd's own Compact call may drop its history.
     await store.compact({ keepHistory: shard === etcdShard })
-    return { before, after: dataBytes(store) }
+    return { before, after: dataBytesOf(store.stats()) }
   })
   const [bytesBefore, bytesAfter] = [total(sizes, 'before'), total(sizes, 'after')]
   if (json) await output.json({ path, bytesBefore, bytesAfter })
   else await output.lines([`${path}: ${formatBytes(bytesBefore)} before, ${formatBytes(bytesAfter)} now`])
   return exitCodes.ok.code
-}
-
-function dataBytes(store: Store): number {
-  const { logBytes, details } = store.stats()
-  return logBytes + Number(details.tableBytes ?? 0)
 }

@@ -7,7 +7,8 @@
  */
 
 import { MiB } from '@orbitkv/base'
-import type { ShardOwner, Store, StoreStats } from '@orbitkv/store'
+import { copyKey } from '@orbitkv/engine'
+import { dataBytesOf, type ShardOwner, type Store, type StoreStats } from '@orbitkv/store'
 
 /** Those of Redis and the services. The keyspaces above are named ones, which a split does not divide. */
 const keyspaceCount = 1024
@@ -28,7 +29,7 @@ export function estimateBytes(store: Store): number {
     const { records, bytes } = readPage(owner, keyspace, undefined, sampleLimits)
     total += (owner.count(keyspace) * bytes) / Math.max(1, records)
   }
-  return Math.min(Math.round(total), fileBytes(stats))
+  return Math.min(Math.round(total), dataBytesOf(stats))
 }
 
 /** Finds out in short steps whether a shard is larger than a threshold. */
@@ -57,7 +58,7 @@ export class SizeCheck {
       rest = restStepsMin
       const stats = store.stats()
       if (!hasTable(stats)) this.bytes = liveLogBytes(stats)
-      else if (fileBytes(stats) <= this.#thresholdBytes) this.bytes = 0
+      else if (dataBytesOf(stats) <= this.#thresholdBytes) this.bytes = 0
       else if (stats.revision !== countedRevision) {
         countedRevision = stats.revision
         rest += restPerStep * (yield* this.#count())
@@ -88,10 +89,6 @@ function hasTable({ details }: StoreStats): boolean {
   return details.tableBytes !== undefined
 }
 
-function fileBytes({ details, logBytes }: StoreStats): number {
-  return Number(details.tableBytes) + logBytes
-}
-
 function liveLogBytes({ logBytes, keysLive, keysIndexed, versionsRetained, details }: StoreStats): number {
   const usedBytes = Math.max(0, logBytes - Number(details.reclaimableBytes ?? 0))
   return Math.round((usedBytes * keysLive) / Math.max(1, keysIndexed + versionsRetained))
@@ -112,11 +109,7 @@ function readPage(
   for (const record of owner.range(keyspace, after === undefined ? {} : { gt: after })) {
     bytes += recordOverheadBytes + record.keyBytes + record.valueBytes
     if (++records < limits.records && bytes < limits.bytes) continue
-    return {
-      records,
-      bytes,
-      last: new Uint8Array(record.bytes.subarray(record.keyStart, record.keyStart + record.keyBytes)),
-    }
+    return { records, bytes, last: copyKey(record) }
   }
   return { records, bytes }
 }

@@ -3,6 +3,7 @@
 import { crc32 } from 'node:zlib'
 import { hasCode, MiB } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
+import { dataBytesOf } from '@orbitkv/store'
 import { allKeys } from '../key-range.ts'
 import { failures } from '../wire/failures.ts'
 import { KeyValue } from '../wire/kv.ts'
@@ -60,12 +61,13 @@ export class Maintenance {
   }
 
   status(): BodyOf<'status'> {
-    const { diskBytes, logBytes, publishedPosition, details } = this.#shard.store.stats()
+    const stats = this.#shard.store.stats()
+    const { diskBytes, publishedPosition } = stats
     const { clusterId } = this.#state
     return {
       version: apiVersion,
       dbSize: diskBytes,
-      dbSizeInUse: Math.min(logBytes + Number(details.tableBytes ?? 0), diskBytes),
+      dbSizeInUse: Math.min(dataBytesOf(stats), diskBytes),
       leader: clusterId,
       raftIndex: publishedPosition,
       raftAppliedIndex: publishedPosition,
