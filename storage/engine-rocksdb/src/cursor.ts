@@ -93,6 +93,8 @@ export class SkippingCursor implements TableCursor {
   #timed<Result>(move: () => Result): Result {
     const { clock } = this.#source
     const startedMs = clock.monotonic()
+    // An iterator that has failed must not be moved again by `close`.
+    this.#wasSlow = false
     const result = move()
     this.#wasSlow = clock.monotonic() - startedMs > moveMsMax
     return result
