@@ -16,7 +16,7 @@ import { engines } from './engines/main.ts'
 import { etcd } from './etcd/main.ts'
 import type { Bench, BenchOptions } from './harness/bench.ts'
 import { describeMachine } from './harness/machine.ts'
-import { formatReport, holdsEveryBar, type Report } from './harness/report.ts'
+import { formatJson, formatReport, meetsEveryTarget, type Report } from './harness/report.ts'
 import { http } from './http/main.ts'
 import { orders } from './orders/main.ts'
 import { redis } from './redis/main.ts'
@@ -49,12 +49,12 @@ ${benches.map(({ name, question }) => `  ${name.padEnd(10)} ${question}`).join('
   --quick        fewer keys and rounds, for a quick check
   --keys N       keys in the data set
   --rounds N     rounds of each comparison; medians are taken over them
-  --part A,B     only these parts of the bench (${benches.map(({ name, parts }) => `${name}: ${parts.join(', ')}`).join('; ')})
-  --peers A,B    only these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
-  --rate N       requests a second (cluster: latency, mixed)
-  --floor LINE   starts a node of a bare quorum log to compare with (cluster: writes, latency; see bench/cluster/floor.ts)
-  --json         the report as one JSON document on standard output; progress on standard error
-  --help         this text
+  --part A,B     run only these parts (${benches.map(({ name, parts }) => `${name}: ${parts.join(', ')}`).join('; ')})
+  --peers A,B    compare only with these peers (${benches.flatMap(({ name, peers }) => (peers === undefined ? [] : [`${name}: ${peers.join(', ')}`])).join('; ')})
+  --rate N       requests per second (cluster: latency, mixed)
+  --floor LINE   command that starts a node of a baseline quorum log (cluster: writes, latency; see bench/cluster/floor.ts)
+  --json         print the report as JSON on standard output; progress goes to standard error
+  --help         print this help
 
 Exit code: 0 when every target is met, 1 when one is not, 2 for a usage error.`
 
@@ -102,8 +102,8 @@ async function main(args: string[]): Promise<number> {
     machine: describeMachine(),
     ...findings,
   }
-  console.log(values.json === true ? JSON.stringify(report, undefined, 2) : formatReport(report))
-  return holdsEveryBar(report) ? 0 : 1
+  console.log(values.json === true ? formatJson(report) : formatReport(report))
+  return meetsEveryTarget(report) ? 0 : 1
 }
 
 class UsageError extends Error {}

@@ -41,7 +41,7 @@ export const embedded: Part = async ({ quick, rounds = quick ? 1 : 5 }, folder) 
       }
     }
     const names = { name: `synced call, ${count} callers`, ours: `calls ${count}`, theirs: `puts ${count}` }
-    const plan = { part: 'embedded', other: 'store.put', unit: 'ops/s', lessIsBetter: false, bar: 0.3 }
+    const plan = { part: 'embedded', other: 'store.put', unit: 'ops/s', lessIsBetter: false, target: 0.3 }
     comparisons.push(samples.compare({ ...plan, ...names }))
   }
   return { comparisons }
@@ -72,7 +72,9 @@ export const scale: Part = async ({ quick, note, keys: count = quick ? 20_000 : 
   await using actors = await openCounters(folder)
   const heap = (heapBytes() - emptyBytes) / count
   const ids = Array.from({ length: queried }, (_, index) => idOf(index * Math.floor(count / queried)))
-  const limits = [atMost('scale', `JavaScript heap per inactive actor, of ${count}`, 'B', heap, quick ? 200 : 8)]
+  const limits = [
+    atMost('scale', `JavaScript heap per inactive actor, with ${count} actors`, 'B', heap, quick ? 200 : 8),
+  ]
   for (const [name, options] of Object.entries({ ids: { ids }, prefix: { prefix: 'user-000' } })) {
     const timesMs: number[] = []
     for (let round = 0; round < 5; round++) {
@@ -104,10 +106,10 @@ export const reminders: Part = async (options, folder) => {
     }
   }
   const plan = { part: 'reminders', name: `firing with ${pending} pending`, other: 'none pending', unit: 'ops/s' }
-  return { comparisons: [samples.compare({ ...plan, lessIsBetter: false, ours: 'many', theirs: 'none', bar: 0.8 })] }
+  return { comparisons: [samples.compare({ ...plan, lessIsBetter: false, ours: 'many', theirs: 'none', target: 0.8 })] }
 }
 
-/** All become due at one step of the clock, and each firing takes one revision. */
+/** One clock step makes all reminders due. Each firing takes one revision. */
 async function firingsPerSecond(actors: EmbeddedActors, clock: SteppedClock, count: number): Promise<number> {
   const at = clock.now() + hour
   await forEach(count, (id) => actors.get(Counter, `due-${id}`).addAt(at))

@@ -17,7 +17,7 @@ const warmUpRounds = 2
 
 export const fanout: Part = async ({ quick, rounds = quick ? 1 : 5 }, folder) => {
   const plan = { part: 'fanout', unit: 'ms', bound: 10, isAtMost: true }
-  if (process.platform !== 'linux') return { limits: [{ ...plan, name: 'CPU per event', why: 'it needs /proc' }] }
+  if (process.platform !== 'linux') return { limits: [{ ...plan, name: 'CPU per event', why: 'requires /proc' }] }
   const server = await startServer([
     '--data',
     folder,

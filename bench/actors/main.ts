@@ -1,9 +1,12 @@
-/** Virtual actors: over HTTP and through the client beside workerd and RivetKit, embedded beside plain puts, and with many actors and reminders. */
+/**
+ * Virtual actors: HTTP and client calls against workerd and RivetKit, embedded calls against plain puts, and the cost of many
+ * actors and reminders.
+ */
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { actorsOf, connect } from 'orbitkv/client'
-import { type Bench, isAsked } from '../harness/bench.ts'
+import { type Bench, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
@@ -42,13 +45,13 @@ const http: Part = async ({ quick, note, peers = peerNames, rounds = quick ? 1 :
     for (const cleanup of cleanups.reverse()) await cleanup()
   }
   const plan = { part: 'http', unit: 'ops/s', lessIsBetter: false }
-  const ways = [
-    { ours: 'orbitkv', name: `durable counter, ${actorCount} actors`, bar: 5 },
-    { ours: 'client', name: `durable counter through the client, ${actorCount} actors`, bar: 10 },
+  const callers = [
+    { ours: 'orbitkv', name: `durable counter, ${actorCount} actors`, target: 5 },
+    { ours: 'client', name: `durable counter through the client, ${actorCount} actors`, target: 10 },
   ]
   return {
-    comparisons: ways.flatMap((way) =>
-      peers.map((other) => samples.compare({ ...plan, ...way, other, theirs: other })),
+    comparisons: callers.flatMap((caller) =>
+      peers.map((other) => samples.compare({ ...plan, ...caller, other, theirs: other })),
     ),
   }
 }
@@ -63,7 +66,7 @@ export const actors: Bench = {
   peers: peerNames,
   async run(options) {
     const found: Partial<Findings>[] = []
-    for (const [name, part] of Object.entries(parts).filter(([one]) => isAsked(options, one))) {
+    for (const [name, part] of Object.entries(parts).filter(([one]) => isSelected(options, one))) {
       const folder = temporaryFolder('orbit-actors-')
       options.note(name)
       found.push(await part(options, folder.path).finally(folder.remove))

@@ -1,4 +1,4 @@
-/** The actor whose events the fan-out part follows. */
+/** The actor that the `fanout` part subscribes to. */
 
 import { defineActor } from 'orbitkv/actors'
 

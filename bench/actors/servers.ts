@@ -58,7 +58,7 @@ export const servers: Readonly<Record<string, StartServer>> = {
   },
 }
 
-/** Into `peers/`, a private package outside the workspace. Their binaries come from the registry, without install scripts. */
+/** Installs the peers into `peers/`, a private package outside the workspace. They include their binaries, so no script runs. */
 export function installPeers(note: (text: string) => void): void {
   const lockfile = readFileSync(join(peersFolder, 'package-lock.json'), 'utf8')
   const stamp = join(peersFolder, 'node_modules/.orbit-peers.json')
@@ -87,7 +87,7 @@ async function firstDocument<Document>(output: Readable): Promise<Document> {
     output.resume()
     return JSON.parse(line)
   }
-  throw new Error('a server ended before it listened')
+  throw new Error('a server exited before it started listening')
 }
 
 function workerdConfig(directory: string): string {

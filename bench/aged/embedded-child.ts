@@ -5,7 +5,7 @@
 
 import { setImmediate } from 'node:timers/promises'
 import { Random } from '@orbitkv/base'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { median } from '../harness/statistics.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { age, hotKeys, players, stepOperations, type WorkloadName } from './ageing.ts'

@@ -1,5 +1,5 @@
 /**
- * Whether a store stays fast and small under long-running work, beside lmdb-js and Valkey. `--keys` sets the number of
+ * Whether a store stays fast and small under long-running work, against lmdb-js and Valkey. `--keys` sets the number of
  * operations. The part `get` compares with lmdb-js, or with the OrbitKV entry module that BENCH_BASELINE names.
  * `bullmq` runs a job for every 50 operations, and `stalls` has an element for every 10; `--peers` names their backends.
  */
@@ -8,12 +8,12 @@ import { execFileSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { MiB } from '@orbitkv/base'
 import { sourceFlags } from '../../tools/toolchain.mjs'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Comparison, type Findings, joinFindings } from '../harness/report.ts'
 import { median, ratiosOf, spreadOf } from '../harness/statistics.ts'
 import { type Aged, type WorkloadName, workloadNames } from './ageing.ts'
 import { ageServer, runJobs } from './served.ts'
-import { pingsBeside } from './stalls.ts'
+import { pingP99ByWorkload } from './stalls.ts'
 
 const backends = ['mmap', 'lsm_tree', 'rocksdb', 'btree']
 
@@ -37,35 +37,40 @@ const parts: Record<string, Part> = {
     const count = 200 * Math.ceil(size / 10_000)
     const comparisons: Comparison[] = []
     for (const backend of options.peers ?? ['mmap']) {
-      const rounds = await inTurns(options, (isOurs) => runJobs(isOurs ? 'orbit' : 'valkey', count, backend))
+      const rounds = await alternate(options, (isOurs) => runJobs(isOurs ? 'orbit' : 'valkey', count, backend))
       const name = `server CPU per job on ${backend}`
-      comparisons.push(compare(rounds, 'jobNs', { part: 'bullmq', name, other: 'Valkey', bar: 0.33 }))
+      comparisons.push(compare(rounds, 'jobNs', { part: 'bullmq', name, other: 'Valkey', target: 0.33 }))
     }
     return { comparisons }
   },
   async stalls(options, size) {
     const limits = []
     for (const backend of options.peers ?? backends) {
-      for (const [workload, value] of Object.entries(await pingsBeside(backend, 1000 * Math.ceil(size / 10_000)))) {
-        const name = `PING p99 beside ${workload} on ${backend}`
+      for (const [workload, value] of Object.entries(
+        await pingP99ByWorkload(backend, 1000 * Math.ceil(size / 10_000)),
+      )) {
+        const name = `PING p99 during ${workload} on ${backend}`
         limits.push({ part: 'stalls', name, unit: 'ms', value, bound: 20, isAtMost: true })
       }
     }
     return { limits }
   },
   async scan(options, size) {
-    const rounds = await inTurns(options, (isOurs) =>
+    const rounds = await alternate(options, (isOurs) =>
       runChild<{ entryNs: number }>(isOurs ? 'orbitkv' : 'lmdb', 'scan', size),
     )
     const name = 'scan of 1,000 after overwrites, per entry'
-    return { comparisons: [compare(rounds, 'entryNs', { part: 'scan', name, other: 'lmdb-js', bar: 4 })] }
+    return { comparisons: [compare(rounds, 'entryNs', { part: 'scan', name, other: 'lmdb-js', target: 4 })] }
   },
   async get(options, size) {
     const baseline = process.env.BENCH_BASELINE
-    const rounds = await inTurns(options, (isOurs) =>
+    const rounds = await alternate(options, (isOurs) =>
       runChild<{ writtenNs: number; reopenedNs: number }>(isOurs ? 'orbitkv' : (baseline ?? 'lmdb'), 'get', size),
     )
-    const labels = { part: 'get', ...(baseline === undefined ? { other: 'lmdb-js' } : { other: 'baseline', bar: 0.9 }) }
+    const labels = {
+      part: 'get',
+      ...(baseline === undefined ? { other: 'lmdb-js' } : { other: 'baseline', target: 0.9 }),
+    }
     return {
       comparisons: [
         compare(rounds, 'writtenNs', { ...labels, name: 'warm get' }),
@@ -77,7 +82,7 @@ const parts: Record<string, Part> = {
 
 export const aged: Bench = {
   name: 'aged',
-  question: 'queues, leaderboards and hot keys: do cost and memory stay flat as history grows?',
+  question: 'Do the cost and memory of queues, leaderboards and hot keys stay flat as history grows?',
   parts: Object.keys(parts),
   keysMin: 1000,
   peers: backends,
@@ -89,7 +94,7 @@ export const aged: Bench = {
       cost: 'embedded: elapsed time, one commit per write; served: server CPU time, pipelines of 100',
     }
     const found: Partial<Findings>[] = [{ settings }]
-    for (const [name, run] of Object.entries(parts)) if (isAsked(options, name)) found.push(await run(options, size))
+    for (const [name, run] of Object.entries(parts)) if (isSelected(options, name)) found.push(await run(options, size))
     return joinFindings(found)
   },
 }
@@ -102,14 +107,21 @@ async function compareAged(
   const found: Partial<Findings>[] = []
   for (const name of workloadNames) {
     options.note(`${part}: ${name}`)
-    const rounds = await inTurns(options, (isOurs) => run(isOurs, name))
+    const rounds = await alternate(options, (isOurs) => run(isOurs, name))
     const slowdown = median(rounds.ours.map(({ youngNs, oldNs }) => oldNs / youngNs))
     const privateMiB = Math.max(...rounds.ours.map(({ privateBytes }) => privateBytes / MiB))
-    const target = part === 'embedded' && name === 'queue' ? { bar: 2 } : {}
+    const withTarget = part === 'embedded' && name === 'queue' ? { target: 2 } : {}
     found.push({
-      comparisons: [compare(rounds, 'oldNs', { part, name, other, ...target })],
+      comparisons: [compare(rounds, 'oldNs', { part, name, other, ...withTarget })],
       limits: [
-        { part, name: `${name}, cost at ten times the age`, unit: 'x', value: slowdown, bound: 1.5, isAtMost: true },
+        {
+          part,
+          name: `${name}, slowdown after ten times the operations`,
+          unit: 'x',
+          value: slowdown,
+          bound: 1.5,
+          isAtMost: true,
+        },
         { part, name: `${name}, private memory`, unit: 'MiB', value: privateMiB, bound: 400, isAtMost: true },
       ],
     })
@@ -117,7 +129,7 @@ async function compareAged(
   return joinFindings(found)
 }
 
-async function inTurns<Result>(
+async function alternate<Result>(
   { quick, rounds = quick ? 1 : 3 }: BenchOptions,
   run: (isOurs: boolean) => Promise<Result>,
 ): Promise<Rounds<Result>> {
@@ -131,7 +143,7 @@ async function inTurns<Result>(
 function compare<Field extends string>(
   rounds: Rounds<Record<NoInfer<Field>, number>>,
   field: Field,
-  labels: Pick<Comparison, 'part' | 'name' | 'other' | 'bar'>,
+  labels: Pick<Comparison, 'part' | 'name' | 'other' | 'target'>,
 ): Comparison {
   const ours = rounds.ours.map((result) => result[field])
   const theirs = rounds.theirs.map((result) => result[field])

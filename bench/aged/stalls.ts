@@ -1,8 +1,8 @@
 /** How long a PING on another connection waits while one client works on large collections. */
 
 import { Redis } from 'ioredis'
+import { RespClient } from '../harness/resp-client.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
-import { Wire } from '../harness/wire.ts'
 import { startServer } from '../redis/servers.ts'
 
 const workloadMs = 1500
@@ -19,12 +19,12 @@ const workloads: Record<string, Workload> = {
 }
 
 /** The 99th percentile in milliseconds, by workload. */
-export async function pingsBeside(backend: string, size: number): Promise<Record<string, number>> {
+export async function pingP99ByWorkload(backend: string, size: number): Promise<Record<string, number>> {
   const folder = temporaryFolder('orbit-stalls-')
   const variables = { ORBIT_PERSISTENCE_BACKEND: backend }
   const server = await startServer('orbit', { folder: folder.path, durable: false, core: 0, variables })
   const redis = new Redis(server.port, '127.0.0.1')
-  const wire = await Wire.connect(server.port)
+  const pinger = await RespClient.connect(server.port)
   try {
     await fill(redis, size)
     const results: Record<string, number> = {}
@@ -33,11 +33,11 @@ export async function pingsBeside(backend: string, size: number): Promise<Record
       const work = async (): Promise<void> => {
         while (performance.now() < endMs) await workload(redis, size)
       }
-      ;[results[name]] = await Promise.all([pingP99Ms(wire, endMs), work()])
+      ;[results[name]] = await Promise.all([pingP99Ms(pinger, endMs), work()])
     }
     return results
   } finally {
-    wire.close()
+    pinger.close()
     redis.disconnect()
     await server.stop()
     folder.remove()
@@ -51,15 +51,15 @@ async function fill(redis: Redis, size: number): Promise<void> {
     await Promise.all([redis.zadd('z', ...scored), redis.sadd('s', members), redis.rpush('l', ...members)])
     await redis.mset(members.flatMap((key) => [key, 'x'.repeat(200)]))
   }
-  // A gap makes the list count its way to an index.
+  // After a removal from the middle, the list must count elements to find an index.
   await redis.lrem('l', 1, 'm500')
   await redis.zadd('small', ...Array.from({ length: 200 }, (_, i) => [i, `m${i}`]).flat())
 }
 
-async function pingP99Ms(wire: Wire, endMs: number): Promise<number> {
+async function pingP99Ms(pinger: RespClient, endMs: number): Promise<number> {
   const times: number[] = []
   for (let startMs = performance.now(); startMs < endMs; startMs = performance.now()) {
-    await wire.call(['PING'])
+    await pinger.call(['PING'])
     times.push(performance.now() - startMs)
   }
   return times.sort((a, b) => a - b)[Math.floor(0.99 * times.length)]

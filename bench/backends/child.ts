@@ -1,4 +1,4 @@
-/** One contestant of the backends bench in a process of its own: `child.ts NAME DIRECTORY`. */
+/** Runs one contestant of the backends benchmark in its own process: `child.ts NAME DIRECTORY`. */
 
 import { MiB } from '@orbitkv/base'
 import { type Backend, open } from 'orbitkv'
@@ -14,9 +14,9 @@ const cacheBytes = 64 * MiB
 interface Contestant {
   write(keys: readonly Buffer[], values: readonly Buffer[]): Promise<unknown>
   has(key: Buffer): boolean
-  /** Reads entries from a key on, and returns how many. */
+  /** Scans from a start key, and returns the number of entries read. */
   scan(start: Buffer, limit: number): number
-  /** The number of keys before one. */
+  /** The number of keys that sort before `key`. */
   rank?(key: Buffer): number
   /** Memory that grows with the keys: indexes and filters. */
   indexBytes(): number
@@ -147,7 +147,7 @@ serveSteps({
   scan: timed((contestant, { count }, draw) => {
     for (let done = 0; done < count; ) done += contestant.scan(setKey(probe, draw()), 100)
   }),
-  /** Of a key with about a hundredth of the keys before it. */
+  /** Ranks a key that has about 1% of the keys before it. */
   rank: timed((contestant) => {
     setKey(probe, 0).writeUInt32BE(Math.floor(2 ** 32 / 100), 8)
     contestant.rank?.(probe)

@@ -1,11 +1,11 @@
-/** The same load on every backend and on the bare RocksDB binding, each in a process of its own, in turns. */
+/** Runs the same load on every backend and on the bare RocksDB binding. Each has its own process, and they take turns. */
 
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MiB } from '@orbitkv/base'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { folderDiskBytes } from '../harness/folders.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
@@ -25,14 +25,14 @@ const rows = {
   overwrite: 'overwrite, keys/s',
   rank: 'rank at 1% of the keys, per s',
   memory: 'private memory, MiB',
-  growth: 'its growth over the second half of the load, B/key',
+  growth: 'memory growth during the second half of the inserts, B/key',
   index: 'indexes and filters after compaction, B/key',
   disk: 'disk after compaction, B/key',
 }
 
 export const backends: Bench = {
   name: 'backends',
-  question: 'What does each storage backend cost, beside RocksDB used directly?',
+  question: 'What does each storage backend cost, compared with RocksDB used directly?',
   parts: Object.keys(sizes),
   keysMin: 20_000,
   peers: contestants,
@@ -40,7 +40,7 @@ export const backends: Bench = {
     const keys = options.keys ?? (options.quick ? 20_000 : undefined)
     const asked =
       keys === undefined
-        ? Object.entries(sizes).filter(([part]) => isAsked(options, part))
+        ? Object.entries(sizes).filter(([part]) => isSelected(options, part))
         : [[`${keys} keys`, keys] as const]
     const found: Partial<Findings>[] = []
     for (const [part, count] of asked) found.push(await measure(part, count, options))
@@ -107,19 +107,28 @@ async function measure(part: string, keys: number, options: BenchOptions): Promi
 
 function findingsOf(part: string, names: readonly string[], samples: Samples): Partial<Findings> {
   const targets = [
-    { backend: 'lsm_tree', step: 'insert', bar: 1.5 },
-    { backend: 'lsm_tree', step: 'read', bar: 1.5 },
-    { backend: 'lsm_tree', step: 'overwrite', bar: 0.8 },
-    { backend: 'lsm_tree', step: 'disk', bar: 0.67 },
-    { backend: 'rocksdb', step: 'insert', bar: 0.5 },
-    { backend: 'rocksdb', step: 'read', bar: 0.5 },
+    { backend: 'lsm_tree', step: 'insert', target: 1.5 },
+    { backend: 'lsm_tree', step: 'read', target: 1.5 },
+    { backend: 'lsm_tree', step: 'overwrite', target: 0.8 },
+    { backend: 'lsm_tree', step: 'disk', target: 0.67 },
+    { backend: 'rocksdb', step: 'insert', target: 0.5 },
+    { backend: 'rocksdb', step: 'read', target: 0.5 },
   ]
   const comparisons = targets
     .filter(({ backend }) => names.includes(backend) && names.includes(raw))
-    .map(({ backend, step, bar }) => {
+    .map(({ backend, step, target }) => {
       const [ours, theirs, lessIsBetter] = [`${step} ${backend}`, `${step} ${raw}`, step === 'disk']
       const unit = lessIsBetter ? 'B/key' : 'keys/s'
-      return samples.compare({ part, name: `${backend}: ${step}`, unit, lessIsBetter, other: raw, bar, ours, theirs })
+      return samples.compare({
+        part,
+        name: `${backend}: ${step}`,
+        unit,
+        lessIsBetter,
+        other: raw,
+        target,
+        ours,
+        theirs,
+      })
     })
   const gridRows = Object.entries(rows).map(([step, name]) => ({
     name,

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 
-/** In the folder that `ORBIT_SHARED_DATA` names, or beside the repository; undefined where there are none. */
+/** The traces are under `ORBIT_SHARED_DATA`, or next to the repository. `traceFolder` is undefined if they are missing. */
 const sharedData = process.env.ORBIT_SHARED_DATA ?? fileURLToPath(new URL('../../../shared/data', import.meta.url))
 const folder = join(sharedData, 'traces')
 export const traceFolder: string | undefined = existsSync(folder) ? folder : undefined

@@ -1,5 +1,5 @@
 /**
- * The floor: any three-node quorum log that `--floor COMMAND` starts, to show what this machine allows.
+ * The floor is a baseline that shows what this machine allows: any three-node quorum log, started by `--floor COMMAND`.
  *
  * The command is run three times, with `{node}` replaced by 0, 1 and 2, `{directory}` by a folder for their files, and
  * `{port}` by the first of 16 free ports. Node N must answer GET and SET for shard N on that port plus N.
@@ -15,7 +15,7 @@ export interface Floor {
   readonly pids: readonly number[]
 }
 
-/** It does not wait for them: start and warm up the cluster next. */
+/** Does not wait for the nodes to listen. Start and warm up the cluster next, which gives them time. */
 export async function startFloor(
   scope: Parameters<Part>[0],
   command: string,

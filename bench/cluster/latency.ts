@@ -1,11 +1,11 @@
-/** Latency under a mixed load at a fixed rate: beside the floor, with a slow disk, and for ten minutes. */
+/** Latency under a mixed load at a fixed rate: against the floor, with a slow disk, and for ten minutes. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { TestCluster } from '../../tests/cluster/harness.ts'
 import { compile } from '../harness/compile.ts'
-import { cpuSeconds } from '../harness/process-facts.ts'
+import { cpuSeconds } from '../harness/process-stats.ts'
 import { median, ratiosOf } from '../harness/statistics.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type Floor, startFloor } from './floor.ts'
@@ -16,7 +16,7 @@ import { atMost, leaderPorts, type Part } from './parts.ts'
 const defaultPerSecond = 20_000
 const slowSyncUs = 2000
 const columns = ['read p50', 'read p99', 'read p99.9', 'write p50', 'write p99', 'write p99.9']
-/** How many times the floor's each may be. */
+/** The highest allowed latency, as a multiple of the floor's. */
 const floorFactors = { 'read p50': 2, 'read p99': 1.5, 'write p50': 1.5, 'write p99': 1.5 }
 const slowDiskFactor = 1.2
 
@@ -41,7 +41,7 @@ export const latency: Part = async (scope, options) => {
     const load = await filledLoad(scope, ports)
     await load.run(rate, warmUpMs)
     const fast: Side = { name, load, pids, syncUs: 0, rounds: [] }
-    sides.push(fast, { ...fast, name: `${name}, syncs of 2 ms`, syncUs: slowSyncUs, rounds: [] })
+    sides.push(fast, { ...fast, name: `${name} with 2 ms syncs`, syncUs: slowSyncUs, rounds: [] })
     return sides.slice(-2)
   }
   const nodes = { ports: await leaderPorts(cluster), pids: cluster.nodes.map(({ pid }) => pid) }
@@ -60,13 +60,13 @@ export const latency: Part = async (scope, options) => {
   const ratio = (side: Side, base: Side, column: string, bound: number) => {
     const [ourValues, baseValues] = [side, base].map((one) => one.rounds.map((row) => row[columns.indexOf(column)]))
     const measured = median(ratiosOf(ourValues, baseValues, false))
-    return atMost('latency', `${column}: ${side.name} against ${base.name}`, measured, bound, 'x')
+    return atMost('latency', `${column}: ${side.name} / ${base.name}`, measured, bound, 'x')
   }
   const rows = sides.map(({ name, rounds }) => ({
     name,
     values: rounds[0].map((_, column) => median(rounds.map((row) => row[column]))),
   }))
-  const title = `70% reads at ${rate}/s, in ms: medians of ${rounds} rounds in turns`
+  const title = `70% reads at ${rate}/s, in ms: medians of ${rounds} alternating rounds`
   return {
     grids: [{ part: 'latency', title, columns: [...columns, 'CPU µs/op'], rows }],
     limits: [
@@ -105,7 +105,7 @@ async function filledLoad(scope: Parameters<Part>[0], ports: readonly number[]):
   return load
 }
 
-/** Processes that are started with `env` sync no faster than `setSyncUs` says. */
+/** In processes started with `env`, each sync takes at least the time given to `setSyncUs`. */
 function slowDisk(scope: Parameters<Part>[0]): { env: Record<string, string>; setSyncUs(us: number): void } {
   const folder = temporaryFolder('orbit-slow-sync-')
   scope.after(async () => folder.remove())

@@ -1,8 +1,8 @@
-/** Three nodes on this machine, beside a three-member etcd and a standalone server. Every write is synced. */
+/** Three nodes on this machine, compared with a three-member etcd and a standalone server. Every write is synced. */
 
 import { MiB } from '@orbitkv/base'
 import { missingEtcd, TestCluster } from '../../tests/cluster/harness.ts'
-import { type Bench, isAsked } from '../harness/bench.ts'
+import { type Bench, isSelected } from '../harness/bench.ts'
 import { type Comparison, type Findings, joinFindings } from '../harness/report.ts'
 import { latency, mixed } from './latency.ts'
 import { atMost, compare, type Part } from './parts.ts'
@@ -18,11 +18,11 @@ const transactions: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
   scope.after(close)
   const comparisons: Comparison[] = []
   for (const [name, send] of Object.entries(senders)) {
-    const label = { part: 'transactions', name: `two shards, ${name}`, other: 'one shard', bar: 0.3 }
+    const label = { part: 'transactions', name: `two shards, ${name}`, other: 'one shard', target: 0.3 }
     comparisons.push(await compare(label, rounds, [() => runTransactions(send, 2), () => runTransactions(send, 1)]))
   }
   const openMiB = (await bytesForOpen(cluster, leaders[0], 10_000)) / MiB
-  return { comparisons, limits: [atMost('transactions', 'memory for 10,000 open ones', openMiB, 200, 'MiB')] }
+  return { comparisons, limits: [atMost('transactions', 'memory for 10,000 open transactions', openMiB, 200, 'MiB')] }
 }
 
 const parts = { writes, reads, latency, failover, rebuild, stall, mixed, transactions, split, workers }
@@ -37,11 +37,11 @@ export const cluster: Bench = {
     const found: Partial<Findings>[] = [
       {
         settings: {
-          load: '10,000 keys of 1 KiB, 384 requests in flight, sent to the leaders; at a fixed rate, 100,000 keys',
+          load: '10,000 keys of 1 KiB, 384 requests in flight, sent to the leaders; the fixed-rate parts use 100,000 keys',
         },
       },
     ]
-    for (const [name, part] of Object.entries(parts).filter(([name]) => isAsked(options, name))) {
+    for (const [name, part] of Object.entries(parts).filter(([name]) => isSelected(options, name))) {
       const cleanups: (() => Promise<void>)[] = []
       options.note(name)
       try {

@@ -13,7 +13,7 @@ import { replyBytes, value } from './load.ts'
 const keys = Array.from({ length: 100_000 }, (_, index) => `p:${100_000 + index}`)
 const valueText = value.toString()
 const writeShare = 0.3
-/** For each port and kind of request. */
+/** Connections per port and kind of request. */
 const connectionCount = 4
 const fillInFlight = 768
 const stallMsMin = 3
@@ -107,7 +107,7 @@ function newLatencies(): Latencies {
 /** A connection with requests of one kind, so that its replies all have one size. */
 class Pipeline {
   readonly socket: Socket
-  /** Of the unanswered requests. */
+  /** When each unanswered request was due. */
   readonly dueMs: number[] = []
   readonly #kind: Kind
   #output = ''

@@ -1,4 +1,4 @@
-/** What the parts of the cluster benchmark share. */
+/** Helpers of the cluster benchmark. */
 
 import { randomBytes } from 'node:crypto'
 import { open } from 'orbitkv'
@@ -16,7 +16,7 @@ export type Part = (
 
 export const writing = { inFlight: 384, durationMs: 1500, writeShare: 1 }
 
-/** One shard with so many values of 1 KiB. */
+/** Starts a cluster with one shard that holds `count` values of 1 KiB. */
 export async function seededCluster(scope: Parameters<Part>[0], count: number): Promise<TestCluster> {
   const cluster = new TestCluster(scope)
   const store = await open(`${cluster.directory}/n1`, { durability: 'none' })
@@ -42,9 +42,9 @@ export async function fill(ports: readonly number[]): Promise<void> {
   while ((await runLoad({ ...writing, ports, durationMs })).latenciesMs.length < 2 * keys.length) durationMs *= 2
 }
 
-/** Ours and theirs take turns. A first round warms up and is not counted. */
+/** Alternates between the two sides, after a warm-up round that is not counted. */
 export async function compare(
-  label: Pick<Comparison, 'part' | 'name' | 'other' | 'bar'>,
+  label: Pick<Comparison, 'part' | 'name' | 'other' | 'target'>,
   rounds: number,
   sides: readonly (() => Promise<{ perSecond: number }>)[],
 ): Promise<Comparison> {

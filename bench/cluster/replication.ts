@@ -8,7 +8,7 @@ import { frame } from '@orbitkv/grpc'
 import { startEtcd, TestCluster } from '../../tests/cluster/harness.ts'
 import { startServer } from '../../tests/support/orbit.ts'
 import { runLoad as runGrpcLoad } from '../etcd/load.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { startFloor } from './floor.ts'
 import { keys, quantile, runLoad, value } from './load.ts'
 import { atMost, compare, fill, leaderPorts, type Part, seededCluster, writing } from './parts.ts'
@@ -27,7 +27,7 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
   const requests = keys.map((key) => frame(rpc.put.request, { key: Buffer.from(key), value }))
   const ports = await leaderPorts(cluster)
   await runLoad({ ...writing, ports, durationMs: warmUpMs })
-  const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', bar: 6 }, rounds, [
+  const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', target: 6 }, rounds, [
     () => runLoad({ ...writing, ports }),
     () => runGrpcLoad({ ...writing, url, requests, path: rpc.put.path }),
   ])
@@ -35,7 +35,9 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
   if (floor !== undefined) {
     await runLoad({ ...writing, ports: floor.ports, durationMs: warmUpMs })
     const runs = [ports, floor.ports].map((ports) => () => runLoad({ ...writing, ports }))
-    comparisons.push(await compare({ part: 'writes', name: 'quorum writes', other: 'floor', bar: 0.8 }, rounds, runs))
+    comparisons.push(
+      await compare({ part: 'writes', name: 'quorum writes', other: 'floor', target: 0.8 }, rounds, runs),
+    )
   }
   const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })
   return {
@@ -54,7 +56,7 @@ export const reads: Part = async (scope, { quick, rounds = quick ? 1 : 5 }) => {
   for (const ports of sides) await runLoad({ ...writing, ports, writeShare: 0, durationMs: warmUpMs / 2 })
   const runs = sides.map((ports) => () => runLoad({ ...writing, ports, writeShare: 0 }))
   return {
-    comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', bar: 0.7 }, rounds, runs)],
+    comparisons: [await compare({ part: 'reads', name: 'strong reads', other: 'one node', target: 0.7 }, rounds, runs)],
   }
 }
 

@@ -1,4 +1,4 @@
-/** What a split costs the requests that run beside it. Like a cluster client, the load sends each key to its leader. */
+/** The effect of a split on concurrent requests. Like a cluster client, the load sends each key to its leader. */
 
 import { type ClusterClient, requestSplit, shardLoads } from '@orbitkv/cluster'
 import { SlotMap } from '@orbitkv/routing'
@@ -43,18 +43,21 @@ export const split: Part = async (scope, { quick, note, keys: count = quick ? 10
   const seconds = (performance.now() - startedMs) / 1000
   const during = [...copying, ...sweeping]
   const after = await steadyRate('after')
-  const columns = ['s', 'op/s before', 'during', 'of which copying', 'after']
+  const columns = ['s', 'op/s before', 'during', 'while copying', 'after']
   const rows = [{ name: `${count} KiB`, values: [seconds, before, meanRate(during), meanRate(copying), after] }]
   return {
     grids: [{ part: 'split', title: '70% reads, 30% writes', columns, rows }],
     limits: [
-      { ...atMost('split', 'share of the rate kept', meanRate(during) / before, 0.8, ''), isAtMost: false },
+      {
+        ...atMost('split', 'throughput during the split / before it', meanRate(during) / before, 0.8, ''),
+        isAtMost: false,
+      },
       atMost('split', 'longest request', Math.max(...during.map(({ longestMs }) => longestMs)), 500, 'ms'),
     ],
   }
 }
 
-/** For each half of the slots. While a shard has no leader, any node forwards. */
+/** The leader's port for each half of the slots. While a shard has no leader, any node forwards. */
 function leaderPorts({ config, metadata }: ClusterClient): number[] {
   const slots = new SlotMap(config.slots)
   return halves.map(({ first }) => {
@@ -68,7 +71,7 @@ async function isSwept(admin: ClusterClient): Promise<boolean> {
   return loads.length > 0 && loads.every((load) => load.isSwept)
 }
 
-/** By time, so that a slice that a stall has made longer counts for more. */
+/** Weighted by time, so that a slice lengthened by a stall counts for more. */
 function meanRate(slices: readonly Slice[]): number {
   const total = (field: 'requests' | 'ms'): number => slices.reduce((sum, slice) => sum + slice[field], 0)
   return (1000 * total('requests')) / total('ms')

@@ -4,7 +4,7 @@ import { connect } from '@orbitkv/client'
 import { SlotMap, slotOf } from '@orbitkv/routing'
 import { Redis } from 'ioredis'
 import type { TestCluster, TestNode } from '../../tests/cluster/harness.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 
 type Send = (leader: number, lane: number, pair: readonly string[]) => Promise<unknown>
 

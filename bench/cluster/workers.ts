@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { TestCluster } from '../../tests/cluster/harness.ts'
 import { eventually } from '../../tests/support/wait.ts'
-import { cpuSeconds } from '../harness/process-facts.ts'
+import { cpuSeconds } from '../harness/process-stats.ts'
 import { Samples } from '../harness/samples.ts'
 import { runLoad } from './load.ts'
 import { atMost, fill, type Part } from './parts.ts'
@@ -39,13 +39,13 @@ export const workers: Part = async (scope, { quick, rounds = quick ? 1 : 5 }) =>
     const [busier, other] = used.sort((a, b) => b - a)
     return busier / other
   })
-  const label = { part, unit: 'µs/op', lessIsBetter: true, other: 'one worker', bar: 0.83 }
+  const label = { part, unit: 'µs/op', lessIsBetter: true, other: 'one worker', target: 0.83 }
   return {
     settings: { [part]: `${shardCount} shards on both sides, ${load.inFlight} requests in flight` },
     comparisons: Object.keys(mixes).map((mix) =>
       samples.compare({ ...label, name: `CPU of all nodes, ${mix}`, ours: `${mix} 2`, theirs: `${mix} 1` }),
     ),
-    limits: [atMost(part, "CPU of a node's busier worker over the other's", Math.max(...imbalances), 1.2, 'x')],
+    limits: [atMost(part, 'CPU imbalance in a node, busier worker / other worker', Math.max(...imbalances), 1.2, 'x')],
   }
 }
 

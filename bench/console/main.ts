@@ -5,7 +5,7 @@ import { Redis } from 'ioredis'
 import type { Browser } from 'playwright-core'
 import { TestCluster, type TestNode } from '../../tests/cluster/harness.ts'
 import { launch, openPage } from '../../tests/console/browser.ts'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { joinFindings, type Limit } from '../harness/report.ts'
 
 const batchKeys = 1000
@@ -21,8 +21,8 @@ export const webConsole: Bench = {
     try {
       const [node] = (await cluster.start()).nodes
       const limits = [
-        ...(isAsked(options, 'cost') ? await cost(browser, node, options) : []),
-        ...(isAsked(options, 'paging') ? await paging(browser, node, options) : []),
+        ...(isSelected(options, 'cost') ? await cost(browser, node, options) : []),
+        ...(isSelected(options, 'paging') ? await paging(browser, node, options) : []),
       ]
       return joinFindings([{ limits }])
     } finally {
@@ -32,7 +32,7 @@ export const webConsole: Bench = {
   },
 }
 
-/** CPU time of the node that serves the page, with the overview open and closed in turns. */
+/** CPU time of the node that serves the page, with the overview alternately open and closed. */
 async function cost(
   browser: Browser,
   node: TestNode,

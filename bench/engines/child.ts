@@ -7,13 +7,13 @@
 import { mkdirSync } from 'node:fs'
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { serveSteps } from '../harness/steps.ts'
-import type { Contestant, Way } from './contestants/contestant.ts'
+import type { Contestant, SyncMode } from './contestants/contestant.ts'
 import { contestants } from './contestants/registry.ts'
 import { type Accesses, batchRecords, Workload } from './data/workload.ts'
 
 const [name = '', folder = ''] = process.argv.slice(2)
 const make = contestants[name]?.make
-if (make === undefined) throw new Error(`there is no contestant ${name} in JavaScript`)
+if (make === undefined) throw new Error(`there is no JavaScript contestant named ${name}`)
 const workload = new Workload(folder)
 const contestant: Contestant = make(workload)
 
@@ -94,16 +94,16 @@ function absent(): never {
 serveSteps({
   settings: () => contestant.settings,
 
-  async open([path, way]: [string, Way]): Promise<number[]> {
+  async open([path, mode]: [string, SyncMode]): Promise<number[]> {
     mkdirSync(path, { recursive: true })
-    await contestant.open(path, way)
+    await contestant.open(path, mode)
     return []
   },
 
   /** Seconds from opening until the first read returns. */
-  async reopen([path, way]: [string, Way]): Promise<number[]> {
+  async reopen([path, mode]: [string, SyncMode]): Promise<number[]> {
     const startMs = performance.now()
-    await contestant.open(path, way)
+    await contestant.open(path, mode)
     contestant.get(workload.inserted.fill(0))
     return [(performance.now() - startMs) / 1000]
   },
@@ -152,11 +152,11 @@ serveSteps({
   /** Commits records in sequential groups. Returns records per second. */
   async durable([from = 0, records = 0, group = 1, version = 0]: number[]): Promise<number[]> {
     const startMs = performance.now()
-    for (let place = from; place < from + records; place += group) {
+    for (let index = from; index < from + records; index += group) {
       const written =
         group === 1
-          ? contestant.put(workload.inserted.fill(place), workload.value(place, version))
-          : contestant.insert(place, place + group, version)
+          ? contestant.put(workload.inserted.fill(index), workload.value(index, version))
+          : contestant.insert(index, index + group, version)
       if (written !== undefined) await written
     }
     return [(records * 1000) / (performance.now() - startMs), 0]

@@ -28,14 +28,14 @@ export class PartFindings {
 
   /** Compares OrbitKV with one peer. A missing measurement is reported only if the comparison has a target. */
   compare(samples: Samples, roster: Roster, plan: ComparePlan): Comparison | undefined {
-    const { what, unit, peer, bar } = plan
+    const { what, unit, peer, target } = plan
     const ours = `${plan.ours ?? plan.step} orbit`
     const theirs = `${plan.step} ${peer}`
     const title = contestants[peer]?.title ?? peer
     if (!samples.has(ours) || !samples.has(theirs) || samples.of(ours).length !== samples.of(theirs).length) {
-      if (bar === undefined) return undefined
+      if (target === undefined) return undefined
       const why = roster.missing[peer] ?? plan.why ?? 'not measured in this run'
-      this.limit({ name: `${what}, ${title}`, unit: 'ratio', bound: bar, isAtMost: false, why })
+      this.limit({ name: `${what}, ${title}`, unit: 'ratio', bound: target, isAtMost: false, why })
       return undefined
     }
     const comparison = samples.compare({
@@ -46,7 +46,7 @@ export class PartFindings {
       other: title,
       ours,
       theirs,
-      ...(bar === undefined ? {} : { bar }),
+      ...(target === undefined ? {} : { target }),
     })
     this.comparisons.push(comparison)
     return comparison
@@ -60,7 +60,7 @@ export interface ComparePlan {
   readonly step: string
   readonly ours?: string
   readonly peer: string
-  readonly bar?: number
+  readonly target?: number
   /** Why it could not be measured. */
   readonly why?: string
 }
@@ -72,7 +72,7 @@ export interface GridRow {
   readonly divisor?: number
 }
 
-/** Rows of medians, a column for each contestant that has any. */
+/** Rows of medians, with a column for each contestant that has samples. */
 export function medianGrid(
   samples: Samples,
   names: readonly string[],

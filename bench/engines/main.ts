@@ -5,13 +5,13 @@
  * `kinds` and `sizes` with other keys and values, and four for OrbitKV alone: `memory`, `reopen`, `overwrites` and `cold`.
  */
 
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { withPageCache } from '../harness/page-cache.ts'
 import type { Findings } from '../harness/report.ts'
-import { callRoster, contestants } from './contestants/registry.ts'
+import { contestants, prepareRoster } from './contestants/registry.ts'
 import { keySeed } from './data/keys.ts'
-import { addDocumentTables } from './document.ts'
 import type { PartFindings } from './findings.ts'
+import { addPublishedTables } from './published.ts'
 import { relateScales, runScale, type ScaleRun, type ScaleSize } from './scale.ts'
 import { runCold, runMemory, runOverwrites, runReopen } from './solo.ts'
 import { runKinds, runSizes } from './variety.ts'
@@ -34,7 +34,7 @@ const quickKeysMin = 10_000
 
 export const engines: Bench = {
   name: 'engines',
-  question: 'the engine against LMDB, RocksDB, LevelDB and SQLite: rates, latencies, space, restart, stalls?',
+  question: 'How does the embedded store compare with LMDB, RocksDB, LevelDB and SQLite?',
   parts: [...Object.keys(scales), ...Object.keys(varieties), ...Object.keys(solos)],
   peers: Object.keys(contestants).filter((name) => name !== 'orbit'),
   keysMin: 5000,
@@ -48,10 +48,10 @@ async function run(options: BenchOptions): Promise<Findings> {
   const keysFor = (standard: number): number =>
     options.keys ?? (options.quick ? Math.max(quickKeysMin, standard / quickDivisor) : standard)
   const roundsFor = (standard: number): number => options.rounds ?? (options.quick ? 1 : standard)
-  const asked = (name: string): boolean => isAsked(options, name)
+  const asked = (name: string): boolean => isSelected(options, name)
   const found: PartFindings[] = []
   const needsPeers = Object.keys({ ...scales, ...varieties }).some(asked)
-  const roster = needsPeers ? callRoster(peers, note) : { names: [], missing: {}, programs: {}, settings: {} }
+  const roster = needsPeers ? prepareRoster(peers, note) : { names: [], missing: {}, programs: {}, settings: {} }
 
   const runs: Partial<Record<ScaleSize['part'], ScaleRun>> = {}
   for (const [name, keys] of Object.entries(scales) as [ScaleSize['part'], number][]) {
@@ -61,7 +61,7 @@ async function run(options: BenchOptions): Promise<Findings> {
   }
   if (runs.large !== undefined) relateScales(runs.core, runs.large)
   for (const one of Object.values(runs)) {
-    addDocumentTables(one)
+    addPublishedTables(one)
     found.push(one.findings)
   }
   for (const [name, runVariety] of Object.entries(varieties)) {
@@ -75,15 +75,15 @@ async function run(options: BenchOptions): Promise<Findings> {
   }
   return {
     settings: {
-      keys: `8 random bytes (seed ${keySeed}) where nothing else is said, values of 100 random bytes`,
-      insert: 'batches of 1,000, unsynced; the clock stops when a range has returned every record',
+      keys: `8 random bytes (seed ${keySeed}) and values of 100 random bytes, unless stated otherwise`,
+      insert: 'batches of 1,000, unsynced; the time includes a final scan of all records',
       reads:
-        'in one shuffled order, the key in a reused Buffer; medians of slices of which none comes twice, the first left out',
+        'the same shuffled order for all, with the key in a reused Buffer; median of successive slices of that order, after a warm-up slice',
       mixed:
-        'single records, each write committed before the next operation; every fifth (second) operation writes; a first slice does not count',
+        'single records, each write committed before the next operation; every fifth (80/20) or second (50/50) operation is a write; after a warm-up slice',
       durable:
-        'one commit after another, each awaited, over keys of the loaded stores; and into empty ones; medians of slices by turns, the first left out',
-      scans: 'from a random key on, keys and values handed out; ours and those in JavaScript as Buffers of the caller',
+        'sequential synced commits, into the loaded stores and into empty ones; median of alternating slices, after a warm-up slice',
+      scans: 'start at a random key and return keys and values; OrbitKV and the JavaScript peers return copies',
       ...Object.fromEntries(Object.entries(roster.settings).filter(([name]) => name.endsWith(', package'))),
       ...Object.fromEntries(Object.entries(roster.missing).map(([name, why]) => [`left out: ${name}`, why])),
       ...Object.assign({}, ...found.map(({ settings }) => settings)),

@@ -42,10 +42,10 @@ const programs = {
 } as const
 export type ProgramName = keyof typeof programs
 
-/** The built program, or why there is none. */
+/** Returns the program's path, or why it could not be built. */
 export function buildProgram(name: ProgramName): { readonly path: string } | { readonly missing: string } {
   const { source, compiler, flags, header, debian } = programs[name]
-  if (!existsSync(header)) return { missing: `${header} is not there (Debian: apt-get install ${debian})` }
+  if (!existsSync(header)) return { missing: `${header} is missing (Debian: apt-get install ${debian})` }
   const file = (name: string): string => join(nativeFolder, name)
   return compile({ path: join(buildFolder, name), sources: [file(source), file('steps.h')], compiler, flags, debian })
 }
@@ -65,7 +65,7 @@ export function installPeers(note: (text: string) => void): string | undefined {
     return undefined
   } catch (error) {
     const stderrText = (error as { stderr?: Buffer }).stderr?.toString().trim() ?? (error as Error).message
-    return `npm ci in bench/engines/peers fails: ${stderrText}`
+    return `npm ci in bench/engines/peers failed: ${stderrText}`
   }
 }
 
@@ -77,7 +77,7 @@ export function peerProblem(name: string): string | undefined {
     return undefined
   } catch (error) {
     const stderrText = (error as { stderr?: Buffer }).stderr?.toString() ?? ''
-    return `${name} does not load: ${/Error: .*/.exec(stderrText)?.[0] ?? 'its process ended'}`
+    return `${name} failed to load: ${/Error: .*/.exec(stderrText)?.[0] ?? 'the process exited'}`
   }
 }
 

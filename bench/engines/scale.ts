@@ -38,8 +38,8 @@ const readSteps: readonly ReadStep[] = [
   'scan1000',
 ]
 /** These values do not compress. */
-const leftOut = ['orbit-zstd']
-const leftOutOfLarge = [...leftOut, 'map', 'engine-log', 'lmdb-write-map']
+const skipped = ['orbit-zstd']
+const skippedInLarge = [...skipped, 'map', 'engine-log', 'lmdb-write-map']
 /** Time limit for inserting the largest data set. The rate up to that point is reported, which favours a slow peer. */
 const insertSecondsMax = 60
 
@@ -49,7 +49,7 @@ export async function runScale(size: ScaleSize, roster: Roster, note: (text: str
   const plan: TrialPlan = {
     name: part,
     workload: { kind: 'random', count: keys, ...values },
-    contestants: roster.names.filter((name) => !(isLarge ? leftOutOfLarge : leftOut).includes(name)),
+    contestants: roster.names.filter((name) => !(isLarge ? skippedInLarge : skipped).includes(name)),
     rounds,
     reads: Math.min(isLarge ? 150_000 : 80_000, Math.floor(keys / 5)),
     slices: 3,
@@ -73,10 +73,10 @@ export async function runScale(size: ScaleSize, roster: Roster, note: (text: str
   return { part, findings, samples: trial.samples, keys, ratios }
 }
 
-function peersOf(roster: Roster, ...besides: string[]): string[] {
+function peersOf(roster: Roster, ...excluded: string[]): string[] {
   return Object.keys(contestants).filter((name) => {
     const isWanted = roster.names.includes(name) || roster.missing[name] !== undefined
-    return contestants[name]?.isPeer === true && isWanted && !besides.includes(name)
+    return contestants[name]?.isPeer === true && isWanted && !excluded.includes(name)
   })
 }
 
@@ -93,48 +93,56 @@ function compareAll(
     unit: string,
     step: string,
     peer: string,
-    more: { bar?: number; ours?: string; why?: string } = {},
+    more: { target?: number; ours?: string; why?: string } = {},
   ): void => {
     const found: Comparison | undefined = findings.compare(samples, roster, { what, unit, step, peer, ...more })
     if (found !== undefined) ratios.set(`${what}, ${contestants[peer]?.title}`, found.ratio.median)
   }
   const isCore = part === 'core'
-  const barOf = (bar: number): { bar?: number } => (isCore ? { bar } : {})
+  const coreTarget = (target: number): { target?: number } => (isCore ? { target } : {})
   const time = 'ns/op'
   const rate = 'records/s'
 
-  compare('get', time, 'get', 'lmdb', barOf(2))
-  compare('view', time, 'view', 'lmdb', barOf(2))
-  compare('view', time, 'view', 'lmdb-c', barOf(1))
-  compare('view', time, 'view', 'rocksdb-cpp', barOf(6))
-  if (isCore) compare('view, RocksDB compacted', time, 'compacted view', 'rocksdb-cpp', { bar: 4 })
-  compare('view, its get', time, 'get', 'sqlite', { ours: 'view', ...barOf(8) })
+  compare('get', time, 'get', 'lmdb', coreTarget(2))
+  compare('view', time, 'view', 'lmdb', coreTarget(2))
+  compare('view', time, 'view', 'lmdb-c', coreTarget(1))
+  compare('view', time, 'view', 'rocksdb-cpp', coreTarget(6))
+  if (isCore) compare('view, RocksDB compacted', time, 'compacted view', 'rocksdb-cpp', { target: 4 })
+  compare("view, against the peer's get", time, 'get', 'sqlite', { ours: 'view', ...coreTarget(8) })
   for (const peer of peersOf(roster, 'lmdb-overlapping')) {
-    compare('bulk insert', rate, 'insert', peer, isCore ? { bar: 2.5 } : part === 'large' ? { bar: 1.5 } : {})
+    compare('bulk insert', rate, 'insert', peer, isCore ? { target: 2.5 } : part === 'large' ? { target: 1.5 } : {})
   }
-  for (const peer of peersOf(roster, 'lmdb-overlapping')) compare('mixed 80/20', time, 'mixed 80/20', peer, barOf(4))
+  for (const peer of peersOf(roster, 'lmdb-overlapping'))
+    compare('mixed 80/20', time, 'mixed 80/20', peer, coreTarget(4))
   if (isCore) {
     for (const peer of peersOf(roster, 'lmdb-overlapping')) {
-      compare('mixed 80/20, each write synced', time, 'mixed synced', peer, { bar: 1.3 })
+      compare('mixed 80/20, each write synced', time, 'mixed synced', peer, { target: 1.3 })
     }
   }
-  compare('scan of 1,000', 'entries/s', 'scan1000', 'lmdb', barOf(3))
+  compare('scan of 1,000', 'entries/s', 'scan1000', 'lmdb', coreTarget(3))
   if (isCore) {
     const flareDb = 3_420_800
-    limitOf(findings, samples, 'scan of 1,000, FlareDB of [3]', 'entries/s', 'scan1000 orbit', flareDb)
+    limitOf(
+      findings,
+      samples,
+      "scan of 1,000, against FlareDB's published rate",
+      'entries/s',
+      'scan1000 orbit',
+      flareDb,
+    )
     const compacts = medianOf(samples, 'orbit compacts') === 1
-    const notYet = 'the engine does not compact yet'
+    const unsupported = 'the engine does not support compaction'
     if (compacts) {
-      compare('scan of 1,000, both compacted', 'entries/s', 'compacted scan1000', 'rocksdb-cpp', { bar: 1 })
+      compare('scan of 1,000, both compacted', 'entries/s', 'compacted scan1000', 'rocksdb-cpp', { target: 1 })
     } else {
       const name = 'scan of 1,000, both compacted, RocksDB from C++'
-      findings.limit({ name, unit: 'ratio', bound: 1, isAtMost: false, why: notYet })
+      findings.limit({ name, unit: 'ratio', bound: 1, isAtMost: false, why: unsupported })
     }
     for (const peer of ['lmdb', 'lmdb-c']) {
-      if (peersOf(roster).includes(peer)) compare('durable, by 100', rate, 'durable100', peer, { bar: 4 })
+      if (peersOf(roster).includes(peer)) compare('synced, 100 per commit', rate, 'durable100', peer, { target: 4 })
     }
     for (const peer of ['rocksdb-js', 'rocksdb-cpp']) {
-      if (peersOf(roster).includes(peer)) compare('durable, by 100', rate, 'durable100', peer, { bar: 2 })
+      if (peersOf(roster).includes(peer)) compare('synced, 100 per commit', rate, 'durable100', peer, { target: 2 })
     }
   }
   return ratios
@@ -161,8 +169,8 @@ function show(plan: TrialPlan, trial: TrialResult, findings: PartFindings): void
     const grid = medianGrid(samples, names, rows)
     if (grid.columns.length > 0) findings.grid(title, grid.columns, grid.rows)
   }
-  put(`${count.toLocaleString('en-US')} random keys, nanoseconds an operation`, [
-    { label: 'the loop alone', step: 'loop' },
+  put(`${count.toLocaleString('en-US')} random keys, ns per operation`, [
+    { label: 'empty loop', step: 'loop' },
     { label: 'has', step: 'has' },
     { label: 'get (copy)', step: 'get' },
     { label: 'view', step: 'view' },
@@ -175,24 +183,24 @@ function show(plan: TrialPlan, trial: TrialResult, findings: PartFindings): void
     { label: 'mixed 50/50', step: 'mixed 50/50' },
     { label: 'mixed 80/20, each write synced', step: 'mixed synced' },
   ])
-  put('Records or entries a second', [
+  put('Records or entries per second', [
     { label: 'bulk insert', step: 'insert' },
     { label: 'scan of 10', step: 'scan10' },
     { label: 'scan of 1,000', step: 'scan1000' },
     { label: 'scan of 1,000, compacted', step: 'compacted scan1000' },
-    { label: 'durable, alone', step: 'durable1' },
-    { label: 'durable, by 100', step: 'durable100' },
-    { label: 'durable into an empty store, alone', step: 'empty durable1' },
-    { label: 'durable into an empty store, by 100', step: 'empty durable100' },
+    { label: 'synced, 1 per commit', step: 'durable1' },
+    { label: 'synced, 100 per commit', step: 'durable100' },
+    { label: 'synced, 1 per commit, empty store', step: 'empty durable1' },
+    { label: 'synced, 100 per commit, empty store', step: 'empty durable100' },
   ])
-  put('Space and waiting', [
-    { label: 'disk, bytes a key', step: 'disk', divisor: count },
-    { label: 'disk, compacted, bytes a key', step: 'compacted disk', divisor: count },
-    { label: 'resident, MiB', step: 'resident', divisor: mebibyte },
-    { label: 'of it anonymous, MiB', step: 'anonymous', divisor: mebibyte },
-    { label: 'index, bytes a key', step: 'index', divisor: count },
-    { label: 'reopen warm, s', step: 'reopen' },
-    { label: 'longest stall of the bulk insert, ms', step: 'stall' },
+  put('Disk, memory and pauses', [
+    { label: 'disk, bytes per key', step: 'disk', divisor: count },
+    { label: 'disk, compacted, bytes per key', step: 'compacted disk', divisor: count },
+    { label: 'resident memory, MiB', step: 'resident', divisor: mebibyte },
+    { label: 'anonymous memory, MiB', step: 'anonymous', divisor: mebibyte },
+    { label: 'index, bytes per key', step: 'index', divisor: count },
+    { label: 'reopen with a warm cache, s', step: 'reopen' },
+    { label: 'longest stall during the bulk insert, ms', step: 'stall' },
   ])
   for (const [name, text] of Object.entries(trial.settings)) findings.settings[name] = text
   for (const name of trial.unfinished) {
@@ -205,15 +213,15 @@ function show(plan: TrialPlan, trial: TrialResult, findings: PartFindings): void
 export function relateScales(core: ScaleRun | undefined, large: ScaleRun): void {
   const { findings } = large
   if (core === undefined) {
-    const why = 'needs the part core in the same run'
+    const why = 'needs the core part in the same run'
     findings.limit({
-      name: 'ratios to peers, of those at 1 M',
-      unit: 'least part kept',
+      name: 'ratios to peers, relative to 1 M keys',
+      unit: 'ratio',
       bound: 0.7,
       isAtMost: false,
       why,
     })
-    findings.limit({ name: 'get, of that at 1 M', unit: 'ratio', bound: 2.5, isAtMost: true, why })
+    findings.limit({ name: 'get time, relative to 1 M keys', unit: 'ratio', bound: 2.5, isAtMost: true, why })
     return
   }
   for (const [what, ratio] of large.ratios) {
@@ -221,7 +229,7 @@ export function relateScales(core: ScaleRun | undefined, large: ScaleRun): void 
     // Inserts at ten million keys have their own target.
     if (before === undefined || what.startsWith('bulk insert')) continue
     findings.limit({
-      name: `${what}: of its ratio at 1 M`,
+      name: `${what}: ratio relative to 1 M keys`,
       unit: 'ratio',
       value: ratio / before,
       bound: 0.7,
@@ -231,6 +239,12 @@ export function relateScales(core: ScaleRun | undefined, large: ScaleRun): void 
   for (const step of ['get', 'view']) {
     const [small, big] = [core, large].map(({ samples }) => medianOf(samples, `${step} orbit`))
     if (small === undefined || big === undefined) continue
-    findings.limit({ name: `${step}, of that at 1 M`, unit: 'ratio', value: big / small, bound: 2.5, isAtMost: true })
+    findings.limit({
+      name: `${step} time, relative to 1 M keys`,
+      unit: 'ratio',
+      value: big / small,
+      bound: 2.5,
+      isAtMost: true,
+    })
   }
 }

@@ -15,7 +15,7 @@ const batchRecords = 1000
 /** An overwrite looks up the key in the index, reads the old record and marks it. */
 const touchesPerRecord = 3
 /** Batches between two samples of the disk usage. */
-const batchesPerLook = 100
+const batchesPerSample = 100
 let store: Store
 let folder = ''
 
@@ -72,15 +72,15 @@ async function fill(what: Fill) {
 async function fillWatched({ from, to, valueBytes, version, atRandom = false }: Fill) {
   const random = new Random(version + 1)
   const writtenBefore = writtenBytes()
-  let diskBytesMost = 0
-  let spaceMost = 0
-  const look = (): void => {
+  let diskBytesPeak = 0
+  let spaceRatioPeak = 0
+  const sampleDisk = (): void => {
     const diskBytes = folderDiskBytes(folder)
     const { logBytes, details } = store.stats()
-    diskBytesMost = Math.max(diskBytesMost, diskBytes)
-    spaceMost = Math.max(spaceMost, diskBytes / (logBytes - Number(details.reclaimableBytes)))
+    diskBytesPeak = Math.max(diskBytesPeak, diskBytes)
+    spaceRatioPeak = Math.max(spaceRatioPeak, diskBytes / (logBytes - Number(details.reclaimableBytes)))
   }
-  let heldMs = 0
+  let longestCommitMs = 0
   const startMs = performance.now()
   for (let first = from, batches = 0; first < to; first += batchRecords, batches++) {
     const batch = store.batch()
@@ -92,13 +92,13 @@ async function fillWatched({ from, to, valueBytes, version, atRandom = false }: 
     }
     const committingMs = performance.now()
     await batch.commit()
-    heldMs = Math.max(heldMs, performance.now() - committingMs)
-    if (batches % batchesPerLook === 0) look()
+    longestCommitMs = Math.max(longestCommitMs, performance.now() - committingMs)
+    if (batches % batchesPerSample === 0) sampleDisk()
     await new Promise<void>((resolve) => setImmediate(resolve))
   }
   const seconds = (performance.now() - startMs) / 1000
-  look()
-  return { seconds, heldMs, diskBytesMost, spaceMost, writtenBytes: writtenBytes() - writtenBefore }
+  sampleDisk()
+  return { seconds, longestCommitMs, diskBytesPeak, spaceRatioPeak, writtenBytes: writtenBytes() - writtenBefore }
 }
 
 /** Bytes that this process has passed to write calls so far. */
@@ -120,18 +120,18 @@ serveSteps({
 
   /** Inserts keys and samples the index size. Reports the peak bytes per key from `watchFrom` keys on. */
   async growIndex({ from, to, every, watchFrom }: { from: number; to: number; every: number; watchFrom: number }) {
-    let most = 0
-    let mostAt = 0
+    let peak = 0
+    let peakAtKeys = 0
     for (let done = from; done < to; done += every) {
       await fill({ from: done, to: done + every, valueBytes: 100, version: 0 })
       const count = done + every
       const bytes = store.stats().indexBytes / count
-      if (count >= watchFrom && bytes > most) {
-        most = bytes
-        mostAt = count
+      if (count >= watchFrom && bytes > peak) {
+        peak = bytes
+        peakAtKeys = count
       }
     }
-    return { most, mostAt, end: store.stats().indexBytes / to }
+    return { peak, peakAtKeys, end: store.stats().indexBytes / to }
   },
 
   /** Reads random keys concurrently through getAsync, and checks every value. Latencies are in ns. */
@@ -139,13 +139,13 @@ serveSteps({
     keys,
     valueBytes,
     reads,
-    together,
+    concurrency,
     seed,
   }: {
     keys: number
     valueBytes: number
     reads: number
-    together: number
+    concurrency: number
     /** Must differ for each call, because keys that were read before are cached. */
     seed: number
   }) {
@@ -159,17 +159,17 @@ serveSteps({
       const value = await store.getAsync(key)
       took.push((performance.now() - startMs) * 1e6)
       const expected = valueOf(number, 0, noise, valueBytes)
-      if (value === undefined || expected.compare(value) !== 0) throw new Error(`key ${number} has another value`)
+      if (value === undefined || expected.compare(value) !== 0) throw new Error(`key ${number} has the wrong value`)
     }
     const startMs = performance.now()
     const { result: seconds, stalls } = await watched(async () => {
-      for (let done = 0; done < reads; done += together) await Promise.all(Array.from({ length: together }, one))
+      for (let done = 0; done < reads; done += concurrency) await Promise.all(Array.from({ length: concurrency }, one))
       return (performance.now() - startMs) / 1000
     })
-    const { apartMs, collectionMs } = await stalls.end()
+    const { withoutGcMs, gcMs } = await stalls.end()
     took.sort((a, b) => a - b)
     const at = (share: number) => took[Math.floor((took.length - 1) * share)]
-    return { median: at(0.5), p99: at(0.99), perSecond: reads / seconds, stallMs: apartMs, collectionMs }
+    return { median: at(0.5), p99: at(0.99), perSecond: reads / seconds, stallMs: withoutGcMs, gcMs }
   },
 
   /**
@@ -188,7 +188,7 @@ serveSteps({
       return sum
     })
     if (result === 0) throw new Error('nothing was touched')
-    return (await stalls.end()).apartMs
+    return (await stalls.end()).withoutGcMs
   },
 
   async close() {

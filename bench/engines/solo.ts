@@ -32,13 +32,13 @@ interface State {
 interface Filled {
   readonly seconds: number
   readonly longestMs: number
-  readonly apartMs: number
-  readonly collectionMs: number
+  readonly withoutGcMs: number
+  readonly gcMs: number
   /** The longest time that a batch took to be acknowledged. */
-  readonly heldMs: number
-  readonly diskBytesMost: number
+  readonly longestCommitMs: number
+  readonly diskBytesPeak: number
   /** The peak ratio of disk usage to live and retained bytes. An overwritten record is 24 bytes longer. */
-  readonly spaceMost: number
+  readonly spaceRatioPeak: number
   readonly writtenBytes: number
 }
 
@@ -78,7 +78,7 @@ class Solo {
     this.#child = new StepChild(childFile, [])
   }
 
-  async renew(): Promise<void> {
+  async restart(): Promise<void> {
     await this.run('close')
     await this.#child.end()
     this.#child = new StepChild(childFile, [])
@@ -111,28 +111,31 @@ export function runMemory({ keys, note }: SoloOptions): Promise<PartFindings> {
     await solo.open(withoutHistory)
     const every = Math.max(1000, Math.round(keys / 50))
     const index = { from: 0, to: 2 * keys, every, watchFrom: keys }
-    const { most, mostAt, end } = await solo.run<{ most: number; mostAt: number; end: number }>('growIndex', index)
+    const { peak, peakAtKeys, end } = await solo.run<{ peak: number; peakAtKeys: number; end: number }>(
+      'growIndex',
+      index,
+    )
     findings.limit({
-      name: `index at its worst, at ${mostAt.toLocaleString('en-US')} keys, history off`,
-      unit: 'bytes a key',
-      value: most,
+      name: `peak index size, at ${peakAtKeys.toLocaleString('en-US')} keys, history off`,
+      unit: 'B/key',
+      value: peak,
       bound: 56,
       isAtMost: true,
     })
-    await solo.renew()
+    await solo.restart()
     await solo.open({ durability: 'none' })
     const before = await solo.run<State>('state')
     await solo.run<Filled>('fill', { from: 0, to: every * 10, valueBytes: 100, version: 1 })
     const after = await solo.run<State>('state')
     const versions = after.versionsRetained - before.versionsRetained
     findings.grid(
-      'Bytes of index',
+      'Index size',
       ['bytes'],
       [
-        { name: `a key, at ${(2 * keys).toLocaleString('en-US')} keys`, values: [end] },
-        { name: 'what growth adds: a key at its worst over the least', values: [most - end] },
+        { name: `per key, at ${(2 * keys).toLocaleString('en-US')} keys`, values: [end] },
+        { name: 'per key, peak minus final', values: [peak - end] },
         {
-          name: 'each older version kept',
+          name: 'per retained old version',
           values: [versions === 0 ? undefined : (after.indexBytes - before.indexBytes) / versions],
         },
       ],
@@ -145,20 +148,20 @@ export function runReopen({ keys, note }: SoloOptions): Promise<PartFindings> {
     note(`reopen: loading ${keys} keys`)
     await solo.open({ durability: 'none' })
     await solo.run<Filled>('fill', { from: 0, to: keys, valueBytes: 100, version: 0 })
-    await solo.renew()
+    await solo.restart()
     const checkpoints = filesIn(solo.store).filter((path) => /checkpoint/.test(path))
     const name = `${keys.toLocaleString('en-US')} keys of 100 B, cold`
-    const withName = `${name}, with a checkpoint and a tail`
+    const withName = `${name}, with a checkpoint and later writes`
     if (checkpoints.length === 0) {
       findings.limit({
         name: withName,
         unit: 's',
         bound: 1,
         isAtMost: true,
-        why: 'the engine writes no checkpoints yet',
+        why: 'the engine wrote no checkpoint',
       })
     } else {
-      note('reopen: a tail, and a kill')
+      note('reopen: writing after the checkpoint, then killing the process')
       await solo.open({ durability: 'none' })
       const tail = await solo.run<Filled>('fill', { from: 0, to: Math.round(keys / 10), valueBytes: 100, version: 1 })
       await solo.kill()
@@ -166,21 +169,21 @@ export function runReopen({ keys, note }: SoloOptions): Promise<PartFindings> {
       const { seconds } = await solo.open({ durability: 'none' })
       const bound = 1 + tail.writtenBytes / 1e8
       findings.limit({ name: withName, unit: 's', value: seconds, bound, isAtMost: true })
-      await solo.renew()
+      await solo.restart()
       for (const path of filesIn(solo.store)) if (/checkpoint/.test(path)) rmSync(path)
     }
     dropFromCache(solo.store)
-    note('reopen: cold')
+    note('reopen: with a cold cache')
     const { seconds } = await solo.open({ durability: 'none' })
     findings.limit({ name: `${name}, without a checkpoint`, unit: 's', value: seconds, bound: 15, isAtMost: true })
-    await solo.renew()
+    await solo.restart()
     const warm = await solo.open({ durability: 'none' })
     findings.grid(
-      'Opening again',
+      'Time to reopen',
       ['s'],
       [
         { name: 'cold, without a checkpoint', values: [seconds] },
-        { name: 'as it was left', values: [warm.seconds] },
+        { name: 'warm, after a clean close', values: [warm.seconds] },
       ],
     )
   })
@@ -189,7 +192,7 @@ export function runReopen({ keys, note }: SoloOptions): Promise<PartFindings> {
 /** Evicts a folder's files from the page cache. */
 function dropFromCache(folder: string): void {
   const program = buildProgram('disk')
-  if ('missing' in program) throw new Error(`cannot empty the page cache: ${program.missing}`)
+  if ('missing' in program) throw new Error(`cannot evict files from the page cache: ${program.missing}`)
   execFileSync(program.path, ['drop', ...filesIn(folder)], { stdio: ['ignore', 'ignore', 'inherit'] })
 }
 
@@ -206,37 +209,40 @@ export function runOverwrites({ keys, note }: SoloOptions): Promise<PartFindings
     const state = await solo.run<State>('state')
     const rate = inserted.seconds / over.seconds
     // Close the store first, so that the control process can use as much memory.
-    await solo.renew()
-    note('overwrites: touching memory alone')
-    const touchedMs = await solo.run<number>('touch', { bytes: over.diskBytesMost, seconds: touchingSeconds })
+    await solo.restart()
+    note('overwrites: control run without a store')
+    const touchedMs = await solo.run<number>('touch', { bytes: over.diskBytesPeak, seconds: touchingSeconds })
     const amplification = over.writtenBytes / (keys * (8 + valueBytes))
     const bounds = [
-      { name: 'rate, of the insert rate', unit: 'ratio', value: rate, bound: 0.5, isAtMost: false },
+      { name: 'overwrite rate / insert rate', unit: 'ratio', value: rate, bound: 0.5, isAtMost: false },
       {
-        name: 'disk at its most, of live plus retained',
+        name: 'peak disk usage / live and retained bytes',
         unit: 'ratio',
-        value: over.spaceMost,
+        value: over.spaceRatioPeak,
         bound: 1.5,
         isAtMost: true,
       },
-      { name: 'bytes written, of keys and values', unit: 'ratio', value: amplification, bound: 3, isAtMost: true },
-      { name: 'longest stall, collections apart', unit: 'ms', value: over.apartMs, bound: 10, isAtMost: true },
+      { name: 'write amplification', unit: 'ratio', value: amplification, bound: 3, isAtMost: true },
+      { name: 'longest stall excluding GC', unit: 'ms', value: over.withoutGcMs, bound: 10, isAtMost: true },
     ]
-    for (const bar of bounds) findings.limit(bar)
+    for (const limit of bounds) findings.limit(limit)
     findings.grid(
-      `Overwriting ${keys.toLocaleString('en-US')} keys at random, as many times, while the store compacts by itself (${state.details.compactions} times)`,
+      `${keys.toLocaleString('en-US')} random overwrites of as many keys, with ${state.details.compactions} background compactions`,
       ['insert', 'overwrite'],
       [
         { name: 'records/s', values: [keys / inserted.seconds, keys / over.seconds] },
-        { name: 'longest stall, collections apart, ms', values: [inserted.apartMs, over.apartMs] },
-        { name: 'longest stall where memory is only touched, without a store, ms', values: [undefined, touchedMs] },
+        { name: 'longest stall excluding GC, ms', values: [inserted.withoutGcMs, over.withoutGcMs] },
+        { name: 'longest stall of a control without a store, ms', values: [undefined, touchedMs] },
         { name: 'longest stall, ms', values: [inserted.longestMs, over.longestMs] },
-        { name: 'collections in one stall at most, ms', values: [inserted.collectionMs, over.collectionMs] },
-        { name: 'longest time to acknowledge 1,000 records, ms', values: [inserted.heldMs, over.heldMs] },
-        { name: 'disk at its most, MiB', values: [inserted.diskBytesMost / 2 ** 20, over.diskBytesMost / 2 ** 20] },
-        { name: 'disk at its most, of what was live before', values: [undefined, over.diskBytesMost / liveBytes] },
+        { name: 'most GC time in one stall, ms', values: [inserted.gcMs, over.gcMs] },
         {
-          name: 'bytes written, of keys and values',
+          name: 'longest time to acknowledge 1,000 records, ms',
+          values: [inserted.longestCommitMs, over.longestCommitMs],
+        },
+        { name: 'peak disk usage, MiB', values: [inserted.diskBytesPeak / 2 ** 20, over.diskBytesPeak / 2 ** 20] },
+        { name: 'peak disk usage / initial live bytes', values: [undefined, over.diskBytesPeak / liveBytes] },
+        {
+          name: 'write amplification',
           values: [inserted.writtenBytes / (keys * (8 + valueBytes)), amplification],
         },
       ],
@@ -249,39 +255,41 @@ interface ColdReads {
   readonly p99: number
   readonly perSecond: number
   readonly stallMs: number
-  readonly collectionMs: number
+  readonly gcMs: number
 }
 
 /** Reads a data set four times as large as the process's cgroup memory limit. */
 export function runCold({ keys, note }: SoloOptions): Promise<PartFindings> {
   return withSolo('cold', async (solo, findings) => {
     const valueBytes = 1024
-    const bars = {
-      latency: { name: "getAsync, of the disk's own random read", unit: 'ratio', bound: 3, isAtMost: true },
-      stall: { name: 'longest stall, collections apart', unit: 'ms', bound: 10, isAtMost: true },
+    const targets = {
+      latency: { name: 'getAsync latency / raw disk read latency', unit: 'ratio', bound: 3, isAtMost: true },
+      stall: { name: 'longest stall excluding GC', unit: 'ms', bound: 10, isAtMost: true },
     }
     note(`cold: loading ${keys} keys of ${valueBytes} B`)
     await solo.open(withoutHistory)
     await solo.run<Filled>('fill', { from: 0, to: keys, valueBytes, version: 0 })
-    await solo.renew()
+    await solo.restart()
     const dataBytes = folderDiskBytes(solo.store)
     const group = makeMemoryGroup(Math.round(dataBytes / 4))
     const disk = buildProgram('disk')
     const problem = 'problem' in group ? group.problem : 'missing' in disk ? disk.missing : undefined
     if (problem !== undefined || 'problem' in group || 'missing' in disk) {
       const why = problem ?? ''
-      for (const bar of Object.values(bars)) findings.limit({ ...bar, why })
+      for (const target of Object.values(targets)) findings.limit({ ...target, why })
       return
     }
     const limitBytes = Math.round(dataBytes / 4)
     try {
       group.add(solo.pid)
       dropFromCache(solo.store)
-      note(`cold: reading ${Math.round(dataBytes / 2 ** 20)} MiB within ${Math.round(limitBytes / 2 ** 20)} MiB`)
+      note(
+        `cold: reading ${Math.round(dataBytes / 2 ** 20)} MiB with a memory limit of ${Math.round(limitBytes / 2 ** 20)} MiB`,
+      )
       const opened = await solo.open(withoutHistory, coldDeadlineMs)
       let seed = 11
-      const read = (together: number) =>
-        solo.run<ColdReads>('readCold', { keys, valueBytes, reads: 4096, together, seed: ++seed }, coldDeadlineMs)
+      const read = (concurrency: number) =>
+        solo.run<ColdReads>('readCold', { keys, valueBytes, reads: 4096, concurrency, seed: ++seed }, coldDeadlineMs)
       await read(1)
       const largest = filesIn(solo.store)
         .filter((path) => path.includes('log-'))
@@ -289,17 +297,17 @@ export function runCold({ keys, note }: SoloOptions): Promise<PartFindings> {
       const raw = execFileSync(disk.path, ['read', '2000', '42', largest], { encoding: 'utf8' })
       const [rawMedian = 0, rawP99 = 0] = raw.trim().split(' ').map(Number)
       const alone = await read(1)
-      const together = await read(32)
-      findings.limit({ ...bars.latency, value: alone.median / rawMedian })
-      findings.limit({ ...bars.stall, value: Math.max(alone.stallMs, together.stallMs) })
+      const concurrent = await read(32)
+      findings.limit({ ...targets.latency, value: alone.median / rawMedian })
+      findings.limit({ ...targets.stall, value: Math.max(alone.stallMs, concurrent.stallMs) })
       findings.grid(
-        `${Math.round(dataBytes / 2 ** 20)} MiB of data in a memory group of a quarter of it`,
-        ['the disk alone, 4 KiB', 'getAsync, one at a time', 'getAsync, 32 at a time'],
+        `${Math.round(dataBytes / 2 ** 20)} MiB of data, with memory limited to a quarter of that`,
+        ['raw disk read, 4 KiB', 'getAsync, one at a time', 'getAsync, 32 at a time'],
         [
-          { name: 'median, µs', values: [rawMedian, alone.median, together.median].map((one) => one / 1000) },
-          { name: '99th of 100, µs', values: [rawP99, alone.p99, together.p99].map((one) => one / 1000) },
-          { name: 'reads/s', values: [undefined, alone.perSecond, together.perSecond] },
-          { name: 'longest stall, collections apart, ms', values: [undefined, alone.stallMs, together.stallMs] },
+          { name: 'median, µs', values: [rawMedian, alone.median, concurrent.median].map((one) => one / 1000) },
+          { name: 'p99, µs', values: [rawP99, alone.p99, concurrent.p99].map((one) => one / 1000) },
+          { name: 'reads/s', values: [undefined, alone.perSecond, concurrent.perSecond] },
+          { name: 'longest stall excluding GC, ms', values: [undefined, alone.stallMs, concurrent.stallMs] },
           { name: 'open, s', values: [undefined, opened.seconds, undefined] },
         ],
       )
@@ -307,7 +315,7 @@ export function runCold({ keys, note }: SoloOptions): Promise<PartFindings> {
       const { message } = error as Error
       if (!/SIGKILL|took longer/.test(message)) throw error
       const why = `${message}, ${Math.round(dataBytes / 2 ** 20)} MiB of data with ${Math.round(limitBytes / 2 ** 20)} MiB of memory`
-      for (const bar of Object.values(bars)) findings.limit({ ...bar, why })
+      for (const target of Object.values(targets)) findings.limit({ ...target, why })
     } finally {
       await solo.end()
       group.remove()

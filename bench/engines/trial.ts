@@ -13,12 +13,12 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { folderDiskBytes } from '../harness/folders.ts'
 import { LineChild } from '../harness/line-child.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
 import { StepChild } from '../harness/steps.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
-import type { Way } from './contestants/contestant.ts'
+import type { SyncMode } from './contestants/contestant.ts'
 import { contestants, type Roster } from './contestants/registry.ts'
 import { type WorkloadPlan, writeWorkload } from './data/workload.ts'
 
@@ -61,9 +61,9 @@ export interface TrialPlan {
   readonly reads: number
   readonly slices: number
   readonly steps: readonly ReadStep[]
-  /** Read again after compaction, by those that compact. */
+  /** Steps that are repeated after compaction, by the contestants that support it. */
   readonly compactedSteps?: readonly ReadStep[]
-  /** Operations of each mix. */
+  /** Operations in each mixed workload. */
   readonly mixed?: number
   /** The same, with each write synced. */
   readonly mixedSynced?: number
@@ -175,7 +175,7 @@ class Trial implements TrialResult {
   readonly #runners = new Map<string, Runner>()
   #round = 0
   /** The next index in the access order. */
-  #place = 0
+  #nextIndex = 0
   #version = 0
 
   constructor(plan: TrialPlan, roster: Roster, folder: string) {
@@ -192,41 +192,42 @@ class Trial implements TrialResult {
         this.#roster.names.includes(name) && (round === 0 || name === 'orbit' || contestants[name]?.isPeer === true)
       )
     })
-    this.#place = 0
+    this.#nextIndex = 0
     this.#version = 0
     const { mixed, mixedSynced, durableCommits, memory, reopen, compactedSteps = [] } = this.#plan
-    const tell = (what: string): void => note(`${this.#plan.name}, round ${round + 1} of ${this.#plan.rounds}: ${what}`)
-    tell('insert')
+    const progress = (what: string): void =>
+      note(`${this.#plan.name}, round ${round + 1} of ${this.#plan.rounds}: ${what}`)
+    progress('insert')
     await this.#insert()
     for (const step of this.#plan.steps) {
-      tell(step)
+      progress(step)
       await this.#read(step, step, this.#alive(step))
     }
     if (memory === true) await this.#measureSizes()
     if (mixed !== undefined) {
-      tell('mixed')
+      progress('mixed')
       await this.#mix('mixed 80/20', mixed, 5, firstWarmUpMixed)
       await this.#mix('mixed 50/50', mixed, 2)
     }
     if (compactedSteps.length > 0) {
-      tell('compaction, and reads after it')
+      progress('compaction, and reads after it')
       await this.#readCompacted(compactedSteps)
     }
     if (reopen === true || mixedSynced !== undefined)
       await this.#reopen(mixedSynced === undefined ? 'unsynced' : 'synced')
     if (mixedSynced !== undefined) {
-      tell('mixed, synced')
+      progress('mixed, synced')
       await this.#mix('mixed synced', mixedSynced, 5)
     }
     if (durableCommits !== undefined) {
-      tell('durable writes into the loaded stores')
+      progress('synced writes into the loaded stores')
       await this.#commitDurably(this.#alive('durable100'), 'durable', durableCommits)
     }
     await this.end()
     this.#clear()
     if (durableCommits !== undefined) {
-      tell('durable writes into empty stores')
-      const names = this.#inTurns(this.#names.filter((name) => takesPart(name, 'durable1')))
+      progress('synced writes into empty stores')
+      const names = this.#inRoundOrder(this.#names.filter((name) => takesPart(name, 'durable1')))
       for (const name of names) await this.#start(name, 'synced')
       await this.#commitDurably(names, 'empty durable', durableCommits)
       for (const name of names) await this.#drop(name)
@@ -249,22 +250,22 @@ class Trial implements TrialResult {
   }
 
   /** The names in this round's order. */
-  #inTurns(names: readonly string[]): readonly string[] {
+  #inRoundOrder(names: readonly string[]): readonly string[] {
     return this.#round % 2 === 0 ? names : names.toReversed()
   }
 
   /** The running contestants that finished inserting and run this step. */
   #alive(step: string): readonly string[] {
     const names = this.#names.filter((name) => this.#runners.has(name) && !this.unfinished.has(name))
-    return this.#inTurns(names.filter((name) => takesPart(name, step)))
+    return this.#inRoundOrder(names.filter((name) => takesPart(name, step)))
   }
 
-  async #start(name: string, way: Way): Promise<Runner> {
+  async #start(name: string, mode: SyncMode): Promise<Runner> {
     const runner = startRunner(this.#roster, name, join(this.#folder, 'workload'))
     this.#runners.set(name, runner)
     const path = this.#folderOf(name)
     mkdirSync(path, { recursive: true })
-    await runner.run('open', path, way)
+    await runner.run('open', path, mode)
     this.settings[name] ??= await runner.settings()
     return runner
   }
@@ -277,7 +278,7 @@ class Trial implements TrialResult {
 
   async #insert(): Promise<void> {
     const { workload, insertSecondsMax = 3600 } = this.#plan
-    for (const name of this.#inTurns(this.#names.filter((one) => takesPart(one, 'insert')))) {
+    for (const name of this.#inRoundOrder(this.#names.filter((one) => takesPart(one, 'insert')))) {
       const runner = await this.#start(name, 'unsynced')
       const insert = (from: number, secondsMax: number) => runner.run('insert', from, workload.count, secondsMax, 0)
       let [seconds = 0, records = 0, stallMs = 0] = await insert(0, insertSecondsTried)
@@ -312,8 +313,8 @@ class Trial implements TrialResult {
     const warmUp = Math.round((step === 'get' ? firstWarmUpReads : warmUpReads) * share)
     for (let slice = 0; slice <= slices; slice++) {
       const length = slice === 0 ? Math.max(count, warmUp) : count
-      const args = [this.#place, length, ...(limit === undefined ? [] : [limit])]
-      this.#place = (this.#place + length) % workload.count
+      const args = [this.#nextIndex, length, ...(limit === undefined ? [] : [limit])]
+      this.#nextIndex = (this.#nextIndex + length) % workload.count
       const sums = new Map<string, number>()
       for (const name of names) {
         const [figure = 0, sum = 0] = await this.#runner(name).run(asked, ...args)
@@ -350,8 +351,8 @@ class Trial implements TrialResult {
   async #mixSlice(label: string, count: number, every: number): Promise<ReadonlyMap<string, number>> {
     const { workload } = this.#plan
     const version = ++this.#version
-    const from = this.#place
-    this.#place = (this.#place + count) % workload.count
+    const from = this.#nextIndex
+    this.#nextIndex = (this.#nextIndex + count) % workload.count
     const taken = new Map<string, number>()
     const sums = new Map<string, number>()
     for (const name of this.#alive(label)) {
@@ -380,11 +381,11 @@ class Trial implements TrialResult {
     this.samples.add('orbit compacts', compacted.includes('orbit') ? 1 : 0)
   }
 
-  /** Closes and opens again, warm, in the same process. */
-  async #reopen(way: Way): Promise<void> {
+  /** Closes and reopens each store in the same process, with a warm cache. */
+  async #reopen(mode: SyncMode): Promise<void> {
     for (const name of this.#alive('reopen')) {
       await this.#runner(name).run('close')
-      const [seconds = 0] = await this.#runner(name).run('reopen', this.#folderOf(name), way)
+      const [seconds = 0] = await this.#runner(name).run('reopen', this.#folderOf(name), mode)
       this.samples.add(`reopen ${name}`, seconds)
     }
     // A Map is not persistent, so it cannot be reopened.

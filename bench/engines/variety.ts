@@ -21,15 +21,15 @@ function contestantsOf(roster: Roster): string[] {
 export async function runKinds(options: VarietyOptions): Promise<PartFindings> {
   const findings = new PartFindings('kinds')
   // The `small` part already covers this many random keys.
-  const made: KeyKind[] = ['sequential', 'uuid', 'composite', 'time']
-  for (const kind of made) await runKind(findings, kind, options.keys, options)
+  const generated: KeyKind[] = ['sequential', 'uuid', 'composite', 'time']
+  for (const kind of generated) await runKind(findings, kind, options.keys, options)
   // There are few recorded keys, so the same number of random keys is measured for comparison.
   const recorded = Math.min(recordedCount('orders'), recordedCount('traces'), options.keys)
   if (recorded > 0) {
     for (const kind of ['random', 'orders', 'traces'] as const) await runKind(findings, kind, recorded, options)
   } else {
     findings.settings['kinds, recorded keys'] =
-      'left out: orders.csv and traces/ are not there; ORBIT_SHARED_DATA names their folder'
+      'skipped: orders.csv and traces/ are missing; set ORBIT_SHARED_DATA to their folder'
   }
   return findings
 }
@@ -109,8 +109,8 @@ export async function runSizes({ keys, rounds, roster, note }: VarietyOptions): 
       { label: 'get, ns', step: 'get' },
       { label: 'view, ns', step: 'view' },
       { label: 'scan of 1,000, entries/s', step: 'scan1000' },
-      { label: 'disk, bytes a key', step: 'disk', divisor: keys },
-      { label: 'disk, compacted, bytes a key', step: 'compacted disk', divisor: keys },
+      { label: 'disk, bytes per key', step: 'disk', divisor: keys },
+      { label: 'disk, compacted, bytes per key', step: 'compacted disk', divisor: keys },
       { label: 'get, compacted, ns', step: 'compacted get' },
     ])
     findings.grid(name, grid.columns, grid.rows)

@@ -2,7 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { prefixRange, rpc } from '@orbitkv/etcd'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { compare, type Part, type Server } from './servers.ts'
 
 const resources = 60
@@ -56,8 +56,8 @@ export const churn: Part = async (servers, { quick }) => {
       churn: `${objects} objects of 4 KiB, each created, updated ${updates} times and deleted by ${writers} writers, with ${resources} watches and regular compactions`,
     },
     comparisons: [
-      compare({ part: 'churn', name: 'resident memory', unit: 'MiB', bar: 0.5 }, column('allBytes')),
-      compare({ part: 'churn', name: 'private memory', unit: 'MiB', bar: 0.5 }, column('anonymousBytes')),
+      compare({ part: 'churn', name: 'resident memory', unit: 'MiB', target: 0.5 }, column('allBytes')),
+      compare({ part: 'churn', name: 'private memory', unit: 'MiB', target: 0.5 }, column('anonymousBytes')),
     ],
   }
 }

@@ -1,4 +1,4 @@
-/** The etcd API beside Debian's etcd. Both sync every write; each part starts fresh servers, which take turns. */
+/** Compares the etcd API with Debian's etcd. Both sync every write; each part starts fresh servers, which take turns. */
 
 import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
@@ -8,15 +8,15 @@ import { allKeys, rpc } from '@orbitkv/etcd'
 import { FrameReader, frame, GrpcClient, message } from '@orbitkv/grpc'
 import { startOrbit } from '../../tests/etcd/process.ts'
 import { noEtcd, startReference } from '../../tests/etcd/reference.ts'
-import { type Bench, isAsked } from '../harness/bench.ts'
+import { type Bench, isSelected } from '../harness/bench.ts'
 import { outputOf } from '../harness/machine.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { type Comparison, type Findings, joinFindings } from '../harness/report.ts'
 import { median } from '../harness/statistics.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { churn } from './churn.ts'
 import { runLoad } from './load.ts'
-import { compare, fill, inTurns, keyOf, type Part, type Server, timeMs } from './servers.ts'
+import { alternate, compare, fill, keyOf, type Part, type Server, timeMs } from './servers.ts'
 import { catchUp, lists } from './stalls.ts'
 
 const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
@@ -36,13 +36,13 @@ const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
       runLoad({ ...workload, url: servers[side]!.url, inFlight: 100, durationMs })
     // The JIT compiler needs some 30,000 requests.
     if (!quick && name === 'Put') for (const side of [0, 1]) await load(side, 7000)
-    const results = await inTurns(rounds, (side) => load(side, 1500))
+    const results = await alternate(rounds, (side) => load(side, 1500))
     const column = (metric: 'perSecond' | 'p99Ms'): number[][] =>
       results.map((side) => side.map((result) => result[metric]))
     comparisons.push(
-      compare({ part: 'requests', name, unit: 'op/s', bar: name === 'Put' ? 1.2 : 1.5 }, column('perSecond')),
+      compare({ part: 'requests', name, unit: 'op/s', target: name === 'Put' ? 1.2 : 1.5 }, column('perSecond')),
     )
-    comparisons.push(compare({ part: 'requests', name: `${name} p99`, unit: 'ms', bar: 1 }, column('p99Ms')))
+    comparisons.push(compare({ part: 'requests', name: `${name} p99`, unit: 'ms', target: 1 }, column('p99Ms')))
     cpuShare = Math.max(cpuShare, ...results.flat().map((result) => result.cpuShare))
   }
   const method = `10,000 keys of 1 KiB, 100 in flight on one connection, after a warm-up; the generator used at most ${Math.ceil(100 * cpuShare)}% of a core`
@@ -66,7 +66,7 @@ const scale: Part = async (servers, { quick, keys = quick ? 20_000 : 1_000_000, 
     }
     // Otherwise the first size would pay for the JIT compiler.
     for (let i = 0; i < 100; i++) await page(0)
-    const samples = await inTurns(rounds, (side) => timeMs(() => page(side)))
+    const samples = await alternate(rounds, (side) => timeMs(() => page(side)))
     comparisons.push(compare({ part: 'scale', name: `page of 500 among ${to} keys`, unit: 'ms' }, samples))
   }
   const value = comparisons[1]!.ours.median / comparisons[0]!.ours.median
@@ -74,10 +74,10 @@ const scale: Part = async (servers, { quick, keys = quick ? 20_000 : 1_000_000, 
     settings: { scale: '100-byte values; pages include their count and are read 1,000 overwrites in the past' },
     comparisons: [
       ...comparisons,
-      compare({ part: 'scale', name: `private memory at ${keys} keys`, unit: 'MiB', bar: 1 }, memory),
+      compare({ part: 'scale', name: `private memory at ${keys} keys`, unit: 'MiB', target: 1 }, memory),
     ],
     limits: [
-      { part: 'scale', name: 'cost of a page at ten times the keys', unit: 'x', value, bound: 2, isAtMost: true },
+      { part: 'scale', name: 'slowdown of a page with ten times the keys', unit: 'x', value, bound: 2, isAtMost: true },
     ],
   }
 }
@@ -108,13 +108,13 @@ const watchers: Part = async (servers, { quick, rounds = 15 }) => {
   const count = quick ? 1000 : 10_000
   const emitters = await Promise.all(servers.map((server) => openWatchers(server, count)))
   const request = { key: keyOf(0), value: Buffer.alloc(100) }
-  const samples = await inTurns(rounds, (side) =>
+  const samples = await alternate(rounds, (side) =>
     timeMs(() => Promise.all([once(emitters[side]!, 'all'), servers[side]!.client.call(rpc.put, request)])),
   )
   const label = { part: 'watchers', name: `from a put to the last of ${count} watchers`, unit: 'ms' }
   return {
     settings: {
-      watchers: 'all on one key, 100 to a stream; the client counts responses without decoding their events',
+      watchers: 'all on one key, 100 per stream; the client counts responses without decoding their events',
     },
     comparisons: [compare(label, samples)],
     limits: [{ ...label, value: median(samples[0]!), bound: 100, isAtMost: true }],
@@ -131,7 +131,7 @@ export const etcd: Bench = {
   async run(options) {
     if (noEtcd) throw new Error(noEtcd)
     const found: Partial<Findings>[] = [{ settings: { etcd: outputOf('etcd', ['--version'])?.split('\n')[0] ?? '' } }]
-    for (const [name, part] of Object.entries(parts).filter(([name]) => isAsked(options, name))) {
+    for (const [name, part] of Object.entries(parts).filter(([name]) => isSelected(options, name))) {
       options.note(name)
       const folder = temporaryFolder('orbit-bench-etcd-')
       const processes = await Promise.all([startOrbit(folder.path), startReference()])

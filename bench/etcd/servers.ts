@@ -1,4 +1,4 @@
-/** What the parts of the etcd benchmark share: filling both servers, and measuring them in turns. */
+/** Helpers of the etcd benchmark, which fill both servers and measure them in alternating rounds. */
 
 import { rpc } from '@orbitkv/etcd'
 import type { GrpcClient } from '@orbitkv/grpc'
@@ -7,21 +7,24 @@ import type { BenchOptions } from '../harness/bench.ts'
 import type { Comparison, Findings } from '../harness/report.ts'
 import { ratiosOf, spreadOf } from '../harness/statistics.ts'
 
-/** Lists of servers and of their samples have ours first, then etcd. */
+/** Lists of servers and of their samples have OrbitKV first, then etcd. */
 export type Server = EtcdProcess & { readonly client: GrpcClient; readonly redisPort?: number }
 export type Part = (servers: readonly Server[], options: BenchOptions) => Promise<Partial<Findings>>
 
 export const keyOf = (index: number): Buffer => Buffer.from(`/registry/pods/default/${String(index).padStart(9, '0')}`)
 
 /** A first round warms up and is not counted. */
-export async function inTurns<Sample>(rounds: number, measure: (side: number) => Promise<Sample>): Promise<Sample[][]> {
+export async function alternate<Sample>(
+  rounds: number,
+  measure: (side: number) => Promise<Sample>,
+): Promise<Sample[][]> {
   const samples: Sample[][] = [[], []]
   for (let round = 0; round <= rounds; round++) for (const side of [0, 1]) samples[side]!.push(await measure(side))
   return samples.map((side) => side.slice(1))
 }
 
 export function compare(
-  label: Pick<Comparison, 'part' | 'name' | 'unit' | 'bar'>,
+  label: Pick<Comparison, 'part' | 'name' | 'unit' | 'target'>,
   [ours = [], theirs = []]: number[][],
 ): Comparison {
   const lessIsBetter = label.unit !== 'op/s'

@@ -1,4 +1,4 @@
-/** Watchers that resume and lists without a limit: how long they take, and how long a PING or a put waits meanwhile. */
+/** Resuming watchers and unlimited lists: how long they take, and how long a PING or a put waits meanwhile. */
 
 import { once } from 'node:events'
 import http2, { type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'
@@ -7,7 +7,7 @@ import { GiB, MiB } from '@orbitkv/base'
 import { allKeys, rpc, type WatchCreateRequest } from '@orbitkv/etcd'
 import { bytes, FrameReader, frame, type Init, message, repeated } from '@orbitkv/grpc'
 import type { Findings } from '../harness/report.ts'
-import { compare, fill, inTurns, keyOf, type Part, type Server, timeMs } from './servers.ts'
+import { alternate, compare, fill, keyOf, type Part, type Server, timeMs } from './servers.ts'
 
 const pingMsMax = 20
 /** A WatchResponse whose events are left encoded. */
@@ -24,10 +24,10 @@ function request(session: ClientHttp2Session, path: string): ClientHttp2Stream {
   return session.request({ ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' })
 }
 
-/** Times a workload on both servers, and the PINGs on ours during it. */
+/** Times a workload on both servers, and OrbitKV's PINGs during it. */
 async function measure(
   servers: readonly Server[],
-  { rounds, ...label }: { part: string; name: string; rounds: number; bar?: number },
+  { rounds, ...label }: { part: string; name: string; rounds: number; target?: number },
   run: (server: Server) => Promise<unknown>,
 ): Promise<Required<Pick<Findings, 'comparisons' | 'limits'>>> {
   const pinger = new Worker(new URL('./pings.ts', import.meta.url), { workerData: servers[0]!.redisPort })
@@ -36,7 +36,7 @@ async function measure(
     return (await once(pinger, 'message'))[0]
   }
   try {
-    const samples = await inTurns(rounds, async (side) => {
+    const samples = await alternate(rounds, async (side) => {
       await ask('start')
       return { tookMs: await timeMs(() => run(servers[side]!)), pingsMs: await ask('stop') }
     })
@@ -54,7 +54,7 @@ async function measure(
   }
 }
 
-/** Opens the watchers on one stream, and resolves once they have had so many events. */
+/** Opens the watchers on one stream, and resolves once they have received `eventCount` events in total. */
 async function watch(server: Server, watchers: Init<WatchCreateRequest>[], eventCount: number): Promise<void> {
   const session = await connect(server)
   const stream = request(session, rpc.watch.path)
@@ -85,13 +85,15 @@ export const catchUp: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) 
   await putAll(servers, Array(versions).fill(hot))
   await fill(servers, { to: writes })
   await putAll(servers, quiet)
-  const label = { part: 'catch-up', rounds, bar: 1 }
+  const label = { part: 'catch-up', rounds, target: 1 }
   const history = await measure(servers, { ...label, name: `${versions} versions of one key` }, (server) =>
     watch(server, [{ key: hot, start_revision: 2, prev_kv: true }], versions),
   )
   const watchers = quiet.map((key) => ({ key, start_revision: versions + 2 }))
-  const resumed = await measure(servers, { ...label, name: `500 watchers past ${writes} other writes` }, (server) =>
-    watch(server, watchers, watchers.length),
+  const resumed = await measure(
+    servers,
+    { ...label, name: `500 watchers resuming past ${writes} other writes` },
+    (server) => watch(server, watchers, watchers.length),
   )
   return {
     settings: { 'catch-up': 'from opening the stream to the last event; the versions come with their previous values' },
@@ -128,8 +130,10 @@ export const lists: Part = async (servers, { quick, keys = quick ? 10_000 : 100_
   })
   const puts = [...slowestPutsMs.values()].map((samples) => samples.slice(1))
   return {
-    settings: { lists: 'values of 1,000 bytes; each list on its own connection, beside one put after another' },
-    comparisons: [...comparisons, compare({ part: 'lists', name: 'slowest put meanwhile', unit: 'ms' }, puts)],
+    settings: {
+      lists: 'values of 1,000 bytes; each list on its own connection, while another client sends sequential puts',
+    },
+    comparisons: [...comparisons, compare({ part: 'lists', name: 'slowest put during the lists', unit: 'ms' }, puts)],
     limits,
   }
 }

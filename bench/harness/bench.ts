@@ -10,7 +10,7 @@ export interface BenchOptions {
   readonly parts?: readonly string[]
   /** Run only these peers, besides OrbitKV. */
   readonly peers?: readonly string[]
-  /** Requests a second, for the parts that have a fixed rate. */
+  /** Requests per second, for the parts that have a fixed rate. */
   readonly rate?: number
   /** The command that starts a node of the baseline quorum log. See cluster/floor.ts. */
   readonly floor?: string
@@ -18,8 +18,8 @@ export interface BenchOptions {
   readonly note: (text: string) => void
 }
 
-/** Whether a part of a bench is to run. */
-export function isAsked({ parts }: Pick<BenchOptions, 'parts'>, name: string): boolean {
+/** Whether `--part` selects a part. By default all are selected. */
+export function isSelected({ parts }: Pick<BenchOptions, 'parts'>, name: string): boolean {
   return parts?.includes(name) ?? true
 }
 

@@ -1,4 +1,4 @@
-/** Programs in C and C++ that benches need, built when they are first used. */
+/** Builds the benchmarks' C and C++ programs on first use. */
 
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, statSync } from 'node:fs'
@@ -26,6 +26,6 @@ export function compile(program: Program): { readonly path: string } | { readonl
     return { path }
   } catch (error) {
     const problem = (error as Error).message
-    return { missing: `${compiler} does not build ${sources[0]}: ${problem} (Debian: apt-get install ${debian})` }
+    return { missing: `${compiler} failed to build ${sources[0]}: ${problem} (Debian: apt-get install ${debian})` }
   }
 }

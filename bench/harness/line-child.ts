@@ -39,7 +39,7 @@ export class LineChild {
         else settle(new Error(`${this.#name}, ${step}: ${line}`))
       }
       const ended = (code: number | null, signal: string | null): void => {
-        settle(new Error(`${this.#name} ended during ${step} (${signal ?? code})`))
+        settle(new Error(`${this.#name} exited during ${step} (${signal ?? code})`))
       }
       const timer = setTimeout(() => {
         child.kill('SIGKILL')

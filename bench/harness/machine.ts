@@ -43,14 +43,14 @@ function describeSteal(): string {
 
 /** The first eight counters of /proc/stat, of which steal is the last. */
 function cpuTicks(): number[] {
-  return readIfThere('/proc/stat').split(/\s+/).slice(1, 9).map(Number)
+  return readIfExists('/proc/stat').split(/\s+/).slice(1, 9).map(Number)
 }
 
 function describeDisk(folder: string): string {
   const [, line = ''] = outputOf('df', ['-PT', folder]).split('\n')
   const [device = 'unknown', fileSystem = 'unknown'] = line.trim().split(/\s+/)
   const queue = `/sys/block/${device.replace(/^\/dev\//, '').replace(/\d+$/, '')}/queue`
-  const cache = readIfThere(`${queue}/write_cache`)
+  const cache = readIfExists(`${queue}/write_cache`)
   return `${fileSystem} on ${device}${cache === '' ? '' : `, ${cache}`}`
 }
 
@@ -63,7 +63,7 @@ export function outputOf(command: string, args: readonly string[]): string {
   }
 }
 
-function readIfThere(path: string): string {
+function readIfExists(path: string): string {
   try {
     return readFileSync(path, 'utf8').trim()
   } catch {

@@ -30,7 +30,7 @@ export async function withPageCache(
     const bytes = fill(join(folder.path, 'sparse'), note)
     const keptBytes = memoryBytes('Cached')
     const findings = await run()
-    const description = `filled before with ${inGiB(bytes)}; it held ${inGiB(keptBytes)} then, and ${inGiB(memoryBytes('Cached'))} at the end`
+    const description = `prefilled with ${inGiB(bytes)}; ${inGiB(keptBytes)} cached at the start and ${inGiB(memoryBytes('Cached'))} at the end`
     return { ...findings, settings: { ...findings.settings, 'page cache': description } }
   } finally {
     folder.remove()

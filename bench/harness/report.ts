@@ -1,4 +1,4 @@
-/** Benchmark results. `formatReport` formats them for the terminal, and `Report` is the schema of the `--json` output. */
+/** Benchmark results. `formatReport` formats them for the terminal, and `formatJson` for `--json`. */
 
 import type { Machine } from './machine.ts'
 import { formatNumber } from './numbers.ts'
@@ -21,7 +21,7 @@ export interface Comparison {
   readonly ratios: readonly number[]
   readonly ratio: Spread
   /** The target ratio, if there is one. */
-  readonly bar?: number
+  readonly target?: number
 }
 
 /** A measurement of OrbitKV alone, with an upper or lower bound. */
@@ -92,11 +92,11 @@ export function comparisonTable(comparisons: readonly Comparison[]): Table {
     `${formatNumber(one.theirs.median)} ${one.other}`,
     `${one.ratio.median.toFixed(2)}x`,
     `${one.ratio.min.toFixed(2)} - ${one.ratio.max.toFixed(2)}`,
-    one.bar === undefined ? '' : `${one.bar}x`,
-    one.bar === undefined ? '' : one.ratio.median >= one.bar ? 'met' : 'missed',
+    one.target === undefined ? '' : `${one.target}x`,
+    one.target === undefined ? '' : one.ratio.median >= one.target ? 'met' : 'missed',
   ])
   return {
-    columns: ['what', 'unit', 'ours', 'theirs', 'ratio', 'min - max', 'target', ''],
+    columns: ['metric', 'unit', 'OrbitKV', 'baseline', 'ratio', 'min - max', 'target', ''],
     numeric: [false, false, true, true, true, true, true, false],
     rows,
   }
@@ -104,7 +104,7 @@ export function comparisonTable(comparisons: readonly Comparison[]): Table {
 
 export function figureTable(figures: readonly Figure[]): Table {
   return {
-    columns: ['what', 'unit', 'ours', 'theirs'],
+    columns: ['metric', 'unit', 'OrbitKV', 'baseline'],
     numeric: [false, false, true, true],
     rows: figures.map((one) => [
       one.name,
@@ -117,7 +117,7 @@ export function figureTable(figures: readonly Figure[]): Table {
 
 export function limitTable(limits: readonly Limit[]): Table {
   return {
-    columns: ['what', 'unit', 'measured', 'target', '', 'why'],
+    columns: ['metric', 'unit', 'measured', 'target', '', 'note'],
     numeric: [false, false, true, true, false, false],
     rows: limits.map((one) => [
       one.name,
@@ -132,10 +132,10 @@ export function limitTable(limits: readonly Limit[]): Table {
 
 function stateOf(limit: Limit): string {
   if (limit.value === undefined) return 'not measured'
-  return holdsLimit(limit) ? 'met' : 'missed'
+  return meetsLimit(limit) ? 'met' : 'missed'
 }
 
-function holdsLimit({ value, bound, isAtMost }: Limit): boolean {
+function meetsLimit({ value, bound, isAtMost }: Limit): boolean {
   return value !== undefined && (isAtMost ? value <= bound : value >= bound)
 }
 
@@ -151,8 +151,10 @@ export function gridTable({ columns, rows }: Grid): Table {
 }
 
 /** Whether every target was measured and met. */
-export function holdsEveryBar({ comparisons, limits = [] }: Findings): boolean {
-  return comparisons.every(({ bar, ratio }) => bar === undefined || ratio.median >= bar) && limits.every(holdsLimit)
+export function meetsEveryTarget({ comparisons, limits = [] }: Findings): boolean {
+  return (
+    comparisons.every(({ target, ratio }) => target === undefined || ratio.median >= target) && limits.every(meetsLimit)
+  )
 }
 
 /** The parts that have results, in the order in which they ran. */
@@ -172,6 +174,12 @@ export function tablesOf(findings: Findings, part: string): { readonly title?: s
     ...(figures.length > 0 ? [{ table: figureTable(figures) }] : []),
     ...of(findings.grids).map((grid) => ({ title: grid.title, table: gridTable(grid) })),
   ]
+}
+
+/** Version 1 of the JSON report calls a comparison's target `bar`. */
+export function formatJson(report: Report): string {
+  const comparisons = report.comparisons.map(({ target, ...comparison }) => ({ ...comparison, bar: target }))
+  return JSON.stringify({ ...report, comparisons }, undefined, 2)
 }
 
 export function formatReport(report: Report): string {

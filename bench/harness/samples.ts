@@ -9,7 +9,7 @@ export interface ComparisonPlan {
   readonly unit: string
   readonly lessIsBetter: boolean
   readonly other: string
-  readonly bar?: number
+  readonly target?: number
   /** The series names of the two sides. */
   readonly ours: string
   readonly theirs: string
@@ -35,11 +35,11 @@ export class Samples {
   }
 
   compare(plan: ComparisonPlan): Comparison {
-    const { part, name, unit, lessIsBetter, other, bar } = plan
+    const { part, name, unit, lessIsBetter, other, target } = plan
     const ours = this.of(plan.ours)
     const theirs = this.of(plan.theirs)
     const ratios = ratiosOf(ours, theirs, lessIsBetter)
     const spreads = { ours: spreadOf(ours), theirs: spreadOf(theirs), ratio: spreadOf(ratios) }
-    return { part, name, unit, lessIsBetter, other, ratios, ...spreads, ...(bar === undefined ? {} : { bar }) }
+    return { part, name, unit, lessIsBetter, other, ratios, ...spreads, ...(target === undefined ? {} : { target }) }
   }
 }

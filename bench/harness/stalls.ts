@@ -8,8 +8,8 @@ import { PerformanceObserver } from 'node:perf_hooks'
 export class StallWatch {
   #turnedMs = performance.now()
   #longestMs = 0
-  #longestApartMs = 0
-  #longestCollectionMs = 0
+  #longestWithoutGcMs = 0
+  #longestGcMs = 0
   #collections: { readonly startMs: number; readonly durationMs: number }[] = []
   readonly #gaps: { readonly startMs: number; readonly endMs: number }[] = []
   readonly #observer: PerformanceObserver
@@ -47,15 +47,15 @@ export class StallWatch {
           collectedMs += collection.durationMs
         }
       }
-      this.#longestCollectionMs = Math.max(this.#longestCollectionMs, collectedMs)
-      this.#longestApartMs = Math.max(this.#longestApartMs, endMs - startMs - collectedMs)
+      this.#longestGcMs = Math.max(this.#longestGcMs, collectedMs)
+      this.#longestWithoutGcMs = Math.max(this.#longestWithoutGcMs, endMs - startMs - collectedMs)
     }
     this.#gaps.length = 0
     this.#collections = []
   }
 
   /** Stops measuring. */
-  async end(): Promise<{ readonly longestMs: number; readonly apartMs: number; readonly collectionMs: number }> {
+  async end(): Promise<{ readonly longestMs: number; readonly withoutGcMs: number; readonly gcMs: number }> {
     // The observer is notified of GC pauses a turn later.
     for (let i = 0; i < 3; i++) await new Promise<void>((resolve) => setImmediate(resolve))
     for (const { startTime, duration } of this.#observer.takeRecords()) {
@@ -63,6 +63,6 @@ export class StallWatch {
     }
     this.#settle()
     this.#observer.disconnect()
-    return { longestMs: this.#longestMs, apartMs: this.#longestApartMs, collectionMs: this.#longestCollectionMs }
+    return { longestMs: this.#longestMs, withoutGcMs: this.#longestWithoutGcMs, gcMs: this.#longestGcMs }
   }
 }

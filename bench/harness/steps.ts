@@ -50,7 +50,7 @@ export class StepChild {
         else settle(undefined, answer.result as Result)
       }
       const ended = (code: number | null, signal: string | null): void => {
-        settle(new Error(`${this.#name} ended during ${step} (${signal ?? code})`))
+        settle(new Error(`${this.#name} exited during ${step} (${signal ?? code})`))
       }
       const timer = setTimeout(() => {
         child.kill('SIGKILL')

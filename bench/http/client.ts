@@ -1,20 +1,20 @@
-/** The client beside ioredis with auto-pipelining, both at their defaults, against the same server or cluster. */
+/** Compares the client with auto-pipelining ioredis, otherwise at their defaults, on the same server or cluster. */
 
 import { KiB } from '@orbitkv/base'
 import { connect } from '@orbitkv/client'
 import { Cluster, Redis } from 'ioredis'
 
-export interface Contest {
+export interface Case {
   readonly part: string
   readonly name: string
   readonly other: string
-  readonly bar: number
-  /** Each measures one round, in operations a second. */
+  readonly target: number
+  /** Each measures one round, in operations per second. */
   ours(): Promise<number>
   theirs(): Promise<number>
 }
 
-export interface Target {
+export interface Server {
   readonly part: string
   readonly label: string
   readonly url: string
@@ -24,20 +24,20 @@ export interface Target {
 
 const keyCount = 10_000
 const value = 'x'.repeat(KiB)
-const barByCallers = [
+const targetByCallers = [
   [128, 1],
   [1, 0.7],
 ] as const
 
-export async function clientContests(
-  target: Target,
+export async function clientCases(
+  server: Server,
   durationMs: number,
   after: (cleanup: () => unknown) => void,
-): Promise<Contest[]> {
-  const db = await connect(target.url)
-  const address = { host: '127.0.0.1', port: target.redisPort }
+): Promise<Case[]> {
+  const db = await connect(server.url)
+  const address = { host: '127.0.0.1', port: server.redisPort }
   const options = { enableAutoPipelining: true }
-  const redis = target.isCluster ? new Cluster([address], options) : new Redis({ ...address, ...options })
+  const redis = server.isCluster ? new Cluster([address], options) : new Redis({ ...address, ...options })
   after(() => db.close())
   after(() => redis.disconnect())
   const keys = Array.from({ length: keyCount }, (_, i) => `key:${i}`)
@@ -46,12 +46,12 @@ export async function clientContests(
     get: [(key: string) => db.get(key), (key: string) => redis.getBuffer(key)],
     put: [(key: string) => db.put(key, value), (key: string) => redis.set(key, value)],
   }
-  return barByCallers.flatMap(([callers, bar]) =>
+  return targetByCallers.flatMap(([callers, target]) =>
     Object.entries(calls).map(([name, [ours, theirs]]) => ({
-      part: target.part,
-      name: `${name}, ${callers} in flight, ${target.label}`,
+      part: server.part,
+      name: `${name}, ${callers} in flight, ${server.label}`,
       other: 'ioredis',
-      bar,
+      target,
       ours: () => callsPerSecond(ours, keys, callers, durationMs),
       theirs: () => callsPerSecond(theirs, keys, callers, durationMs),
     })),

@@ -1,4 +1,4 @@
-/** What the HTTP API costs beside a bare node:http reply, and the client beside ioredis. */
+/** Compares the HTTP API with a bare node:http reply, and the client with ioredis. */
 
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -8,11 +8,11 @@ import { connect } from '@orbitkv/client'
 import { missingEtcd, TestCluster } from '../../tests/cluster/harness.ts'
 import type { Listeners } from '../../tests/support/orbit.ts'
 import { sourceFlags } from '../../tools/toolchain.mjs'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Comparison, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
-import { type Contest, clientContests } from './client.ts'
+import { type Case, clientCases } from './client.ts'
 import { repliesPerSecond } from './load.ts'
 
 const value = 'x'.repeat(100)
@@ -30,11 +30,11 @@ export const http: Bench = {
   keysMin: 1,
   async run(options) {
     const comparisons: Comparison[] = []
-    for (const [, part] of Object.entries(parts).filter(([name]) => isAsked(options, name))) {
+    for (const [, part] of Object.entries(parts).filter(([name]) => isSelected(options, name))) {
       const cleanups: (() => unknown)[] = []
       try {
-        const contests = await part(options, (cleanup) => cleanups.unshift(cleanup))
-        for (const contest of contests) comparisons.push(await compare(contest, options))
+        const cases = await part(options, (cleanup) => cleanups.unshift(cleanup))
+        for (const testCase of cases) comparisons.push(await compare(testCase, options))
       } finally {
         for (const cleanup of cleanups) await cleanup()
       }
@@ -43,7 +43,7 @@ export const http: Bench = {
   },
 }
 
-async function get(options: BenchOptions, after: After): Promise<Contest[]> {
+async function get(options: BenchOptions, after: After): Promise<Case[]> {
   const { quick, keys: keyCount = quick ? 1000 : 100_000 } = options
   const orbit = await startOrbit(after)
   const bare = await startServer('bare-server.ts', [String(value.length)], after)
@@ -61,37 +61,37 @@ async function get(options: BenchOptions, after: After): Promise<Contest[]> {
     return () => repliesPerSecond({ port, requests, value, connections, durationMs: roundMs(options) })
   }
   const name = `GET, 100 B, ${connections} connections`
-  return [{ part: 'get', name, other: 'bare node:http', bar: 0.7, ours: gets(orbit), theirs: gets(bare) }]
+  return [{ part: 'get', name, other: 'bare node:http', target: 0.7, ours: gets(orbit), theirs: gets(bare) }]
 }
 
-async function client(options: BenchOptions, after: After): Promise<Contest[]> {
+async function client(options: BenchOptions, after: After): Promise<Case[]> {
   const { http, redis } = await startOrbit(after)
-  const target = { part: 'client', label: 'one server', url: http.url, redisPort: redis.port, isCluster: false }
-  return clientContests(target, roundMs(options), after)
+  const server = { part: 'client', label: 'one server', url: http.url, redisPort: redis.port, isCluster: false }
+  return clientCases(server, roundMs(options), after)
 }
 
-async function clientOfCluster(options: BenchOptions, after: After): Promise<Contest[]> {
+async function clientOfCluster(options: BenchOptions, after: After): Promise<Case[]> {
   if (missingEtcd) throw new Error(missingEtcd)
   const [{ url, ports }] = (await new TestCluster({ after }).start()).nodes
-  const target = { part: 'client-cluster', label: 'three nodes', url, redisPort: ports.redis, isCluster: true }
-  return clientContests(target, roundMs(options), after)
+  const server = { part: 'client-cluster', label: 'three nodes', url, redisPort: ports.redis, isCluster: true }
+  return clientCases(server, roundMs(options), after)
 }
 
 function roundMs({ quick }: BenchOptions): number {
   return quick ? 300 : 600
 }
 
-async function compare(contest: Contest, { quick, note, rounds = quick ? 1 : 9 }: BenchOptions): Promise<Comparison> {
-  note(contest.name)
+async function compare(testCase: Case, { quick, note, rounds = quick ? 1 : 9 }: BenchOptions): Promise<Comparison> {
+  note(testCase.name)
   const samples = new Samples()
   // The first two rounds warm both sides up.
   for (let round = -1; round <= rounds; round++) {
     for (const side of ['ours', 'theirs'] as const) {
-      const rate = await contest[side]()
+      const rate = await testCase[side]()
       if (round > 0) samples.add(side, rate)
     }
   }
-  return samples.compare({ ...contest, unit: 'ops/s', lessIsBetter: false, ours: 'ours', theirs: 'theirs' })
+  return samples.compare({ ...testCase, unit: 'ops/s', lessIsBetter: false, ours: 'ours', theirs: 'theirs' })
 }
 
 function startOrbit(after: After): Promise<Listeners> {
@@ -108,5 +108,5 @@ async function startServer(file: string, args: readonly string[], after: After):
   process.prependOnceListener('exit', () => child.kill('SIGKILL'))
   after(() => child.kill() && exited)
   for await (const line of createInterface({ input: child.stdout })) return JSON.parse(line)
-  throw new Error(`${file} ended before it listened`)
+  throw new Error(`${file} exited before it started listening`)
 }

@@ -1,6 +1,6 @@
 /**
- * What a placement and its cancels cost in process: CPU time of all threads, and allocation. The store is
- * durable, and making the commands does not count.
+ * The in-process cost of a placement and its cancels: CPU time of all threads, and allocation. The store is
+ * durable, and generating the commands is not timed.
  *
  *   node --conditions=orbit-source bench/orders/cpu.ts [open orders] [placements] [path of another build's orbitkv/dist]
  */
@@ -41,9 +41,9 @@ try {
   const pausesMs = young.map(({ cost }) => cost / 1000)
   const each = (total: number, digits: number): string => (total / placements).toFixed(digits)
   console.log(`${each(user + system, 2)} µs of CPU (${each(system, 2)} in the kernel)`)
-  console.log(`${each(freed, 0)} bytes allocated, the commands included`)
+  console.log(`${each(freed, 0)} bytes allocated, including the commands`)
   console.log(
-    `${young.length} young collections: median ${percentile(pausesMs, 0.5)?.toFixed(1)} ms, longest ${percentile(pausesMs, 1)?.toFixed(1)} ms`,
+    `${young.length} young-generation GCs: median ${percentile(pausesMs, 0.5)?.toFixed(1)} ms, longest ${percentile(pausesMs, 1)?.toFixed(1)} ms`,
   )
 } finally {
   await orders.close()

@@ -1,9 +1,9 @@
-/** The embedded order store in a process of its own, so that its memory can be measured and it can be killed. */
+/** The embedded order store in its own process, so that its memory can be measured and it can be killed. */
 
 import { getHeapSpaceStatistics } from 'node:v8'
 import { open, type Store } from 'orbitkv'
 import { type Command, type Orders, openOrders } from 'orbitkv/orders'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { serveSteps } from '../harness/steps.ts'
 import { batchPlacements, instruments, measure, percentile, rules, Workload } from './workload.ts'
 
@@ -58,7 +58,7 @@ serveSteps({
     let seen = (await orders.instruments()).reduce((sum, { sequence }) => sum + sequence, 0)
     for (; seen < events; seen += 4000) await run(workload.batch(2000, 2000))
   },
-  /** Microseconds for each placement, with its share of cancels. */
+  /** Microseconds per placement, with its share of cancels. */
   async layers(seconds: number) {
     const { owner } = store
     const { write } = owner

@@ -1,12 +1,12 @@
 /**
- * The order store beside SQLite in process, beside MariaDB over a socket, and aged. All parts are durable.
- * Each part fills a store of its own, and tells each figure as soon as it has it.
+ * Measures the order store against SQLite in process, against MariaDB over a socket, and after ageing. All writes are synced.
+ * Each part fills its own store, and prints each result as soon as it is measured.
  */
 
 import { fileURLToPath } from 'node:url'
 import { installDebianPackages, onPath } from '../../tools/debian.mjs'
 import { installPeers } from '../engines/peers.ts'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { formatNumber } from '../harness/numbers.ts'
 import { type Comparison, type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
@@ -19,7 +19,7 @@ import { batchCancels, batchPlacements, Workload, type WorkloadState } from './w
 
 const inFlight = 8
 const targetPerSecond = 100_000
-/** For each live order. By then the checkpoint is being written, and recovery has its longest replay. */
+/** Events per live order. By then the checkpoint is being written, and recovery has its longest replay. */
 const warmEvents = 3
 const agedEvents = 10
 const ageingMsMax = 600_000
@@ -45,7 +45,7 @@ export const orders: Bench = {
     const batches = `batches of ${batchPlacements} placements and ${batchCancels} cancels`
     const found: Partial<Findings>[] = [{ settings: { orders: `${liveOrders} live; ${batches}; each synced` } }]
     for (const [part, measure] of Object.entries(parts)) {
-      if (!isAsked(options, part)) continue
+      if (!isSelected(options, part)) continue
       const { path: folder, remove } = temporaryFolder('orbit-orders-')
       const file = fileURLToPath(new URL('embedded.ts', import.meta.url))
       const ours = new StepChild(file, [`${folder}/data`, String(liveOrders)], ['--expose-gc'])
@@ -67,15 +67,15 @@ async function embedded(run: Run): Promise<Partial<Findings>> {
   const { ours, note, part } = run
   await queriesAndMemory(run)
   await age(run, warmEvents)
-  const problem = (run.peers?.includes('better-sqlite3') ?? true) ? installPeers(note) : 'not asked for'
-  note(problem === undefined ? 'loading SQLite' : `without better-sqlite3: ${problem}`)
+  const problem = (run.peers?.includes('better-sqlite3') ?? true) ? installPeers(note) : 'not in --peers'
+  note(problem === undefined ? 'loading SQLite' : `skipping better-sqlite3: ${problem}`)
   const peer = problem === undefined ? openSqlite(run.folder, run.liveOrders) : undefined
   const samples = await takeTurns(run, (seconds) => ours.run('round', seconds), peer)
   record(run, 'placements', '/s', median(samples.of('ours')), targetPerSecond, false)
   const comparisons = peer ? [compare(run, samples, 'better-sqlite3', 5)] : []
   const layers = await ours.run<Record<string, number>>('layers', run.quick ? 0.3 : 3)
   const rows = Object.entries(layers).map(([name, micros]) => ({ name, values: [micros] }))
-  const title = 'Time for each placement with its 0.9 cancels'
+  const title = 'Time per placement, including its 0.9 cancels'
   return { comparisons, grids: [{ part, title, columns: ['µs'], rows }] }
 }
 
@@ -91,7 +91,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
     record(run, 'placements', '/s', median((await takeTurns(run, round)).of('ours')), targetPerSecond, false)
     record(run, 'time for the archive to catch up', 's', await served.archived(), 3)
     const cpuMicros = ((served.cpuSeconds() - before.cpuSeconds) * 1e6) / (workload.state.placed - before.placed)
-    note(`server CPU for each placement, with its cancels and their archiving: ${formatNumber(cpuMicros)} µs`)
+    note(`server CPU per placement, including its cancels and archiving: ${formatNumber(cpuMicros)} µs`)
     const rows = []
     for (const perSecond of [targetPerSecond / 4, targetPerSecond / 2]) {
       const { p50, p99 } = await served.latencyMs(perSecond, run.quick ? 0.5 : 5)
@@ -104,7 +104,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
     if (isWanted)
       installDebianPackages(note, [{ command: 'mariadbd', debian: 'mariadb-server', why: 'a peer of the order store' }])
     const hasPeer = isWanted && onPath('mariadbd')
-    note(hasPeer ? 'loading MariaDB' : 'without MariaDB')
+    note(hasPeer ? 'loading MariaDB' : 'skipping MariaDB')
     const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
     // The archive's work must not fall into the peer's round.
     const alone = (seconds: number): Promise<number> => round(seconds).finally(() => served.archived())
@@ -149,7 +149,7 @@ async function queriesAndMemory(run: Run): Promise<void> {
   record(run, 'active orders of a user (about 100), p99', 'µs', active, 1000)
   record(run, 'depth of 20 levels, p99', 'µs', depth, 100)
   const { processBytes, orderBytes } = await run.ours.run<{ processBytes: number; orderBytes: number }>('memory')
-  record(run, 'memory for each live order, without log cache and young heap', 'B', orderBytes, 400)
+  record(run, "memory per live order, excluding the log cache and V8's young generation", 'B', orderBytes, 400)
   run.note(`memory of the whole process: ${formatNumber(processBytes / 2 ** 20)} MiB`)
 }
 
@@ -179,7 +179,16 @@ async function takeTurns(run: Run, round: SqlPeer['round'], peer?: SqlPeer): Pro
   return samples
 }
 
-function compare({ part }: Run, samples: Samples, other: string, bar: number): Comparison {
-  const plan = { part, name: 'placements', unit: '/s', lessIsBetter: false, other, bar, ours: 'ours', theirs: 'theirs' }
+function compare({ part }: Run, samples: Samples, other: string, target: number): Comparison {
+  const plan = {
+    part,
+    name: 'placements',
+    unit: '/s',
+    lessIsBetter: false,
+    other,
+    target,
+    ours: 'ours',
+    theirs: 'theirs',
+  }
   return samples.compare(plan)
 }

@@ -11,11 +11,11 @@ import { GrpcClient, type Message } from '@orbitkv/grpc'
 import { ordersMethods } from '@orbitkv/orders-api'
 import type { Command } from 'orbitkv/orders'
 import { sourceFlags } from '../../tools/toolchain.mjs'
-import { cpuSeconds } from '../harness/process-facts.ts'
+import { cpuSeconds } from '../harness/process-stats.ts'
 import { decodeIds, encodeBatch } from './request.ts'
 import { batchPlacements, measure, percentile, rules, type Workload } from './workload.ts'
 
-/** Requests and replies stay bytes. */
+/** A codec that leaves requests and replies encoded. */
 const encoded = { decode: (bytes) => bytes } as Message<Uint8Array>
 
 export interface Served {
@@ -25,7 +25,7 @@ export interface Served {
   latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number }>
   /** Resolves to the seconds that it took for the archive to have every finished order. */
   archived(): Promise<number>
-  /** Of all of the server's threads. */
+  /** The CPU time of all of the server's threads. */
   cpuSeconds(): number
   close(): unknown
 }
@@ -66,7 +66,7 @@ export async function serve(folder: string, data: string, workload: Workload): P
         const batch = workload.batch()
         const due = dueMs
         const waitMs = due - performance.now()
-        // Also when late, so that replies are read.
+        // Yield even when late, so that replies are read.
         await (waitMs > 0 ? sleep(waitMs) : nextTurn())
         latencies.push(run(batch).then(() => performance.now() - due))
       }

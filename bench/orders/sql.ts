@@ -34,7 +34,7 @@ function preloaded(liveOrders: number, numbers: string): { workload: Workload; r
   return { workload, rows: `SELECT ${columns.join(', ')} FROM ${numbers}` }
 }
 
-/** The row of a placement, which it also notes as live. */
+/** Returns a placement's row, and records the order as live. */
 function rowOf(workload: Workload, placement: Placement): (string | number)[] {
   const { instrument, user, clientOrderId, side, price, quantity } = placement
   const id = Number(clientOrderId.slice(2))

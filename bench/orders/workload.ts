@@ -74,7 +74,7 @@ export class Workload {
   }
 }
 
-/** Runs batches for a time, with some in flight, and returns placements a second. Making them counts too. */
+/** Runs batches for a time, with some in flight, and returns placements per second. Generating them is timed too. */
 export async function measure(
   workload: Workload,
   seconds: number,

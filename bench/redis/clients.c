@@ -50,7 +50,7 @@ typedef struct {
 
 typedef struct {
   float *times_us;
-  size_t count, room;
+  size_t count, capacity;
 } times_t;
 
 static int pipeline, keys_in_command, read_percent, value_bytes;
@@ -78,10 +78,10 @@ static double now_us(void) {
 }
 
 static void note(times_t *times, double time_us) {
-  if (times->count == times->room) {
-    times->room = times->room == 0 ? 1 << 20 : times->room * 2;
-    times->times_us = realloc(times->times_us, times->room * sizeof(float));
-    if (times->times_us == NULL) fail("no memory");
+  if (times->count == times->capacity) {
+    times->capacity = times->capacity == 0 ? 1 << 20 : times->capacity * 2;
+    times->times_us = realloc(times->times_us, times->capacity * sizeof(float));
+    if (times->times_us == NULL) fail("out of memory");
   }
   times->times_us[times->count++] = (float)time_us;
 }
@@ -143,7 +143,7 @@ static void end_reply(client_t *client, double time_us) {
 static int receive(client_t *client) {
   static char bytes[READ_BYTES];
   ssize_t count = read(client->socket, bytes, sizeof bytes);
-  if (count <= 0) fail("the server hung up");
+  if (count <= 0) fail("the server closed the connection");
   double time_us = now_us() - client->due_us;
   for (char *at = bytes, *end = bytes + count; at < end;) {
     if (client->skip_bytes > 0) {
@@ -179,19 +179,19 @@ static int compare_times(const void *a, const void *b) {
 }
 
 static void print_times(const char *name, times_t *times) {
-  static const double shares[] = {0.5, 0.95, 0.99, 0.999, 1};
+  static const double fractions[] = {0.5, 0.95, 0.99, 0.999, 1};
   static const char *names[] = {"p50", "p95", "p99", "p99.9", "longest"};
   qsort(times->times_us, times->count, sizeof(float), compare_times);
   printf("\"%s\":{\"count\":%zu", name, times->count);
   for (int i = 0; i < 5 && times->count > 0; i++) {
-    size_t place = (size_t)ceil(shares[i] * (double)times->count) - 1;
-    printf(",\"%s\":%.1f", names[i], times->times_us[place]);
+    size_t rank = (size_t)ceil(fractions[i] * (double)times->count) - 1;
+    printf(",\"%s\":%.1f", names[i], times->times_us[rank]);
   }
   printf("}");
 }
 
 int main(int count, char **words) {
-  if (count != 10) fail("usage: see the head of clients.c");
+  if (count != 10) fail("usage: see the comment at the top of clients.c");
   int port = atoi(words[1]), client_count = atoi(words[2]);
   pipeline = atoi(words[3]);
   keys_in_command = atoi(words[4]);
@@ -205,7 +205,7 @@ int main(int count, char **words) {
   value = malloc((size_t)value_bytes);
   client_t *clients = calloc((size_t)client_count, sizeof(client_t));
   client_t **idle = malloc((size_t)client_count * sizeof(client_t *));
-  if (request == NULL || value == NULL || clients == NULL || idle == NULL) fail("no memory");
+  if (request == NULL || value == NULL || clients == NULL || idle == NULL) fail("out of memory");
   memset(value, 'x', (size_t)value_bytes);
   int events = epoll_create1(0), idle_count = 0;
   for (int i = 0; i < client_count; i++) {
@@ -217,10 +217,10 @@ int main(int count, char **words) {
   }
 
   double start_us = now_us(), end_us = start_us + seconds * 1e6, due_us = start_us, heard_us = start_us;
-  double turn_us = start_us, held_us = 0;
+  double turn_us = start_us, descheduled_us = 0;
   for (;;) {
     double time_us = now_us();
-    if (time_us - turn_us > TURN_US_MAX) held_us += time_us - turn_us;
+    if (time_us - turn_us > TURN_US_MAX) descheduled_us += time_us - turn_us;
     turn_us = time_us;
     while (idle_count > 0 && time_us < end_us && (rate == 0 || due_us <= time_us)) {
       send_pipeline(idle[--idle_count], rate == 0 ? now_us() : due_us);
@@ -230,13 +230,13 @@ int main(int count, char **words) {
     struct epoll_event ready[EVENTS_MAX];
     int ready_count = epoll_wait(events, ready, EVENTS_MAX, 0);
     if (ready_count > 0) heard_us = time_us;
-    else if (idle_count < client_count && time_us - heard_us > SILENCE_SECONDS_MAX * 1e6) fail("the server is silent");
+    else if (idle_count < client_count && time_us - heard_us > SILENCE_SECONDS_MAX * 1e6) fail("the server stopped replying");
     for (int i = 0; i < ready_count; i++) {
       client_t *client = ready[i].data.ptr;
       if (receive(client)) idle[idle_count++] = client;
     }
   }
-  printf("{\"seconds\":%.6f,\"heldSeconds\":%.6f,", (now_us() - start_us) / 1e6, held_us / 1e6);
+  printf("{\"seconds\":%.6f,\"descheduledSeconds\":%.6f,", (now_us() - start_us) / 1e6, descheduled_us / 1e6);
   print_times("reads", &read_times);
   printf(",");
   print_times("writes", &write_times);

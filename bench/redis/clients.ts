@@ -24,21 +24,21 @@ export interface ClientLoad {
 }
 
 /** The reported latency percentiles. */
-export const shares = ['p50', 'p95', 'p99', 'p99.9'] as const
-export type Share = (typeof shares)[number]
+export const percentiles = ['p50', 'p95', 'p99', 'p99.9'] as const
+export type Percentile = (typeof percentiles)[number]
 
 /** The count and the latencies in microseconds of either reads or writes. */
-export type Times = { readonly count: number } & Readonly<Partial<Record<Share | 'longest', number>>>
+export type Times = { readonly count: number } & Readonly<Partial<Record<Percentile | 'longest', number>>>
 
-export interface Seen {
+export interface LoadResult {
   readonly seconds: number
   /** The part of `seconds` during which the generator was descheduled. */
-  readonly heldSeconds: number
+  readonly descheduledSeconds: number
   readonly reads: Times
   readonly writes: Times
 }
 
-export async function runClients(server: RunningServer, load: ClientLoad): Promise<Seen> {
+export async function runClients(server: RunningServer, load: ClientLoad): Promise<LoadResult> {
   const { pipeline, keysInCommand = 1, readPercent, valueBytes, keys, commandsPerSecond = 0, seconds } = load
   const what = [
     server.port,
@@ -53,10 +53,10 @@ export async function runClients(server: RunningServer, load: ClientLoad): Promi
   ]
   const args = ['-c', generatorCore, program(), ...what].map(String)
   const { stdout } = await run('taskset', args, { timeout: seconds * 1000 + deadlineMs })
-  return JSON.parse(stdout) as Seen
+  return JSON.parse(stdout) as LoadResult
 }
 
-export function commandsPerSecondOf({ seconds, reads, writes }: Seen): number {
+export function commandsPerSecondOf({ seconds, reads, writes }: LoadResult): number {
   return (reads.count + writes.count) / seconds
 }
 

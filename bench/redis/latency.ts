@@ -6,13 +6,13 @@
  * repeated. The report counts the repeated rounds, and the disturbed rounds that were kept.
  */
 
-import { coreSeconds, cpuSeconds } from '../harness/process-facts.ts'
+import { coreSeconds, cpuSeconds } from '../harness/process-stats.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
-import { type ClientLoad, commandsPerSecondOf, runClients, type Seen, shares } from './clients.ts'
-import type { ContestOptions } from './contest.ts'
+import { type ClientLoad, commandsPerSecondOf, type LoadResult, percentiles, runClients } from './clients.ts'
 import type { RunningServer } from './servers.ts'
-import { both, inTurns, serverCore, withServers } from './with-servers.ts'
+import type { PartOptions } from './throughput.ts'
+import { both, inRoundOrder, serverCore, withServers } from './with-servers.ts'
 
 const part = 'latency'
 const valueBytes = 100
@@ -23,26 +23,26 @@ const othersShareMax = 0.01
 /** The maximum number of repeats of one round. */
 const repeatsMax = 2
 /** At most 1.5 times the other server's latency. */
-const barOfP99 = 0.67
+const p99Target = 0.67
 
 const loads = [1, 16].flatMap((pipeline) => [
   { name: `GET -P ${pipeline}`, pipeline, readPercent: 100 },
   { name: `SET -P ${pipeline}`, pipeline, readPercent: 0 },
 ])
 
-export async function latency({ keys, rounds, scale, note }: ContestOptions): Promise<Findings> {
+export async function latency({ keys, rounds, scale, note }: PartOptions): Promise<Findings> {
   const samples = new Samples()
   const rates: string[] = []
   const disturbed = { repeated: 0, kept: 0 }
-  const measure = async (server: RunningServer, load: ClientLoad): Promise<Seen> => {
+  const measure = async (server: RunningServer, load: ClientLoad): Promise<LoadResult> => {
     for (let repeats = 0; ; repeats++) {
       const before = coreSeconds(serverCore) - cpuSeconds(server.pid)
-      const seen = await runClients(server, load)
+      const measured = await runClients(server, load)
       const othersSeconds = coreSeconds(serverCore) - cpuSeconds(server.pid) - before
-      if (Math.max(othersSeconds, seen.heldSeconds) <= seen.seconds * othersShareMax) return seen
+      if (Math.max(othersSeconds, measured.descheduledSeconds) <= measured.seconds * othersShareMax) return measured
       if (repeats === repeatsMax) {
         disturbed.kept++
-        return seen
+        return measured
       }
       disturbed.repeated++
     }
@@ -60,10 +60,11 @@ export async function latency({ keys, rounds, scale, note }: ContestOptions): Pr
       const commandsPerSecond = Math.round(Math.min(...peaks) / 2)
       rates.push(`${name} ${commandsPerSecond}`)
       for (let round = 0; round < rounds; round++) {
-        for (const server of inTurns(servers, round)) {
-          const seen = await measure(server, { ...load, commandsPerSecond, seconds: roundSeconds * scale })
-          const times = timesOf(seen)
-          for (const share of shares) samples.add(`${name} ${share} ${server.name}`, times[share] ?? Number.NaN)
+        for (const server of inRoundOrder(servers, round)) {
+          const measured = await measure(server, { ...load, commandsPerSecond, seconds: roundSeconds * scale })
+          const times = timesOf(measured)
+          for (const percentile of percentiles)
+            samples.add(`${name} ${percentile} ${server.name}`, times[percentile] ?? Number.NaN)
         }
       }
     }
@@ -72,19 +73,19 @@ export async function latency({ keys, rounds, scale, note }: ContestOptions): Pr
     {
       settings: {
         'latency, commands a second': rates.join(', '),
-        'latency, rounds of which others had more than 1 %': `${disturbed.repeated} measured again, ${disturbed.kept} kept`,
+        'latency, rounds of which others had more than 1 %': `${disturbed.repeated} repeated and ${disturbed.kept} kept after other processes took over 1% of a core`,
       },
       comparisons: loads.flatMap(({ name }) =>
-        shares.map((share) =>
+        percentiles.map((percentile) =>
           samples.compare({
             part,
-            name: `${name}, ${share}`,
+            name: `${name}, ${percentile}`,
             unit: 'µs',
             lessIsBetter: true,
             other: 'redis',
-            ours: `${name} ${share} orbit`,
-            theirs: `${name} ${share} redis`,
-            ...(share === 'p99' ? { bar: barOfP99 } : {}),
+            ours: `${name} ${percentile} orbit`,
+            theirs: `${name} ${percentile} redis`,
+            ...(percentile === 'p99' ? { target: p99Target } : {}),
           }),
         ),
       ),
@@ -92,6 +93,6 @@ export async function latency({ keys, rounds, scale, note }: ContestOptions): Pr
   ])
 }
 
-function timesOf({ reads, writes }: Seen) {
+function timesOf({ reads, writes }: LoadResult) {
   return reads.count > 0 ? reads : writes
 }

@@ -3,15 +3,15 @@
  * a second worker.
  */
 
-import { type Bench, isAsked } from '../harness/bench.ts'
+import { type Bench, isSelected } from '../harness/bench.ts'
 import { withPageCache } from '../harness/page-cache.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { idleConnections } from './connections.ts'
-import { type ContestOptions, runContest, type Test } from './contest.ts'
 import { latency } from './latency.ts'
 import { mixed } from './mixed.ts'
-import { nodeFigures } from './node-figures.ts'
+import { nodeTargets } from './node-targets.ts'
 import { tail } from './tail.ts'
+import { type PartOptions, runSuite, type Test } from './throughput.ts'
 import { workers } from './workers.ts'
 
 type Command = Test['command']
@@ -20,13 +20,17 @@ type Command = Test['command']
 const operations: Readonly<Record<number, number>> = { 1: 80_000, 16: 500_000, 100: 800_000 }
 
 /** One test for each command and pipeline depth, with its target if there is one. */
-function testsOf(commands: readonly Command[], bars: Readonly<Record<number, number | undefined>>, scale = 1): Test[] {
-  return Object.entries(bars).flatMap(([pipeline, bar]) =>
+function testsOf(
+  commands: readonly Command[],
+  targets: Readonly<Record<number, number | undefined>>,
+  scale = 1,
+): Test[] {
+  return Object.entries(targets).flatMap(([pipeline, target]) =>
     commands.map((command) => ({
       command,
       pipeline: Number(pipeline),
       operations: operations[Number(pipeline)] * scale,
-      ...(bar === undefined ? {} : { bar }),
+      ...(target === undefined ? {} : { target }),
     })),
   )
 }
@@ -34,54 +38,50 @@ function testsOf(commands: readonly Command[], bars: Readonly<Record<number, num
 const strings: readonly Command[] = ['get', 'set']
 const collections: readonly Command[] = ['hset', 'lpush', 'sadd', 'zadd', 'incr']
 const valueBytes = 100
-const stringBars = { 1: 0.85, 16: 1, 100: 1.25 }
+const stringTargets = { 1: 0.85, 16: 1, 100: 1.25 }
 
-const logged = { redisLogs: true, tests: testsOf(['set'], stringBars, 0.6) }
+const logged = { redisLogs: true, tests: testsOf(['set'], stringTargets, 0.6) }
 
-const parts: Readonly<Record<string, (options: ContestOptions) => Promise<Findings>>> = {
+const parts: Readonly<Record<string, (options: PartOptions) => Promise<Findings>>> = {
   strings: async (options) =>
     joinFindings([
-      await runContest({ part: 'strings', title: '100 B', valueBytes, tests: testsOf(strings, stringBars) }, options),
-      await runContest(
-        { part: 'strings', title: '1 KB', valueBytes: 1000, tests: testsOf(strings, stringBars) },
+      await runSuite({ part: 'strings', title: '100 B', valueBytes, tests: testsOf(strings, stringTargets) }, options),
+      await runSuite(
+        { part: 'strings', title: '1 KB', valueBytes: 1000, tests: testsOf(strings, stringTargets) },
         options,
       ),
     ]),
-  get: (options) => runContest({ part: 'get', valueBytes, tests: testsOf(['get'], { 100: 1.4 }) }, options),
+  get: (options) => runSuite({ part: 'get', valueBytes, tests: testsOf(['get'], { 100: 1.4 }) }, options),
   // Like `strings`, at equal durability: acknowledged writes survive a process crash.
   logged: async (options) =>
     joinFindings([
-      await runContest({ part: 'logged', title: '100 B', valueBytes, ...logged }, options),
-      await runContest({ part: 'logged', title: '1 KB', valueBytes: 1000, ...logged }, options),
+      await runSuite({ part: 'logged', title: '100 B', valueBytes, ...logged }, options),
+      await runSuite({ part: 'logged', title: '1 KB', valueBytes: 1000, ...logged }, options),
     ]),
   durable: (options) =>
-    runContest(
+    runSuite(
       { part: 'durable', valueBytes, durable: true, tests: testsOf(['set'], { 1: 0.85, 16: 1.4 }, 0.6) },
       options,
     ),
   collections: (options) =>
-    runContest(
-      { part: 'collections', valueBytes, tests: testsOf(collections, { 1: 0.7, 16: undefined }, 0.7) },
-      options,
-    ),
+    runSuite({ part: 'collections', valueBytes, tests: testsOf(collections, { 1: 0.7, 16: undefined }, 0.7) }, options),
   tls: (options) =>
-    runContest({ part: 'tls', valueBytes, tls: true, tests: testsOf(strings, { 1: 0.8, 16: 0.95 }, 0.6) }, options),
+    runSuite({ part: 'tls', valueBytes, tls: true, tests: testsOf(strings, { 1: 0.8, 16: 0.95 }, 0.6) }, options),
   latency,
   mixed,
   tail,
-  node: nodeFigures,
+  node: nodeTargets,
   connections: idleConnections,
   workers,
 }
 
 export const redis: Bench = {
   name: 'redis',
-  question:
-    'the Redis protocol server against redis-server: throughput per core, latency, TLS, collections, connections, workers',
+  question: 'How does the Redis protocol server compare with redis-server in throughput, latency and memory?',
   parts: Object.keys(parts),
   keysMin: 10_000,
   run(options): Promise<Findings> {
-    const contest: ContestOptions = {
+    const partOptions: PartOptions = {
       keys: options.keys ?? (options.quick ? 100_000 : 1_000_000),
       rounds: options.rounds ?? (options.quick ? 2 : 5),
       scale: options.quick ? 0.2 : 1,
@@ -90,7 +90,7 @@ export const redis: Bench = {
     return withPageCache(options, async () => {
       const found: Findings[] = []
       for (const [name, run] of Object.entries(parts)) {
-        if (isAsked(options, name)) found.push(await run(contest))
+        if (isSelected(options, name)) found.push(await run(partOptions))
       }
       return joinFindings(found)
     })

@@ -5,9 +5,9 @@ import { once } from 'node:events'
 import net from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { GiB, KiB, MiB } from '@orbitkv/base'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { makeMemoryGroup } from '../harness/memory-group.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type RunningServer, type ServerOptions, startServer } from './servers.ts'
@@ -22,12 +22,12 @@ const noise = randomBytes(1 * MiB + valueBytes)
 
 export const memory: Bench = {
   name: 'memory',
-  question: 'does a server stay within its container, and how much does it hold beside its data?',
+  question: 'Does a server stay within its memory limit, and how much memory does it need beyond its data?',
   parts: ['limit', 'held'],
   keysMin: 1,
   async run(options): Promise<Findings> {
-    const limit = isAsked(options, 'limit') ? await memoryLimit(options) : {}
-    return joinFindings([limit, isAsked(options, 'held') ? await memoryHeld(options) : {}])
+    const limit = isSelected(options, 'limit') ? await memoryLimit(options) : {}
+    return joinFindings([limit, isSelected(options, 'held') ? await memoryHeld(options) : {}])
   },
 }
 
@@ -73,7 +73,9 @@ async function memoryHeld({ quick, note }: BenchOptions): Promise<Findings> {
       bound: 400,
     })
   })
-  return joinFindings([{ limits: [...limits, { ...limit, name: 'at its peak', value: peakBytes / MiB, bound: 700 }] }])
+  return joinFindings([
+    { limits: [...limits, { ...limit, name: 'peak private memory', value: peakBytes / MiB, bound: 700 }] },
+  ])
 }
 
 async function peakOf(

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { makeAuthority } from '@orbitkv/runtime/certificates'
 import { sourceFlags } from '../../tools/toolchain.mjs'
 import type { MemoryGroup } from '../harness/memory-group.ts'
-import { Wire } from '../harness/wire.ts'
+import { RespClient } from '../harness/resp-client.ts'
 
 export type ServerName = 'orbit' | 'redis'
 
@@ -155,7 +155,7 @@ function flagsOf(settings: Readonly<Record<string, string | number>>): string[] 
 
 function askProbe(child: ChildProcess): Promise<number> {
   return new Promise((resolve, reject) => {
-    const ended = (): void => reject(new Error('the server ended'))
+    const ended = (): void => reject(new Error('the server exited'))
     child.once('exit', ended)
     child.once('message', (longestMs) => {
       child.off('exit', ended)
@@ -173,14 +173,14 @@ async function untilAnswers(port: number, child: ChildProcess): Promise<void> {
   })
   for (;;) {
     try {
-      const wire = await Wire.connect(port)
-      await wire.call(['PING'])
-      wire.close()
+      const client = await RespClient.connect(port)
+      await client.call(['PING'])
+      client.close()
       return
     } catch (error) {
-      failure ??= child.exitCode === null ? undefined : new Error(`it ended with code ${child.exitCode}`)
+      failure ??= child.exitCode === null ? undefined : new Error(`the server exited with code ${child.exitCode}`)
       if (failure !== undefined || performance.now() > endMs) {
-        throw new Error(`a server does not answer on port ${port}`, { cause: failure ?? error })
+        throw new Error(`no reply from the server on port ${port}`, { cause: failure ?? error })
       }
       await new Promise((resolve) => setTimeout(resolve, 20))
     }
@@ -188,7 +188,7 @@ async function untilAnswers(port: number, child: ChildProcess): Promise<void> {
 }
 
 async function stop(child: ChildProcess, details: string): Promise<void> {
-  if (child.exitCode !== null || child.signalCode !== null) throw new Error(`a server ended by itself, ${details}`)
+  if (child.exitCode !== null || child.signalCode !== null) throw new Error(`a server exited unexpectedly, ${details}`)
   const gone = new Promise((resolve) => child.once('exit', resolve))
   child.kill('SIGTERM')
   const timer = setTimeout(() => child.kill('SIGKILL'), stopDeadlineMs)

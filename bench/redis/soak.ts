@@ -8,7 +8,7 @@
 
 import { RawClient } from '../../tests/redis/resp.ts'
 import type { Bench } from '../harness/bench.ts'
-import { residentMemory } from '../harness/process-facts.ts'
+import { residentMemory } from '../harness/process-stats.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { median } from '../harness/statistics.ts'
 import { runClients } from './clients.ts'
@@ -31,7 +31,7 @@ const variables = { ORBIT_STORE_IMAGE_BYTES_MAX: '256MiB', ORBIT_STORE_GARBAGE_B
 
 export const soak: Bench = {
   name: 'soak',
-  question: 'half an hour under load: does memory stay flat?',
+  question: 'Does memory stay flat during half an hour under load?',
   parts: [part],
   keysMin: 10_000,
   async run({
@@ -53,14 +53,14 @@ export const soak: Bench = {
     })
     const quarters = [0, 1, 2, 3].map((quarter) => median(quarterOf(megabytes, quarter)))
     const [, second, , last] = quarters as [number, number, number, number]
-    const description = `${commandsPerSecond} commands a second, two of three reads; ${4 * collections} collections made and gone every ${periodSeconds} s`
+    const description = `${commandsPerSecond} commands per second, ${readPercent}% reads; ${4 * collections} collections created and deleted or expired every ${periodSeconds} s`
     return joinFindings([
       {
         settings: { load: description, variables: JSON.stringify(variables) },
         limits: [
           {
             part,
-            name: 'last quarter against the second',
+            name: 'private memory, last quarter / second quarter',
             unit: 'ratio',
             value: last / second,
             bound: growthMax,
@@ -90,17 +90,17 @@ async function churn({ port }: RunningServer): Promise<void> {
   const client = await RawClient.connect(port)
   const value = 'x'.repeat(valueBytes)
   for (let i = 0; i < collections; i++) {
-    const makers = [
+    const creates = [
       ['HSET', `hash:${i}`, 'one', value, 'two', value],
       ['RPUSH', `list:${i}`, value, value],
       ['SADD', `set:${i}`, 'one', 'two'],
       ['ZADD', `sorted:${i}`, 1, 'one', 2, 'two'],
     ]
-    const enders = makers.map(([, key = '']) =>
+    const removals = creates.map(([, key = '']) =>
       i % 2 === 0 ? ['DEL', key] : ['PEXPIRE', key, (periodSeconds * 1000) / 2],
     )
-    for (const reply of await client.pipeline([...makers, ...enders])) {
-      if ('error' in reply) throw new Error(`the server says ${reply.error}`)
+    for (const reply of await client.pipeline([...creates, ...removals])) {
+      if ('error' in reply) throw new Error(`unexpected reply: ${reply.error}`)
     }
   }
   client.close()

@@ -8,21 +8,21 @@
 import { condaProgram } from '../../tools/conda.mjs'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
-import { type ClientLoad, commandsPerSecondOf, runClients, shares } from './clients.ts'
-import type { ContestOptions } from './contest.ts'
+import { type ClientLoad, commandsPerSecondOf, percentiles, runClients } from './clients.ts'
 import type { RunningServer } from './servers.ts'
-import { both, inTurns, runAlone, withServers } from './with-servers.ts'
+import type { PartOptions } from './throughput.ts'
+import { both, inRoundOrder, runAlone, withServers } from './with-servers.ts'
 
 const part = 'tail'
 const valueBytes = 100
 const peakSeconds = 3
 const roundSeconds = 5
 /** At most 1.5 times the other server's latency. */
-const barOfP99 = 0.67
+const p99Target = 0.67
 
-export async function tail({ keys, rounds, scale, note }: ContestOptions): Promise<Findings> {
+export async function tail({ keys, rounds, scale, note }: PartOptions): Promise<Findings> {
   const peer = condaProgram('valkey-server')
-  if (peer === undefined) return joinFindings([{ settings: { tail: 'left out: valkey-server is not installed' } }])
+  if (peer === undefined) return joinFindings([{ settings: { tail: 'skipped: valkey-server is not installed' } }])
   const samples = new Samples()
   const load: ClientLoad = { pipeline: 16, readPercent: 0, valueBytes, keys, seconds: peakSeconds * scale }
   let commandsPerSecond = Number.POSITIVE_INFINITY
@@ -35,22 +35,23 @@ export async function tail({ keys, rounds, scale, note }: ContestOptions): Promi
       commandsPerSecond = Math.min(commandsPerSecond, Math.round(peak / 2))
     }
     for (let round = 0; round < rounds; round++) {
-      for (const server of inTurns(servers, round)) {
+      for (const server of inRoundOrder(servers, round)) {
         const { writes } = await measure(server, { commandsPerSecond, seconds: roundSeconds * scale })
-        for (const share of shares) samples.add(`${share} ${server.name}`, writes[share] ?? Number.NaN)
+        for (const percentile of percentiles)
+          samples.add(`${percentile} ${server.name}`, writes[percentile] ?? Number.NaN)
       }
     }
   })
-  const comparisons = shares.map((share) =>
+  const comparisons = percentiles.map((percentile) =>
     samples.compare({
       part,
-      name: `SET -P 16, ${share}`,
+      name: `SET -P 16, ${percentile}`,
       unit: 'µs',
       lessIsBetter: true,
       other: 'valkey',
-      ours: `${share} orbit`,
-      theirs: `${share} redis`,
-      ...(share === 'p99' ? { bar: barOfP99 } : {}),
+      ours: `${percentile} orbit`,
+      theirs: `${percentile} redis`,
+      ...(percentile === 'p99' ? { target: p99Target } : {}),
     }),
   )
   return joinFindings([{ settings: { 'tail, commands a second': String(commandsPerSecond) }, comparisons }])

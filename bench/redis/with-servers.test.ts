@@ -38,9 +38,9 @@ test('an interrupted bench stops its servers and removes their files', { skip: m
       stdio: ['ignore', 'pipe', 'inherit'],
     })
     const exited = once(bench, 'exit')
-    const [told] = await Promise.race([once(bench.stdout, 'data'), exited.then(() => ['it ended by itself'])])
-    const pids = String(told).trim().split(' ').map(Number)
-    assert.deepEqual(pids.map(isRunning), [true, true], String(told))
+    const [output] = await Promise.race([once(bench.stdout, 'data'), exited.then(() => ['it ended by itself'])])
+    const pids = String(output).trim().split(' ').map(Number)
+    assert.deepEqual(pids.map(isRunning), [true, true], String(output))
     bench.kill('SIGTERM')
     assert.deepEqual(await exited, [143, null])
     assert.deepEqual(readdirSync(folder), [])

@@ -3,8 +3,8 @@
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { outputOf } from '../harness/machine.ts'
+import { RespClient } from '../harness/resp-client.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
-import { Wire } from '../harness/wire.ts'
 import { type RunningServer, type ServerName, type ServerOptions, startServer } from './servers.ts'
 
 export const serverCore = 0
@@ -21,7 +21,7 @@ export interface Contents {
   readonly valueBytes: number
 }
 
-/** Starts servers one after the other, fills each, and stops them once `run` has ended, or the bench is interrupted. */
+/** Starts and fills the servers in sequence. Stops them when `run` ends or the benchmark is interrupted. */
 export async function withServers<Result>(
   names: readonly ServerName[],
   { keys, valueBytes, ...how }: Contents & Pick<ServerOptions, 'durable' | 'redisLogs' | 'peer' | 'tls' | 'variables'>,
@@ -49,11 +49,11 @@ export async function withServers<Result>(
 }
 
 /** The servers in the order of a round. The order alternates, so that neither always runs first. */
-export function inTurns(servers: readonly RunningServer[], round: number): readonly RunningServer[] {
+export function inRoundOrder(servers: readonly RunningServer[], round: number): readonly RunningServer[] {
   return round % 2 === 0 ? servers : servers.toReversed()
 }
 
-/** Stops the other servers meanwhile, so that their background work takes nothing from this one. */
+/** Suspends the other servers during `run`, so that their background work does not compete with this one. */
 export async function runAlone<Result>(
   servers: readonly RunningServer[],
   server: RunningServer,
@@ -77,15 +77,15 @@ export function missingTools(): string | undefined {
 /** Keys are named as redis-benchmark names them. */
 async function fill(port: number, keys: number, valueBytes: number): Promise<void> {
   const value = Buffer.alloc(valueBytes, 'x')
-  const wire = await Wire.connect(port)
+  const client = await RespClient.connect(port)
   for (let first = 0; first < keys; first += fillKeys) {
     const parts: (string | Uint8Array)[] = ['MSET']
     for (let key = first; key < Math.min(first + fillKeys, keys); key++) {
       parts.push(`key:${String(key).padStart(12, '0')}`, value)
     }
-    await wire.call(parts)
+    await client.call(parts)
   }
-  const count = await wire.call(['DBSIZE'])
-  wire.close()
+  const count = await client.call(['DBSIZE'])
+  client.close()
   if (count !== `:${keys}`) throw new Error(`the server on port ${port} has ${count} keys, not ${keys}`)
 }

@@ -20,12 +20,12 @@ import { type Address, type Connection, type Network, realClock } from '@orbitkv
 import { open } from 'orbitkv'
 
 /** How requests are distributed among workers. See `workers.ts`. */
-export type Way = 'one' | 'apart' | 'direct' | 'any'
+export type Routing = 'one' | 'apart' | 'direct' | 'any'
 
 export interface Setup {
   readonly worker: number
   readonly workers: number
-  readonly way: Way
+  readonly routing: Routing
   readonly rings: Rings
   readonly doorbell: MessagePort | undefined
 }
@@ -54,16 +54,16 @@ class Generator implements Connection {
   readonly remote: Address = { host: '127.0.0.1', port: 1 }
   readonly local: Address = { host: '127.0.0.1', port: 2 }
   readonly pendingBytes = 0
-  owedBytes = 0
+  expectedBytes = 0
   commandsDone = 0
 
-  say(bytes: Uint8Array, owedBytes: number): void {
-    this.owedBytes += owedBytes
+  request(bytes: Uint8Array, expectedBytes: number): void {
+    this.expectedBytes += expectedBytes
     this.onData(bytes, 0, bytes.length)
   }
 
   send(_bytes: Uint8Array, start: number, end: number): boolean {
-    this.owedBytes -= end - start
+    this.expectedBytes -= end - start
     return true
   }
 
@@ -75,7 +75,7 @@ class Generator implements Connection {
 
 interface Pipeline {
   readonly bytes: Uint8Array
-  readonly owedBytes: number
+  readonly expectedBytes: number
 }
 
 function frame(words: readonly string[]): string {
@@ -84,17 +84,17 @@ function frame(words: readonly string[]): string {
 
 function pipelineOf(keys: readonly string[], random: Random): Pipeline {
   let text = ''
-  let owedBytes = 0
+  let expectedBytes = 0
   for (let i = 0; i < pipelined; i++) {
     const key = random.pick(keys)
     const isGet = random.chance(2)
     text += frame(isGet ? ['GET', key] : ['SET', key, value])
-    owedBytes += isGet ? getReplyBytes : setReplyBytes
+    expectedBytes += isGet ? getReplyBytes : setReplyBytes
   }
-  return { bytes: new Uint8Array(Buffer.from(text)), owedBytes }
+  return { bytes: new Uint8Array(Buffer.from(text)), expectedBytes }
 }
 
-async function work(port: MessagePort, { worker, workers, way, rings, doorbell }: Setup): Promise<void> {
+async function work(port: MessagePort, { worker, workers, routing, rings, doorbell }: Setup): Promise<void> {
   const store = await open('in memory', { backend: 'memory', durability: 'none' })
   let accept: (connection: Connection) => void = () => {}
   const network: Network = {
@@ -102,29 +102,29 @@ async function work(port: MessagePort, { worker, workers, way, rings, doorbell }
       accept = onConnection
       return { address, close: async () => {} }
     },
-    connect: () => Promise.reject(new Error('nobody connects')),
+    connect: () => Promise.reject(new Error('the benchmark makes no outgoing connections')),
   }
-  const dealt = dealShards(workers, workers)
+  const assignment = dealShards(workers, workers)
   const nowhere: Address = { host: '127.0.0.1', port: 0 }
   const topology: Topology = {
     shardCount: workers,
-    workers: dealt.map((shards) => ({ shards, address: nowhere, id: '' })),
+    workers: assignment.map((shards) => ({ shards, address: nowhere, id: '' })),
   }
   const bell: Doorbell = { ring: () => doorbell?.postMessage(0), onRing: () => {} }
   doorbell?.on('message', () => bell.onRing())
-  const crossing = new Crossing({ worker, shards: dealt, rings, doorbell: () => bell, later: setImmediate })
+  const crossing = new Crossing({ worker, shards: assignment, rings, doorbell: () => bell, later: setImmediate })
   const server = await startRedis({
     owner: store.owner,
     network,
     clock: realClock,
     port: 0,
     info: () => ({ version: '', store: store.stats() }),
-    ...(way === 'one' || way === 'apart'
+    ...(routing === 'one' || routing === 'apart'
       ? {}
       : { worker: { shard: worker, topology: () => topology, connect: (to: number) => crossing.connect(to) } }),
   })
   crossing.addServer(worker, server)
-  if (way === 'direct' || way === 'any') await server.listen()
+  if (routing === 'direct' || routing === 'any') await server.listen()
 
   const own: string[] = []
   const all: string[] = []
@@ -145,13 +145,13 @@ async function work(port: MessagePort, { worker, workers, way, rings, doorbell }
   // Write every key before any read, so that replies have the expected length.
   for (let at = 0; at < own.length; at += 500) {
     const keys = own.slice(at, at + 500)
-    first.say(
+    first.request(
       new Uint8Array(Buffer.from(keys.map((key) => frame(['SET', key, value])).join(''))),
       keys.length * setReplyBytes,
     )
-    while (first.owedBytes > 0) await new Promise((resolve) => setImmediate(resolve))
+    while (first.expectedBytes > 0) await new Promise((resolve) => setImmediate(resolve))
   }
-  const ready = Array.from({ length: pipelines }, () => pipelineOf(way === 'any' ? all : own, random))
+  const ready = Array.from({ length: pipelines }, () => pipelineOf(routing === 'any' ? all : own, random))
   port.postMessage('ready')
   await new Promise((resolve) => port.once('message', resolve))
 
@@ -161,11 +161,11 @@ async function work(port: MessagePort, { worker, workers, way, rings, doorbell }
   let isOver = false
   const turn = (): void => {
     for (const client of clients) {
-      if (client.owedBytes > 0) continue
+      if (client.expectedBytes > 0) continue
       if (isMeasured) commands += pipelined
       const pipeline = ready[next]
       next = (next + 1) % ready.length
-      client.say(pipeline.bytes, pipeline.owedBytes)
+      client.request(pipeline.bytes, pipeline.expectedBytes)
     }
     if (!isOver) setImmediate(turn)
   }
@@ -182,5 +182,5 @@ async function work(port: MessagePort, { worker, workers, way, rings, doorbell }
   process.exit(0)
 }
 
-assert(parentPort !== null, 'a worker runs in a thread of its own')
+assert(parentPort !== null, 'this module runs in a worker thread')
 await work(parentPort, workerData as Setup)

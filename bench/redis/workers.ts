@@ -8,34 +8,34 @@ import { MessageChannel, Worker } from 'node:worker_threads'
 import { newRings } from '@orbitkv/redis'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
-import type { ContestOptions } from './contest.ts'
-import type { Setup, Way } from './worker-thread.ts'
+import type { PartOptions } from './throughput.ts'
+import type { Routing, Setup } from './worker-thread.ts'
 
 const part = 'workers'
 const comparisons = [
-  { way: 'direct', name: 'two workers, keys of their own', bar: 1.7 },
-  { way: 'any', name: 'two workers, any key' },
-  { way: 'apart', name: 'two servers apart' },
+  { routing: 'direct', name: 'two workers, each key sent to its worker', target: 1.7 },
+  { routing: 'any', name: 'two workers, keys sent to either' },
+  { routing: 'apart', name: 'two independent servers' },
 ] as const
 
-export async function workers({ rounds, note }: ContestOptions): Promise<Findings> {
+export async function workers({ rounds, note }: PartOptions): Promise<Findings> {
   const samples = new Samples()
   for (let round = 0; round < rounds; round++) {
     note(`workers, round ${round + 1} of ${rounds}`)
-    for (const way of ['one', ...comparisons.map((comparison) => comparison.way)] as const)
-      samples.add(way, await measure(way))
+    for (const routing of ['one', ...comparisons.map((comparison) => comparison.routing)] as const)
+      samples.add(routing, await measure(routing))
   }
   return joinFindings([
     {
-      comparisons: comparisons.map(({ way, ...told }) =>
+      comparisons: comparisons.map(({ routing, ...label }) =>
         samples.compare({
           part,
           unit: 'ops/s',
           lessIsBetter: false,
           other: 'one worker',
-          ours: way,
+          ours: routing,
           theirs: 'one',
-          ...told,
+          ...label,
         }),
       ),
     },
@@ -43,13 +43,13 @@ export async function workers({ rounds, note }: ContestOptions): Promise<Finding
 }
 
 /** The total commands per second of all workers. */
-async function measure(way: Way): Promise<number> {
-  const workers = way === 'one' ? 1 : 2
+async function measure(routing: Routing): Promise<number> {
+  const workers = routing === 'one' ? 1 : 2
   const rings = newRings(workers)
   const { port1, port2 } = new MessageChannel()
   const threads = Array.from({ length: workers }, (_, worker) => {
     const doorbell = workers === 1 ? undefined : worker === 0 ? port1 : port2
-    const setup: Setup = { worker, workers, way, rings, doorbell }
+    const setup: Setup = { worker, workers, routing, rings, doorbell }
     return new Worker(new URL('worker-thread.ts', import.meta.url), {
       workerData: setup,
       transferList: doorbell === undefined ? [] : [doorbell],

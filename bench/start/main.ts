@@ -1,4 +1,4 @@
-/** The packed package in a new process: import, open a store, one durable put and close, beside lmdb-js. */
+/** Times a new process that imports the packed package, opens a store, makes one durable put and closes, against lmdb-js. */
 
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -31,7 +31,7 @@ export const start: Bench = {
         }
       }
     }
-    const plan = { part: 'start', unit: 'ms', lessIsBetter: true, other: 'lmdb', bar: 0.67 }
+    const plan = { part: 'start', unit: 'ms', lessIsBetter: true, other: 'lmdb', target: 0.67 }
     const comparisons = Object.keys(settings).map((name) =>
       samples.compare({ ...plan, name, ours: `orbitkv ${name}`, theirs: `lmdb ${name}` }),
     )

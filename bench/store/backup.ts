@@ -1,10 +1,10 @@
 /**
- * Backup and restore of a store of a gigabyte: each key is put seven times, and all versions stay in the log.
+ * Backup and restore of a 1 GB store. Each key is put seven times, and all versions stay in the log.
  *
- *   speed        a full backup to a folder on the same disk, against writing as many bytes one after another and syncing them
- *   limited      puts while a full backup runs as fast as a scheduled one does by default, against the same puts alone
- *   incremental  bytes that it copies, of those that were written since the backup before
- *   restore      time per gigabyte beyond a plain copy of its files
+ *   speed        a full backup to a folder on the same disk, against a sequential write and sync of as many bytes
+ *   limited      puts during a full backup at the default rate limit, against the same puts without a backup
+ *   incremental  bytes copied, divided by the bytes written since the previous backup
+ *   restore      time per gigabyte, minus that of a plain file copy
  */
 
 import { closeSync, fdatasyncSync, mkdirSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs'
@@ -24,7 +24,7 @@ import { type Part, type PartFindings, type PartOptions, timePerRun } from './pa
 const part = 'backup'
 /** A million 8-byte keys with 100-byte values, each put this many times, make a gigabyte of log. */
 const putsPerKey = 7
-const bars = { speed: 0.6, limited: 0.8 }
+const targets = { speed: 0.6, limited: 0.8 }
 const incrementalRatioMax = 1.05
 const incrementalPuts = 1000
 const restoreMsMax = 10_000
@@ -32,7 +32,7 @@ const limitBytesPerSecond = backupConfig.parse({}).bytesPerSecond
 const writeBytes = 4 * MiB
 const group = 100
 /** The length of one write phase: long enough for a rate-limited backup to copy several chunks. */
-const turnMs = 2000
+const phaseMs = 2000
 /** Extra rounds for the rate-limited comparison, because disk speed varies from second to second. */
 const limitedPerRound = 3
 const gigabyte = 1e9
@@ -50,25 +50,28 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   for (let version = 0; version < putsPerKey; version++) await loadStore(store, data, version)
   await store.flush()
   const samples = new Samples()
-  const target = join(folder, 'backups')
+  const repositoryPath = join(folder, 'backups')
   let bytes = 0
   for (let round = 0; round < rounds; round++) {
-    rmSync(target, { recursive: true, force: true })
+    rmSync(repositoryPath, { recursive: true, force: true })
     const startMs = performance.now()
-    const { manifest } = await backUp(store, { vault: await openVault(target), disk, clock, kind: 'full' })
+    const { manifest } = await backUp(store, { vault: await openRepository(repositoryPath), disk, clock, kind: 'full' })
     samples.add('backup', rateOf(manifest?.bytesCopied, startMs))
     bytes = manifest?.bytesCopied ?? 0
-    samples.add('disk', writePlainly(join(folder, 'plain'), bytes))
+    samples.add('disk', writeBaseline(join(folder, 'plain'), bytes))
   }
-  const limits = [await measureIncremental(store, data, target), await measureRestore(folder, target, keys)]
+  const limits = [
+    await measureIncremental(store, data, repositoryPath),
+    await measureRestore(folder, repositoryPath, keys),
+  ]
   const durabilities: readonly Durability[] = ['none', 'always']
   for (let round = 0; round < limitedPerRound * rounds; round++) {
     for (const durability of durabilities) {
       const sides = round % 2 === 0 ? ['alone', 'beside'] : ['beside', 'alone']
       for (const side of sides) {
         const seed = 2 * round + durabilities.indexOf(durability)
-        const write = (): Promise<number> => writeFor(turnMs, { store, data, durability, seed })
-        const perSecond = side === 'alone' ? await write() : await beside(store, join(folder, 'limited'), write)
+        const write = (): Promise<number> => writeFor(phaseMs, { store, data, durability, seed })
+        const perSecond = side === 'alone' ? await write() : await duringBackup(store, join(folder, 'limited'), write)
         samples.add(`${durability} ${side}`, perSecond)
       }
     }
@@ -76,30 +79,30 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   await store.close()
   return {
     settings: {
-      backup: `${(bytes / gigabyte).toFixed(2)} GB, each key put ${putsPerKey} times, compaction off; to a folder on the same disk, unencrypted; beside it a file of as many bytes, in writes of ${writeBytes / MiB} MiB and one fdatasync`,
-      'limited backup': `${limitBytesPerSecond / MiB} MiB a second; turns of ${turnMs} ms, puts in groups of ${group}`,
+      backup: `${(bytes / gigabyte).toFixed(2)} GB, each key put ${putsPerKey} times, compaction off; to a folder on the same disk, unencrypted; the baseline writes a file of the same size in chunks of ${writeBytes / MiB} MiB, then calls fdatasync once`,
+      'limited backup': `${limitBytesPerSecond / MiB} MiB/s; write phases of ${phaseMs} ms, puts in groups of ${group}`,
     },
     comparisons: [
       samples.compare({
         part,
-        name: 'full backup, against sequential writing',
+        name: 'full backup, against a sequential write',
         unit: 'MB/s',
         lessIsBetter: false,
         other: 'disk',
         ours: 'backup',
         theirs: 'disk',
-        bar: bars.speed,
+        target: targets.speed,
       }),
       ...durabilities.map((durability) =>
         samples.compare({
           part,
-          name: `put, durability ${durability}, beside a limited backup`,
+          name: `put, durability ${durability}, during a rate-limited backup`,
           unit: 'puts/s',
           lessIsBetter: false,
-          other: 'alone',
+          other: 'no backup',
           ours: `${durability} beside`,
           theirs: `${durability} alone`,
-          bar: bars.limited,
+          target: targets.limited,
         }),
       ),
     ],
@@ -107,7 +110,7 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   }
 }
 
-async function openVault(folder: string): Promise<BackupRepository> {
+async function openRepository(folder: string): Promise<BackupRepository> {
   return new BackupRepository({
     objects: await openObjects(folder, { disk, clock, randomUint32 }),
     clock,
@@ -115,13 +118,13 @@ async function openVault(folder: string): Promise<BackupRepository> {
   })
 }
 
-/** Megabytes a second. */
+/** Megabytes per second. */
 function rateOf(bytes: number | undefined, startMs: number): number {
   return (bytes ?? 0) / 1000 / (performance.now() - startMs)
 }
 
 /** The baseline: megabytes per second for writing this many bytes to a file and syncing it. */
-function writePlainly(path: string, bytes: number): number {
+function writeBaseline(path: string, bytes: number): number {
   const random = new Random(1)
   const block = random.bytes(writeBytes)
   const startMs = performance.now()
@@ -137,15 +140,15 @@ function writePlainly(path: string, bytes: number): number {
   return rate
 }
 
-async function measureIncremental(store: Store, data: Data, target: string): Promise<Limit> {
+async function measureIncremental(store: Store, data: Data, repositoryPath: string): Promise<Limit> {
   const before = store.stats().logBytes
   await timePerRun(incrementalPuts, group, (i) => store.put(data.key(i), data.value(i)))
   const written = store.stats().logBytes - before
-  const vault = await openVault(target)
+  const vault = await openRepository(repositoryPath)
   const { manifest } = await backUp(store, { vault, disk, clock, kind: 'incremental' })
   return {
     part,
-    name: `bytes that an incremental backup copies, of those written since by ${incrementalPuts} puts`,
+    name: `incremental backup after ${incrementalPuts} puts, bytes copied / bytes written`,
     unit: 'ratio',
     value: (manifest?.bytesCopied ?? Number.NaN) / written,
     bound: incrementalRatioMax,
@@ -153,13 +156,13 @@ async function measureIncremental(store: Store, data: Data, target: string): Pro
   }
 }
 
-async function measureRestore(folder: string, target: string, keys: number): Promise<Limit> {
+async function measureRestore(folder: string, repositoryPath: string, keys: number): Promise<Limit> {
   const copyStartMs = performance.now()
-  const copied = copyPlainly(target, join(folder, 'copied'))
+  const copied = copyBaseline(repositoryPath, join(folder, 'copied'))
   const copyMs = performance.now() - copyStartMs
   const path = join(folder, 'restored')
   const startMs = performance.now()
-  const { bytes } = await restore({ vault: await openVault(target), disk, clock, randomUint32, path })
+  const { bytes } = await restore({ vault: await openRepository(repositoryPath), disk, clock, randomUint32, path })
   const restoreMs = performance.now() - startMs
   const restored = await open(path)
   const { keysLive } = restored.stats()
@@ -168,7 +171,7 @@ async function measureRestore(folder: string, target: string, keys: number): Pro
   if (keysLive !== keys) throw new Error(`${keysLive} of ${keys} keys were restored`)
   return {
     part,
-    name: `restore of a gigabyte, beyond a plain copy of it (${((copyMs * gigabyte) / copied / 1000).toFixed(1)} s)`,
+    name: `restore time per GB, minus a plain file copy (${((copyMs * gigabyte) / copied / 1000).toFixed(1)} s)`,
     unit: 'ms',
     value: Math.max(0, ((restoreMs - copyMs) * gigabyte) / bytes),
     bound: restoreMsMax,
@@ -177,7 +180,7 @@ async function measureRestore(folder: string, target: string, keys: number): Pro
 }
 
 /** Copies all files of a folder, synced; returns their bytes. */
-function copyPlainly(from: string, to: string): number {
+function copyBaseline(from: string, to: string): number {
   mkdirSync(to)
   let copied = 0
   for (const [i, path] of filesIn(from).entries()) {
@@ -219,13 +222,13 @@ async function writeFor(ms: number, { store, data, durability, seed }: Writing):
   return (puts * 1000) / (performance.now() - startMs)
 }
 
-/** Writes while a limited full backup runs, which is stopped afterwards. */
-async function beside(store: Store, target: string, write: () => Promise<number>): Promise<number> {
+/** Writes during a rate-limited full backup, then stops the backup. */
+async function duringBackup(store: Store, repositoryPath: string, write: () => Promise<number>): Promise<number> {
   const stop = new AbortController()
   const { signal } = stop
   let copied = 0
   const running = backUp(store, {
-    vault: await openVault(target),
+    vault: await openRepository(repositoryPath),
     disk,
     clock,
     kind: 'full',
@@ -245,7 +248,7 @@ async function beside(store: Store, target: string, write: () => Promise<number>
   const perSecond = await write()
   stop.abort()
   await ended
-  rmSync(target, { recursive: true, force: true })
-  if (copied === 0) throw new Error('nothing was copied beside the puts')
+  rmSync(repositoryPath, { recursive: true, force: true })
+  if (copied === 0) throw new Error('the backup copied nothing during the puts')
   return perSecond
 }

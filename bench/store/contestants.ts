@@ -13,11 +13,11 @@ import { type Data, keyBytes, loadBatch } from './data.ts'
 import { loadStore } from './load.ts'
 
 /**
- *   none     each transaction is committed, and visible, before the next begins; nobody waits for the disk
- *   flight   the same durability, a hundred begun before the first is awaited
- *   grouped  a hundred transactions share a sync of the disk, and all are on it before the next hundred
+ *   none     each transaction commits and is visible before the next begins; nothing is synced
+ *   flight   the same durability, with a hundred transactions in flight
+ *   grouped  a hundred transactions share one sync, which completes before the next hundred begin
  */
-export type Way = 'none' | 'flight' | 'grouped'
+export type Mode = 'none' | 'flight' | 'grouped'
 
 export const groupSize = 100
 
@@ -25,7 +25,7 @@ export interface Contestant {
   readonly name: string
   /** Contestants of the same product start from the same files. */
   readonly product: 'orbit' | 'better-sqlite3' | 'lmdb'
-  open(folder: string, way: Way): void | Promise<void>
+  open(folder: string, mode: Mode): void | Promise<void>
   load(data: Data): void | Promise<void>
   /** Runs transactions over pairs of keys; `version` picks the values. */
   run(data: Data, pairs: Uint32Array, version: number): void | Promise<void>
@@ -45,11 +45,11 @@ export class Orbit implements Contestant {
   readonly name = 'OrbitKV'
   readonly product = 'orbit'
   #store!: Store
-  #way: Way = 'none'
+  #mode: Mode = 'none'
 
-  async open(folder: string, way: Way): Promise<void> {
-    this.#way = way
-    this.#store = await openOrbit(folder, { durability: way === 'grouped' ? 'always' : 'none' })
+  async open(folder: string, mode: Mode): Promise<void> {
+    this.#mode = mode
+    this.#store = await openOrbit(folder, { durability: mode === 'grouped' ? 'always' : 'none' })
   }
 
   load(data: Data): Promise<void> {
@@ -65,7 +65,7 @@ export class Orbit implements Contestant {
       tx.put(one, data.value(pairs[at] + version))
       tx.put(other, data.value(pairs[at + 1] + version))
     }
-    if (this.#way === 'none') {
+    if (this.#mode === 'none') {
       for (; at < pairs.length; at += 2) await this.#store.transact(body)
       return
     }
@@ -104,10 +104,10 @@ export class BetterSqlite implements Contestant {
   #statements!: Record<'begin' | 'commit' | 'get' | 'put', Statement>
   #perCommit = 1
 
-  open(folder: string, way: Way): void {
-    this.#perCommit = way === 'grouped' ? groupSize : 1
+  open(folder: string, mode: Mode): void {
+    this.#perCommit = mode === 'grouped' ? groupSize : 1
     const sqlite = new (requirePeer('better-sqlite3') as new (path: string) => Sqlite)(join(folder, 'data.sqlite'))
-    const level = way === 'grouped' ? 'FULL' : 'OFF'
+    const level = mode === 'grouped' ? 'FULL' : 'OFF'
     const sizes = ['cache_size = -524288', 'mmap_size = 17179869184', 'temp_store = MEMORY']
     for (const pragma of ['journal_mode = WAL', `synchronous = ${level}`, ...sizes]) sqlite.pragma(pragma)
     sqlite.exec('CREATE TABLE IF NOT EXISTS kv (k BLOB PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID')
@@ -158,16 +158,16 @@ export class Lmdb implements Contestant {
   readonly product = 'lmdb'
   readonly #form: LmdbForm
   #database!: Database<Buffer, Buffer>
-  #way: Way = 'none'
+  #mode: Mode = 'none'
 
   constructor(form: LmdbForm) {
     this.name = `lmdb-js, ${form}`
     this.#form = form
   }
 
-  open(folder: string, way: Way): void {
-    this.#way = way
-    const overlappingSync = way === 'grouped' && this.#form !== 'sync'
+  open(folder: string, mode: Mode): void {
+    this.#mode = mode
+    const overlappingSync = mode === 'grouped' && this.#form !== 'sync'
     this.#database = openLmdb<Buffer, Buffer>({
       path: join(folder, 'data.mdb'),
       keyEncoding: 'binary',
@@ -176,7 +176,7 @@ export class Lmdb implements Contestant {
       noMemInit: true,
       mapSize: 16 * 2 ** 30,
       overlappingSync,
-      ...(way === 'grouped' ? {} : { noSync: true, noMetaSync: true }),
+      ...(mode === 'grouped' ? {} : { noSync: true, noMetaSync: true }),
     })
   }
 
@@ -202,23 +202,23 @@ export class Lmdb implements Contestant {
   async run(data: Data, pairs: Uint32Array, version: number): Promise<void> {
     const database = this.#database
     if (this.#form === 'async') {
-      const size = this.#way === 'none' ? 1 : groupSize
+      const size = this.#mode === 'none' ? 1 : groupSize
       for (let from = 0; from < pairs.length; from += 2 * size) {
         const group: Promise<void>[] = []
         for (let at = from; at < Math.min(from + 2 * size, pairs.length); at += 2) {
           group.push(database.transaction(() => this.#body(data, pairs, at, version)))
         }
         await Promise.all(group)
-        if (this.#way === 'grouped') await database.flushed
+        if (this.#mode === 'grouped') await database.flushed
       }
       return
     }
-    const step = 2 * (this.#way === 'grouped' ? groupSize : 1)
+    const step = 2 * (this.#mode === 'grouped' ? groupSize : 1)
     for (let from = 0; from < pairs.length; from += step) {
       database.transactionSync(() => {
         for (let at = from; at < Math.min(from + step, pairs.length); at += 2) this.#body(data, pairs, at, version)
       })
-      if (this.#way === 'grouped' && this.#form !== 'sync') await database.flushed
+      if (this.#mode === 'grouped' && this.#form !== 'sync') await database.flushed
     }
   }
 

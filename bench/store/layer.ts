@@ -22,7 +22,7 @@ const readsPerRound = 300_000
 const putsPerRound = 100_000
 const group = 100
 /** Targets as speed ratios: at most 1.3 and 1.5 times the engine's time. */
-const bars = { get: 0.77, put: 0.67 }
+const targets = { get: 0.77, put: 0.67 }
 /** The keyspace of raw keys. */
 const keyspace = 0
 
@@ -58,7 +58,7 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   }
   await store.close()
   await engine.close()
-  const compare = (name: string, step: string, bar?: number) =>
+  const compare = (name: string, step: string, target?: number) =>
     samples.compare({
       part,
       name,
@@ -67,16 +67,16 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
       other: 'engine',
       ours: `${step} store`,
       theirs: `${step} engine`,
-      ...(bar === undefined ? {} : { bar }),
+      ...(target === undefined ? {} : { target }),
     })
   return {
     settings: {
-      layer: `${readsPerRound} reads and ${putsPerRound} puts a round, keys drawn at random from ${keys}; puts in groups of ${group}; at most 1.3 times the engine's time for get is a ratio of ${bars.get}, 1.5 for put ${bars.put}`,
+      layer: `${readsPerRound} reads and ${putsPerRound} puts per round, chosen at random from ${keys} keys; puts in groups of ${group}; the targets of ${targets.get}x and ${targets.put}x allow 1.3 times the engine's time for a read and 1.5 times for a put`,
     },
     comparisons: [
-      compare('get, copied', 'get', bars.get),
-      compare('view, without a copy', 'view', bars.get),
-      compare('put', 'put', bars.put),
+      compare('get, with a copy', 'get', targets.get),
+      compare('view, without a copy', 'view', targets.get),
+      compare('put', 'put', targets.put),
     ],
   }
 }
@@ -113,7 +113,7 @@ function readAll(data: Data, indexes: Uint32Array, read: (key: Buffer) => number
   const startMs = performance.now()
   for (let i = 0; i < indexes.length; i++) bytes += read(data.fill(key, indexes[i]))
   const tookMs = performance.now() - startMs
-  if (bytes !== indexes.length * data.value(0).length) throw new Error('a read gave another value')
+  if (bytes !== indexes.length * data.value(0).length) throw new Error('a read returned a value of the wrong length')
   return (tookMs * 1e6) / indexes.length
 }
 

@@ -19,7 +19,7 @@ const puts = 20_000
 const group = 100
 const renewalUsMax = 5
 const ttl = 3_600_000
-const carried = [1, 100, 10_000]
+const keysPerLease = [1, 100, 10_000]
 
 export const leases: Part = { rounds: 5, quickRounds: 2, run }
 
@@ -42,19 +42,19 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
     await time('renewal', renewals, () => store.leases.keepAlive(random.between(1, leaseCount)))
     await time('put', puts, (i) => put(i))
     await time('put with a lease', puts, (i) => put(i, (i % leaseCount) + 1))
-    for (const count of carried) samples.add(`ending ${count}`, await revokeUs(store, data, count))
+    for (const count of keysPerLease) samples.add(`ending ${count}`, await revokeUs(store, data, count))
   }
   await store.close()
   const names = ['grant', 'renewal', 'put', 'put with a lease']
   const rows = [
     ...names.map((name) => ({ name, values: [median(samples.of(name))] })),
-    ...carried.map((count) => ({
-      name: `ending one of ${count} keys, a key`,
+    ...keysPerLease.map((count) => ({
+      name: `revoke with ${count} keys, per key`,
       values: [median(samples.of(`ending ${count}`)) / count],
     })),
   ]
   return {
-    settings: { leases: `${leaseCount} held; ${renewals} renewals a round, in groups of ${group}` },
+    settings: { leases: `${leaseCount} active; ${renewals} renewals per round, in groups of ${group}` },
     limits: [
       {
         part,
@@ -65,7 +65,7 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
         isAtMost: true,
       },
     ],
-    grids: [{ part, title: 'what a lease costs', columns: ['µs'], rows }],
+    grids: [{ part, title: 'Time per operation', columns: ['µs'], rows }],
   }
 }
 

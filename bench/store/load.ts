@@ -1,4 +1,4 @@
-/** Filling a store with the data of the bench. */
+/** Loads the benchmark's data into a store. */
 
 import type { Store } from 'orbitkv'
 import { type Data, loadBatch } from './data.ts'

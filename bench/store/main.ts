@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { type Bench, type BenchOptions, isAsked } from '../harness/bench.ts'
+import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { StepChild } from '../harness/steps.ts'
 import { keyBytes, seed, valueBytes } from './data.ts'
@@ -22,24 +22,24 @@ const childFile = fileURLToPath(new URL('part-child.ts', import.meta.url))
 
 export const store: Bench = {
   name: 'store',
-  question: 'transactions against SQLite and LMDB; what the store costs over its engine; watches, leases, backup',
+  question: 'How fast are transactions, watches, leases and backups, and what is the overhead of the store?',
   parts: Object.keys(parts),
   keysMin: 20_000,
   async run(options: BenchOptions): Promise<Findings> {
     const keys = options.keys ?? (options.quick ? keysQuick : keysStandard)
     const found: PartFindings[] = []
     for (const [name, part] of Object.entries<Part>(parts)) {
-      if (!isAsked(options, name)) continue
+      if (!isSelected(options, name)) continue
       options.note(`store, ${name}`)
       const rounds = options.rounds ?? (options.quick ? part.quickRounds : part.rounds)
-      found.push(await runApart(name, { keys, rounds }))
+      found.push(await runInChild(name, { keys, rounds }))
     }
-    const keysDescription = `${keys} of ${keyBytes} random bytes (seed ${seed}), values of ${valueBytes} bytes`
+    const keysDescription = `${keys} random ${keyBytes}-byte keys (seed ${seed}), ${valueBytes}-byte values`
     return joinFindings([{ settings: { keys: keysDescription } }, ...found])
   },
 }
 
-async function runApart(name: string, options: Omit<PartOptions, 'folder'>): Promise<PartFindings> {
+async function runInChild(name: string, options: Omit<PartOptions, 'folder'>): Promise<PartFindings> {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-store-'))
   const child = new StepChild(childFile, [name], ['--expose-gc'])
   try {

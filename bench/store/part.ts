@@ -5,7 +5,7 @@ import type { Comparison, Grid, Limit } from '../harness/report.ts'
 export interface PartOptions {
   readonly keys: number
   readonly rounds: number
-  /** A folder that is empty, and removed afterwards. */
+  /** An empty folder, which is removed afterwards. */
   readonly folder: string
 }
 
@@ -17,7 +17,7 @@ export interface PartFindings {
 }
 
 export interface Part {
-  /** In a standard run, and in a quick one. */
+  /** The number of rounds in a standard run. */
   readonly rounds: number
   readonly quickRounds: number
   run(options: PartOptions): Promise<PartFindings>

@@ -12,17 +12,17 @@ import { installPeers, peerProblem, peerVersion } from '../engines/peers.ts'
 import type { Comparison, Grid, Limit } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
-import { BetterSqlite, type Contestant, groupSize, Lmdb, Orbit, type Way } from './contestants.ts'
+import { BetterSqlite, type Contestant, groupSize, Lmdb, type Mode, Orbit } from './contestants.ts'
 import { Data } from './data.ts'
 import type { Part, PartFindings, PartOptions } from './part.ts'
 
 const part = 'transactions'
-const transactionsPerRound: Readonly<Record<Way, number>> = { none: 20_000, flight: 20_000, grouped: 10_000 }
-const bars = { 'better-sqlite3': 3, lmdb: 2 } as const
-const meaning: Readonly<Record<Way, string>> = {
-  none: 'durability none, one after another',
-  flight: `durability none, ${groupSize} begun together`,
-  grouped: `${groupSize} share a sync`,
+const transactionsPerRound: Readonly<Record<Mode, number>> = { none: 20_000, flight: 20_000, grouped: 10_000 }
+const targets = { 'better-sqlite3': 3, lmdb: 2 } as const
+const modeLabels: Readonly<Record<Mode, string>> = {
+  none: 'durability none, sequential',
+  flight: `durability none, ${groupSize} in flight`,
+  grouped: `${groupSize} per sync`,
 }
 
 export const transactions: Part = { rounds: 5, quickRounds: 2, run }
@@ -43,26 +43,33 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   const comparisons: Comparison[] = []
   const limits: Limit[] = []
   const grids: Grid[] = []
-  for (const way of Object.keys(transactionsPerRound) as Way[]) {
-    const forms = [new Lmdb('sync'), new Lmdb('async'), ...(way === 'grouped' ? [new Lmdb('sync, overlapping')] : [])]
+  for (const mode of Object.keys(transactionsPerRound) as Mode[]) {
+    const forms = [new Lmdb('sync'), new Lmdb('async'), ...(mode === 'grouped' ? [new Lmdb('sync, overlapping')] : [])]
     const contestants = [new Orbit(), ...sqlites(), ...forms]
-    await measure(way, { data, rounds, folder, samples, contestants })
+    await measure(mode, { data, rounds, folder, samples, contestants })
     for (const other of ['better-sqlite3', 'lmdb'] as const) {
-      if (samples.has(`${way} best of ${other}`)) comparisons.push(compare(way, other, samples))
+      if (samples.has(`${mode} best of ${other}`)) comparisons.push(compare(mode, other, samples))
       else
-        limits.push({ part, name: nameOf(way), unit: 'ratio', bound: bars[other], isAtMost: false, why: problem ?? '' })
+        limits.push({
+          part,
+          name: nameOf(mode),
+          unit: 'ratio',
+          bound: targets[other],
+          isAtMost: false,
+          why: problem ?? '',
+        })
     }
-    const rows = contestants.map(({ name }) => ({ name, values: [median(samples.of(`${way} ${name}`))] }))
-    grids.push({ part, title: meaning[way], columns: ['transactions/s'], rows })
+    const rows = contestants.map(({ name }) => ({ name, values: [median(samples.of(`${mode} ${name}`))] }))
+    grids.push({ part, title: modeLabels[mode], columns: ['transactions/s'], rows })
   }
   const settings = {
     transactions: `${Object.entries(transactionsPerRound)
-      .map(([way, count]) => `${count} a round ${way}`)
-      .join(', ')}; keys drawn at random from ${keys}; of lmdb-js the best of its ways counts in each round`,
+      .map(([mode, count]) => `${count} per round (${modeLabels[mode as Mode]})`)
+      .join('; ')}; keys chosen at random from ${keys}; lmdb-js's fastest mode counts in each round`,
     'better-sqlite3':
-      `${problem ?? peerVersion('better-sqlite3')}; WAL, synchronous OFF (grouped: FULL), cache 512 MiB, mmap 16 GiB, ` +
-      'BEGIN IMMEDIATE, prepared statements; grouped: one COMMIT for a hundred',
-    'lmdb-js': 'noSync, noMetaSync (grouped: neither), noMemInit; transactionSync, transaction and flushed',
+      `${problem ?? peerVersion('better-sqlite3')}; WAL, synchronous OFF (FULL when synced), cache 512 MiB, mmap 16 GiB, ` +
+      'BEGIN IMMEDIATE, prepared statements; when synced, one COMMIT per 100 transactions',
+    'lmdb-js': 'noSync, noMetaSync (neither when synced), noMemInit; transactionSync, transaction and flushed',
   }
   return { settings, comparisons, limits, grids }
 }
@@ -75,15 +82,15 @@ interface Measurement {
   readonly contestants: readonly Contestant[]
 }
 
-async function measure(way: Way, { data, rounds, folder, samples, contestants }: Measurement): Promise<void> {
-  const own = join(folder, way)
+async function measure(mode: Mode, { data, rounds, folder, samples, contestants }: Measurement): Promise<void> {
+  const own = join(folder, mode)
   for (const [index, contestant] of contestants.entries()) {
-    const place = join(own, String(index))
-    cpSync(join(folder, contestant.product), place, { recursive: true })
-    await contestant.open(place, way)
+    const path = join(own, String(index))
+    cpSync(join(folder, contestant.product), path, { recursive: true })
+    await contestant.open(path, mode)
   }
   const random = new Random(7)
-  const count = transactionsPerRound[way]
+  const count = transactionsPerRound[mode]
   for (let round = 0; round <= rounds; round++) {
     const pairs = data.draw(random, 2 * count)
     const best: Partial<Record<Contestant['product'], number>> = {}
@@ -93,29 +100,29 @@ async function measure(way: Way, { data, rounds, folder, samples, contestants }:
       const perSecond = (count * 1000) / (performance.now() - startMs)
       // The first round warms up.
       if (round === 0) continue
-      samples.add(`${way} ${contestant.name}`, perSecond)
+      samples.add(`${mode} ${contestant.name}`, perSecond)
       best[contestant.product] = Math.max(perSecond, best[contestant.product] ?? 0)
     }
-    for (const [product, perSecond] of Object.entries(best)) samples.add(`${way} best of ${product}`, perSecond)
+    for (const [product, perSecond] of Object.entries(best)) samples.add(`${mode} best of ${product}`, perSecond)
   }
   for (const contestant of contestants) await contestant.close()
   rmSync(own, { recursive: true, force: true })
 }
 
-function nameOf(way: Way): string {
-  return `2 reads and 2 writes, ${meaning[way]}`
+function nameOf(mode: Mode): string {
+  return `2 reads and 2 writes, ${modeLabels[mode]}`
 }
 
-function compare(way: Way, other: keyof typeof bars, samples: Samples): Comparison {
+function compare(mode: Mode, other: keyof typeof targets, samples: Samples): Comparison {
   return samples.compare({
     part,
-    name: nameOf(way),
+    name: nameOf(mode),
     unit: 'transactions/s',
     lessIsBetter: false,
     other,
-    ours: `${way} best of orbit`,
-    theirs: `${way} best of ${other}`,
+    ours: `${mode} best of orbit`,
+    theirs: `${mode} best of ${other}`,
     // No target for concurrent transactions: the peers gain nothing from concurrency at this durability.
-    ...(way === 'flight' ? {} : { bar: bars[other] }),
+    ...(mode === 'flight' ? {} : { target: targets[other] }),
   })
 }

@@ -21,7 +21,7 @@ const putsPerRound = 30_000
 const putsToWarmUp = 20_000
 const idleWatches = 10_000
 const groups = [1, 100]
-const bars = { idle: 0.9, busy: 0.7 }
+const targets = { idle: 0.9, busy: 0.7 }
 const deliveryMsMax = 1
 /** A writer that awaits only its puts never yields to timers and sockets. */
 const turnEvery = 100
@@ -30,9 +30,9 @@ const deliveryPuts = { none: 50_000, always: 3000 } as const
 export const watch: Part = { rounds: 20, quickRounds: 4, run }
 
 /** The watches that are open while a writer is timed. */
-interface Watching {
+interface Scenario {
   readonly name: string
-  readonly bar?: number
+  readonly target?: number
   /** Opens the watches. The returned function closes them once all changes have been consumed. */
   begin(store: Store): () => Promise<void>
 }
@@ -42,7 +42,7 @@ function idlePrefix(i: number): Uint8Array {
   return Uint8Array.of(0x80, i >>> 16, (i >>> 8) & 0xff, i & 0xff)
 }
 
-function idle(begin: (store: Store, i: number) => { close(): void }): Watching['begin'] {
+function idle(begin: (store: Store, i: number) => { close(): void }): Scenario['begin'] {
   return (store) => {
     const watches = Array.from({ length: idleWatches }, (_, i) => begin(store, i))
     return async () => {
@@ -51,18 +51,18 @@ function idle(begin: (store: Store, i: number) => { close(): void }): Watching['
   }
 }
 
-const watchings: readonly Watching[] = [
+const scenarios: readonly Scenario[] = [
   { name: 'no watch', begin: () => async () => {} },
   {
-    name: '10,000 idle on prefixes',
-    bar: bars.idle,
+    name: '10,000 idle prefix watches',
+    target: targets.idle,
     begin: idle((store, i) => store.watch({ prefix: idlePrefix(i) })),
   },
   {
-    name: '10,000 idle on ranges',
+    name: '10,000 idle range watches',
     begin: idle((store, i) => store.watch({ range: { gte: idlePrefix(2 * i), lt: idlePrefix(2 * i + 1) } })),
   },
-  { name: 'one busy', bar: bars.busy, begin: beginBusy },
+  { name: 'one busy watch', target: targets.busy, begin: beginBusy },
 ]
 
 function beginBusy(store: Store): () => Promise<void> {
@@ -95,9 +95,9 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
   for (const group of groups) {
     for (let round = 0; round <= rounds; round++) {
       const written = data.draw(random, putsToWarmUp + putsPerRound)
-      for (let place = 0; place < watchings.length; place++) {
-        const watching = watchings[(round + place) % watchings.length]
-        const end = watching.begin(store)
+      for (let offset = 0; offset < scenarios.length; offset++) {
+        const scenario = scenarios[(round + offset) % scenarios.length]
+        const end = scenario.begin(store)
         // Collect the garbage from opening and closing the watches, which is not a cost to the writer.
         globalThis.gc?.()
         const put = (i: number): Promise<number> => {
@@ -108,22 +108,22 @@ async function run({ keys, rounds, folder }: PartOptions): Promise<PartFindings>
         const nanoseconds = await timePerRun(putsPerRound, group, (i) => put(putsToWarmUp + i))
         await end()
         // The first round warms up.
-        if (round > 0) samples.add(`${watching.name} ${group}`, nanoseconds)
+        if (round > 0) samples.add(`${scenario.name} ${group}`, nanoseconds)
       }
     }
   }
   await store.close()
   const comparisons = groups.flatMap((group) =>
-    watchings.slice(1).map(({ name, bar }) =>
+    scenarios.slice(1).map(({ name, target }) =>
       samples.compare({
         part,
-        name: `put, ${group} at once, ${name}`,
+        name: `put, ${group} in flight, ${name}`,
         unit: 'ns/op',
         lessIsBetter: true,
-        other: 'without',
+        other: 'no watch',
         ours: `${name} ${group}`,
         theirs: `no watch ${group}`,
-        ...(bar === undefined ? {} : { bar }),
+        ...(target === undefined ? {} : { target }),
       }),
     ),
   )
@@ -137,7 +137,7 @@ async function measureDelivery(folder: string, data: Data): Promise<{ limits: Li
   for (const durability of ['none', 'always'] as const) {
     const tookMs = (await deliveryMs(folder, data, durability)).toSorted((a, b) => a - b)
     const values = percents.map((percent) => percentile(tookMs, percent))
-    const since = durability === 'none' ? 'since the call of put' : 'since its acknowledgement'
+    const since = durability === 'none' ? 'from the put call' : 'from the acknowledgement'
     rows.push({ name: `durability ${durability}, ${since}`, values })
     limits.push({
       part,
@@ -148,7 +148,7 @@ async function measureDelivery(folder: string, data: Data): Promise<{ limits: Li
       isAtMost: true,
     })
   }
-  return { limits, grids: [{ part, title: 'delivery, ms', columns: ['p50', 'p99', 'p99.9'], rows }] }
+  return { limits, grids: [{ part, title: 'Delivery latency, ms', columns: ['p50', 'p99', 'p99.9'], rows }] }
 }
 
 /** Milliseconds from the call of `put`, or from its acknowledgement, until the watcher receives the change. */

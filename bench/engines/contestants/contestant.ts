@@ -8,12 +8,12 @@
 import type { Workload } from '../data/workload.ts'
 
 /** Unsynced commits have reached the operating system. Synced commits have reached the disk. */
-export type Way = 'unsynced' | 'synced'
+export type SyncMode = 'unsynced' | 'synced'
 
 export interface Contestant {
   /** How it is opened and used, for the report. */
   readonly settings: string
-  open(folder: string, way: Way): Promise<void>
+  open(folder: string, mode: SyncMode): Promise<void>
   close(): Promise<void>
   /** Commits the keys at insertion indexes `from` to `to` in one batch. */
   insert(from: number, to: number, version: number): void | Promise<void>

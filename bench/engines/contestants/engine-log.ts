@@ -4,7 +4,7 @@ import { type Change, type Engine, putChange } from '@orbitkv/engine'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { realDisk } from '@orbitkv/runtime'
 import type { Workload } from '../data/workload.ts'
-import type { Contestant, Way } from './contestant.ts'
+import type { Contestant, SyncMode } from './contestant.ts'
 
 const keyspace = 0
 
@@ -19,8 +19,8 @@ export class EngineLogContestant implements Contestant {
     this.#workload = workload
   }
 
-  async open(folder: string, way: Way): Promise<void> {
-    this.#isSynced = way === 'synced'
+  async open(folder: string, mode: SyncMode): Promise<void> {
+    this.#isSynced = mode === 'synced'
     this.#engine = await openLogEngine(folder, { disk: realDisk(), config: { zeroAhead: this.#isSynced } })
   }
 
@@ -31,8 +31,8 @@ export class EngineLogContestant implements Contestant {
   async insert(from: number, to: number, version: number): Promise<void> {
     const { inserted } = this.#workload
     const changes: Change[] = []
-    for (let place = from; place < to; place++) {
-      changes.push(putChange(keyspace, inserted.lent(place), this.#workload.value(place, version)))
+    for (let index = from; index < to; index++) {
+      changes.push(putChange(keyspace, inserted.view(index), this.#workload.value(index, version)))
     }
     this.#append(changes)
     if (this.#isSynced) await this.#engine.sync()

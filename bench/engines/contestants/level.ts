@@ -2,7 +2,7 @@
 
 import type { Workload } from '../data/workload.ts'
 import { requirePeer } from '../peers.ts'
-import { type Contestant, ends, entrySum, type Way } from './contestant.ts'
+import { type Contestant, ends, entrySum, type SyncMode } from './contestant.ts'
 
 /** The subset of classic-level that is used here. */
 interface Level {
@@ -29,7 +29,7 @@ const scanBatch = 1000
 
 export class LevelContestant implements Contestant {
   readonly settings =
-    `${JSON.stringify(options)}, Buffers for keys and values; sync: true where synced; batch() of an array, getSync, nextv(${scanBatch})`
+    `${JSON.stringify(options)}, Buffers for keys and values; sync: true when synced; batch() of an array, getSync, nextv(${scanBatch})`
   readonly #workload: Workload
   #level!: Level
   #write: object = {}
@@ -38,11 +38,11 @@ export class LevelContestant implements Contestant {
     this.#workload = workload
   }
 
-  async open(folder: string, way: Way): Promise<void> {
+  async open(folder: string, mode: SyncMode): Promise<void> {
     const { ClassicLevel } = requirePeer('classic-level') as {
       ClassicLevel: new (path: string, options: object) => Level
     }
-    this.#write = { sync: way === 'synced' }
+    this.#write = { sync: mode === 'synced' }
     this.#level = new ClassicLevel(folder, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await this.#level.open(options)
   }
@@ -54,8 +54,8 @@ export class LevelContestant implements Contestant {
   async insert(from: number, to: number, version: number): Promise<void> {
     const { inserted } = this.#workload
     const operations: object[] = []
-    for (let place = from; place < to; place++) {
-      operations.push({ type: 'put', key: inserted.lent(place), value: this.#workload.value(place, version) })
+    for (let index = from; index < to; index++) {
+      operations.push({ type: 'put', key: inserted.view(index), value: this.#workload.value(index, version) })
     }
     await this.#level.batch(operations, this.#write)
   }

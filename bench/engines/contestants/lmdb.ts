@@ -10,7 +10,7 @@
 
 import { type Database, open } from 'lmdb'
 import type { Workload } from '../data/workload.ts'
-import { type Contestant, ends, entrySum, type Way } from './contestant.ts'
+import { type Contestant, ends, entrySum, type SyncMode } from './contestant.ts'
 
 const mapBytes = 64 * 2 ** 30
 
@@ -28,10 +28,10 @@ export class LmdbContestant implements Contestant {
   constructor(workload: Workload, variant: LmdbVariant) {
     this.#workload = workload
     this.#variant = variant
-    this.settings = `${JSON.stringify(this.#options('unsynced'))}; where synced: ${JSON.stringify(this.#options('synced'))}; transactionSync for batches, putSync for single records`
+    this.settings = `${JSON.stringify(this.#options('unsynced'))}; when synced: ${JSON.stringify(this.#options('synced'))}; transactionSync for batches, putSync for single records`
   }
 
-  #options(way: Way) {
+  #options(mode: SyncMode) {
     const unsynced = { noSync: true, noMetaSync: true, overlappingSync: false }
     return {
       keyEncoding: 'binary' as const,
@@ -39,15 +39,15 @@ export class LmdbContestant implements Contestant {
       compression: false,
       noMemInit: true,
       mapSize: mapBytes,
-      ...(way === 'unsynced' ? unsynced : { overlappingSync: this.#variant === 'overlapping' }),
+      ...(mode === 'unsynced' ? unsynced : { overlappingSync: this.#variant === 'overlapping' }),
       ...(this.#variant === 'write-map' ? { useWritemap: true } : {}),
     }
   }
 
-  async open(folder: string, way: Way): Promise<void> {
+  async open(folder: string, mode: SyncMode): Promise<void> {
     this.#path = `${folder}/data.mdb`
-    this.#awaitsFlush = way === 'synced' && this.#variant === 'overlapping'
-    this.#database = open<Buffer, Buffer>({ path: this.#path, ...this.#options(way) })
+    this.#awaitsFlush = mode === 'synced' && this.#variant === 'overlapping'
+    this.#database = open<Buffer, Buffer>({ path: this.#path, ...this.#options(mode) })
   }
 
   async close(): Promise<void> {
@@ -60,8 +60,8 @@ export class LmdbContestant implements Contestant {
     const { inserted } = this.#workload
     // putSync copies its arguments immediately, so one key buffer can be reused.
     this.#database.transactionSync(() => {
-      for (let place = from; place < to; place++) {
-        this.#database.putSync(inserted.fill(place), this.#workload.value(place, version))
+      for (let index = from; index < to; index++) {
+        this.#database.putSync(inserted.fill(index), this.#workload.value(index, version))
       }
     })
     return this.#flushed()

@@ -4,7 +4,8 @@ import type { Workload } from '../data/workload.ts'
 import { type Contestant, ends } from './contestant.ts'
 
 export class MapContestant implements Contestant {
-  readonly settings = 'keys as one-byte strings, values as they are; no order, no disk: a floor, not a peer'
+  readonly settings =
+    'Latin-1 string keys, values by reference; unordered and in memory, so a lower bound and not a peer'
   readonly #workload: Workload
   readonly #map = new Map<string, Buffer>()
 
@@ -20,8 +21,8 @@ export class MapContestant implements Contestant {
 
   insert(from: number, to: number, version: number): void {
     const { inserted } = this.#workload
-    for (let place = from; place < to; place++) {
-      this.#map.set(inserted.fill(place).toString('latin1'), this.#workload.value(place, version))
+    for (let index = from; index < to; index++) {
+      this.#map.set(inserted.fill(index).toString('latin1'), this.#workload.value(index, version))
     }
   }
 

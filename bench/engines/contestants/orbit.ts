@@ -3,7 +3,7 @@
 import { hasCode } from '@orbitkv/base'
 import { type OpenOptions, open, type Store } from 'orbitkv'
 import type { Workload } from '../data/workload.ts'
-import { type Contestant, ends, entrySum, type Way } from './contestant.ts'
+import { type Contestant, ends, entrySum, type SyncMode } from './contestant.ts'
 
 const bytesSum = (bytes: Uint8Array, offset: number, length: number): number =>
   bytes[offset] + bytes[offset + length - 1]
@@ -18,11 +18,11 @@ export class OrbitContestant implements Contestant {
     this.#workload = workload
     this.#options = options
     const others = Object.entries(options).map(([name, value]) => `${name} ${value}`)
-    this.settings = `${['defaults (checksums on write, an hour of history)', ...others].join(', ')}; durability none, or always where synced; batches through store.batch(), each awaited before the next`
+    this.settings = `${['defaults (checksums on write, an hour of history)', ...others].join(', ')}; durability none, or always when synced; batches through store.batch(), each awaited before the next`
   }
 
-  async open(folder: string, way: Way): Promise<void> {
-    this.#store = await open(folder, { durability: way === 'synced' ? 'always' : 'none', ...this.#options })
+  async open(folder: string, mode: SyncMode): Promise<void> {
+    this.#store = await open(folder, { durability: mode === 'synced' ? 'always' : 'none', ...this.#options })
   }
 
   get store(): Store {
@@ -37,7 +37,7 @@ export class OrbitContestant implements Contestant {
   async insert(from: number, to: number, version: number): Promise<void> {
     const { inserted } = this.#workload
     const batch = this.#store.batch()
-    for (let place = from; place < to; place++) batch.put(inserted.lent(place), this.#workload.value(place, version))
+    for (let index = from; index < to; index++) batch.put(inserted.view(index), this.#workload.value(index, version))
     await batch.commit()
   }
 
@@ -80,7 +80,7 @@ export class OrbitContestant implements Contestant {
 
   async compact(): Promise<boolean> {
     try {
-      await compactWhole(this.#store)
+      await compactFully(this.#store)
       return true
     } catch (error) {
       if (hasCode(error, 'engine.not_supported')) return false
@@ -94,9 +94,9 @@ export class OrbitContestant implements Contestant {
 }
 
 /** Runs a full compaction. Fails with `engine.not_supported` if the engine has none. */
-export async function compactWhole(store: Store): Promise<void> {
+export async function compactFully(store: Store): Promise<void> {
   const { compact } = store as Store & { compact?: () => Promise<unknown> }
   if (compact === undefined)
-    throw Object.assign(new Error('the store does not compact'), { code: 'engine.not_supported' })
+    throw Object.assign(new Error('the store does not support compaction'), { code: 'engine.not_supported' })
   await compact.call(store)
 }

@@ -30,7 +30,7 @@ export const contestants: Readonly<Record<string, ContestantKind>> = {
     make: (workload) => new OrbitContestant(workload, { compression: 'zstd' }),
   },
   'engine-log': {
-    title: 'its engine alone',
+    title: 'OrbitKV, engine only',
     isPeer: false,
     make: (workload) => new EngineLogContestant(workload),
   },
@@ -50,7 +50,7 @@ export const contestants: Readonly<Record<string, ContestantKind>> = {
     isPeer: true,
     program: 'lmdb',
     settings:
-      'MDB_NOMEMINIT, MDB_NOTLS, map of 64 GiB; unsynced with MDB_NOSYNC and MDB_NOMETASYNC; one read transaction for a run of reads',
+      'MDB_NOMEMINIT, MDB_NOTLS, map of 64 GiB; unsynced with MDB_NOSYNC and MDB_NOMETASYNC; consecutive reads share one transaction',
   },
   level: {
     title: 'classic-level',
@@ -75,9 +75,9 @@ export const contestants: Readonly<Record<string, ContestantKind>> = {
     isPeer: true,
     program: 'rocksdb',
     settings:
-      'OptimizeForPointLookup(4096), IncreaseParallelism(2), 4 write buffers of 128 MiB, dynamic levels, LZ4, all files open; WAL written, synced where synced; get copies into a string, view pins',
+      'OptimizeForPointLookup(4096), IncreaseParallelism(2), 4 write buffers of 128 MiB, dynamic levels, LZ4, all files open; WAL on, with sync: true when synced; get copies into a string, view pins',
   },
-  map: { title: 'Map (a floor, no peer)', isPeer: false, make: (workload) => new MapContestant(workload) },
+  map: { title: 'Map (lower bound)', isPeer: false, make: (workload) => new MapContestant(workload) },
 }
 
 export interface Roster {
@@ -91,7 +91,7 @@ export interface Roster {
 }
 
 /** Installs or builds the contestants and reports which are available. `only` selects peers; OrbitKV always runs. */
-export function callRoster(only: readonly string[] | undefined, note: (text: string) => void): Roster {
+export function prepareRoster(only: readonly string[] | undefined, note: (text: string) => void): Roster {
   const names: string[] = []
   const missing: Record<string, string> = {}
   const programs: Record<string, string> = {}
@@ -120,6 +120,6 @@ export function callRoster(only: readonly string[] | undefined, note: (text: str
     }
     names.push(name)
   }
-  for (const [name, reason] of Object.entries(missing)) note(`left out: ${name}: ${reason}`)
+  for (const [name, reason] of Object.entries(missing)) note(`skipping ${name}: ${reason}`)
   return { names, missing, programs, settings }
 }

@@ -5,7 +5,7 @@
 
 import type { Workload } from '../data/workload.ts'
 import { requirePeer } from '../peers.ts'
-import { type Contestant, ends, entrySum, type Way } from './contestant.ts'
+import { type Contestant, ends, entrySum, type SyncMode } from './contestant.ts'
 
 /** The subset of the binding that is used here. */
 interface Rocks {
@@ -37,7 +37,7 @@ const scanBatch = 1000
 
 export class RocksContestant implements Contestant {
   readonly settings =
-    `${JSON.stringify(options)}; sync: true where synced; batches, getManySync of one key, nextvSync(${scanBatch})`
+    `${JSON.stringify(options)}; sync: true when synced; batches, getManySync of one key, nextvSync(${scanBatch})`
   readonly #workload: Workload
   #rocks!: Rocks
   #write: object = none
@@ -46,11 +46,11 @@ export class RocksContestant implements Contestant {
     this.#workload = workload
   }
 
-  async open(folder: string, way: Way): Promise<void> {
+  async open(folder: string, mode: SyncMode): Promise<void> {
     const { RocksLevel } = requirePeer('@nxtedition/rocksdb') as {
       RocksLevel: new (path: string, options: object) => Rocks
     }
-    this.#write = { sync: way === 'synced' }
+    this.#write = { sync: mode === 'synced' }
     this.#rocks = new RocksLevel(folder, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
     await this.#rocks.open(options)
   }
@@ -62,8 +62,8 @@ export class RocksContestant implements Contestant {
   insert(from: number, to: number, version: number): void {
     const { inserted } = this.#workload
     const batch = this.#rocks._chainedBatch()
-    for (let place = from; place < to; place++) {
-      batch._put(inserted.fill(place), this.#workload.value(place, version), none)
+    for (let index = from; index < to; index++) {
+      batch._put(inserted.fill(index), this.#workload.value(index, version), none)
     }
     batch._writeSync(this.#write)
     batch._closeSync()

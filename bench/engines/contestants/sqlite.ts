@@ -2,7 +2,7 @@
 
 import type { Workload } from '../data/workload.ts'
 import { requirePeer } from '../peers.ts'
-import { type Contestant, ends, entrySum, type Way } from './contestant.ts'
+import { type Contestant, ends, entrySum, type SyncMode } from './contestant.ts'
 
 interface Statement {
   run(...parameters: unknown[]): unknown
@@ -24,7 +24,7 @@ const levels = { unsynced: 'synchronous = OFF', synced: 'synchronous = FULL' }
 
 export class SqliteContestant implements Contestant {
   readonly settings =
-    `${pragmas.join('; ')}; ${levels.unsynced}, or ${levels.synced} where synced; table (k BLOB PRIMARY KEY, v BLOB) WITHOUT ROWID`
+    `${pragmas.join('; ')}; ${levels.unsynced}, or ${levels.synced} when synced; table (k BLOB PRIMARY KEY, v BLOB) WITHOUT ROWID`
   readonly #workload: Workload
   #sqlite!: Sqlite
   #statements!: Record<'put' | 'get' | 'seek' | 'scan' | 'count' | 'begin' | 'commit', Statement>
@@ -33,10 +33,10 @@ export class SqliteContestant implements Contestant {
     this.#workload = workload
   }
 
-  async open(folder: string, way: Way): Promise<void> {
+  async open(folder: string, mode: SyncMode): Promise<void> {
     const Database = requirePeer('better-sqlite3') as new (path: string) => Sqlite
     const sqlite = new Database(`${folder}/data.sqlite`)
-    for (const pragma of [...pragmas, levels[way]]) sqlite.pragma(pragma)
+    for (const pragma of [...pragmas, levels[mode]]) sqlite.pragma(pragma)
     sqlite.exec('CREATE TABLE IF NOT EXISTS kv (k BLOB PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID')
     this.#sqlite = sqlite
     this.#statements = {
@@ -58,7 +58,7 @@ export class SqliteContestant implements Contestant {
     const { inserted } = this.#workload
     const { begin, put, commit } = this.#statements
     begin.run()
-    for (let place = from; place < to; place++) put.run(inserted.fill(place), this.#workload.value(place, version))
+    for (let index = from; index < to; index++) put.run(inserted.fill(index), this.#workload.value(index, version))
     commit.run()
   }
 

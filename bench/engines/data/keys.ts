@@ -16,14 +16,15 @@ export interface Keys {
 
 const generated = {
   random: '8 random bytes',
-  sequential: 'a counter of 8 bytes, big-endian, in order',
+  sequential: 'an 8-byte big-endian counter, in order',
   uuid: 'random UUIDs as text, 36 bytes',
-  composite: '`tenant:user:item` as text, 200 tenants, users of very different size, in random order',
-  time: 'nanoseconds since 1970 of 8 bytes in bursts, as they would arrive: nearly in order',
+  composite: '`tenant:user:item` as text, 200 tenants, users with widely varying item counts, in random order',
+  time: '8-byte Unix timestamps in nanoseconds, in bursts and nearly in order',
 } as const
 const recorded = {
   orders: 'order ids of a bitcoin exchange (orders.csv), 8 bytes, in order of appearance',
-  traces: 'block numbers and addresses of cache traces, 8 bytes, the trace in the first, in order of appearance',
+  traces:
+    'block numbers and addresses of cache traces, 8 bytes, prefixed with the trace number, in order of appearance',
 } as const
 
 /** A description of each kind. */
@@ -85,13 +86,13 @@ class KeyWriter {
     this.#bytes = new Uint8Array(count * 8 + 64)
   }
 
-  /** Eight bytes, big-endian, of a whole number. */
+  /** Adds an integer as eight big-endian bytes. */
   addNumber(value: number): void {
     this.addWords(Math.floor(value / 2 ** 32), value >>> 0)
   }
 
   addWords(high: number, low: number): void {
-    const bytes = this.#room(8)
+    const bytes = this.#reserve(8)
     for (let i = 0; i < 4; i++) {
       bytes[this.#end + i] = high >>> (24 - 8 * i)
       bytes[this.#end + 4 + i] = low >>> (24 - 8 * i)
@@ -100,7 +101,7 @@ class KeyWriter {
   }
 
   addText(text: string): void {
-    const bytes = this.#room(text.length)
+    const bytes = this.#reserve(text.length)
     for (let i = 0; i < text.length; i++) bytes[this.#end + i] = text.charCodeAt(i)
     this.#finish(text.length)
   }
@@ -110,7 +111,7 @@ class KeyWriter {
     return { bytes: this.#bytes.subarray(0, this.#end), ends: this.#ends }
   }
 
-  #room(bytes: number): Uint8Array {
+  #reserve(bytes: number): Uint8Array {
     if (this.#end + bytes > this.#bytes.length) {
       const larger = new Uint8Array(this.#bytes.length * 2)
       larger.set(this.#bytes)
@@ -140,7 +141,7 @@ function compositeKey(number: number): string {
 }
 
 function shuffledNumbers(count: number, random: Random): Uint32Array {
-  const numbers = Uint32Array.from({ length: count }, (_, place) => place)
+  const numbers = Uint32Array.from({ length: count }, (_, index) => index)
   shuffle(numbers, random)
   return numbers
 }

@@ -1,14 +1,14 @@
 /**
- * The data of a comparison, as files that every contestant reads, whatever language it is in: so all of them have the
- * same keys, values and orders of access, byte for byte.
+ * The data of a comparison. It is stored in files, so that contestants in any language get exactly the same keys, values and
+ * access orders.
  *
  *   inserted.keys, inserted.ends     keys in the order of insertion (keys.ts)
- *   accessed.keys, .ends, .places    the same keys in a shuffled order, laid out so that the next one is read without a cache miss,
+ *   accessed.keys, .ends, .indexes   the same keys in a shuffled order, laid out so that the next one is read without a cache miss,
  *                                    and the insertion index of each
- *   zipf.keys, .ends, .places        at most a million skewed accesses (Zipf, 0.99)
+ *   zipf.keys, .ends, .indexes       at most a million skewed accesses (Zipf, 0.99)
  *   values                           1,024 values of one size; a key's value is chosen by its insertion index plus its version
  *
- * Ends and places are 32-bit little-endian.
+ * Ends and indexes are 32-bit little-endian.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -35,16 +35,16 @@ export interface WorkloadPlan {
 export function writeWorkload(folder: string, plan: WorkloadPlan): void {
   const keys = makeKeys(plan.kind, plan.count)
   const random = new Random(orderSeed)
-  const order = Uint32Array.from({ length: plan.count }, (_, place) => place)
+  const order = Uint32Array.from({ length: plan.count }, (_, index) => index)
   shuffle(order, random)
   writeKeys(folder, 'inserted', keys)
   writeAccesses(folder, 'accessed', keys, order)
-  writeAccesses(folder, 'zipf', keys, zipfPlaces(order, random))
+  writeAccesses(folder, 'zipf', keys, zipfIndexes(order, random))
   writeFileSync(join(folder, 'values'), makeValues(plan, random))
 }
 
 /** A Zipf distribution: rank r has weight r^-0.99, and ranks are assigned to keys at random (J. Gray et al., 1994). */
-function zipfPlaces(order: Uint32Array, random: Random): Uint32Array {
+function zipfIndexes(order: Uint32Array, random: Random): Uint32Array {
   const count = order.length
   const weight = (rank: number) => rank ** -zipfExponent
   let zeta = 0
@@ -82,27 +82,27 @@ function writeKeys(folder: string, name: string, { bytes, ends }: Keys): void {
   writeFileSync(join(folder, `${name}.ends`), ends)
 }
 
-function writeAccesses(folder: string, name: string, keys: Keys, places: Uint32Array): void {
-  const ends = new Uint32Array(places.length)
+function writeAccesses(folder: string, name: string, keys: Keys, indexes: Uint32Array): void {
+  const ends = new Uint32Array(indexes.length)
   let total = 0
-  for (let i = 0; i < places.length; i++) {
-    const place = places[i]
-    total += keys.ends[place] - startOf(keys, place)
+  for (let i = 0; i < indexes.length; i++) {
+    const index = indexes[i]
+    total += keys.ends[index] - startOf(keys, index)
     ends[i] = total
   }
   const bytes = new Uint8Array(total)
   let to = 0
-  for (let i = 0; i < places.length; i++) {
-    const place = places[i]
-    const end = keys.ends[place]
-    for (let from = startOf(keys, place); from < end; from++) bytes[to++] = keys.bytes[from]
+  for (let i = 0; i < indexes.length; i++) {
+    const index = indexes[i]
+    const end = keys.ends[index]
+    for (let from = startOf(keys, index); from < end; from++) bytes[to++] = keys.bytes[from]
   }
   writeKeys(folder, name, { bytes, ends })
-  writeFileSync(join(folder, `${name}.places`), places)
+  writeFileSync(join(folder, `${name}.indexes`), indexes)
 }
 
-function startOf({ ends }: Keys, place: number): number {
-  return place === 0 ? 0 : ends[place - 1]
+function startOf({ ends }: Keys, index: number): number {
+  return index === 0 ? 0 : ends[index - 1]
 }
 
 /** Keys in access order. `fill` copies a key into a reused buffer, and `fresh` into a new one. */
@@ -132,17 +132,17 @@ export class Accesses {
   }
 
   fresh(i: number): Buffer {
-    return Buffer.from(this.lent(i))
+    return Buffer.from(this.view(i))
   }
 
   /** A view of the key without a copy. Its bytes never change. */
-  lent(i: number): Uint8Array {
+  view(i: number): Uint8Array {
     const start = this.#start(i)
     return new Uint8Array(this.#bytes.buffer, this.#bytes.byteOffset + start, this.#ends[i] - start)
   }
 
   text(i: number): string {
-    return Buffer.from(this.lent(i)).toString('latin1')
+    return Buffer.from(this.view(i)).toString('latin1')
   }
 
   #start(i: number): number {
@@ -153,7 +153,7 @@ export class Accesses {
 export class Workload {
   readonly inserted: Accesses
   readonly accessed: Accesses
-  readonly #places: Uint32Array
+  readonly #indexes: Uint32Array
   readonly zipf: Accesses
   readonly #values: readonly Buffer[]
 
@@ -161,7 +161,7 @@ export class Workload {
     this.inserted = new Accesses(folder, 'inserted')
     this.accessed = new Accesses(folder, 'accessed')
     this.zipf = new Accesses(folder, 'zipf')
-    this.#places = readWords(join(folder, 'accessed.places'))
+    this.#indexes = readWords(join(folder, 'accessed.indexes'))
     const all = readFileSync(join(folder, 'values'))
     const valueBytes = all.length / valueCount
     this.#values = Array.from({ length: valueCount }, (_, i) => {
@@ -174,13 +174,13 @@ export class Workload {
   }
 
   /** The value of the key at an insertion index. */
-  value(place: number, version: number): Buffer {
-    return this.#values[(place + version) & (valueCount - 1)]
+  value(index: number, version: number): Buffer {
+    return this.#values[(index + version) & (valueCount - 1)]
   }
 
   /** The value of the key at an index of the shuffled order. */
   accessedValue(i: number, version: number): Buffer {
-    return this.value(this.#places[i], version)
+    return this.value(this.#indexes[i], version)
   }
 }
 

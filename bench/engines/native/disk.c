@@ -42,23 +42,23 @@ static size_t resident_pages(int file, size_t bytes) {
 /* The pages of a process that has just ended are released a little later, so this may need retries. */
 static int drop_file(const char *path) {
   const struct timespec pause = {0, 100 * 1000 * 1000};
-  struct stat facts;
+  struct stat info;
   int file = open(path, O_RDONLY);
-  if (file < 0 || fstat(file, &facts) != 0 || fdatasync(file) != 0) {
+  if (file < 0 || fstat(file, &info) != 0 || fdatasync(file) != 0) {
     perror(path);
     return 1;
   }
-  for (int tries = 0; tries < 100 && facts.st_size > 0; tries++) {
+  for (int tries = 0; tries < 100 && info.st_size > 0; tries++) {
     if (posix_fadvise(file, 0, 0, POSIX_FADV_DONTNEED) != 0) break;
-    if (resident_pages(file, (size_t)facts.st_size) == 0) {
+    if (resident_pages(file, (size_t)info.st_size) == 0) {
       close(file);
       return 0;
     }
     nanosleep(&pause, NULL);
   }
   close(file);
-  if (facts.st_size == 0) return 0;
-  fprintf(stderr, "%s stays in memory\n", path);
+  if (info.st_size == 0) return 0;
+  fprintf(stderr, "%s could not be evicted from the page cache\n", path);
   return 1;
 }
 
@@ -70,14 +70,14 @@ static int drop(int count, char **paths) {
 }
 
 static int read_randomly(size_t count, uint64_t seed, const char *path) {
-  struct stat facts;
+  struct stat info;
   void *page;
   int file = open(path, O_RDONLY | O_DIRECT);
-  if (file < 0 || fstat(file, &facts) != 0 || posix_memalign(&page, PAGE_BYTES, PAGE_BYTES) != 0) {
+  if (file < 0 || fstat(file, &info) != 0 || posix_memalign(&page, PAGE_BYTES, PAGE_BYTES) != 0) {
     perror(path);
     return 1;
   }
-  uint64_t pages = (uint64_t)facts.st_size / PAGE_BYTES;
+  uint64_t pages = (uint64_t)info.st_size / PAGE_BYTES;
   double *took = malloc(count * sizeof *took);
   if (pages == 0 || took == NULL) return 1;
   for (size_t i = 0; i < count; i++) {

@@ -1,6 +1,6 @@
 /*
- * LMDB from C in the comparison of engines. Unsynced it runs with MDB_NOSYNC and MDB_NOMETASYNC, without the write map, as the
- * contestant through lmdb-js does. One read transaction serves a run of reads; a read after a write renews it.
+ * The LMDB contestant in C. Like the lmdb-js one, it has no write map, and uses MDB_NOSYNC and MDB_NOMETASYNC when
+ * unsynced. Consecutive reads share one transaction; a read after a write renews it.
  */
 
 #include <lmdb.h>

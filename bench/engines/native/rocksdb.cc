@@ -1,5 +1,5 @@
 /*
- * RocksDB from C++ in the comparison of engines, tuned after its wiki for data that fits in memory: OptimizeForPointLookup (bloom
+ * The RocksDB contestant in C++, tuned as its wiki advises for data that fits in memory: OptimizeForPointLookup (bloom
  * filters of 10 bits, hash index in blocks, a block cache that holds everything), IncreaseParallelism, larger memtables, LZ4.
  */
 

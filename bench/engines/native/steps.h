@@ -1,6 +1,6 @@
 /*
- * What the contestants in C and C++ share: the data of a workload (data/workload.ts), the clock, and the steps that the
- * bench asks for, one line each on standard input:
+ * Code shared by the C and C++ contestants: the workload (data/workload.ts), the clock, and the steps. The benchmark
+ * requests each step with one line on standard input:
  *
  *   NAME ARGUMENT...   answered with   ok NUMBER...   or   failed TEXT
  *
@@ -37,11 +37,11 @@ typedef struct {
 } span_t;
 
 static accesses_t inserted, accessed, zipf;
-static const uint32_t *accessed_places;
+static const uint32_t *accessed_indexes;
 static const uint8_t *values;
 static size_t value_bytes;
 
-/* ---- the engine: each function prints nothing and ends the process by fail() when something is wrong */
+/* ---- the engine: these functions print nothing, and call fail() on an error */
 
 static void engine_open(const char *folder, int synced);
 static void engine_close(void);
@@ -70,14 +70,14 @@ static void fail(const char *what, const char *why) {
 
 static const void *map_file(const char *folder, const char *name, size_t *bytes) {
   char path[4096];
-  struct stat facts;
+  struct stat info;
   snprintf(path, sizeof path, "%s/%s", folder, name);
   int file = open(path, O_RDONLY);
-  if (file < 0 || fstat(file, &facts) != 0) fail("open", path);
-  void *data = mmap(NULL, (size_t)facts.st_size, PROT_READ, MAP_PRIVATE | MAP_POPULATE, file, 0);
+  if (file < 0 || fstat(file, &info) != 0) fail("open", path);
+  void *data = mmap(NULL, (size_t)info.st_size, PROT_READ, MAP_PRIVATE | MAP_POPULATE, file, 0);
   if (data == MAP_FAILED) fail("mmap", path);
   close(file);
-  *bytes = (size_t)facts.st_size;
+  *bytes = (size_t)info.st_size;
   return data;
 }
 
@@ -98,7 +98,7 @@ static void load_workload(const char *folder) {
   inserted = load_accesses(folder, "inserted");
   accessed = load_accesses(folder, "accessed");
   zipf = load_accesses(folder, "zipf");
-  accessed_places = (const uint32_t *)map_file(folder, "accessed.places", &bytes);
+  accessed_indexes = (const uint32_t *)map_file(folder, "accessed.indexes", &bytes);
   values = (const uint8_t *)map_file(folder, "values", &bytes);
   value_bytes = bytes / VALUE_COUNT;
 }
@@ -109,8 +109,8 @@ static inline span_t key_at(const accesses_t *all, size_t i) {
   return key;
 }
 
-static inline span_t value_of(size_t place, size_t version) {
-  span_t value = {values + ((place + version) & (VALUE_COUNT - 1)) * value_bytes, value_bytes};
+static inline span_t value_of(size_t index, size_t version) {
+  span_t value = {values + ((index + version) & (VALUE_COUNT - 1)) * value_bytes, value_bytes};
   return value;
 }
 
@@ -122,7 +122,7 @@ static double now_ns(void) {
   return (double)time.tv_sec * 1e9 + (double)time.tv_nsec;
 }
 
-/* As a caller in JavaScript does: the key is copied into a buffer that is reused. */
+/* Copies the key into a reused buffer, as the JavaScript contestants do. */
 static inline span_t fill(const accesses_t *all, size_t i, uint8_t *reused) {
   span_t key = key_at(all, i);
   memcpy(reused, key.bytes, key.length);
@@ -140,7 +140,7 @@ static void insert(size_t from, size_t to, double seconds_max, size_t version) {
     double began = now_ns();
     size_t end = done + BATCH_RECORDS < to ? done + BATCH_RECORDS : to;
     engine_begin_batch();
-    for (size_t place = done; place < end; place++) engine_batch_put(key_at(&inserted, place), value_of(place, version));
+    for (size_t index = done; index < end; index++) engine_batch_put(key_at(&inserted, index), value_of(index, version));
     engine_commit_batch();
     done = end;
     double took = now_ns() - began;
@@ -152,7 +152,7 @@ static void insert(size_t from, size_t to, double seconds_max, size_t version) {
     engine_begin_reads();
     engine_scan(first, (size_t)-1, &count);
     engine_end_reads();
-    if (count != inserted.count) fail("insert", "a range returned another number of records");
+    if (count != inserted.count) fail("insert", "a scan returned the wrong number of records");
   }
   printf("ok %.6f %zu %.3f\n", (now_ns() - start) / 1e9, done - from, longest / 1e6);
 }
@@ -193,7 +193,7 @@ static void mixed(size_t from, size_t count, size_t every, size_t version) {
     if (n % every == 0) {
       if (reading) engine_end_reads();
       reading = 0;
-      engine_put(key, value_of(accessed_places[i], version));
+      engine_put(key, value_of(accessed_indexes[i], version));
     } else {
       if (!reading) engine_begin_reads();
       reading = 1;
@@ -210,8 +210,8 @@ static void durable(size_t from, size_t records, size_t group, size_t version) {
     if (group == 1) engine_put(key_at(&inserted, from + done), value_of(from + done, version));
     else {
       engine_begin_batch();
-      for (size_t place = from + done; place < from + done + group; place++) {
-        engine_batch_put(key_at(&inserted, place), value_of(place, version));
+      for (size_t index = from + done; index < from + done + group; index++) {
+        engine_batch_put(key_at(&inserted, index), value_of(index, version));
       }
       engine_commit_batch();
     }
@@ -238,9 +238,9 @@ static int serve(int argc, char **argv) {
     const char *rest = line + strlen(step);
     int is_folder = strcmp(step, "open") == 0 || strcmp(step, "reopen") == 0;
     if (is_folder) {
-      char way[32];
-      if (sscanf(rest, "%4095s %31s", folder, way) != 2) fail(step, "wants a folder and a way");
-      int synced = strcmp(way, "synced") == 0;
+      char mode[32];
+      if (sscanf(rest, "%4095s %31s", folder, mode) != 2) fail(step, "expected a folder and a sync mode");
+      int synced = strcmp(mode, "synced") == 0;
       if (step[0] == 'r') reopen(folder, synced);
       else {
         engine_open(folder, synced);

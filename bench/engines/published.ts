@@ -1,5 +1,5 @@
 /**
- * Published results of AlexStorage against RocksDB and SQLite (M3 Max, 2025), labelled [4] in the report, beside the results
+ * Published results of AlexStorage against RocksDB and SQLite (M3 Max, 2025), next to the results
  * measured here. The machines differ, so compare only ratios within one machine.
  */
 
@@ -7,14 +7,14 @@ import { medianOf, type PartFindings } from './findings.ts'
 import type { ScaleRun } from './scale.ts'
 
 const columns = [
-  '[4] AlexStorage',
-  '[4] RocksDB',
-  '[4] SQLite',
+  'AlexStorage*',
+  'RocksDB*',
+  'SQLite*',
   'OrbitKV',
   'RocksDB from C++',
   'better-sqlite3',
-  '[4] RocksDB : Alex',
-  'RocksDB : OrbitKV',
+  'RocksDB* / AlexStorage*',
+  'RocksDB / OrbitKV',
 ]
 
 interface Published {
@@ -36,20 +36,20 @@ const published: Readonly<Record<ScaleRun['part'], readonly Published[]>> = {
     { name: 'mixed 80/20', step: 'mixed 80/20', figures: [2268, 71_966, 6524] },
   ],
   large: [
-    { name: 'query ([4]: forecast)', step: 'get', figures: [2100, 11_000, undefined] },
-    { name: 'mixed 80/20 ([4]: forecast)', step: 'mixed 80/20', figures: [4500, 215_000, undefined] },
+    { name: 'query (* is a forecast)', step: 'get', figures: [2100, 11_000, undefined] },
+    { name: 'mixed 80/20 (* is a forecast)', step: 'mixed 80/20', figures: [4500, 215_000, undefined] },
   ],
 }
 
 /** Adds the published results for this scale. */
-export function addDocumentTables(run: ScaleRun): void {
+export function addPublishedTables(run: ScaleRun): void {
   const rows = published[run.part].map(({ name, step, figures }) => {
     const here = ['orbit', 'rocksdb-cpp', 'sqlite'].map((who) => nanoseconds(run, step, who))
     const ratio = (theirs: number | undefined, ours: number | undefined) =>
       theirs === undefined || ours === undefined ? undefined : theirs / ours
     return { name, values: [...figures, ...here, ratio(figures[1], figures[0]), ratio(here[1], here[0])] }
   })
-  run.findings.grid('The table of [4] (another machine), nanoseconds an operation', columns, rows)
+  run.findings.grid('Time per operation, ns (* published for AlexStorage, on another machine)', columns, rows)
   if (run.part === 'core') addBreakdown(run.findings, run)
 }
 
@@ -64,14 +64,14 @@ function addBreakdown(findings: PartFindings, { samples, keys }: ScaleRun): void
   const [loop, has, view, get] = ['loop', 'has', 'view', 'get'].map((step) => medianOf(samples, `${step} orbit`))
   if (loop === undefined || has === undefined || view === undefined || get === undefined) return
   findings.grid(
-    `A read among ${keys.toLocaleString('en-US')} keys, in nanoseconds ([4]: 1,000,000)`,
-    ['[4] measured', '[4] goal', 'OrbitKV'],
+    `Stages of a read among ${keys.toLocaleString('en-US')} keys, ns (* published, with 1,000,000 keys)`,
+    ['AlexStorage*', 'AlexStorage goal*', 'OrbitKV'],
     [
-      { name: 'the key (the loop alone)', values: [undefined, undefined, loop] },
-      { name: 'index, the key checked in the log (has)', values: [350, 250, has - loop] },
-      { name: 'fetch (view: both ends of the value)', values: [250, 150, view - has] },
-      { name: 'hand-out (get: a copy; [4]: overhead)', values: [451, 316, get - view] },
-      { name: 'in all', values: [1051, 716, get] },
+      { name: 'key preparation (empty loop)', values: [undefined, undefined, loop] },
+      { name: 'index lookup and key check (has)', values: [350, 250, has - loop] },
+      { name: 'value access, first and last bytes (view)', values: [250, 150, view - has] },
+      { name: 'copy (get); for AlexStorage, other overhead', values: [451, 316, get - view] },
+      { name: 'total', values: [1051, 716, get] },
     ],
   )
 }

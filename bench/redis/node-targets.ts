@@ -7,10 +7,17 @@
 import { RawClient } from '../../tests/redis/resp.ts'
 import { type Findings, type Grid, joinFindings, type Limit } from '../harness/report.ts'
 import { median } from '../harness/statistics.ts'
-import { type ClientLoad, commandsPerSecondOf, runClients, type Seen, type Share, shares } from './clients.ts'
-import type { ContestOptions } from './contest.ts'
+import {
+  type ClientLoad,
+  commandsPerSecondOf,
+  type LoadResult,
+  type Percentile,
+  percentiles,
+  runClients,
+} from './clients.ts'
 import type { RunningServer, ServerName } from './servers.ts'
-import { both, inTurns, withServers } from './with-servers.ts'
+import type { PartOptions } from './throughput.ts'
+import { both, inRoundOrder, withServers } from './with-servers.ts'
 
 const part = 'node'
 const readPercent = 67
@@ -23,7 +30,7 @@ const targets = {
   scans: 1000,
 }
 /** Microseconds. */
-const targetTimes: Readonly<Record<'reads' | 'writes', Readonly<Record<Share, number>>>> = {
+const targetTimes: Readonly<Record<'reads' | 'writes', Readonly<Record<Percentile, number>>>> = {
   reads: { p50: 500, p95: 1000, p99: 2000, 'p99.9': 10_000 },
   writes: { p50: 2000, p95: 5000, p99: 10_000, 'p99.9': 50_000 },
 }
@@ -31,7 +38,7 @@ const batchKeys = 100
 const scanCount = 100
 const seconds = 2
 
-export async function nodeFigures({ keys, rounds, scale, note }: ContestOptions): Promise<Findings> {
+export async function nodeTargets({ keys, rounds, scale, note }: PartOptions): Promise<Findings> {
   note('node: the targets of the kv-100b-ops preset')
   return withServers(both, { keys, valueBytes, durable: true }, async (servers) => {
     const [server] = servers
@@ -40,20 +47,20 @@ export async function nodeFigures({ keys, rounds, scale, note }: ContestOptions)
     const single = await run()
     const pipelined = await run({ pipeline: 16 })
     const batched = median(
-      (await run({ keysInCommand: batchKeys })).map((seen) => commandsPerSecondOf(seen) * batchKeys),
+      (await run({ keysInCommand: batchKeys })).map((measured) => commandsPerSecondOf(measured) * batchKeys),
     )
     const scanned = median(await repeat(rounds, () => scan(server, seconds * scale)))
     const commandsPerSecond = median(single.map(commandsPerSecondOf)) / 2
-    const halfPeak: Record<ServerName, Seen[]> = { orbit: [], redis: [] }
+    const halfPeak: Record<ServerName, LoadResult[]> = { orbit: [], redis: [] }
     for (let round = 0; round < rounds; round++) {
-      for (const each of inTurns(servers, round))
+      for (const each of inRoundOrder(servers, round))
         halfPeak[each.name].push(await runClients(each, { ...load, commandsPerSecond }))
     }
     return joinFindings([
       {
         limits: [
           atLeast(`keys in batches of ${batchKeys}`, batched, targets.batchedPerSecond),
-          atLeast(`keys of ${targets.scans} scans under way`, scanned, targets.scannedPerSecond),
+          atLeast(`keys from ${targets.scans} concurrent scans`, scanned, targets.scannedPerSecond),
           ...latencies(halfPeak.orbit),
         ],
         grids: [throughput({ 'one at a time': single, '-P 16': pipelined }), control(halfPeak.redis)],
@@ -72,32 +79,32 @@ function atLeast(name: string, value: number, bound: number): Limit {
   return { part, name, unit: 'keys/s', value, bound, isAtMost: false }
 }
 
-function latencies(seen: readonly Seen[]): Limit[] {
+function latencies(measured: readonly LoadResult[]): Limit[] {
   return (['reads', 'writes'] as const).flatMap((kind) =>
-    shares.map((share) => ({
+    percentiles.map((percentile) => ({
       part,
-      name: `${kind}, ${share}, at half of the peak`,
+      name: `${kind}, ${percentile}, at half the peak rate`,
       unit: 'µs',
-      value: median(seen.map((each) => each[kind][share] ?? Number.NaN)),
-      bound: targetTimes[kind][share],
+      value: median(measured.map((each) => each[kind][percentile] ?? Number.NaN)),
+      bound: targetTimes[kind][percentile],
       isAtMost: true,
     })),
   )
 }
 
-function control(seen: readonly Seen[]): Grid {
-  const rows = latencies(seen).map(({ name, value }) => ({ name, values: [value] }))
+function control(measured: readonly LoadResult[]): Grid {
+  const rows = latencies(measured).map(({ name, value }) => ({ name, values: [value] }))
   return { part, title: 'redis-server with appendfsync always, under the same load', columns: ['µs'], rows }
 }
 
-function throughput(ways: Readonly<Record<string, readonly Seen[]>>): Grid {
+function throughput(loads: Readonly<Record<string, readonly LoadResult[]>>): Grid {
   return {
     part,
-    title: `against the preset's ${targets.readsPerSecond} reads and ${targets.writesPerSecond} writes a second for 32 cores`,
-    columns: ['reads/s', 'writes/s', 'share of the target'],
-    rows: Object.entries(ways).map(([name, seen]) => {
-      const reads = median(seen.map((each) => each.reads.count / each.seconds))
-      const writes = median(seen.map((each) => each.writes.count / each.seconds))
+    title: `Throughput of one core; the preset's target for 32 cores is ${targets.readsPerSecond} reads/s and ${targets.writesPerSecond} writes/s`,
+    columns: ['reads/s', 'writes/s', 'fraction of target'],
+    rows: Object.entries(loads).map(([name, measured]) => {
+      const reads = median(measured.map((each) => each.reads.count / each.seconds))
+      const writes = median(measured.map((each) => each.writes.count / each.seconds))
       return { name, values: [reads, writes, (reads + writes) / (targets.readsPerSecond + targets.writesPerSecond)] }
     }),
   }
@@ -115,7 +122,7 @@ async function scan({ port }: RunningServer, forSeconds: number): Promise<number
     cursors = replies.map((reply) => {
       const [cursor, page] = 'array' in reply ? reply.array : []
       if (cursor === undefined || !('bulk' in cursor) || page === undefined || !('array' in page)) {
-        throw new Error(`the server says ${JSON.stringify(reply)}`)
+        throw new Error(`unexpected reply: ${JSON.stringify(reply)}`)
       }
       found += page.array.length
       return cursor.bulk

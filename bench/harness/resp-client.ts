@@ -5,20 +5,20 @@ import net from 'node:net'
 /** A server that has not replied after this long is considered hung. */
 const replyDeadlineMs = 30_000
 
-export class Wire {
+export class RespClient {
   readonly #socket: net.Socket
 
   private constructor(socket: net.Socket) {
     this.#socket = socket
   }
 
-  static connect(port: number): Promise<Wire> {
+  static connect(port: number): Promise<RespClient> {
     return new Promise((resolve, reject) => {
       const socket = net.connect({ port, host: '127.0.0.1', noDelay: true })
       socket.once('error', reject)
       socket.once('connect', () => {
         socket.off('error', reject)
-        resolve(new Wire(socket))
+        resolve(new RespClient(socket))
       })
     })
   }
@@ -40,7 +40,7 @@ export class Wire {
         if (text.endsWith('\r\n')) settle(text.startsWith('-') ? new Error(text.slice(1, -2)) : undefined)
       })
       socket.on('error', settle)
-      socket.on('close', () => settle(new Error(`the server hung up during ${parts[0]}`)))
+      socket.on('close', () => settle(new Error(`the server closed the connection during ${parts[0]}`)))
       socket.write(encode(parts))
     })
   }

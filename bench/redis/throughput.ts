@@ -12,12 +12,12 @@ import { promisify } from 'node:util'
 import { MiB } from '@orbitkv/base'
 import { folderDiskBytes } from '../harness/folders.ts'
 import { outputOf } from '../harness/machine.ts'
-import { cpuSeconds, residentMemory } from '../harness/process-facts.ts'
+import { cpuSeconds, residentMemory } from '../harness/process-stats.ts'
 import type { Comparison, Figure, Findings, Grid } from '../harness/report.ts'
 import { Samples } from '../harness/samples.ts'
 import { median } from '../harness/statistics.ts'
 import type { RunningServer } from './servers.ts'
-import { both, clientCount, generatorCore, inTurns, serverCore, withServers } from './with-servers.ts'
+import { both, clientCount, generatorCore, inRoundOrder, serverCore, withServers } from './with-servers.ts'
 
 const run = promisify(execFile)
 const other = 'redis'
@@ -32,11 +32,11 @@ export interface Test {
   readonly pipeline: number
   /** Operations per round. */
   readonly operations: number
-  readonly bar?: number
+  readonly target?: number
 }
 
 /** Tests that share servers and data. */
-export interface Contest {
+export interface Suite {
   readonly part: string
   /** The prefix of its row names. */
   readonly title?: string
@@ -47,7 +47,7 @@ export interface Contest {
   readonly tests: readonly Test[]
 }
 
-export interface ContestOptions {
+export interface PartOptions {
   readonly keys: number
   readonly rounds: number
   /** A factor applied to the length of each test. */
@@ -55,8 +55,8 @@ export interface ContestOptions {
   readonly note: (text: string) => void
 }
 
-export async function runContest(contest: Contest, options: ContestOptions): Promise<Findings> {
-  const { part, title, valueBytes, durable = false, redisLogs = false, tls = false, tests } = contest
+export async function runSuite(suite: Suite, options: PartOptions): Promise<Findings> {
+  const { part, title, valueBytes, durable = false, redisLogs = false, tls = false, tests } = suite
   const { keys, rounds, scale, note } = options
   const samples = new Samples()
   const settings = await withServers(both, { keys, valueBytes, durable, redisLogs, tls }, async (servers) => {
@@ -72,10 +72,10 @@ export async function runContest(contest: Contest, options: ContestOptions): Pro
     for (let round = 0; round < rounds; round++) {
       note(`${part}${title === undefined ? '' : `, ${title}`}: round ${round + 1} of ${rounds}`)
       for (const test of tests) {
-        for (const server of inTurns(servers, round)) {
+        for (const server of inRoundOrder(servers, round)) {
           await measure(
             server,
-            `${nameOf(contest, test)}`,
+            `${nameOf(suite, test)}`,
             { ...test, operations: test.operations * scale },
             load,
             samples,
@@ -83,7 +83,7 @@ export async function runContest(contest: Contest, options: ContestOptions): Pro
         }
       }
     }
-    for (const [i, server] of servers.entries()) recordTaken(samples, server, secondsBefore[i])
+    for (const [i, server] of servers.entries()) recordUsage(samples, server, secondsBefore[i])
     return Object.fromEntries(
       servers.map(({ name, settings }) => [
         `${name === 'orbit' ? 'orbit serve' : 'redis-server'}, ${durable ? 'durable' : redisLogs ? 'with a log' : 'not durable'}`,
@@ -93,11 +93,11 @@ export async function runContest(contest: Contest, options: ContestOptions): Pro
   })
   return {
     settings: {
-      [`${part}, load`]: `redis-benchmark -c ${clientCount} -r ${keys}, all ${keys} keys set before; server on core ${serverCore}, generator on core ${generatorCore}`,
+      [`${part}, load`]: `redis-benchmark -c ${clientCount} -r ${keys}, all ${keys} keys preloaded; server on core ${serverCore}, generator on core ${generatorCore}`,
       'versions of Redis': `redis-server ${versionOf('redis-server')}, redis-benchmark ${versionOf('redis-benchmark')}`,
       ...settings,
     },
-    ...summarize(contest, samples),
+    ...summarize(suite, samples),
   }
 }
 
@@ -117,7 +117,7 @@ async function measure(server: RunningServer, name: string, test: Test, load: Lo
   const { perSecond, longestMs } = await generate(server, test, load)
   const cpu = cpuSeconds(server.pid) - before
   samples.add(`${name} ${server.name}`, Math.round(test.operations) / cpu)
-  samples.add(`${name} by the clock ${server.name}`, perSecond)
+  samples.add(`${name}, wall clock ${server.name}`, perSecond)
   samples.add(`${name} longest reply ${server.name}`, longestMs)
   const stallMs = await server.longestStallMs()
   if (stallMs !== undefined) samples.add(`${name} stall`, stallMs)
@@ -160,15 +160,15 @@ async function generate(server: RunningServer, test: Test, load: Load): Promise<
     .map((cell) => Number(cell.slice(1, -1)))
   const [, perSecond = Number.NaN, , , , , , longestMs = Number.NaN] = row ?? []
   if (Number.isNaN(perSecond + longestMs))
-    throw new Error(`redis-benchmark printed no figures for ${command}: ${stdout.trim()}`)
+    throw new Error(`redis-benchmark printed no results for ${command}: ${stdout.trim()}`)
   return { perSecond, longestMs }
 }
 
-function nameOf({ title }: Contest, { command, pipeline }: Test): string {
+function nameOf({ title }: Suite, { command, pipeline }: Test): string {
   return `${title === undefined ? '' : `${title} `}${command.toUpperCase()} -P ${pipeline}`
 }
 
-function recordTaken(samples: Samples, { name, pid, folder }: RunningServer, secondsBefore: number): void {
+function recordUsage(samples: Samples, { name, pid, folder }: RunningServer, secondsBefore: number): void {
   const { allBytes, anonymousBytes } = residentMemory(pid)
   samples.add(`resident ${name}`, allBytes / MiB)
   samples.add(`anonymous ${name}`, anonymousBytes / MiB)
@@ -176,11 +176,11 @@ function recordTaken(samples: Samples, { name, pid, folder }: RunningServer, sec
   samples.add(`processor ${name}`, cpuSeconds(pid) - secondsBefore)
 }
 
-function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparisons' | 'figures' | 'grids'> {
-  const { part, title, durable = false, tests } = contest
-  const compare = (name: string, unit: string, bar: { readonly bar?: number }): Comparison => {
+function summarize(suite: Suite, samples: Samples): Pick<Findings, 'comparisons' | 'figures' | 'grids'> {
+  const { part, title, durable = false, tests } = suite
+  const compare = (name: string, unit: string, extra: { readonly target?: number }): Comparison => {
     const sides = { ours: `${name} orbit`, theirs: `${name} redis` }
-    return samples.compare({ part, other, name, unit, lessIsBetter: false, ...sides, ...bar })
+    return samples.compare({ part, other, name, unit, lessIsBetter: false, ...sides, ...extra })
   }
   const figure = (name: string, what: string, unit = 'MiB'): Figure => ({
     part,
@@ -193,9 +193,9 @@ function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparis
   return {
     comparisons: [
       ...tests.map((test) =>
-        compare(nameOf(contest, test), 'ops/CPU-s', test.bar === undefined ? {} : { bar: test.bar }),
+        compare(nameOf(suite, test), 'ops/CPU-s', test.target === undefined ? {} : { target: test.target }),
       ),
-      ...tests.map((test) => compare(`${nameOf(contest, test)} by the clock`, 'ops/s', {})),
+      ...tests.map((test) => compare(`${nameOf(suite, test)}, wall clock`, 'ops/s', {})),
     ],
     figures: [
       figure('resident memory afterwards, including log pages', 'resident'),
@@ -203,18 +203,18 @@ function summarize(contest: Contest, samples: Samples): Pick<Findings, 'comparis
       figure('disk usage afterwards', 'disk'),
       figure('total CPU time, including between tests', 'processor', 's'),
     ],
-    grids: durable ? [stalls(contest, samples)] : [],
+    grids: durable ? [stalls(suite, samples)] : [],
   }
 }
 
-function stalls(contest: Contest, samples: Samples): Grid {
+function stalls(suite: Suite, samples: Samples): Grid {
   const metrics = ['stall', 'longest reply orbit', 'longest reply redis']
   return {
-    part: contest.part,
-    title: 'the longest of all rounds, ms',
+    part: suite.part,
+    title: 'Maximum over all rounds, ms',
     columns: ['OrbitKV loop stall', 'OrbitKV reply', 'Redis reply'],
-    rows: contest.tests.map((test) => {
-      const name = nameOf(contest, test)
+    rows: suite.tests.map((test) => {
+      const name = nameOf(suite, test)
       return { name, values: metrics.map((what) => Math.max(...samples.of(`${name} ${what}`))) }
     }),
   }
