@@ -90,7 +90,7 @@ class RemoteActors implements Actors {
     try {
       return (await this.#api.write<{ result?: unknown }>(call, { ...options, onOutput: receiverOf(onOutput) })).result
     } catch (error) {
-      // The caller does not wait for it, and the call's deadline covers its failure.
+      // The caller does not wait for the cancellation. If it fails, the call still ends at its deadline.
       if (signal?.aborted)
         this.#api.call({ method: 'DELETE', path: `${actorPath}/call`, key: id, headers }).catch(() => {})
       throw error
@@ -186,7 +186,7 @@ function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
   return `/v1/${root}/${typeNameOf(type)}/${encodePathSegment(checkId(id))}`
 }
 
-/** Checked as on the server, and safe from changes by the caller between retries. */
+/** Validates the value as the server does, and copies it so that the caller cannot change it between retries. */
 function copyOf(args: readonly unknown[]): unknown {
   return JSON.parse(encodeArguments(args))
 }

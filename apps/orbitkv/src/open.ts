@@ -45,7 +45,7 @@ export interface OpenOptions extends Partial<OpenValues> {
   readonly disk?: Disk
   readonly clock?: Clock
   readonly randomUint32?: RandomUint32
-  /** The table to use instead of the backend's own, which may not work on a custom `disk`. */
+  /** The table to use instead of the backend's built-in one, which may not work on a custom `disk`. */
   readonly table?: OpenTable
 }
 

@@ -117,8 +117,8 @@ describe('async reads', () => {
       tx.put('count', `${counts.at(-1)}`)
     })
     assert.deepEqual(counts, [100, 101])
-    // A transaction that started as synchronous continues at the published state, and no longer sees unpublished
-    // writes.
+    // A function that is not declared `async` but returns a promise continues at the published state, without
+    // unpublished writes.
     const unawaited = store.put('key-00y', 'not published yet')
     const seen = await store.transact((tx) => collect(tx.rangeAsync({ prefix: 'key-00' })))
     assert.ok(seen.length === 101 || seen.length === 102)

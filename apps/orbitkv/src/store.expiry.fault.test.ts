@@ -15,7 +15,7 @@ const keysPerRound = 2400
 /** Few distinct times, so that more keys expire together than one slice removes. */
 const ttls = [undefined, 100, 200]
 
-/** Each key's expiry time, or 0 for none: for all puts, and for the acknowledged ones. */
+/** Each key's expiry time, or 0 for none. One map covers all puts, and the other only the acknowledged ones. */
 interface Keys {
   readonly put: Map<string, number>
   readonly acknowledged: Map<string, number>
@@ -54,7 +54,7 @@ function check(store: Store, now: number, { put, acknowledged }: Keys): void {
   assert.equal(store.owner.count(expiryKeyspace), store.owner.count(0) - staying)
 }
 
-/** Returns whether a cut fell when only some of the expired keys were removed. */
+/** Returns whether a power cut happened while only some of the expired keys had been removed. */
 async function run(seed: number): Promise<boolean> {
   const random = new Random(seed)
   const disk = new SimulatedDisk({ seed })

@@ -1,4 +1,7 @@
-/** Disk space with default settings: history yields, a full disk recovers, and short-lived processes reclaim. */
+/**
+ * Disk space with default settings: history is dropped first, a full disk recovers, and short-lived processes reclaim
+ * space.
+ */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'

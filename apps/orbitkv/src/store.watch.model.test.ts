@@ -1,6 +1,6 @@
 /**
  * Random histories with watches of every kind: fast and slow, from old revisions and from now, across restarts, power cuts,
- * compaction and range deletes. A witness watches everything and keeps a log of all commits, which is checked against the
+ * compaction and range deletes. A reference watch on all keys keeps a log of all commits, which is checked against the
  * writes. Every other watch must deliver exactly its part of that log.
  */
 
@@ -14,7 +14,7 @@ import { entriesOf, type Setup, storeTest, turn } from './store-suite.ts'
 
 const names = ['', 'a', 'aa', 'aab', 'ab', 'ab/1', 'ab/2', 'b', 'b/1', 'b/1/x', 'c', 'zz']
 
-/** One change in the witness's log. */
+/** One change, as the reference watch on all keys reported it. */
 interface Logged {
   readonly revision: number
   readonly kind: string
@@ -67,13 +67,13 @@ function randomInterest(random: Random): { options: WatchOptions; covers: (key: 
 class World {
   readonly #setup: Setup
   readonly #random: Random
-  /** Every change that was committed, as the witness saw it. */
+  /** Every committed change, as the reference watch reported it. */
   readonly log: Logged[] = []
   readonly #state = new Map<string, string>()
   /** What was written at each revision. */
   readonly #written = new Map<number, Written>()
   #witness: Watcher | undefined
-  /** The revision up to which the witness's log is complete. */
+  /** The revision up to which `log` is complete. */
   #observed = 0
   followers: Follower[] = []
   #writes = 0
@@ -92,7 +92,7 @@ class World {
     this.#witness = this.#store.watcher(0, { from, previous: true, bufferBytes: 1e9 }, () => {})
   }
 
-  /** Consumes the witness's events, and checks them against the writes. */
+  /** Consumes the reference watch's events, and checks them against the writes. */
   async observe(): Promise<void> {
     if (this.#witness === undefined) this.#startWitness()
     const { revision } = this.#store.stats()

@@ -271,7 +271,7 @@ describe('the end of a watch', () => {
       await Promise.all(Array.from({ length: 100 }, (_, j) => store.put(`k${j}`, 'v', { durability: 'none' })))
       aheadMax = Math.max(aheadMax, 100 * i - seen)
     }
-    // 32 KiB of changes, and some groups.
+    // The writer yields after 32 KiB of buffered changes; the bound allows for a few more rounds of 100 writes.
     assert.ok(aheadMax < 500, `${aheadMax} changes ahead`)
     watch.close()
     await taking
@@ -386,7 +386,7 @@ storeTest('exactly the batches that match no watch are skipped', async ({ store,
     for (let i = 0; i < count; i++) await store.put(`quiet-${i % 7}`, 'x')
   }
   const seen: string[] = []
-  // Skip a few batches, and then so many that the hub seeks in the log.
+  // Skips a few batches, and then so many that the watch seeks in the log instead of iterating.
   for (const quiet of [1, 63, 64, 65, 300]) {
     await put(quiet)
     const revision = await store.put('w', 'v')

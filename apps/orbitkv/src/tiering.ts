@@ -101,7 +101,10 @@ function directoryIdOf({ disk, path }: Pick<Environment, 'disk' | 'path'>): stri
   return `${ino}-${birthtimeNs === ctimeNs ? 0 : birthtimeNs}`
 }
 
-/** Only user values may go cold. The store and its services read their own records from timers, and tagged keys hold metadata. */
+/**
+ * Only user values may move to the cold tier. The store and its services read their own records synchronously from
+ * timers, and tagged keys hold metadata.
+ */
 function mayGoCold({ keyspace, tag }: RecordView): boolean {
   return tag === 0 && (keyspace === defaultKeyspace || isCollectionKeyspace(keyspace) || keyspace >= namedKeyspaceMin)
 }

@@ -1,4 +1,7 @@
-/** Repairs that span actors, over a router: dead letters, and what retired types have left behind. */
+/**
+ * Administrative operations across shards: managing dead letters, and purging the data of types that are no longer
+ * defined.
+ */
 
 import { clusterVersions, type Router } from '@orbitkv/routing'
 import { actorErrors } from './api/errors.ts'
@@ -50,7 +53,8 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
     limit: checkInteger(limit, 'limit', 1, lettersMax),
   } as const
   const pages = await onEveryShard(router, 'listing dead letters', (call) => call<LettersReply>(request))
-  // A shard that stopped early may have more keys before those of the others, so the page ends at the earliest stop.
+  // A shard whose page was cut short may have more keys that sort before those of other shards, so the merged page ends
+  // at the lowest such cut.
   const end = pages
     .flatMap(({ last }) => last ?? [])
     .sort()

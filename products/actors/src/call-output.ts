@@ -7,8 +7,8 @@ import type { OutputReply } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
- * Ends after the last output, once `result` has settled either way. A step without output follows every few seconds. Output is
- * not stored, so a failed poll loses some of it and never fails the call.
+ * Yields the call's output until `result` settles, and an empty step every few idle seconds. Output is not stored, so a
+ * failed poll loses some of it but never fails the call.
  */
 export async function* followOutput(
   router: Router,

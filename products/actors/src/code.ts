@@ -1,8 +1,9 @@
 /**
  * The boundary between a shard (runtime/) and the users' code (runner/), which may be in another process.
  *
- * Only plain data crosses it, and users' values are text. The code reads through its host but never writes: a turn
- * returns its changes, and the shard stores them. So a turn can be dropped at any moment, with nothing to undo.
+ * Only plain data crosses it, and users' values are text. The code reads through its host but never writes: a turn (one
+ * run of a method or hook) returns its changes, and the shard stores them. So a turn can be dropped at any moment, with
+ * nothing to undo.
  */
 
 import type { KeyListOptions, TypeInfo } from './api/types.ts'
@@ -35,7 +36,7 @@ export interface InstanceStart extends ActorName {
   readonly idleTimeoutMs: number
 }
 
-/** The code's side of one activation. It holds `ctx.memory`. */
+/** The part of an activation that lives with the user's code. It holds `ctx.memory`. */
 export interface Instance {
   /** The definition at the time the instance was opened. */
   readonly type: HostedType
@@ -73,7 +74,7 @@ export interface RunningTurn {
   abort(reason: unknown): void
 }
 
-/** The turn's process ended or was blocked because of other code. The turn can run again in a new instance. */
+/** The turn's process exited, or was blocked by another actor's code. The turn can run again in a new instance. */
 export class TurnLost extends Error {}
 
 export interface TurnResult {

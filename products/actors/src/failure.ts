@@ -1,4 +1,4 @@
-/** What users' code throws, as coded errors that keep the place where it was thrown. */
+/** Converts exceptions from user code to coded errors, preserving their stack traces. */
 
 import { messageOf, OrbitError } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'

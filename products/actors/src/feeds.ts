@@ -1,6 +1,6 @@
 /**
  * A gateway's polls for the events of actors. Subscribers at the same position share one poll and its page, so an event costs
- * the shard one request per gateway. A slow subscriber falls out of step and polls for itself; nothing is queued for it.
+ * the shard one request per gateway. A slow subscriber falls behind and polls for itself; nothing is queued for it.
  */
 
 import type { Router } from '@orbitkv/routing'
@@ -10,7 +10,7 @@ import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { EventsReply, EventsRequest, OutputChunk } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
-/** A position, and the event or output that leads to it. Subscribers share it, so none may change it. */
+/** An event or output chunk, with the cursor after it. Subscribers share it, so none may modify it. */
 export interface EventStep {
   readonly position: string
   readonly event?: ActorEvent
@@ -23,7 +23,7 @@ export interface EventStep {
 export type Cursor = Pick<EventsRequest, 'after' | 'mark'>
 
 export interface Page {
-  /** The position before the steps. */
+  /** The cursor before the first step. */
   readonly start: string
   readonly steps: readonly EventStep[]
   readonly next: Cursor
@@ -77,7 +77,7 @@ export class Feed {
     this.#actor = actor
   }
 
-  /** Asks the shard to admit the sender and return the first page, without waiting for events. */
+  /** Asks the shard to authenticate the sender and return the first page, without waiting for events. */
   first(cursor: Cursor, sender: Sender): Promise<Page> {
     return this.#poll({ kind: 'events', ...this.#actor, ...sender, ...cursor, waits: false })
   }
@@ -97,7 +97,10 @@ export class Feed {
     )
   }
 
-  /** Renews the connection, whether or not its events are read. Returns the function that stops that. */
+  /**
+   * Keeps renewing the connection's lease, whether or not its events are read. Returns a function that stops the
+   * renewals.
+   */
   hold(held: HeldConnection): () => void {
     this.#held.add(held)
     if (!this.#isRenewing) void this.#renew()

@@ -125,7 +125,7 @@ export class ActorGateway implements Actors {
     return result
   }
 
-  /** Starts a call. `steps` has its output, and ends when `result` has settled. */
+  /** Starts a call. `steps` yields its streamed output, and ends when `result` has settled. */
   stream(
     type: TypeArgument,
     id: string,
@@ -192,7 +192,7 @@ export class ActorGateway implements Actors {
     return Object.assign(this.#subscribe(type, id, options, connection), { actor })
   }
 
-  /** Positions, and the events that lead to them. The first step has no event, and idle steps follow every few seconds. */
+  /** Yields events with their cursors. The first step has only a cursor, as do those that follow every few idle seconds. */
   events(
     type: TypeArgument,
     id: string,
@@ -382,7 +382,10 @@ function idsByShard(map: SlotMap, ids: readonly string[] | undefined): Map<numbe
   return byShard
 }
 
-/** A shard that stopped early may have more ids before those of the others, so the page ends at the earliest stop. */
+/**
+ * A shard whose page was cut short may have more ids that sort before those of other shards, so the merged page ends at
+ * the lowest such cut.
+ */
 function mergePages(pages: readonly QueryReply[], limit: number): QueryReply {
   if (pages.length === 1) return pages[0]
   const [end] = pages.flatMap(({ last }) => last ?? []).sort(compareIds)

@@ -1,4 +1,4 @@
-/** Calls that take long: copies that join them, cancellation, the limit of their type, and what they store. */
+/** Long-running calls: retries that join them, cancellation, the concurrency limit, and what they store. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -51,7 +51,7 @@ test('a call that changes nothing stores its reply only if a copy of it may exis
   const before = owner.revision
   assert.equal(await send(router, 'a', withdraw, 'read', true), 'false')
   assert.equal(owner.revision, before)
-  // The retry overtakes the first copy, which must not take effect after the caller has been told "false".
+  // The retry overtakes the original request, which must not take effect after the caller has been told "false".
   assert.equal(await send(router, 'a', withdraw, 'late'), 'false')
   assert.deepEqual([await send(router, 'a', deposit, 'd', true), await send(router, 'a', deposit, 'd')], ['1', '1'])
   assert.equal(await send(router, 'a', withdraw, 'late', true), 'false')

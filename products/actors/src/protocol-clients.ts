@@ -7,9 +7,9 @@ export interface EventsRequest extends ActorName, Sender {
   readonly kind: 'events'
   readonly after: number | 'now' | 'start'
   readonly waits: boolean
-  /** The gateway polls for subscribers that an earlier request has admitted. */
+  /** Set if an earlier request has already authenticated the subscribers that this poll serves. */
   readonly isAdmitted?: boolean
-  /** Also requests the streamed output after this mark, which is `now` or a mark from an earlier reply. */
+  /** Also requests the streamed output after this cursor, which is `now` or the `mark` of an earlier reply. */
   readonly mark?: string | undefined
 }
 
@@ -41,7 +41,7 @@ export interface OutputChunk {
   readonly text: string
 }
 
-/** A long poll for the output of one call. An empty mark reads from the start. */
+/** A long poll for the output of one call. An empty `mark` reads from the start. */
 export interface OutputRequest extends ActorName {
   readonly kind: 'output'
   readonly call: string

@@ -14,8 +14,9 @@ export interface Idempotency {
   readonly key: string
   readonly retainMs: number
   /**
-   * The caller gave no key, and this one is sent for the first time: a call that changes nothing stores no reply. A retry
-   * must leave it out, or a delayed copy could take effect after the caller has seen the call change nothing.
+   * The client generated the key and this is its first attempt, so a call that changes nothing stores no reply. A retry
+   * must omit this flag, or the delayed first attempt could take effect after the caller has seen the call change
+   * nothing.
    */
   readonly isAutomatic?: boolean | undefined
 }

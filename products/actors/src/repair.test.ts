@@ -1,4 +1,4 @@
-/** What goes wrong over time: dead letters, attempts that are cut short, and types and methods that come and go. */
+/** Failures and their repair: dead letters, interrupted attempts, and types and methods that are removed and added. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -123,7 +123,7 @@ test('an embedded reminder that ends its process at once becomes a dead letter, 
       .run(script((ctx) => ctx.remind('run', { after: id === 'poison' ? 10 : 11, args: [work] })))
   }
   await world.pass(5000)
-  // Attempts are marked on disk only after a restart, so the first crash is not counted.
+  // Attempts are recorded before they run only after a restart, so the first crash is not counted.
   assert.deepEqual([crashes, (await actors.inspect(type, 'poison')).deadLetters.length], [3, 1])
   assert.deepEqual(
     (await actors.query(type, { ids: ['a', 'b'] })).actors.map(({ value }) => value.n),
@@ -201,6 +201,6 @@ test('a retired type causes no writes, is counted, and can be purged with the me
     { name: 'counter', actors: 1 },
   ])
   assert.deepEqual(await purgeType(router, 'account'), { actors: 450, messages: 1 })
-  // The state of the counter, and its entry in the directory.
+  // The counter's state record, and its entry in the index of actors.
   assert.equal(actors.store.stats().keysLive, 2)
 })

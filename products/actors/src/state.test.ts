@@ -1,4 +1,4 @@
-/** Stored state: migrations, keys, the past, deletion, queries and events. */
+/** Stored state: migrations, keys, reads of past states, deletion, queries and events. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

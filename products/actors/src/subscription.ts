@@ -46,7 +46,7 @@ class Follower implements Steps, PageReader {
   #feed!: Feed
   #page: Page | undefined
   #index = 0
-  /** The time of the last page from which it returned a step. */
+  /** The time of the last page from which it returned a step, for pacing progress reports. */
   #toldAt = 0
   #failure: { readonly reason: unknown } | undefined
   #resolve!: (step: IteratorResult<EventStep>) => void

@@ -1,4 +1,4 @@
-/** Books with a long history: what they remember, and that their costs follow open orders. */
+/** Books with a long history: old orders are still found, and costs depend only on the number of open orders. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -77,7 +77,7 @@ test('look-ups and recovery do not read more as orders finish and are archived',
     for (const [kind, id] of Object.entries(ids)) {
       const lookUp = async () =>
         assert.equal((await orders.get({ instrument: 'A', id })) !== undefined, kind === 'archived')
-      // A block of each run, and the receipts.
+      // The look-up reads one block of each sorted run, and the receipts.
       assert.ok((await valuesRead(store, lookUp)) <= 5, kind)
     }
     await orders.close()
@@ -107,7 +107,7 @@ test('finished orders outlive their trimmed history, and are archived from the o
   const archive = memoryArchive()
   const store: typeof archive.store = async (batches, signal) => {
     await archive.store(batches, signal)
-    // Trims the chunks of the batch while it is on its way.
+    // Trims the batch's chunks while the batch is being archived.
     if (archive.batches.size === 1) for (let round = 0; round < 30; round++) await churn.step(embedded.orders, 100, 50)
   }
   await embedded.reopen({ ...options, archive: { ...archive, store } })

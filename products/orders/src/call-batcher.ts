@@ -42,8 +42,8 @@ export class CallBatcher {
   async #send(calls: readonly Waiting[]): Promise<void> {
     try {
       const results = await this.#execute(calls.map(({ command }) => command))
-      // The router retries a batch after a failover only if all its commands are repeatable. Those that are get a retry
-      // of their own.
+      // The router retries a batch after a failover only if all its commands are idempotent. Otherwise the idempotent
+      // ones are retried here.
       const wasRepeatable = calls.every(({ command }) => isRepeatable(command))
       const again: Waiting[] = []
       for (const [index, call] of calls.entries()) {

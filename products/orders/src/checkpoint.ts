@@ -1,7 +1,7 @@
 /**
  * The checkpoint of one instrument: its open orders in priority order, in parts. Spec: docs/formats/orders-v2.md
  *
- * It is written a part at a time while trading goes on, so its orders are of different times. That does no harm, because
+ * It is written a part at a time while trading goes on, so it is a fuzzy snapshot. That does no harm, because
  * every change since it began has an event, and an event holds the whole order.
  * Invariant: the instrument's record names a checkpoint only when all its parts are stored, and the previous one stays until then.
  */
@@ -20,8 +20,8 @@ const lagEventsMin = 256
 const partBytes = 48 * KiB
 const typicalRecordBytes = 96
 /**
- * Spreads a checkpoint over about half an event for each open order. At the pace of the other upkeep, it would double the
- * time of every batch while it lasts.
+ * Spreads a checkpoint over about half an event for each open order. At the rate of the other background jobs, it would
+ * double the latency of every batch while it runs.
  */
 const costPerByte = 4
 /** The fixed cost of a transaction, expressed in bytes. */

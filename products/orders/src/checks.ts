@@ -32,7 +32,7 @@ export const termFields = [
   'expiresAt',
   'data',
 ]
-/** What an order or an acknowledgement reports beside its terms. */
+/** The output-only fields of an order or an acknowledgement. */
 const resultFields = ['state', 'filled', 'remaining', 'createdAt', 'updatedAt', 'sequence', 'duplicate', 'sell']
 
 /** Whether a value is, or was copied from, an order or an acknowledgement that the store returned. */

@@ -1,8 +1,8 @@
 /**
- * Events, and chunks of them: the only thing that a command stores. Spec: docs/formats/orders-v2.md
+ * Encodes events and packs them into chunks. A command stores nothing else. Spec: docs/formats/orders-v2.md
  *
  * Each event holds the whole order after it, so replaying events rebuilds the book. The history, the outbox and the
- * receipts are all chunks. An event is named by its offset in a view.
+ * receipts are all chunks. An event is identified by its offset in a view.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -28,7 +28,7 @@ import { codeOf, copyWords, equalWords, formatVersion, getU48, padded, readText,
 import { type EventType, type Execution, eventTypes, limits, type OrderEvent } from './types.ts'
 
 export const chunkEventsMax = 400
-/** Leaves room in a value of 64 KiB for the receipts that a chunk may continue (outbox.ts). */
+/** Leaves room in a 64 KiB value for the existing receipts that a chunk may be appended to (outbox.ts). */
 export const chunkBytesMax = 54 * KiB
 /** The offset of a chunk's first event, after its header. */
 export const firstEvent = 8
@@ -51,7 +51,7 @@ export const shortHeaderBytes = offsets.price
 export const eventBytesMax = offsets.tradeId + limits.tradeIdBytesMax + 2 * highBytes + recordBytesMax
 const wideFlag = 1
 const receiptFlag = 2
-/** Not an event: it names the archive batch of the receipts that follow it. */
+/** A marker, not an event: it identifies the archive batch of the receipts that follow it. */
 const batchMarker = 0xff
 
 /** Writes a chunk's header and returns its end. It differs from version 1, where no chunk starts with six zeros. */
@@ -72,7 +72,7 @@ export const isReceipt = (view: DataView, event: number): boolean =>
   (view.getUint8(event + offsets.flags) & receiptFlag) !== 0
 export const isBatchMarker = (view: DataView, event: number): boolean =>
   view.getUint8(event + offsets.type) === batchMarker
-/** Where the accessors of record.ts find the event's order. */
+/** The offset of the event's order record, for the accessors of record.ts. */
 export const orderOf = (view: DataView, event: number): number =>
   event + headerBytesOf(view, event) - (isReceipt(view, event) ? liveBytes : 0)
 export const finishesOrder = (view: DataView, event: number): boolean => isFinished(view, orderOf(view, event))
@@ -82,7 +82,10 @@ export const executedAtOf = (view: DataView, event: number): number => getU48(vi
 /** False for the fills of version 1, which recorded no executions and so have no execution time. */
 export const isExecution = (view: DataView, event: number): boolean =>
   hasAmounts(view, event) && executedAtOf(view, event) !== 0
-/** Whether the event outlives the history: in the outbox until it is archived, and as a receipt after that. */
+/**
+ * Whether the event is kept for ever, as finishing events and executions are: whole until it is archived, then as a
+ * receipt.
+ */
 export const isKept = (view: DataView, event: number): boolean => finishesOrder(view, event) || isExecution(view, event)
 
 /** The id of the trade's other order. */
@@ -99,7 +102,7 @@ export function takenOf(view: DataView, event: number, what: 'price' | 'quantity
   return getWide(view, low, event + headerBytesOf(view, event) - (what === 'price' ? 2 : 1) * highBytes)
 }
 
-/** What a fill or a partial cancel takes off the book. */
+/** The price and quantity of a fill or partial cancel. */
 export interface Taken {
   readonly price: Amount
   readonly quantity: Amount
@@ -145,7 +148,7 @@ export function endEvent(view: DataView, event: number): number {
   return end
 }
 
-/** Copies the kept events of a chunk, without its header. Returns their end. */
+/** Copies a chunk's finishing events and executions, without its header. Returns the end offset. */
 export function copyKept(chunk: DataView, target: DataView, at: number): number {
   for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event))
     if (isKept(chunk, event)) at = copyWords(chunk, event, endOf(chunk, event), target, at)

@@ -1,4 +1,7 @@
-/** A seeded flow of orders that remembers every order, and an archive in memory, for tests of aged books. */
+/**
+ * Test helpers for books with a long history: a seeded order generator that records every order, and an in-memory
+ * archive.
+ */
 
 import assert from 'node:assert/strict'
 import { Random } from '@orbitkv/base'

@@ -1,4 +1,7 @@
-/** A batch of commands as objects, with its results as objects. */
+/**
+ * Runs a batch of commands given as JavaScript objects, and returns the results as objects. encoded/ does the same for
+ * protobuf.
+ */
 
 import type { PlainError } from '@orbitkv/routing'
 import { assertKnownField, assertKnownFields, badRequest, isReturned, termFields } from './checks.ts'

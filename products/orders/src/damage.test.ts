@@ -85,7 +85,7 @@ test('a damaged block of the index fails the look-ups that need it, and no repea
   const { clock, flipper, restart, seal } = await setUp(t)
   await clock.advanceAwaiting(12_000)
   await seal()
-  // The manifest, the filter and the first block of A.
+  // In A's index, value 0 is the manifest, 1 the Bloom filter and 2 the first block.
   const [flipFilter, flipBlock] = [flipper(keyspaces.index, 1), flipper(keyspaces.index, 2)]
   const repeated = placement('old0-0', { instrument: 'A' })
   flipFilter()

@@ -1,5 +1,5 @@
 /**
- * A command as the executor reads it, and its outcome. Their instances are reused, so a batch is
+ * The executor's input and output: a decoded command (the draft) and its outcome. Instances are reused, so a batch is
  * decoded from objects (commands.ts) or from bytes without allocation.
  *
  * No setter throws: an invalid value is remembered, and the executor rejects the command.
@@ -11,7 +11,10 @@ import { type Amount, amountOf, rescale } from './amounts.ts'
 import { type CommandType, limits, type OrderState, type Side } from './types.ts'
 
 export interface CommandBatch {
-  /** Fills the draft, which is clear, with the next command. False after the last. An `orders.` error rejects the command. */
+  /**
+   * Decodes the next command into the cleared draft; returns false after the last. An `orders.*` error rejects the
+   * command.
+   */
   read(command: CommandDraft): boolean
   /** Either `accept` or `reject` is called for each command, in order. Later commands may have been read by then. */
   accept(outcome: Outcome): void
@@ -125,7 +128,7 @@ const decimalBytesMax = 64
 const [zero, nine, point, minus] = [0x30, 0x39, 0x2e, 0x2d]
 const scratch = new Uint8Array(decimalBytesMax)
 
-/** A decimal such as `12.5` or `-3`, as its digits and the number of them that follow the point. */
+/** A decimal such as `12.5` or `-3`, held as an integer and a scale. */
 export class DecimalInput {
   digits: Amount = 0
   /** The number of digits after the point. Negative if the decimal is absent or malformed. */

@@ -65,7 +65,7 @@ export function asUnreadable(instrument: string, error: unknown): OrbitError {
   return ordersErrors.unreadable({ instrument, reason: error.message }, error)
 }
 
-/** The rejection of an atomic batch: that of one command, with the command's position. */
+/** The error of a rejected atomic batch: the failed command's error, with that command's index. */
 export function withIndex(error: OrbitError, index: number): OrbitError {
   return Object.assign(
     new OrbitError(error.code, { retry: error.retry, text: '{message}' }, { message: error.message }),

@@ -1,4 +1,7 @@
-/** The events of one transaction, until they become chunks. After each event lies the record that it replaces, for a rollback. */
+/**
+ * Buffers a transaction's events until they are written as chunks. Each event is followed by the record that it
+ * replaces, for rollback.
+ */
 
 import { KiB } from '@orbitkv/base'
 import type { WriteBatch } from '@orbitkv/records'
@@ -34,7 +37,7 @@ export class EventBuffer {
     return this.#end
   }
 
-  /** Keeps the event that was written at `next`. */
+  /** Advances past the event that was written at the offset from `next`, so that the next one does not overwrite it. */
   keep(event: number): void {
     this.#end = endOf(this.view, event)
   }
@@ -68,7 +71,7 @@ export class EventBuffer {
     }
   }
 
-  /** Version 1 copies the kept events to the outbox at once. */
+  /** Format version 1 also copies finishing events to the outbox in the same batch. */
   #putV1(batch: WriteBatch, instrument: Instrument, key: Key, events: readonly number[]): void {
     const kept = events.filter((event) => isKept(this.view, event))
     putValue(batch, keyspaces.events, key, eventsAsV1(this.view, events, instrument))

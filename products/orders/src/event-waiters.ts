@@ -14,7 +14,7 @@ import { limits } from './types.ts'
 
 const waitMsMax = 3 * second
 const waitersMax = 10_000
-/** Stands for the user's hash in a poll for all users. Users whose hashes collide only cause each other needless wake-ups. */
+/** Replaces the user's hash in a poll for all users. A hash collision only causes needless wake-ups. */
 const anyUser = -1
 const hashMask = 0x3fff_ffff
 
@@ -37,7 +37,10 @@ export class EventWaiters {
     this.#clock = clock
   }
 
-  /** The caller must have seen all events so far. Resolves to a sequence number up to which it can skip the new ones, or to 0. */
+  /**
+   * The caller must have seen all events so far. Resolves to a sequence number up to which the new events are
+   * irrelevant to it, or to 0.
+   */
   async wait(instrument: string, user: string | undefined): Promise<number> {
     if (this.#isClosed) return 0
     if (this.#count >= waitersMax) throw ordersErrors.too_many_streams({ max: waitersMax })

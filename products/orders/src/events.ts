@@ -49,8 +49,9 @@ export function readEvents({ owner, instruments }: Book, query: EventQuery): Eve
 }
 
 /**
- * Deletes some of the chunks that lie wholly before the newest `eventCount` events, and that recovery does not need. Their
- * kept events move to the outbox, unless they are archived. Returns the cost, in bytes: 0 if there is nothing to do.
+ * Deletes some of the chunks that lie wholly before the newest `eventCount` events, and that recovery does not need.
+ * Their finishing events and executions move to the outbox, unless they are archived. Returns the cost, in bytes: 0 if
+ * there is nothing to do.
  */
 export function trimEvents(book: Book, instrument: Instrument, eventCount: number): number {
   const { sequence, trimmed, checkpointed } = instrument.counters

@@ -217,7 +217,7 @@ export class Executor {
 
   #change(instrument: Instrument, type: Transition, command: CommandDraft): void {
     const row = this.#openRow(instrument, findOrder(this.#book, instrument, command), type, 'version', command.version)
-    // The gRPC service of a released node gives every command an expiry, 0 by default.
+    // The gRPC service of release 0.1.0 gives every command an expiry, 0 by default.
     if (command.expiresAt === 0 && !this.#book.isUpgraded()) command.expiresAt = undefined
     assertNoIgnoredTerms(command, instrument.open.rows.view, recordOf(row))
     if (type === 'cancel' || type === 'expire') this.#finish(instrument, row, type)
@@ -330,7 +330,7 @@ export class Executor {
     return row
   }
 
-  /** Takes a checked quantity off the book, by a fill or a partial cancel. */
+  /** Subtracts a validated quantity from an order, for a fill or a partial cancel. */
   #take(instrument: Instrument, row: number, command: 'fill' | 'reduce', taken: Taken): void {
     const { open } = instrument
     const amounts = readAmounts(open.rows.view, recordOf(row), open, this.#amounts)
@@ -353,7 +353,10 @@ export class Executor {
     this.#book.change(instrument, event, row)
   }
 
-  /** Writes an event with the order in its next state and version, but with its old amounts. Returns where the order is. */
+  /**
+   * Writes an event with the order's next state and version, but its old amounts. Returns the offset of the order
+   * record.
+   */
   #advance(
     instrument: Instrument,
     row: number,
@@ -426,7 +429,7 @@ function checkTaking(
       value: rules.quantity.format(quantity),
       remaining: rules.quantity.format(unfilled),
     })
-  // An order from before a change of the lot can always be completed.
+  // An order placed before the lot size changed can always be filled completely.
   if (quantity < unfilled) rules.quantity.checkStep(quantity)
   if (sideOf(view, order) === 'buy' ? price > limit : price < limit)
     throw ordersErrors.fill_price({ id, value: rules.price.format(price), limit: rules.price.format(limit) })

@@ -1,4 +1,4 @@
-/** What matchers and gateways use: snapshots, the depth feed, followers of one user, and changes to instruments. */
+/** The APIs for matchers and gateways: snapshots, the depth feed, per-user event streams, and changes to instruments. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

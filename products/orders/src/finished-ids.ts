@@ -1,8 +1,8 @@
-/** The ids of the orders that finish among the events of a recovery, as a sparse bitmap. */
+/** A sparse bitmap of the ids of the orders that finish in the events that recovery replays. */
 
-/** So many bits are a small integer on every platform. */
+/** A word of this many bits is a V8 small integer on every platform. */
 const wordBits = 30
-/** Below the limit of a `Map`. An id that is left out only costs time. */
+/** Stays below the size limit of a `Map`. Omitting an id only slows recovery. */
 const wordsMax = 2 ** 23
 
 export class FinishedIds {

@@ -46,7 +46,7 @@ async function openFixture(t: TestContext, fixture: Fixture) {
   return { store, clock, options }
 }
 
-/** Every event, and every `stride`-th order and receipt. */
+/** Checks every event, and every `stride`-th order and receipt. */
 async function assertWhole(orders: Orders, { events, depth, accepted }: Fixture, stride = 1): Promise<void> {
   const latest = new Map<string, Order>()
   for (const instrument of Object.keys(events)) {
@@ -211,7 +211,7 @@ test('the largest chunk of version 1 is archived, whatever receipts come before 
     await old.execute(placements.slice(earlier).map((one) => ({ ...one, type: 'fill' })))
     host.stop()
 
-    // The release writes these 400 events as one chunk.
+    // Release 0.1.0 writes these 400 events as one chunk.
     const [first, second] = Array.from(store.owner.range(keyspaces.outbox, {}), (record) => ({
       key: [instrumentInKey(record), numberInKey(record)] as const,
       value: copyValue(record),

@@ -1,6 +1,7 @@
 /**
- * Reads the events that are kept for ever: those that finish an order, and executions. They are whole, in the history or
- * the outbox, until they are archived, and receipts after that. Every method throws `orders.unreadable` rather than miss one.
+ * Reads the events that are kept for ever: those that finish an order, and executions. They are stored in full, in the
+ * history or the outbox, until they are archived, and receipts after that. Every method throws `orders.unreadable`
+ * rather than miss one.
  *
  * The index gives sequence numbers. An event is in the first chunk whose key is not below its number, and is recognised
  * there by what it holds, since version 1 does not store the numbers themselves.
@@ -26,17 +27,17 @@ import { keysFrom, numberInKey } from './schema.ts'
 import type { Execution, Order } from './types.ts'
 import { chunkOf } from './v1.ts'
 
-/** A kept event in a stored chunk. Valid until the store is next used. */
+/** A finishing event or execution in a stored chunk. Valid until the store is next used. */
 export interface KeptEvent {
   readonly view: DataView
   readonly event: number
-  /** Where the accessors of record.ts find its order. */
+  /** The offset of its order record, for the accessors of record.ts. */
   readonly order: number
-  /** The archive batch of a receipt, and 0 for a whole event. */
+  /** The archive batch of a receipt, or 0 if the event is not archived. */
   readonly batch: number
 }
 
-/** What the store knows of an order that only the archive has whole. */
+/** The part of an archived order that remains in the store. */
 export interface Archived extends Pick<Order, 'id' | 'user' | 'clientOrderId'> {
   readonly batch: number
 }

@@ -4,7 +4,7 @@ import type { CommandType, OrderState } from './types.ts'
 
 export type Transition = Exclude<CommandType, 'place' | 'trade'>
 
-/** For each command, the next state while some quantity remains, and when none does. Reducing by all is a cancel. */
+/** For each command, the next state if some quantity remains, and if none does. Reducing by the whole remainder cancels. */
 type Transitions = Readonly<Record<Transition, { readonly partly?: OrderState; readonly wholly?: OrderState }>>
 
 const from = (state: OrderState): Transitions => ({

@@ -107,7 +107,10 @@ export class Loader {
     for (const error of this.book.instruments.unloaded.values()) this.#shard.reportError(error)
   }
 
-  /** Version 1 has no index, so all its finished orders are loaded. Writing their runs meanwhile bounds the memory. */
+  /**
+   * Format version 1 has no index, so all its finished orders are loaded. Flushing their index entries meanwhile bounds
+   * the memory.
+   */
   #indexLoaded(instrument: Instrument): void {
     const shard = this.#shard
     if (instrument.index.recentCount < 4 * flushEntries || this.book.writesV1(instrument)) return

@@ -120,7 +120,7 @@ test('a follower that takes over while version 1 is being indexed knows every cl
   first.host.router.clusterVersion = second.host.router.clusterVersion = 1
   first.store.lead(1)
   first.host.attach(0, first.store, { role: 'leader', epoch: 1 })
-  // More entries than one run takes.
+  // More index entries than fit in one sorted run.
   const placements = Array.from({ length: 22_000 }, (_, index) => placement(`c${index}`))
   for (let start = 0; start < placements.length; start += 200) {
     const some = placements.slice(start, start + 200)

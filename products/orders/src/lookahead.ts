@@ -19,7 +19,7 @@ import { offsets } from './record.ts'
 
 const commandsMax = 48
 
-/** A command that has been read, and what is known or guessed of it. */
+/** A decoded command, with the results of prefetching for it. */
 export class Upcoming {
   readonly command = new CommandDraft()
   /** The error if the command could not be read. */

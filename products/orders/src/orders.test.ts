@@ -1,4 +1,4 @@
-/** The embedded order store: rules, refusals, idempotency, events and expiry. */
+/** The embedded order store: rules, rejections, idempotency, events and expiry. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -264,7 +264,7 @@ export class Orders {
   /** Throws if calls are no longer taken. */
   protected assertOpen(): void {}
 
-  /** Sends the single commands that wait, so that none is overtaken. */
+  /** Sends the queued single commands, so that later calls do not overtake them. */
   protected beginCall(): void {
     this.assertOpen()
     this.#singles.flush()
@@ -300,7 +300,8 @@ export class Orders {
   #single(type: CommandType, terms: Pick<Command, 'instrument'>): Promise<Ack> {
     try {
       this.assertOpen()
-      // A command may be passed to the method of another, but a type such as `stop` must not be dropped.
+      // The method overrides the `type` of a known command. An unknown one, such as `stop`, is rejected rather than
+      // ignored.
       const given = (terms as Partial<Command> | undefined)?.type
       if (given !== undefined && !commandTypes.includes(given)) throw badType()
       assertInstrumentName(terms?.instrument)
@@ -361,7 +362,7 @@ export class Orders {
     for (let index = 0; index < commands.length; index++) {
       const command = commands[index] as Command & Partial<Placement>
       try {
-        // A released leader would drop it.
+        // A leader of release 0.1.0 would silently ignore `data`.
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')
         const group = byInstrument.get(command?.instrument) ?? groupOf(command?.instrument)

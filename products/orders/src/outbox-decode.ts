@@ -1,4 +1,4 @@
-/** Turns chunks of the outbox into what the archive stores. It needs no book, so it runs on any thread. */
+/** Decodes outbox chunks into the archive's rows. It needs no book, so it runs on any thread. */
 
 import { endOf, finishesOrder, firstEvent, isExecution, orderOf, readExecution } from './chunks.ts'
 import { readOrder } from './record.ts'

@@ -1,8 +1,10 @@
 /**
- * The kept events that wait for the archive, and their way into receipts. Spec: docs/formats/orders-v2.md
+ * Tracks the finishing events and executions (kept events) that await archiving, and then replaces them with receipts.
+ * Spec: docs/formats/orders-v2.md
  *
  * They wait in the history. The keyspace `outbox` has only those of trimmed chunks, and those of version 1.
- * A batch is planned, read, confirmed once the archive has it, and retired in steps. Each method that writes is a transaction.
+ * A batch is planned, read, confirmed once the archive has it, and retired (replaced by receipts) in steps. Each method
+ * that writes is a transaction.
  * Invariant: batches follow the order of events, so all kept events up to `archived` are receipts and no later one is.
  */
 
@@ -37,17 +39,20 @@ import {
 } from './schema.ts'
 import { chunkOf, receiptsAsV1 } from './v1.ts'
 
-/** The kept events of one instrument after one sequence number, up to and including another. */
+/** A range of one instrument's sequence numbers, with an exclusive start and an inclusive end. */
 export interface Span {
   readonly after: number
   readonly last: number
 }
 
-/** The store spends memory on each key, so a chunk of receipts is filled to this size, and a small one is continued later. */
+/**
+ * The store spends memory on each key, so a chunk of receipts is filled to this size, and a smaller one is appended to
+ * later.
+ */
 const receiptsBytesMin = 32 * KiB
 /**
- * Only a chunk up to this size is continued, so that the receipts of one more chunk fit: in version 1, up to 400 times 148
- * bytes.
+ * Only a chunk up to this size is appended to, so that the receipts of one more chunk fit: in format version 1, up to
+ * 400 times 148 bytes.
  */
 const continuedBytesMax = 6 * KiB
 const retireStepBytes = 256 * KiB
@@ -89,14 +94,17 @@ export class Outbox {
     return { after, last }
   }
 
-  /** Copies the kept events among about `bytesMax` of a batch into one chunk. `next` is the `after` to go on with. */
+  /**
+   * Copies the finishing events and executions in about `bytesMax` of a batch into one chunk. Pass `next` as `after` to
+   * continue.
+   */
   read(
     instrument: Instrument,
     after: number,
     last: number,
     bytesMax: number,
   ): { chunk: Uint8Array<ArrayBuffer>; next: number } {
-    // The last chunk passes the limit, and one of version 1 grows when it is converted.
+    // The last chunk may exceed the limit, and a chunk in format version 1 grows when it is converted.
     if (scratch.length < bytesMax + 3 * chunkBytesMax) scratch = new Uint8Array(bytesMax + 3 * chunkBytesMax)
     const view = viewOfBytes(scratch)
     let end = writeChunkHeader(view, 0)
@@ -110,7 +118,7 @@ export class Outbox {
     return { chunk: scratch.slice(0, end), next: last }
   }
 
-  /** Notes that the archive has the batch, so that it is not sent again once a part of it is retired. */
+  /** Records that the archive has the batch, so that it is not sent again once part of it has been replaced by receipts. */
   confirm(instrument: Instrument, { last }: Span): void {
     assert(instrument.counters.archiving === last, 'only the planned batch is confirmed')
     this.#book.write(() => {
@@ -122,12 +130,12 @@ export class Outbox {
     return counters.confirmed > counters.archived
   }
 
-  /** Turns some confirmed events into receipts, and returns how many orders they finish. */
+  /** Replaces some confirmed events with receipts, and returns the number of finished orders among them. */
   retire(instrument: Instrument): number {
     return this.#book.write(() => {
       const counters = this.#book.touch(instrument)
       const { finished, confirmed } = counters
-      // Version 1 does not store `confirmed`, so its batches retire at once.
+      // Format version 1 does not store `confirmed`, so its batches are replaced by receipts in one step.
       this.#writeReceipts(instrument, counters.format === 1 ? Number.POSITIVE_INFINITY : retireStepBytes)
       if (counters.archived === confirmed) counters.archiving = 0
       return finished - counters.finished
@@ -162,7 +170,7 @@ export class Outbox {
       bytes += byteLength
       if (bytes >= bytesMax) break
     }
-    // The last chunk of the batch is gone if it had no kept event and has been trimmed.
+    // The batch's last chunk is gone if it had nothing to archive and has been trimmed.
     if (bytes < bytesMax) counters.archived = confirmed
     this.#putReceipts(instrument, end)
   }
@@ -199,7 +207,10 @@ export class Outbox {
     return undefined
   }
 
-  /** The chunks in a range that starts at `archived` or later. Those of the history also have events that are not kept. */
+  /**
+   * The chunks in a range that starts at `archived` or later. Chunks from the history also have events that are never
+   * archived.
+   */
   *#unarchived(
     instrument: Instrument,
     after: number,

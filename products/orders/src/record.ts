@@ -1,7 +1,7 @@
 /**
  * The order record: the same bytes in memory, in events and in checkpoints. Spec: docs/formats/orders-v2.md
  *
- * A record names its own scales, so it stays valid when the tick gets finer. A receipt is a record without its first
+ * A record carries its own scales, so it stays valid when the tick gets finer. A receipt is a record without its first
  * `liveBytes`; the accessors of the other fields work on both. `at` is always where the whole record would start.
  */
 
@@ -54,7 +54,7 @@ export class Amounts {
   price: Amount = 0
   unfilled: Amount = 0
   filled: Amount = 0
-  /** If `placedQuantity` is 0, the order is from version 1 of the format and this is its fingerprint (v1.ts). */
+  /** If `placedQuantity` is 0, the order is from format version 1 and this is a hash of its terms (v1.ts). */
   placedPrice: Amount = 0
   placedQuantity: Amount = 0
 }
@@ -107,7 +107,7 @@ interface Text {
   readonly length: number
 }
 
-/** Begins a record at version 1, without its id and times. `writeAmounts` completes it. */
+/** Begins the record of a new order, without its id and times. `writeAmounts` completes it. */
 export function writeIdentity(
   view: DataView,
   at: number,

@@ -1,4 +1,7 @@
-/** Brings a book's memory up to the store: from checkpoints and events at the start, and from a leader's writes on a follower. */
+/**
+ * Rebuilds a book's memory from the store: from checkpoints and events at startup, and from the leader's writes on a
+ * follower.
+ */
 
 import { hasCode, KiB } from '@orbitkv/base'
 import type { Book } from './book.ts'
@@ -89,7 +92,8 @@ function* loadInstrument({ owner }: Book, instrument: Instrument, at: number | u
       for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event)) visit(chunk, event)
     })
 
-  // Most orders of the checkpoint and the events have finished. Reading the events twice costs far less than adding those.
+  // Most orders in the checkpoint and the events have since finished. A first pass finds them, which costs far less
+  // than inserting them.
   const finished = new FinishedIds()
   yield* readEvents(keyspaces.events, checkpointed, (chunk, event) => {
     if (finishesOrder(chunk, event)) finished.add(idOf(chunk, orderOf(chunk, event)))
@@ -135,7 +139,7 @@ function followStep(book: Book): 'current' | 'paused' | 'lost' {
   const budget = new Budget()
   try {
     for (const { revision, records } of owner.changes(book.revision)) {
-      // The record of a new instrument comes after its other values.
+      // The record of a new instrument is written after its other values.
       const later: (Stored & { keyspace: number })[] = []
       for (const record of records) {
         const { keyspace, kind } = record

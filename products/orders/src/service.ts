@@ -138,7 +138,7 @@ export class OrdersService implements Service<OrdersRequest> {
   readonly #settings: Settings
   readonly #waiters: EventWaiters
   readonly #loader: Loader
-  /** The executor, upkeep and archiver exist only on a leader, once its book has loaded. */
+  /** The executor, background jobs and archiver exist only on a leader, once its book has loaded. */
   #executor: Executor | undefined
   #upkeep: Upkeep | undefined
   #archiver: Archiver | undefined

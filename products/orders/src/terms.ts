@@ -1,4 +1,4 @@
-/** Compares what a command says with what the store has: for repeated commands, and for terms that a command does not act on. */
+/** Compares a command's fields with the stored order, to recognise retries and to reject fields that would be ignored. */
 
 import { add } from './amounts.ts'
 import { badRequest } from './checks.ts'

@@ -14,12 +14,12 @@ import { trimEvents } from './events.ts'
 import { flushEntries, flushEntriesMin, IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
 
-/** Ample for common orders. With orders of the largest size, trimming lags by a few percent until a lull. */
+/** Enough for typical orders. With orders of the largest size, trimming lags by a few percent until the load drops. */
 const creditBytesPerEvent = 768
-/** The least credit for each tick. If events have earned less since the previous tick, it adds the rest. */
+/** The minimum credit for each tick. If events have earned less since the previous tick, the tick adds the difference. */
 const creditBytesPerTick = 1024 * KiB
 const creditBytesMax = 8192 * KiB
-/** After this long without a run, an instrument's recent entries are written although they are few. */
+/** After this long without a flush, an instrument's in-memory index entries are written even if they are few. */
 const flushAfterMs = 10 * second
 const retryMs = 5 * second
 const unreadableRetryMs = minute

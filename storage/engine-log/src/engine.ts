@@ -45,7 +45,7 @@ import { LogState, type LogStateOptions } from './state.ts'
 import { logStats, orderedStats } from './stats.ts'
 import { LogTiers } from './tiers/log-tiers.ts'
 
-/** Log time between two updates of the commit mark. */
+/** How often the commit position is persisted, measured by the batches' timestamps. */
 const commitMarkEveryMs = 100
 
 export interface LogEngineOptions extends LogStateOptions {
@@ -123,7 +123,7 @@ export class LogEngine extends LogState implements Engine {
   /** Applies a batch found by recovery. */
   recover(segment: Segment, head: BatchHead): void {
     const { committedPosition = head.position } = this.#options
-    // The oldest retained revision was published, however stale the commit mark is.
+    // The oldest retained revision was published, however stale the persisted commit position is.
     const isPublished = head.position <= committedPosition || this.appendedRevision < this.oldestRevision
     this.#batches.adopt(segment, head, isPublished)
   }
@@ -189,7 +189,7 @@ export class LogEngine extends LogState implements Engine {
   }
 
   async truncateAfter(position: number): Promise<void> {
-    // A poisoned log is truncated in memory only, which a replica must not take for durable.
+    // After a failed write or sync, the log is truncated only in memory, which a replica must not mistake for durable.
     if (this.replication !== undefined || this.#readOnly !== undefined) this.assertWritable()
     await this.#batches.truncateAfter(position)
     if (!this.closed) this.#batches.epoch = this.#lastEpoch

@@ -44,7 +44,7 @@ export class IndexingWriter implements RecordWriter {
     const lineage = this.#lineage
     const space = this.#index.space(change.keyspace)
     const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
-    // Each change of a key has a revision of its own.
+    // Each change of a key must get its own revision.
     if (lineage.previousRevision === revision) return undefined
     if (isPut && !found && !this.#cap.admitsOne()) return undefined
     const end = encodeRecord(segment, offset, change, revision, lineage)

@@ -210,7 +210,7 @@ export abstract class LogState {
     return this.#log.segments.flatMap((segment) => segment?.damage ?? [])
   }
 
-  /** Makes a read fail if its result may have been in one of the gaps. */
+  /** Makes a read fail if its result may have been in a damaged part of the log. */
   refuseDamaged(faults: readonly Fault[], gaps: readonly Gap[]): void {
     this.#hasGaps = faults.length > 0
     if (gaps.length === 0) return

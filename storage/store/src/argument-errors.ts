@@ -1,4 +1,4 @@
-/** The part of errors.ts that the client also throws. It is separate so that a browser bundle need not hold the rest. */
+/** The errors of errors.ts that the client also throws. They are separate to keep the rest out of browser bundles. */
 
 import { defineErrors } from '@orbitkv/base'
 

@@ -28,7 +28,7 @@ export class CommitGate {
     this.role = engine.replication === undefined ? 'leader' : 'follower'
   }
 
-  /** Whether the local disk alone decides, so that no other replica can be ahead. */
+  /** Whether commits depend only on the local disk, in which case no other replica can be ahead. */
   get isLocal(): boolean {
     return this.role === 'leader' && this.#policy === undefined
   }

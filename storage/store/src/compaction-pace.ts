@@ -16,7 +16,10 @@ export interface Pace {
   readonly isDue: boolean
   /** While no writer is waiting, compaction pauses after each slice for this multiple of the slice's duration. */
   readonly pauseFactor: number
-  /** Compaction slices that an embedded writer waits for before it is acknowledged. `serverSlicesOwed` is for servers. */
+  /**
+   * How many compaction slices an embedded writer must wait for before it is acknowledged. `serverSlicesOwed` is the
+   * same for servers.
+   */
   readonly slicesOwed: number
   readonly serverSlicesOwed: number
 }

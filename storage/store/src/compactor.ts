@@ -25,7 +25,10 @@ const sleepMsMax = 50
 const waitMsPerSlice = 4
 /** A slice that takes longer is assumed to be waiting for the disk, and writers stop waiting for it. */
 const sliceMsMax = 3
-/** Above this many owed slices, writers wait for the disk too. Otherwise they would outrun compaction on a slow disk. */
+/**
+ * If writers must wait for more slices than this, they also wait for slices that are blocked on the disk. Otherwise
+ * they would outrun compaction on a slow disk.
+ */
 const slicesOwedToDisk = 8
 /** The polling interval of a throttled writer. */
 const writerSleepMs = 1
@@ -109,7 +112,7 @@ export class Compactor {
     return this.#pace.serverSlicesOwed > 0 && this.mustWait
   }
 
-  /** Throttles a writer until compaction has run the owed slices, or the time limit has passed. */
+  /** Throttles a writer until compaction has run the required slices, or the time limit has passed. */
   async wait(isServer = false): Promise<void> {
     const slicesOwed = isServer ? this.#pace.serverSlicesOwed : this.#pace.slicesOwed
     this.#recordsSinceWait = 0
@@ -151,7 +154,7 @@ export class Compactor {
     return totalBytes
   }
 
-  /** One pass over garbage at full speed. Resolves to the bytes freed, 0 if there is no space to work in. */
+  /** One compaction pass at full speed. Resolves to the bytes freed, or 0 if there is not enough free space to compact. */
   async compactOnce(): Promise<number> {
     try {
       return await this.#compactNow('garbage')

@@ -57,7 +57,7 @@ export class ExpiryIndex {
     this.#engine = engine
   }
 
-  /** Forgets what is cached about the entries, which another leader may have changed. */
+  /** Discards the cached state of the index, which another leader may have changed. */
   reload(): void {
     this.#hasEntries = true
     this.#earliestExpiry = 0

@@ -155,7 +155,7 @@ export class History {
     await this.dropExpired()
   }
 
-  /** Drops all that the retention settings allow. */
+  /** Drops all history that the retention settings no longer require. */
   async dropExpired(): Promise<void> {
     while (!this.#stopped && !this.tick()) await this.#clock.turn()
   }

@@ -80,7 +80,7 @@ export class StoreOwner implements ShardOwner {
   *range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
     let left = range.limit ?? Number.POSITIVE_INFINITY
     if (left <= 0) return
-    // Expired records do not count towards the limit, so the engine gets it only as a hint.
+    // Expired records do not count towards the limit, so the engine gets the limit only as a hint.
     const { limit, ...bounds } = range
     const hint = limit !== undefined && this.scansToCount ? { expected: limit } : undefined
     let now: number | undefined

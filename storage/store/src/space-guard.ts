@@ -28,7 +28,7 @@ const stallMsMax = 250
 const fullFactor = 8
 /** The delay after a pass that freed nothing, unless more history can be dropped. */
 const retryMs = 30_000
-/** The time after which catching up starts no further compaction pass. */
+/** A process's first write waits for overdue compaction, but starts no further pass after this long. */
 const catchUpMsMax = 1000
 
 export interface SpaceGuardOptions {
@@ -104,7 +104,7 @@ export class SpaceGuard {
   #start(work: () => Promise<void>): void {
     const { clock } = this.#options
     this.failure = undefined
-    // In a later turn: the caller is in the middle of a write.
+    // Deferred to a later turn of the event loop, because the caller is in the middle of a write.
     this.#running = clock
       .turn()
       .then(work)

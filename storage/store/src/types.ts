@@ -298,8 +298,8 @@ export interface Owner {
 }
 
 /**
- * Lets a server answer a read without `settle`: it may if `uncommittedAccesses` did not change while the read ran, and
- * `isCurrent` holds afterwards. The reply then shows the state of `publishedRevision`.
+ * Lets a server answer a read without waiting for a commit. That is safe if `uncommittedAccesses` did not change while
+ * the read ran, and `isCurrent` is true afterwards. The reply then shows the state of `publishedRevision`.
  */
 export interface CommittedReads {
   /** Counts writes, and reads whose result may differ from the committed state. Reading `revision` can be one. */

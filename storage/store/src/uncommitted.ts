@@ -7,7 +7,7 @@
 
 import { type Change, type Engine, type Keyspace, published, type RecordView } from '@orbitkv/engine'
 
-/** Keyspaces with the same remainder share their watermarks. */
+/** Keyspaces whose ids are equal modulo this number share their tracked positions. */
 const slotCount = 256
 
 export class Uncommitted {
@@ -31,7 +31,10 @@ export class Uncommitted {
     this.#unknownAt.fill(position)
   }
 
-  /** Records an appended batch. Housekeeping takes no revision, so its records cannot be recognized by theirs. */
+  /**
+   * Records an appended batch. An internal batch takes no revision, so its records' revisions do not show that they are
+   * uncommitted.
+   */
   onAppended(changes: readonly Change[], isHousekeeping: boolean): void {
     const position = this.#engine.appendedPosition
     this.accesses++

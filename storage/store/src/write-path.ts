@@ -79,7 +79,7 @@ export class WritePath {
   readonly #expiries: ExpiryIndex
   readonly #skew: ClockSkew
   #hasCollections: boolean
-  /** The next write takes a new revision. */
+  /** Set when the current batch is closed, so that the next write takes a new revision. */
   #isBatchOver = false
 
   constructor(options: WritePathOptions) {
@@ -228,7 +228,7 @@ export class WritePath {
     const { engine, committer, history } = this.#options
     this.assertWritable()
     if (committer.failure !== undefined) throw committer.failure
-    // A key that was seen to expire must be deleted first, or it would return.
+    // A key that was seen to expire must be deleted first, or it would reappear.
     const now = this.now()
     if (this.#expire(expiriesPerResetStep) === 'done' && (this.#expiries.next() ?? Infinity) <= now) return false
     const revision = engine.appendedRevision + 1

@@ -30,7 +30,7 @@ export interface TestActors extends Actors, AsyncDisposable {
 const tickMs = 100
 /** The first part of an `advance` runs tick by tick, so that closed connections time out. The rest jumps between reminders. */
 const tickedMs = 5 * second
-/** In real time. */
+/** The limit on `settle`, in real time. */
 const settleMsMax = 30 * second
 const busyTurnsMax = 100
 
@@ -45,14 +45,14 @@ export async function testActors(given: TestActorsOptions): Promise<TestActors> 
 
   async function settle(): Promise<void> {
     const deadlineMs = realClock.monotonic() + settleMsMax
-    // Twice, since a commit can release further work.
+    // Twice, since a commit can trigger further work.
     for (let turns = 0, idleTurns = 0; idleTurns < 2; turns++) {
       await actors.store.flush()
       await clock.advanceAwaiting(0)
       idleTurns = actors.service().isIdle ? idleTurns + 1 : 0
       if (turns < busyTurnsMax) continue
       if (realClock.monotonic() > deadlineMs) throw actorErrors.not_settled({ timeoutMs: settleMsMax })
-      // A method is waiting for something outside.
+      // A method is waiting for something external, such as a real timer or I/O.
       await realClock.sleep(1)
     }
   }

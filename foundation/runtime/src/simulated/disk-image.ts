@@ -176,8 +176,8 @@ export class FileImage {
     const lost = cuts.slice(keptCount)
     const size = this.#sizeAfterCrash(kept.at(-1), lost[0], random)
     for (const [sector, changes] of this.#changedSectors()) {
-      // Truncations bound the sector's outcome: changes before a surviving one are applied, and those after a lost one
-      // are not.
+      // Truncations act as barriers: a sector has every write that preceded a surviving truncation, and none that
+      // followed a lost one.
       const affectsSector = (cut: Change): boolean => cut.offset < sector + sectorBytes
       const after = kept.findLast(affectsSector)?.order ?? 0
       const before = lost.find(affectsSector)?.order ?? Number.POSITIVE_INFINITY

@@ -1,4 +1,4 @@
-/** `defineActor`: checks a definition where it is written, so that a mistake never surfaces in a call. */
+/** `defineActor` validates a definition at once, so that its mistakes do not surface later in a call. */
 
 import { day, hour } from '@orbitkv/base'
 import { actorErrors } from './errors.ts'

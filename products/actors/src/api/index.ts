@@ -1,4 +1,4 @@
-/** What defines and calls actors. Importing it loads no store. */
+/** The API for defining and calling actors. Importing it loads no store. */
 
 export { argumentErrors } from './argument-errors.ts'
 export { defineActor } from './define.ts'

@@ -1,4 +1,4 @@
-/** Compile-time checks that values can be stored. A check is `never` if there is nothing to object to. */
+/** Compile-time checks that values can be stored. A check evaluates to `never` if it passes. */
 
 /** The arguments of a method or view, without its context. */
 export type Arguments<F> = F extends (ctx: never, ...args: infer Args) => unknown ? Args : never
@@ -32,7 +32,7 @@ export type MaybeUnstorable<Value, Codec, Path extends string, Depth extends unk
               [Key in keyof Value & string]-?: MaybeUnstorable<Value[Key], Codec, `${Path}.${Key}`, [...Depth, 0]>
             }[keyof Value & string]
 
-/** The paths at which every value of the type holds something that JSON refuses. No working program has one. */
+/** The paths at which every value of the type is unstorable as JSON. Rejecting these breaks no working program. */
 export type SurelyUnstorable<Value, Path extends string, Depth extends unknown[] = []> = true extends
   | IsAny<Value>
   | IsTooDeep<Depth>

@@ -233,8 +233,8 @@ export type DefinitionCheck<State, M, Types, Codec> = Refusal<
     : unknown)
 
 /**
- * Without a codec, a state that can never be stored makes every use of the definition an error. An error in `defineActor`
- * itself would also refuse generic states, which the compiler cannot judge.
+ * Without a codec, a state that can never be stored makes every use of the definition a compile error. Reporting it in
+ * `defineActor` itself would also reject generic states, which the compiler cannot evaluate.
  */
 export type StateCheck<State, Codec> = ActorCodec extends Codec
   ? Unusable<SurelyUnstorable<State, 'state'>>
@@ -246,7 +246,7 @@ type UnstorableInMethods<M> = {
     | MaybeUnstorable<Result<M[Name]>, 'json', `the result of ${Name}`>
 }[keyof M & string]
 
-/** Passes while `M` has every name, which is how the compiler first checks a definition, before inferring its methods. */
+/** Passes while `M` still accepts any name, as it does in the compiler's first pass, before the methods are inferred. */
 type UnmatchedReminders<Reminders, M> = string extends keyof M
   ? never
   : {

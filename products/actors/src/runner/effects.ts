@@ -1,4 +1,4 @@
-/** What a turn has asked for besides a new state, within the limits of one call. */
+/** Collects a call's side effects other than its new state, and enforces the per-call limits. */
 
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'

@@ -1,4 +1,4 @@
-/** The keys of one actor: stored values, with the unwritten changes of a call over them. */
+/** The keys of one actor: its stored values, overlaid with the call's uncommitted changes. */
 
 import { decodeStored } from '../api/codec.ts'
 import { checkId, checkInteger, checkPrefix } from '../api/reference.ts'

@@ -16,7 +16,7 @@ export interface ActivationOwner {
   readonly environment: Environment
   readonly totals: MailboxTotals
   permitsOf(type: HostedType): Permits
-  /** Returns permits if the job's attempt must be marked on disk before it runs. The permits serialize such attempts. */
+  /** Returns a semaphore if the job's attempt must be recorded on disk before it runs. Such attempts run one at a time. */
   markFirst(job: Job): Permits | undefined
   /** Called when the activation has an attempt whose deadline must be watched. */
   onPending(activation: Activation): void
@@ -69,7 +69,10 @@ export class Activation {
     return { callees: holder?.turn === undefined || holder.turn.isReentrant ? [] : [...holder.turn.callees], callers }
   }
 
-  /** Returns the text of the result. A synchronous method of a free actor in this process runs without a promise. */
+  /**
+   * Returns the result as text. If the actor is idle and its method is synchronous and in this process, no promise is
+   * created.
+   */
   submit(job: Job): string | Promise<string> {
     const first = job.guard && this.#byIdentity?.get(job.guard.identity)
     if (first === undefined || first.job.guard?.fingerprint !== job.guard?.fingerprint) return this.#start(job)

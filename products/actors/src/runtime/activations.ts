@@ -15,8 +15,8 @@ import { Permits } from './permits.ts'
 /** Bounds the pause of one tick. */
 const deactivationsPerTickMax = 2000
 /**
- * The scheduler starts at most this many jobs in one turn, so a job that ended the process is among this many after the
- * restart.
+ * The scheduler starts at most this many jobs at once, so a job that crashed the process is among the first this many
+ * after the restart.
  */
 const markedFirstMax = 256
 /** The most `onDeactivate` hooks to run during a drain, beyond those of the actors that were active when it began. */
@@ -75,8 +75,8 @@ export class Activations implements ActivationOwner {
   }
 
   /**
-   * Code in this process can end it before a failure is recorded. So the first jobs that were due before this start, one of
-   * which may be why there was one, are marked on disk before they run, one at a time.
+   * Actor code in this process can crash it before a failure is recorded. So after a restart, the first overdue jobs,
+   * one of which may have caused the crash, run one at a time, each recorded on disk before it starts.
    */
   markFirst({ mark }: Job): Permits | undefined {
     if (mark === undefined || mark.dueAt >= this.#startedAt || this.environment.registry.isIsolated) return undefined

@@ -1,6 +1,6 @@
 /**
- * One job, from its arrival at an actor to its outcome: it takes the actor's lock and a permit of its type, activates the
- * actor, runs the turn and writes the result.
+ * One job, from its arrival at an actor to its outcome: it takes the actor's lock and a permit of its type's
+ * concurrency limit, activates the actor, runs the turn and writes the result.
  *
  * Invariants: a turn starts and writes only while its attempt holds the lock; and the lock passes on when the write is
  * appended, not when it commits. That is safe because the shard host holds back each reply until then.
@@ -27,15 +27,15 @@ import { Turn } from './turn.ts'
 type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
 
 const { mailboxBytesMax, permitWaitersMax } = actorLimits
-/** How often a turn is restarted after other code has ended or blocked its process. */
+/** How often a turn is restarted after another actor's code has crashed or blocked its process. */
 const restartsMax = 10
-/** An attempt is marked in the store after this long. Shorter ones are not worth an extra write. */
+/** An attempt is recorded in the store once it has run this long. Shorter ones are not worth an extra write. */
 const markAfterMs = 100
 
 export class Attempt {
   readonly activation: Activation
   readonly job: Job
-  /** Whether the job arrived again meanwhile, or its turn was restarted. */
+  /** Whether a duplicate of the job arrived meanwhile, or its turn was restarted. */
   hasCopies = false
   /** Whether it has been admitted to run. */
   hasStarted = false
@@ -62,7 +62,7 @@ export class Attempt {
     return this.#identity
   }
 
-  /** Whether the job cannot have run before and has no other copy. */
+  /** Whether the job cannot have run before and has no duplicate in flight. */
   get #isOnlyCopy(): boolean {
     const { guard } = this.job
     return !this.hasCopies && (guard === undefined || guard.isOptional === true)
@@ -85,7 +85,10 @@ export class Attempt {
     return nowMs - (this.#waitingSinceMs ?? nowMs)
   }
 
-  /** Enforces the deadlines. Also marks a long attempt in the store, so that the next leader counts it if this one fails. */
+  /**
+   * Enforces the deadlines. Also records a long attempt in the store, so that the next leader counts it if this leader
+   * fails.
+   */
   tick(nowMs: number): void {
     const { activation, job, turn } = this
     const actor = activation.label
@@ -102,8 +105,8 @@ export class Attempt {
   }
 
   /**
-   * An attempt has no permit while it waits for another actor or for its own, since those may need that permit. This takes
-   * one again, unless nested calls remain.
+   * An attempt releases its concurrency permit while it waits for another actor or for its own actor's lock, to avoid a
+   * deadlock. This acquires one again, unless nested calls are still pending.
    */
   retakePermit(): Promise<void> | undefined {
     if (this.#permits === undefined || this.turn?.callees.length || this.#permits.tryTake(this)) return undefined
@@ -171,7 +174,8 @@ export class Attempt {
     const { config, shard } = this.#environment
     const chain = job.origin?.chain ?? []
     const index = chain.findIndex((actor) => labelOf(actor) === activation.label)
-    // The chain's call may have ended without awaiting this one, and another may hold the lock.
+    // Calling an actor of the chain deadlocks only while that actor awaits a nested call. Its call may have ended
+    // without awaiting this one.
     if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
     if (activation.mailbox.waiters.length >= config.mailboxMax) {
       throw actorErrors.mailbox_full({ actor: activation.label, max: config.mailboxMax })
@@ -229,7 +233,7 @@ export class Attempt {
       try {
         const { instance, isActive } = activation
         const current = isActive && instance?.status === 'current' ? instance : yield* this.#activate()
-        // A hook, or a call that ran while a lost turn was suspended, may have cancelled this reminder.
+        // A hook, or a call that ran while the interrupted turn was suspended, may have cancelled this reminder.
         const recorded = current === instance && restarts === 0 ? undefined : job.guard?.find()
         if (recorded !== undefined) return replay(recorded)
         if (job.kind === 'method') this.#hostedType()
@@ -240,7 +244,7 @@ export class Attempt {
         if (restarts === restartsMax) throw this.#interrupted('other actors kept ending its process')
       }
       this.hasCopies = true
-      // The lost turn may have been suspended, or waiting to resume.
+      // The interrupted turn may have been suspended, or waiting to resume.
       if (activation.mailbox.holder !== this) activation.mailbox.leave(this)
       yield this.retakeLock() ?? Promise.resolve()
       yield this.retakePermit() ?? Promise.resolve()
@@ -316,7 +320,7 @@ export class Attempt {
     const { activation } = this
     const { result, state, effects, deletesActor } = outcome
     assert(activation.mailbox.holder === this, 'a turn writes under the lock')
-    // A copy of the job may have finished, or a reminder been replaced, while the turn was suspended.
+    // While the turn was suspended, a duplicate of the job may have finished, or its reminder may have been replaced.
     const recorded = turn?.wasSuspended ? guard?.find() : undefined
     if (recorded !== undefined) return replay(recorded)
     const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
@@ -343,7 +347,7 @@ export class Attempt {
     return result
   }
 
-  /** Records the failure and throws it, unless a copy of the job has an outcome already. */
+  /** Records the failure and throws it, unless a duplicate of the job already has an outcome. */
   #fail(error: unknown): string {
     const { guard, mark } = this.job
     resume(this.#environment)
@@ -368,7 +372,7 @@ export class Attempt {
     this.#isMarked = isMarked
   }
 
-  /** A message or reminder for a missing method waits for the module that has it. */
+  /** A message or reminder for a missing method waits until a module with that method is deployed. */
   #hostedType(): HostedType {
     const { activation, job } = this
     const type = this.#environment.registry.get(activation.address.type)

@@ -1,4 +1,4 @@
-/** What the parts of one shard's actor service share. */
+/** The state and callbacks shared by the parts of one shard's actor service. */
 
 import { OrbitError } from '@orbitkv/base'
 import type { CallOptions, Router } from '@orbitkv/routing'

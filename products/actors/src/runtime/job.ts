@@ -1,4 +1,4 @@
-/** One thing for an actor to do: a call, a message, a reminder, a hook or its deletion. */
+/** A unit of work for an actor: a call, a message, a reminder, a hook or its deletion. */
 
 import type { OrbitError } from '@orbitkv/base'
 import type { Origin, Outcome } from '../protocol.ts'
@@ -8,11 +8,11 @@ import type { Batch } from '../storage/batch.ts'
 export interface Guard {
   /** The same in every attempt. The idempotency keys of nested calls derive from it. */
   readonly identity: string
-  /** A job with the same identity and fingerprint is a copy, which joins the attempt in progress. */
+  /** A job with the same identity and fingerprint is a duplicate, which joins the attempt in progress. */
   readonly fingerprint?: string
   /** How long the replies of its nested calls are kept, if not the default. */
   readonly retainMs?: number
-  /** No copy of the job is known to exist, so an outcome that changed nothing need not be recorded. */
+  /** No duplicate of the job is known to exist, so an outcome that changed nothing need not be recorded. */
   readonly isOptional?: boolean
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined
@@ -20,12 +20,12 @@ export interface Guard {
   recordFailure(batch: Batch, error: OrbitError): void
 }
 
-/** The stored mark that an attempt is in progress. A leader that finds it counts that attempt as failed. */
+/** A stored flag that an attempt is in progress. A new leader that finds it counts that attempt as failed. */
 export interface AttemptMark {
   /** When the job was first due. */
   readonly dueAt: number
   isMarked(): boolean
-  /** Recording an outcome removes the mark as well. */
+  /** Recording an outcome also clears the flag. */
   setMark(batch: Batch, isMarked: boolean): void
 }
 

@@ -31,7 +31,7 @@ export class OutputBuffer {
   #count = 0
   #bytes = 0
 
-  /** `markPrefix` distinguishes this buffer's marks from those of other leaders. */
+  /** `markPrefix` distinguishes this buffer's cursors from those of other leaders. */
   constructor(markPrefix: string) {
     this.#markPrefix = markPrefix
   }
@@ -47,7 +47,10 @@ export class OutputBuffer {
     if (this.#bytes > shardBytesMax) this.trim(nowMs)
   }
 
-  /** The chunks after a mark. A mark that was dropped, or is from another leader, counts as older than every buffered chunk. */
+  /**
+   * The chunks after a cursor. A cursor whose chunk was dropped, or that is from another leader, reads from the oldest
+   * chunk.
+   */
   after(label: string, mark: string): BufferedChunk[] {
     const chunks = this.#actors.get(label)?.chunks ?? []
     return mark === 'now' ? [] : chunks.slice(chunks.findLastIndex((chunk) => chunk.mark === mark) + 1)

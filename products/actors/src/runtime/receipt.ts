@@ -49,7 +49,10 @@ export class Receipt implements Guard {
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint }, result, this.retainMs)
   }
 
-  /** A delayed copy must not succeed after the caller saw the call fail. A nested call is left open for its caller's retry. */
+  /**
+   * A delayed duplicate must not succeed after the caller saw the call fail. A nested call's failure is not recorded,
+   * so that its caller can retry it.
+   */
   recordFailure(batch: Batch, error: OrbitError): void {
     if (this.#isNested) return
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint, error: toPlainError(error) }, '', this.retainMs)

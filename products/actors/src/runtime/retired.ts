@@ -1,4 +1,4 @@
-/** Types that the module no longer has: finding what they left behind, and deleting it. */
+/** Finds and deletes the stored data of actor types that the module no longer defines. */
 
 import { actorErrors } from '../api/errors.ts'
 import type { CensusReply, PurgeReply, PurgeRequest } from '../protocol.ts'
@@ -40,7 +40,7 @@ function purgeActors(environment: Environment, type: string): PurgeReply {
   for (const key of keys) {
     const address = new ActorAddress({ type, id: key.toString('utf8', type.length + 1) })
     const batch = new Batch(environment)
-    // After a split, the directory still names the actors of the other shard.
+    // After a split, the index of actors still lists those that moved to the other shard.
     if (records.has('states', address.prefix)) actors++
     else batch.unindex(directoryKeyspace, key)
     deleteActor(batch, records, address)

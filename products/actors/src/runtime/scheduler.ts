@@ -2,8 +2,9 @@
  * Runs timers when they are due, from the due index. Memory holds only those that are running, so neither startup nor
  * firing depends on how many are pending.
  *
- * Each type has a lane for its reminders and one for the messages to it. The scan passes over the entries of a lane that is
- * full or has had its share of the turn, and the lane comes back for them, in order. So no backlog delays another lane.
+ * Each type has two lanes, which are queues with their own limits: one for its reminders and one for the messages to
+ * it. The scan skips the entries of a lane that is full or has used its share of the event loop turn, and returns to
+ * them later, in order. So no backlog delays another lane.
  *
  * Invariant: every entry before the cursor is running, parked, or at or after the start of its lane's backlog.
  */

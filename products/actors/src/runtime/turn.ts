@@ -1,8 +1,9 @@
 /**
- * The shard's half of one run of a method or hook: it answers what the code asks. The other half is runner/turn.ts.
+ * A turn is one run of a method or hook. This is the shard's half, which serves the requests of the user's code. The
+ * other half is runner/turn.ts.
  *
  * Invariants: a nested call or streamed output leaves only after all that the turn has read is committed; and a turn that
- * has ended changes nothing, whatever its code still asks.
+ * has ended changes nothing, even if its code keeps running.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -47,7 +48,7 @@ export class Turn implements TurnHost {
   #isEnded = false
   #runningMs = 0
   #checkedAtMs = 0
-  /** The activation's count of writes when the turn was last suspended. */
+  /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
   #outputs = 0
   /** How often each distinct nested call was made. */
@@ -182,7 +183,7 @@ export class Turn implements TurnHost {
     const { shard, uniqueKey } = this.#environment
     const { guard } = this.#job
     const retainMs = guard?.retainMs ?? actorLimits.nestedReceiptMs
-    // Without a guard, only a cluster's router ever repeats a nested call.
+    // A job without deduplication is not rerun after a nested call, so only a cluster's router can repeat that call.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
     const name = digest(call)
     this.#nestedCounts ??= new Map()

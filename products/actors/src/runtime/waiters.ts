@@ -1,4 +1,4 @@
-/** The long polls of a shard that wait for something to happen, by topic. */
+/** A shard's pending long polls, grouped by topic. */
 
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'

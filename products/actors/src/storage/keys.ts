@@ -82,7 +82,7 @@ export function rangeOf(prefix: Buffer): { gte: Buffer; lt: Buffer } {
   return { gte: prefix, lt: Buffer.concat([prefix, beyond]) }
 }
 
-/** The part of a key suffix that names the other end of a channel. */
+/** The part of a key suffix that identifies the other actor of a message: its sender or receiver. */
 export function peerSuffix({ type, id }: ActorName): string {
   return `${type}\0${id}\0`
 }

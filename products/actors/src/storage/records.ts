@@ -12,7 +12,7 @@ import { keyspaces } from './keys.ts'
 
 const formatMax = 2
 
-/** A reminder, or a channel with undelivered messages. */
+/** A reminder, or the next delivery of the messages from one sender to one receiver. */
 export interface Timer {
   /** Its time in the due index. */
   readonly dueAt: number

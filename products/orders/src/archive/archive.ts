@@ -3,7 +3,7 @@
 import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
 
-/** What one instrument has to archive, up to an event. A batch that is sent again has the same id and contents. */
+/** One instrument's finished orders and executions, up to a sequence number. A retry has the same id and contents. */
 export interface ArchiveBatch {
   readonly instrument: string
   /** The sequence number at which the batch ends. */
@@ -25,8 +25,9 @@ export interface Archive {
   find(location: ArchiveLocation, signal: AbortSignal): Promise<Order | undefined>
   close(): void | Promise<void>
   /**
-   * For how long after `store` a power cut may still lose a batch. Default: 0. The order store keeps its copy that long,
-   * and then deletes it only if `contains` is true. Both get batches with any boundaries in that case.
+   * How long after `store` a power cut may still lose a batch. Default: 0. The order store keeps its copy that long,
+   * and then deletes it only if `contains` returns true. The two methods may then get batches with different
+   * boundaries.
    */
   holdMs?(signal: AbortSignal): Promise<number>
   contains?(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<boolean>
@@ -34,7 +35,7 @@ export interface Archive {
   readonly sizesMax?: { readonly round: number; readonly batch: number }
 }
 
-/** An archive as its thread runs it. */
+/** The interface that the archive's worker thread calls. */
 export interface Backend extends Pick<Archive, 'store' | 'close' | 'holdMs' | 'contains'> {
   /** Returns those of the orders that the archive has, in any order. */
   findAll(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Order[]>

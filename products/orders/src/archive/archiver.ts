@@ -2,10 +2,10 @@
  * Moves finished orders and executions to the archive, on a shard's leader and beside trading. It only copies bytes.
  *
  * 1. Commit where a batch ends. 2. Store and verify the batch. 3. Replace its events with receipts.
- * After a crash or a failover the committed batch is sent again unchanged, which the archive absorbs.
+ * After a crash or a failover the committed batch is sent again unchanged, which the archive deduplicates.
  *
  * An archive with a hold gets the events first, and step 2 only checks, once the hold has passed, that it still has them.
- * Invariant: no event is retired before the archive has it durably.
+ * Invariant: no event is replaced by a receipt before the archive has it durably.
  */
 
 import { KiB, messageOf, OrbitError, second } from '@orbitkv/base'
@@ -25,7 +25,7 @@ const roundInstrumentsMax = 1000
 const bytesPerTurn = 256 * KiB
 const retryMsMax = 30 * second
 
-/** One walk over the backlog, in rounds. */
+/** One pass over the backlog, which may take several rounds. */
 interface Pass {
   /** The next batch of an instrument, which ends at `lastMax` or before. Undefined if there is none. */
   plan(instrument: Instrument, eventsMax: number, lastMax: number): Span | undefined
@@ -67,7 +67,7 @@ export class Archiver {
     this.run().catch((error: unknown) => isFailing || this.#shard.reportError(error))
   }
 
-  /** Archives as many orders as are finished now. Under a hold, they also stay in the store. */
+  /** Archives the orders that have finished so far. If the archive has a `holdMs`, they stay in the store for that long. */
   async run(): Promise<void> {
     while (this.#running !== undefined) await this.#running
     const attempt = this.#attempt()
@@ -186,7 +186,7 @@ export class Archiver {
     }
   }
 
-  /** The kept events of a span. It may have none. */
+  /** Reads the finishing events and executions in a span, which may have none. */
   async #read(instrument: Instrument, { after, last }: Span): Promise<Uint8Array<ArrayBuffer>[]> {
     const chunks: Uint8Array<ArrayBuffer>[] = []
     while (after < last) {

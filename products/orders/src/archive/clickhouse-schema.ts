@@ -93,7 +93,7 @@ async function create(sql: Sql, { name: table, columns }: Schema): Promise<void>
   }
 }
 
-/** Brings a table of version 1 up to date. */
+/** Migrates a table from format version 1. */
 async function extend(sql: Sql, { name: table, columns }: Schema, engine: string): Promise<void> {
   const present = await columnNamesOf(sql, table)
   const additions = [...columns].flatMap(([name, type]) => (present.has(name) ? [] : `ADD COLUMN ${name} ${type}`))
@@ -111,7 +111,7 @@ function needsStatement(problem: string, statement: string, cause: unknown): Err
   return unavailable(`${problem} (${messageOf(cause).trim()}); have an administrator run: ${statement}`, cause)
 }
 
-/** Overrides only what the user's profile has wrong, since a profile may forbid changes. */
+/** Overrides a setting only if the user's profile has an unsuitable value, since a profile may forbid changes. */
 async function insertSettingsFor(
   sql: Sql,
   isReplicated: boolean,

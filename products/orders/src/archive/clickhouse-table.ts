@@ -99,7 +99,7 @@ export class ClickHouseTable<Row extends object> {
     if (keys.length === 0) return []
     const sql = this.#connection.sql(signal)
     const { name, columns } = this.#schema
-    // A table of version 1 lacks columns until something is archived.
+    // A table of format version 1 lacks the newer columns until the next insert migrates it.
     const present = this.#guarantees === undefined ? await columnNamesOf(sql, name) : columns
     // Columns are selected as text, since JSON numbers would be parsed into floats.
     const selected = [...columns.keys()].map(
@@ -136,7 +136,7 @@ export class ClickHouseTable<Row extends object> {
   }
 }
 
-/** Conditions that together select these rows. An instrument counts as ten ids. */
+/** WHERE conditions that together select these rows. Towards the size limit of a query, an instrument counts as ten ids. */
 function* conditionsFor(keys: readonly RowKey[], idColumn: string): Generator<string> {
   let matches: string[] = []
   let room = queryIdsMax

@@ -6,7 +6,7 @@ import type { Execution, Order } from '../types.ts'
 export interface Column<Row> {
   readonly name: string
   readonly field: keyof Row & string
-  /** An `optional` text is stored empty if it is absent. Version 1 has none of those. */
+  /** An absent `optional` text is stored as an empty string. Format version 1 has no optional columns. */
   readonly type: 'text' | 'optional' | 'integer' | 'decimal'
 }
 

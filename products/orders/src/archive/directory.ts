@@ -1,4 +1,7 @@
-/** Archive files in a directory, as they are. The object store's directories append checksums, which Parquet readers refuse. */
+/**
+ * Stores archive files unmodified in a directory. The object store's directory backend appends checksums, which Parquet
+ * readers reject.
+ */
 
 import { dirname } from 'node:path'
 import type { ObjectStore } from '@orbitkv/objects'

@@ -1,6 +1,6 @@
 /**
- * What has been sent to an archive that does not sync, and when. It is only in memory: a new leader sends it all again,
- * which the archive absorbs, and starts the wait anew.
+ * Tracks what was sent, and when, to an archive that does not sync its writes. This state is only in memory: a new
+ * leader resends everything, the archive deduplicates it, and the wait starts again.
  */
 
 import type { Instrument } from '../instruments.ts'

@@ -1,4 +1,4 @@
-/** The archives that the order store brings along. */
+/** The built-in archives. */
 
 export type { Archive, ArchiveBatch } from './archive.ts'
 export { assertClickHouseOptions, type ClickHouseOptions } from './clickhouse.ts'

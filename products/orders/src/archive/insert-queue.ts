@@ -1,6 +1,6 @@
 /**
- * Joins the inserts into a table, of all shards of a worker, into at most one a second. Each insert becomes a part that ClickHouse must
- * merge, and it refuses inserts when parts come faster than that.
+ * Coalesces a worker's inserts into one table, from all shards, to at most one a second. Each insert becomes a part
+ * that ClickHouse must merge, and it refuses inserts when parts come faster than that.
  */
 
 import { second } from '@orbitkv/base'

@@ -1,4 +1,4 @@
-/** Joins the look-ups of one turn, such as those for a page of a user's history, into one query. */
+/** Coalesces the look-ups of one event loop turn, such as those for a page of a user's history, into one query. */
 
 import type { Clock } from '@orbitkv/runtime'
 import type { Order } from '../types.ts'

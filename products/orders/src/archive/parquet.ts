@@ -43,7 +43,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     if ((await objects.head(key, { signal })) === undefined) await objects.put(key, file, { signal })
     const stored = await objects.get(key, { signal })
     if (Buffer.compare(file, stored) === 0) return
-    // Another version may have written the same rows as other bytes.
+    // Another release may have encoded the same rows differently.
     const [missing] = missingFrom(relation, await decode(relation, stored), await decode(relation, file))
     if (missing !== undefined) throw mismatch(relation.keyOf(missing))
   }

@@ -1,4 +1,7 @@
-/** A batch as the store has it. It is decoded only where its orders are read, which for our archives is their thread. */
+/**
+ * An archive batch in its stored encoding. It is decoded lazily, which for the built-in archives happens on their
+ * thread.
+ */
 
 import { decodeOutbox } from '../outbox-decode.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
@@ -6,8 +9,8 @@ import type { Archive, ArchiveBatch } from './archive.ts'
 export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id'> {
   readonly chunks: readonly Uint8Array<ArrayBuffer>[]
   /**
-   * Whether the archive's thread may take the chunks, which leaves the batch empty here. Cloning a round would stop trading
-   * for milliseconds, and the originals would pile up until they cause a full garbage collection.
+   * Whether the archive's thread may take ownership of the chunks, which leaves the batch empty here. Cloning them
+   * would stop trading for milliseconds, and the originals would pile up until they cause a full garbage collection.
    */
   readonly isTransferable: boolean
 }

@@ -24,7 +24,7 @@ export type ThreadRequest =
   | { readonly kind: 'findAll'; readonly locations: readonly ArchiveLocation[] }
   | { readonly kind: 'open' | 'holdMs' | 'abort' }
 
-/** An `abort` has the number of the call that it ends. */
+/** An `abort` request carries the number of the call to abort. */
 export type NumberedRequest = ThreadRequest & { readonly call: number }
 
 /**

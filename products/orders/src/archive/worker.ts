@@ -13,7 +13,7 @@ import { openParquet } from './parquet.ts'
 import { unpacked } from './stored-batch.ts'
 import type { ArchiveTarget, NumberedRequest } from './thread.ts'
 
-// On Linux a priority belongs to one thread. Where cores are short, trading comes first and the backlog waits on disk.
+// On Linux, priorities are per thread. When CPU is scarce, trading comes first and the backlog waits on disk.
 const { PRIORITY_BELOW_NORMAL } = constants.priority
 try {
   if (process.platform === 'linux' && getPriority() < PRIORITY_BELOW_NORMAL) setPriority(PRIORITY_BELOW_NORMAL)

@@ -1,5 +1,5 @@
 /**
- * The calling side of encoded batches: routes an `ExecuteRequest` of orders.proto to the shards of its instruments, and
+ * The client side of protobuf batches: routes an `ExecuteRequest` of orders.proto to the shards of its instruments, and
  * returns the `ExecuteResponse`. No command or result becomes an object. Needs cluster version 2.
  */
 
@@ -18,7 +18,7 @@ const regroupingsMax = 3
 const bitOf = (type: CommandType): number => 1 << (commandTypes.indexOf(type) + 1)
 const repeatable = bitOf('place') | bitOf('trade')
 
-/** A request, and what must be known of it to authorize and route it. */
+/** An encoded request, with the metadata needed to authorize and route it. */
 export class EncodedCommands {
   readonly bytes: Uint8Array
   readonly sender: Sender
@@ -66,7 +66,7 @@ export class EncodedOrders {
     return this.#router.clusterVersion >= clusterVersions.second
   }
 
-  /** Batches that are executed with the same pipeline take effect in that order, also through failovers and splits. */
+  /** Batches that share a pipeline take effect in submission order, also through failovers and splits. */
   pipeline(): Pipeline {
     return new Pipeline(this.#router)
   }

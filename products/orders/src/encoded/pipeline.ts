@@ -12,7 +12,7 @@ import { assert, hasCode } from '@orbitkv/base'
 import type { Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 
-/** A batch's place in its stream. */
+/** A batch's position in its stream. */
 export interface Turn {
   readonly stream: number
   readonly index: number
@@ -20,7 +20,7 @@ export interface Turn {
   readonly after: number | undefined
 }
 
-/** Resolves to undefined if the shard refuses the turn. */
+/** Resolves to undefined if the shard refuses the batch as out of order. */
 type Send<Value> = (turn: Turn) => Promise<Value | undefined>
 
 interface Sent {

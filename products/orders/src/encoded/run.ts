@@ -11,7 +11,7 @@ import { ResultWriter } from './result-writer.ts'
 export interface Sender {
   /** The user of the commands that name none. */
   readonly user: Uint8Array
-  /** An operator who names an order by its id alone finds it whoever its user is. */
+  /** An operator may address any user's order by its id alone. */
   readonly isOperator: boolean
 }
 
@@ -29,10 +29,10 @@ interface BatchExecutor {
   run(batch: CommandBatch, options: ExecuteOptions): void
 }
 
-/** An executor lasts for one leadership, so a new leader knows no stream. */
+/** Keyed by executor, which lasts for one leadership term, so a new leader starts without stream state. */
 const gates = new WeakMap<BatchExecutor, TurnGate>()
 
-/** Returns an `ExecuteResponse`, or undefined if the batch is out of turn and has not run. */
+/** Returns an `ExecuteResponse`, or undefined if the batch arrived out of order and did not run. */
 export function runEncoded(executor: BatchExecutor, request: EncodedRequest): Uint8Array | undefined {
   if (request.turn !== undefined) {
     if (!gates.has(executor)) gates.set(executor, new TurnGate())

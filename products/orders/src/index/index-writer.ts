@@ -1,9 +1,9 @@
 /**
  * Writes the runs of one instrument's index, on a leader: recent entries become a run, and four runs of about one size
- * become one. So a look-up meets a few runs for each factor of four in the number of entries.
+ * become one. So the number of runs that a look-up searches is logarithmic in the number of entries.
  *
- * Every step is a transaction. A merge that is interrupted leaves a run that the manifest calls unfinished; it is deleted,
- * and the merge begins again.
+ * Every step is a transaction. A merge that is interrupted leaves a run that the manifest lists as unfinished; it is
+ * deleted, and the merge begins again.
  */
 
 /// <reference lib="es2024.collection" />
@@ -20,7 +20,10 @@ import { blockEntriesMax, entryBytes, type Run, RunCursor, RunWriter } from './r
 export const flushEntries = 12_288
 /** An idle instrument writes a run at this many recent entries. */
 export const flushEntriesMin = 768
-/** The most entries that a run takes from `others`, the longer list. It is below 2^16, and more than one chunk has. */
+/**
+ * The most entries that a run takes from `others`, the longer list. It is below 2^16, and above the entry count of any
+ * chunk.
+ */
 const listEntriesMax = 43_000
 const lagEventsMax = 16_384
 const mergeRuns = 4
@@ -41,7 +44,7 @@ export class IndexWriter {
   readonly #instrument: Instrument
   /** The merges in progress, by tier. A large merge waits for the smaller ones that become due meanwhile. */
   readonly #merges = new Map<number, Merge>()
-  /** No further merge is due for this manifest. */
+  /** The last manifest for which no merge was due. */
   #examined: IndexManifest | undefined
 
   constructor(book: Book, instrument: Instrument) {
@@ -68,8 +71,8 @@ export class IndexWriter {
   }
 
   /**
-   * Advances `indexed` for an instrument that finishes few orders, so that a start need not search a long history. Returns
-   * the cost.
+   * Advances `indexed` for an instrument that finishes few orders, so that recovery need not scan a long history.
+   * Returns the cost.
    */
   flushIfLagging(): number {
     const { index, counters } = this.#instrument
@@ -165,7 +168,7 @@ export class IndexWriter {
   }
 }
 
-/** Adds the oldest `count` entries in the order of a run. */
+/** Adds the oldest `count` entries, sorted by key and then newest first. */
 function addSorted(entries: RecentEntries, count: number, writer: RunWriter): void {
   // Each element has a key in its upper 48 bits and the entry's distance from the newest below, so one native sort
   // gives that order.

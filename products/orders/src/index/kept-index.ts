@@ -1,5 +1,6 @@
 /**
- * Finds the kept events of one instrument by order id, client order id, user and trade id, without memory for each.
+ * Finds an instrument's finishing events and executions (its kept events) by order id, client order id, user and trade
+ * id, without holding them in memory.
  *
  * It is a small log-structured index from keys to sequence numbers: recent entries in memory, older ones in sorted runs
  * in the store. index-writer.ts writes and merges the runs.
@@ -28,8 +29,8 @@ export class KeptIndex {
   manifest: IndexManifest = { indexed: 0, runs: [], unfinished: [], nextRun: 1 }
   runs: readonly Run[] = []
   /**
-   * The recent entries, in two lists: those with name keys, which every placement searches, and the others. Each kept event
-   * has at least one entry in `others`.
+   * The in-memory entries, in two lists: those keyed by a client order id or trade id, which every placement searches,
+   * and the others. Each indexed event has at least one entry in `others`.
    */
   readonly names: RecentEntries
   readonly others: RecentEntries
@@ -47,7 +48,7 @@ export class KeptIndex {
     return this.names.size + this.others.size
   }
 
-  /** Adds the entries of a kept event. */
+  /** Indexes a finishing event or an execution. */
   note(view: DataView, event: number): void {
     const { names, others } = this
     const order = orderOf(view, event)
@@ -62,7 +63,7 @@ export class KeptIndex {
     names.add(clientKeyOf(user, view, order), sequence)
   }
 
-  /** Removes the entries of later events. No run may have them. */
+  /** Removes the entries of later events, which must not have been flushed to a run. */
   dropAfter(sequence: number): void {
     this.names.dropAfter(sequence)
     this.others.dropAfter(sequence)
@@ -87,7 +88,7 @@ export class KeptIndex {
     for (let i = 0; i < runs.length; i++) runs[i]!.prefetch(key)
   }
 
-  /** Tests a name key. False means that no event has it. */
+  /** Tests the key of a client order id or trade id. False means that no event has it. */
   mayContain(key: number): boolean {
     const { runs } = this
     for (let i = 0; i < runs.length; i++) if (runs[i]!.mayContain(key)) return true

@@ -1,14 +1,17 @@
 /**
- * The keys under which the index finds kept events: 48-bit numbers, ordered by kind. Part of the format.
+ * The keys of the index of finished orders and executions: 48-bit numbers, ordered by kind. Part of the format.
  *
- * Names are hashed with the instrument's random seed, so that clients cannot choose ones that collide. A hash only gives
+ * Texts are hashed with the instrument's random seed, so that clients cannot choose ones that collide. A hash only gives
  * candidates, which the caller compares with the event itself.
  */
 
 import { clientOrderIdBytesOf, clientOrderIdStartOf, offsets, userBytesOf } from '../record.ts'
 import { mix } from '../schema.ts'
 
-/** The keys below this, of client order ids and trade ids, are the name keys. Only they are often looked up without existing. */
+/**
+ * Keys below this are hashes of client order ids and trade ids (name keys). Only these are often looked up and absent,
+ * so only they get Bloom filters.
+ */
 export const nameKeysEnd = 2 ** 46
 const word = 2 ** 32
 

@@ -1,6 +1,7 @@
 /**
- * Entries of the index that no run has yet: a list in the order of their events, with a chained hash table over it.
- * Entries leave only at the two ends: the oldest when a run has them, the newest in a rollback.
+ * The index's memtable, holding the entries that are not yet in a sorted run: a list in the order of their events, with
+ * a chained hash table over it. Entries leave only at the two ends: the oldest when a run has them, the newest in a
+ * rollback.
  *
  * A look-up first chains the entries that were added since the last one, so a list that nobody searches is only appended to.
  */
@@ -16,11 +17,11 @@ export class RecentEntries {
   /** Pairs of a key and a sequence number. */
   #entries = new Float64Array(2 * capacityMin)
   /**
-   * Two words for each bucket: one more than its newest entry, and a bit for each key in it. The bits spare most searches
-   * for an absent key the walk along the chain.
+   * Two words for each bucket: the index of its newest entry plus one, and a 32-bit filter of its keys. The filter lets
+   * most searches for an absent key skip the chain.
    */
   #heads: Int32Array = new Int32Array(2 * capacityMin)
-  /** One more than the next older entry in each entry's bucket. */
+  /** For each entry, the index of the next older entry in its bucket, plus one. */
   #older = new Int32Array(capacityMin)
   #start = 0
   #chainedEnd = 0
@@ -102,7 +103,7 @@ export class RecentEntries {
     return (mix(hash, 0) << 1) & (this.#heads.length - 1)
   }
 
-  /** One more than the newest entry that may have a key with this hash, or 0. */
+  /** The index plus one of the newest entry that may have a key with this hash, or 0. */
   #newest(hash: number): number {
     if (this.#chainedEnd < this.#end) this.#chain()
     const bucket = this.#bucketOf(hash)

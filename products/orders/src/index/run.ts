@@ -1,8 +1,9 @@
 /**
- * A run: entries of the index in the store, sorted by key and then newest first. Spec: docs/formats/orders-v2.md
+ * A sorted run of the index in the store, ordered by key and then newest first. Spec: docs/formats/orders-v2.md
  *
- * Its blocks are stored under their last entries, so the store's own order finds them. Its name keys also have a Bloom
- * filter, which is read page by page when first needed. That filter is all that stays in memory: under 2 bytes a name.
+ * Its blocks are stored under their last entries, so the store's own order finds them. Its client order ids and trade
+ * ids also have a Bloom filter, which is read page by page when first needed. That filter is all that stays in memory:
+ * under 2 bytes for each id.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -15,16 +16,16 @@ import { nameKeysEnd } from './keys.ts'
 export interface RunInfo {
   readonly number: number
   readonly entries: number
-  /** How many of the entries have name keys. */
+  /** How many entries are keyed by a client order id or trade id. */
   readonly names: number
-  /** The number of lines in the filter. */
+  /** The number of lines (32-byte blocks) in the Bloom filter. */
   readonly lines: number
 }
 
 export const entryBytes = 12
 export const blockEntriesMax = 2048
 const part = { filter: 0, entries: 1 }
-/** A name sets one bit in each of the eight words of one line. */
+/** A split-block Bloom filter: a key sets one bit in each of the eight words of one line. */
 const lineBytes = 32
 /** A page of the filter has 1,024 lines, or 32 KiB. */
 const pageShift = 10
@@ -32,8 +33,8 @@ const pageLines = 1 << pageShift
 const word = 2 ** 32
 
 /**
- * With 15 bits for each name, one in 500 of the other keys passes a filter, and with 12 bits one in 200. Small runs are
- * most of those that a placement asks, and large ones take most of the memory.
+ * The false positive rate is 1 in 500 with 15 bits per key, and 1 in 200 with 12. Small runs get more bits, since most
+ * filters that a placement tests are theirs, while large runs take most of the memory.
  */
 const lineCountOf = (names: number): number => Math.ceil((names * (names < 2 ** 20 ? 15 : 12)) / (8 * lineBytes))
 /** The line increases with the key, so that a filter is written in one pass. */
@@ -68,7 +69,7 @@ export class Run {
     if (page !== undefined) prefetch.add(page, offsetOf(line) >> 2)
   }
 
-  /** Tests a name key. False means that the run lacks it. */
+  /** Tests the Bloom filter for the key of a client order id or trade id. False means that the run does not have it. */
   mayContain(key: number): boolean {
     if (this.#lineCount === 0) return false
     const line = lineOf(key, this.#lineCount)
@@ -117,7 +118,7 @@ export class Run {
     this.#filterPages.fill(undefined)
   }
 
-  /** A page that cannot be read lets every key pass, so that the blocks decide. */
+  /** An unreadable filter page matches every key, so the look-up falls back to reading blocks. */
   #readFilter(number: number): Int32Array {
     const key = keyOf(this.#instrument, this.info.number, part.filter, number)
     // The size is rounded up to a power of two, so that another run can reuse the memory.
@@ -184,7 +185,7 @@ export class RunCursor {
   }
 }
 
-/** Writes a run from entries that come in its order, in one transaction or several. */
+/** Writes a run from sorted entries, in one transaction or several. */
 export class RunWriter {
   readonly #batch: WriteBatch
   readonly #instrument: number
@@ -197,7 +198,7 @@ export class RunWriter {
   #entries = 0
   #names = 0
 
-  /** `names` is how many of the entries will have name keys. */
+  /** `names` is how many entries will be keyed by a client order id or trade id. */
   constructor(batch: WriteBatch, instrument: number, number: number, names: number) {
     this.#batch = batch
     this.#instrument = instrument

@@ -1,6 +1,6 @@
 /**
- * The open orders of each user in one instrument. An account exists only while it has an order, and reads the user's name
- * from that.
+ * Each user's open orders in one instrument (an account). An account exists only while it has an order, which holds the
+ * user's name.
  */
 
 import type { HashTable } from '@orbitkv/records'
@@ -9,7 +9,7 @@ import { equalWords } from '../schema.ts'
 import { prefetch } from './prefetch.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
-/** The words of an account. A free one has the next free account as its head. */
+/** The word offsets within an account. In a free account, `head` links to the next free one. */
 const head = 0
 const count = 1
 const hash = 2
@@ -19,7 +19,7 @@ const accountWords = 4
 export class Accounts {
   readonly #rows: Rows
   readonly table: HashTable
-  /** An account is named by the index of its first word. Account 0 stays empty. */
+  /** An account is identified by the index of its first word. Account 0 is unused. */
   #words: Int32Array = new Int32Array(16)
   #end = accountWords
   #free = 0

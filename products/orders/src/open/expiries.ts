@@ -33,7 +33,7 @@ export class Expiries {
     return expiryOf(this.#rows.view, recordOf(row))
   }
 
-  /** Moves a row up or down from a vacant position until it fits. */
+  /** Sifts a row up or down from a vacant heap position. */
   #settle(row: number, position: number): void {
     const heap = this.#heap
     const time = this.#timeOf(row)

@@ -1,7 +1,7 @@
 /**
  * The price levels of one instrument. Each has the total of its orders, and their rows in priority order.
  *
- * A level is half a cache line in one array, and is named by the index of its first word. 0 stands for no level.
+ * A level is half a cache line in one array, and is identified by the index of its first word. 0 stands for no level.
  */
 
 import { type HashTable, SortedList } from '@orbitkv/records'
@@ -12,7 +12,10 @@ import { type Side, sides } from '../types.ts'
 import { prefetch } from './prefetch.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
-/** The words of a level. The price and the total take two each. A free level has the next free level as its head. */
+/**
+ * The word offsets within a level. The price and the total take two each. In a free level, `head` links to the next
+ * free one.
+ */
 const field = { price: 0, total: 2, count: 4, head: 5, tail: 6, flags: 7 } as const
 const levelWords = 8
 const sellFlag = 1
@@ -38,7 +41,7 @@ export class Levels {
   readonly #wideAmounts = new Map<number, bigint>()
   #end = levelWords
   #free = 0
-  /** The highest priority so far. A row above it joins the end of its queue without a look at the last row. */
+  /** The highest priority so far. A row above it is appended to its queue without reading the last row. */
   #priorityMax = 0
 
   constructor(rows: Rows) {
@@ -129,7 +132,7 @@ export class Levels {
     if (--words[level + field.count]! === 0) this.#delete(level)
   }
 
-  /** For an order that keeps its place in the queue. */
+  /** Changes the quantity of an order that keeps its time priority. */
   changeQuantity(level: number, oldUnfilled: Amount, unfilled: Amount): void {
     this.#setAmount(level + field.total, add(subtract(this.total(level), oldUnfilled), unfilled))
   }

@@ -201,7 +201,7 @@ export class OpenOrders implements Scales {
 
   /**
    * Visits rows in priority order, after a position or from the start, until `visit` returns false. It leaves out the
-   * orders that got their place after event `sequence`. Returns whether it reached the end.
+   * orders that were queued after event `sequence`. Returns whether it reached the end.
    */
   scan(after: Position | undefined, sequence: number, visit: (row: number) => boolean): boolean {
     const { view, words } = this.rows

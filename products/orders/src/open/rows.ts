@@ -1,5 +1,5 @@
 /**
- * The memory of a shard's open orders. A row is eight words of links followed by an order record, and is named by the
+ * The memory of a shard's open orders. A row is eight words of links followed by an order record, and is identified by the
  * index of its first word. 0 stands for no row.
  *
  * The rows lie in one buffer on huge pages. Its pages are taken only when they are used, so it grows in large steps and is
@@ -14,7 +14,7 @@ import { copyWords } from '../schema.ts'
 import { prefetch } from './prefetch.ts'
 import { Slabs } from './slabs.ts'
 
-/** The words of a row that tie it into the indexes. */
+/** The word offsets of a row's links into the indexes. */
 export const link = {
   levelPrevious: 0,
   levelNext: 1,

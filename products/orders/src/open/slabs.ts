@@ -12,7 +12,7 @@ import type { TableMemory } from '@orbitkv/records'
 const bytesMin = 8 * KiB
 const bytesMax = 4 * MiB
 const slabBytes = 16 * MiB
-/** A book that has not yet asked for this much stays on ordinary pages. */
+/** A book stays on ordinary pages until it has allocated this much. */
 const smallBookBytes = 1 * MiB
 
 export class Slabs implements TableMemory {

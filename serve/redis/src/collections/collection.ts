@@ -77,7 +77,10 @@ export class Collection implements Header {
   readonly #keyEnd: number
   /** The change in size since the header was read. */
   #growthBytes = 0
-  /** Whether elements may be written ahead of the command's batch: true while no stored header refers to this generation. */
+  /**
+   * Whether elements may be written before the command's own batch: true while no stored header refers to this
+   * generation.
+   */
   #mayStage = false
 
   /** The collection's key is `key[start, end)`. Those bytes must not change while the handle is in use. */
@@ -198,7 +201,10 @@ export class Collection implements Header {
     }
   }
 
-  /** Applies edits that exceed one batch by copying the edited collection to a new generation, which can be staged. */
+  /**
+   * Applies edits that exceed one batch by copying the edited collection to a new generation, which can be written in
+   * several batches.
+   */
   #rewrite(): void {
     const { pending } = this.#collections
     const gte = generationStart(this.generation)

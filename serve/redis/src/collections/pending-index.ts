@@ -36,7 +36,7 @@ interface Bounds {
   readonly reverse: boolean
 }
 
-/** The deletes that a scan has met since its last live key. */
+/** The consecutive deletes that a scan has passed since its last live key. */
 interface Run {
   first: Uint8Array | undefined
   last: Uint8Array

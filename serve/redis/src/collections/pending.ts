@@ -128,7 +128,8 @@ export class PendingChanges implements Owner {
 
   /** Built on first use, so that a command that reads no range pays nothing for it. */
   #indexOf(keyspace: Keyspace): PendingIndex {
-    // Indexes cache facts about the store, which staging changes beneath a transaction.
+    // An index caches counts from the store, which become stale when a large result is written ahead of the
+    // transaction.
     if (this.#indexedRevision !== this.revision) this.#indexes.clear()
     this.#indexedRevision = this.revision
     const known = this.#indexes.get(keyspace)

@@ -55,7 +55,7 @@ function keysAt(collection: Collection, indexes: readonly number[]): Uint8Array[
   return indexes.map((index) => found.get(index) as Uint8Array)
 }
 
-/** Samples by random walks over the keys. For picking a few elements of many, where repeats are rare. */
+/** Samples by random descents of the key prefix trie. Suits picking a few elements of many, where repeats are rare. */
 function walkedKeys({ random }: Context, collection: Collection, count: number): Uint8Array[] {
   const read = (range: Range): Uint8Array[] => [...collection.keys(elementOrder, range)]
   const prefix = orderStart(collection.generation, elementOrder)

@@ -150,8 +150,8 @@ export class Group {
   }
 
   /**
-   * If a consumer owns most of the pending entries, it is cheaper to move the others to a new prefix and garbage-collect the
-   * old one.
+   * If a consumer owns most of the pending entries, it is cheaper to move the other consumers to a new key prefix and
+   * garbage-collect the old one.
    */
   #movesOthers(owned: number): boolean {
     return owned > deletedAtOnceMax && this.countRecords([pendingOrder], 2 * owned) < 2 * owned

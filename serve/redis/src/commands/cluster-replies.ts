@@ -22,7 +22,7 @@ interface SlotRun {
 export function answerCluster({ reply, server, session }: Call): void {
   const map = server.clusterMap()
   const name = session.lastCommand?.name
-  // An error sends cluster clients to another node. Otherwise they would learn that this node serves every slot.
+  // An error sends cluster clients to another node. A reply would tell them that this node serves every slot.
   if (map.isCutOff === true && name !== 'myid')
     throw new CommandError('CLUSTERDOWN this node is cut off from the cluster')
   if (name === 'slots') slots(reply, runsOf(map))

@@ -104,7 +104,7 @@ const aboutSlots: readonly CommandSpec[] = [
   },
 ]
 
-/** Subcommands about replicas and the cluster bus, which have nothing to report. */
+/** Subcommands about replicas and the cluster bus. They have nothing to report here. */
 const aboutReplicas: readonly CommandSpec[] = [
   {
     ...cluster,

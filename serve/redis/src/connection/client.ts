@@ -45,9 +45,9 @@ export interface ClientHost {
 }
 
 /**
- * A lane (an internal connection from another worker) carries the replies of many clients, and its peer consumes them
- * immediately even if those clients are slow. It may therefore buffer more than one client: up to 1/`laneParts` of the
- * output limit. The rest of the limit is headroom for the reply that crosses that threshold.
+ * A lane (a connection on which another worker forwards commands) carries the replies of many clients, and its peer
+ * consumes them immediately even if those clients are slow. It may therefore buffer more than one client: up to
+ * 1/`laneParts` of the output limit. The rest of the limit is headroom for the reply that crosses that threshold.
  */
 const laneParts = 16
 
@@ -89,9 +89,9 @@ export class Client implements Session, GateClient, ReplySlotClient {
   /** The version of the slot map that routed the commands in flight. */
   slotMapVersion = 0
   readonly held: GateClient['held'] = []
-  /** The shard that a lane is bound to. */
+  /** On a connection that forwards commands from another worker, the shard that they run on. */
   shard: LocalShard | undefined
-  /** Routed commands that may have had an effect. */
+  /** The number of routed commands that may have had an effect. */
   writesSent = 0
   lastCommand: Command | undefined
   transaction: Transaction | undefined

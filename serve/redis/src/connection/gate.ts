@@ -4,7 +4,7 @@
  * Commands see uncommitted writes, so that they need not wait for each other. In exchange their replies, those of reads too,
  * wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked once per
  * turn and acknowledgement level, and a slow shard delays only the connections that used it. Replies that show only
- * committed state (server/run-holds.ts) wait for nothing while the shard is current.
+ * committed state (server/run-holds.ts) wait for nothing while the shard is standalone or its leader holds a lease.
  *
  * Invariants: a connection's replies keep their order. A reply whose commit failed is never sent.
  */
@@ -13,11 +13,11 @@ import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store
 import type { SliceOwner, SliceSource, Slices } from '../protocol/output.ts'
 
 export interface GateClient extends SliceOwner {
-  /** The commits that it waits for and the replies behind them, oldest first. Only the gate uses it. */
+  /** The commits that this client waits for, and the replies held behind them, oldest first. Only the gate uses it. */
   readonly held: (Commit | HeldReply)[]
   /** Sends `chunk.bytes[start, end)` and releases the chunk. */
   deliver(chunk: SliceSource, start: number, end: number, turn: number): void
-  /** The commit of this turn failed. Its replies are still delivered, and the client must not send them. */
+  /** Reports that a turn's commit failed. Its replies are still passed to `deliver`, but must not be sent. */
   fail(error: Error, turn: number): void
 }
 
@@ -55,7 +55,7 @@ export class Gate {
   /** The number of the current turn. */
   turn = 1
   readonly #onFailure: (error: Error) => void
-  /** Needed by the current turn, and not yet requested. */
+  /** The commits that the current turn needs, and that have not been requested yet. */
   #open: Commit[] = []
   /** When each unfinished commit was requested, oldest first. */
   readonly #pending = new Map<Commit, number>()

@@ -109,7 +109,7 @@ export class ReplyOrder {
   #openReads = 0
   /** Whether a read reply has arrived, so that `#replyBytes` is based on an observation. */
   #hasRead = false
-  /** The lane mode of the last forwarded command. */
+  /** The connection state with which the last command was forwarded. */
   #mode = 0
   /** Called once, when all slots are filled. */
   onIdle: (() => void) | undefined
@@ -130,7 +130,7 @@ export class ReplyOrder {
     return this.open * this.#replyBytes + this.#openReads * readReserveBytes
   }
 
-  /** Whether the next command would use different lanes from those in flight, and so could overtake them. */
+  /** Whether the next command would be forwarded on another connection than those in flight, and so could overtake them. */
   get mayOvertake(): boolean {
     return this.open > 0 && laneModeOf(this.#client) !== this.#mode
   }

@@ -23,7 +23,10 @@ export function isLeftOver({ hosted }: LocalShard, key: Uint8Array, start: numbe
   return hosted?.ownership?.isSwept === false && !hosted.owns(slotOf(key, start, end))
 }
 
-/** Whether a slot map in which the shard's range ends at `lastSlot` reflects the shard's latest split. */
+/**
+ * Whether the shard's slot range really ends at `lastSlot`. If not, the caller's slot map and the shard disagree about
+ * a split.
+ */
 export function endsAt({ hosted }: LocalShard, lastSlot: number): boolean {
   return (hosted?.ownership?.last ?? lastSlot) === lastSlot
 }

@@ -45,7 +45,7 @@ export type Spread =
   | { readonly kind: 'cursor' }
   /** Run on the shard that owns the slot given as an argument. */
   | { readonly kind: 'slot'; readonly index: number }
-  /** Like `here`, but only after the connection's earlier commands have been answered. */
+  /** Run on the worker that holds the connection, but only after its earlier commands have been answered. */
   | { readonly kind: 'barrier' }
   | { readonly kind: 'publish' }
   | { readonly kind: 'exec' }

@@ -115,7 +115,7 @@ export class Timings {
   }
 }
 
-/** The command, its first key and its client. Values never reach the log. */
+/** Formats the command, its first key and its client for the log. Values are never logged. */
 function describe({ fullName, keyRange }: Command, { arguments: args, session }: Call): string {
   const index = keyRange?.first ?? args.count
   const key = index < args.count ? ` ${JSON.stringify(args.text(index).slice(0, shownKeyCharsMax))}` : ''

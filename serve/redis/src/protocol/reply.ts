@@ -359,7 +359,7 @@ export class ReplyWriter<Owner extends ReplyOwner> {
   }
 }
 
-/** Sent instead of closing a connection that carries other clients' commands. */
+/** The error for an oversized reply on a connection that forwards several clients' commands, and so must not be closed. */
 export const tooLargeReply: Uint8Array = encodeText('-ERR the reply exceeds the limit (outputBytesMax)\r\n')
 const trueReply = encodeText('#t\r\n')
 const falseReply = encodeText('#f\r\n')

@@ -13,7 +13,7 @@ import { indexesOfKeys } from '../workers/routed-keys.ts'
 import { runsOtherCommands } from '../workers/spread.ts'
 
 export class ColdRetries {
-  /** The first miss of the command that is running. */
+  /** The running command's first read of a value that is not in the cold tier's cache. */
   miss: unknown
   #mayRetry = false
   readonly #values = new WeakMap<Session | Wait, ColdValues>()
@@ -35,7 +35,10 @@ export class ColdRetries {
     return true
   }
 
-  /** After a miss, starts fetching the command's other values. The caller undoes what this leaves in the reply. */
+  /**
+   * After a miss, starts fetching the command's other values from the cold tier, by a dry run. The caller discards the
+   * reply that this encodes.
+   */
   probe(command: Command, call: Call): void {
     const run = (): void => command.run?.(call)
     // Inner commands are probed individually, and a script must not run on the zero-filled placeholder values.

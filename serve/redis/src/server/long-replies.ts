@@ -47,7 +47,8 @@ export class LongReplyQueue implements LongReplies {
     const { shard } = turns
     const client = call.session as Client
     if (call.isInTransaction || client.replyMode !== 'on') return false
-    // A cold miss restarts the command, which is impossible once part of the reply has been sent.
+    // A value that must be fetched from the cold tier restarts the command, which is impossible once part of the reply
+    // has been sent.
     if (shard.source.snapshot === undefined || shard.owner.hasColdTier === true) return false
     const reply = new LongReply(turns, command, shard.source.snapshot)
     this.#last.set(client, reply.send(this.#last.get(client)))

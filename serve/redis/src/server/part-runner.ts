@@ -41,8 +41,8 @@ export class PartRunner {
   readonly find = (args: Arguments): Command => this.#turns.executor.find(args) as Command
 
   /**
-   * Writes the commands' changes and `records` as one batch. On a cold miss, it writes nothing and throws the miss. A part
-   * must always finish, so after `coldRetriesMax` attempts, misses become error replies.
+   * Writes the commands' changes and `records` as one batch. If a value must be fetched from the cold tier, it writes
+   * nothing and throws. A part must always finish, so after `coldRetriesMax` attempts, such reads become error replies.
    */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
     const { call, exchange, executor } = this.#turns

@@ -3,7 +3,7 @@
  * back.
  *
  * If the run only reads, and touched nothing uncommitted on a shard, it needs no commit there: the shard only has to be
- * current. See docs/decisions/committed-reads.md.
+ * standalone, or hold a read lease. See docs/decisions/committed-reads.md.
  */
 
 import { assert } from '@orbitkv/base'

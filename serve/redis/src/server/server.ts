@@ -199,7 +199,7 @@ export class Server implements RedisServer, ServerView {
     return this.#turns.shards.get(id)
   }
 
-  /** A negative `shard` leaves the connection unbound to any shard. */
+  /** Accepts a connection that forwards commands. A negative `shard` leaves it unbound to any shard. */
   acceptLane(connection: Connection, shard: number = this.#turns.shards.home.id): void {
     const bound = this.localShard(shard)
     if (shard >= 0 && bound === undefined) connection.destroy()

@@ -71,7 +71,8 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
         notify: (events) => shard.notify(events),
         drain() {
           stop()
-          // In-flight replies requested their commits before this one, and report their own failures.
+          // Replies in flight requested their own commits earlier and report any failure, so this one's error is
+          // ignored.
           return hosted.commit().catch(() => {})
         },
         stop,

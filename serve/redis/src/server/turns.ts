@@ -80,7 +80,7 @@ export class Turns implements ClientHost, ExchangeHost {
     this.#endTurn()
     this.#depth--
   }
-  /** Above 0 while commands run or a turn is ending. In-thread lanes may then re-enter `received`. */
+  /** Above 0 while commands run or a turn is ending. Commands forwarded within this thread may then re-enter `received`. */
   #depth = 0
   #commandsBeforeTurn = 0
   #isTurnOpen = false
@@ -256,7 +256,7 @@ export class Turns implements ClientHost, ExchangeHost {
       this.#stalled.clear()
       for (const client of stalled) if (client.isStalled && !client.isClosed) this.#run(client, noBytes, 0, 0)
     }
-    // Flush while the turn is open, so that commands on in-thread lanes still run in it.
+    // Flush while the turn is open, so that commands forwarded within this thread still run in it.
     this.router?.lanes.flush()
     this.#isTurnOpen = false
     this.call.scratch.trim()
@@ -293,7 +293,10 @@ export class Turns implements ClientHost, ExchangeHost {
     client.endIfAnswered()
   }
 
-  /** Whether to stop reading from a blocked client. Pausing a lane signals its sender not to overtake the commands in it. */
+  /**
+   * Whether to stop reading from a blocked client. Pausing a forwarding connection also tells its sender not to
+   * overtake the commands in it.
+   */
   #holdsEnough({ deferred, isLane, lastCommand, parser }: Client): boolean {
     const isSharedLane = isLane && lastCommand?.spread?.kind === 'all'
     return deferred !== undefined || isSharedLane || parser.heldBytes > this.limits.outputPauseBytes
@@ -346,7 +349,10 @@ export class Turns implements ClientHost, ExchangeHost {
     client.closeAfterReply()
   }
 
-  /** Runs a forwarded command. An oversized reply becomes an error instead of closing the lane, which other clients share. */
+  /**
+   * Runs a forwarded command. An oversized reply becomes an error instead of closing the connection, which other
+   * clients share.
+   */
   #runForwarded(call: Call): void {
     try {
       if (call.session.deferred !== undefined) this.executor.resume(call)

@@ -49,7 +49,7 @@ interface LaneServer {
   acceptLane(connection: Connection, shard: number): void
 }
 
-/** The target that stands for this server as a whole, rather than a shard. Other servers have lower numbers. */
+/** The target id that addresses this server rather than one of its shards. Other servers have lower ids. */
 const wholeServer = -1
 /** Adding this to a shard ID gives the target for this node's replica of the shard, in any role. */
 const replicaTargetMin = shardCountMax
@@ -91,8 +91,8 @@ export class ClusterPlacement implements Placement {
     this.clientCount = clientCount
     cluster.onStream((connection) => this.#accept(connection))
     cluster.onCutOff?.(() => {
-      // An idle or subscribed client would never learn that it should reconnect. Clients with weaker reads are still
-      // served.
+      // This node is partitioned. Close its clients, or an idle or subscribed one would never reconnect elsewhere.
+      // Those that read at session or eventual consistency can still be served locally.
       for (const client of [...server().sessions.values()])
         if (client.consistency === 'strong') client.closeGracefully()
     })
@@ -145,7 +145,7 @@ export class ClusterPlacement implements Placement {
 
   async #open(pending: PendingConnection, target: number, lastSlot: number): Promise<void> {
     while (pending.isPending) {
-      // The waiting commands were routed before a split.
+      // The slot map has changed since the waiting commands were routed, so they must be routed again.
       if (lastSlot !== this.slots.lastSlotOf(shardOf(target))) return pending.close(new NotRun())
       if (this.#serves(target, lastSlot)) {
         const [ours, theirs] = loopback()
@@ -258,7 +258,8 @@ export class ClusterPlacement implements Placement {
       streams.push(stream)
       epoch = itsEpoch
       watch(stream)
-      // A leader that steps down reports it immediately, and the opener must not miss that.
+      // A leader that steps down says so at once. Pause the stream until it is relayed, so that the peer does not miss
+      // that.
       stream.pause()
     }
     await Promise.all(workers.map((worker) => this.#handshake(worker, target, lastSlot, onOpen)))

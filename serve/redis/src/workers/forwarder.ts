@@ -46,7 +46,7 @@ export interface Request {
   readonly needsUser: boolean
   /** An eventual read, which a replica in another worker may answer. */
   readonly isReplicaRead?: boolean
-  /** A private lane. Such a request is not retried. */
+  /** A connection for this client alone. A request sent on it is not retried. */
   readonly lane?: Lane | undefined
   /** Writes the request. `sink` receives the reply that the client gets. */
   readonly write: (lane: Lane, sink: Sink) => void

@@ -20,7 +20,7 @@ export interface LanesOptions {
   readonly received: () => void
   /** Called when there are commands to send at the end of the event-loop turn. */
   readonly openTurn: () => void
-  /** Called when no lane is full any more. */
+  /** Called when every lane has room again. */
   readonly drained: () => void
 }
 
@@ -31,7 +31,7 @@ interface PrivateLane {
 }
 
 const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quorum' }
-/** Commands on a shared lane retry on a new one until their own deadline. */
+/** The timeout for opening a lane. Commands on a shared lane then retry on a new one, until their own deadline. */
 const openMsMax = 1000
 const stallCheckMs = 1000
 

@@ -28,7 +28,7 @@ export interface Placement {
   /** The target for eventually consistent reads of a shard whose replica is in another worker of this node. */
   nearbyReplica(shard: number): number | undefined
   map(): ClusterMap
-  /** Whether this node is partitioned, so that waiting for a target is futile and clients should use another node. */
+  /** Whether this node is partitioned, so that waiting for another node is futile and clients should connect elsewhere. */
   isCutOff(): boolean
 }
 

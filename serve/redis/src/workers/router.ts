@@ -88,8 +88,8 @@ export class Router implements CommandRouter {
 
   #tryForwardFromLane(command: Command, call: Call): boolean {
     const client = call.session as Client
-    // MULTI and lane setup commands reveal no data, and must not raise the acknowledgement level of neighbouring
-    // writes.
+    // MULTI and the internal commands that set up a forwarding connection reveal no data, and must not raise the
+    // acknowledgement level of neighbouring writes.
     const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
     if (client.shard !== undefined) {
       const isGated = client.shard.isLeader && !isSetup
@@ -295,7 +295,7 @@ export class Router implements CommandRouter {
     return true
   }
 
-  /** A write takes another lane, and must not reach the replica before a read that was sent first. */
+  /** A write is forwarded on another connection, and must not reach the replica before a read that was sent first. */
   #waitsForNearbyReads(client: Client, call: Call): boolean {
     return this.#readingNearby.delete(client) && this.#forwarder.defersUntilIdle(client, call.arguments)
   }

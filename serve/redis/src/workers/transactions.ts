@@ -28,7 +28,7 @@ export interface TransactionRouting {
   readonly placement: Placement
   readonly forwarder: Forwarder
   readonly fanOut: FanOut
-  /** Without it, all keys of a transaction must be in one slot. */
+  /** Runs transactions across shards. Without it, all keys of a transaction must be in one slot. */
   readonly crossShard: CrossShardRequests | undefined
   readonly useLeader: (client: Client, shard: number, isWrite: boolean) => LocalShard | undefined
   readonly redirect: (slot: number) => void

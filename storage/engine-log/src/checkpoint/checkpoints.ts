@@ -217,7 +217,7 @@ export class Checkpoints {
     if (checkpointBytes === 0) return
     const replayBytesMin = Math.max(checkpointBytes, this.#last?.bytes ?? 0) * closingShare
     if (this.#replayBytes < replayBytesMin) return
-    // The log can no longer be truncated.
+    // The store is closing, so the log can no longer be truncated.
     const settledPosition = (): number => Number.POSITIVE_INFINITY
     const pause = (): Promise<void> => this.#options.clock.turn()
     await this.#create({ ...this.#options, settledPosition, sync: async () => {}, isStopping: () => false, pause })

@@ -19,7 +19,7 @@ export function insertLateEntries({ index, records }: IndexParts, entries: reado
   }
 }
 
-/** Fills a sparse point index: the last delete of a key that is not live is its tombstone. */
+/** Rebuilds the tombstones of a sparse point index: for each key that is not live, its last delete. */
 export function restoreTombstones({ point, records, versions }: IndexParts): void {
   for (const link of deletes(versions)) {
     const segment = link.alias === 0 ? link.segment | deadBit : deadBit

@@ -158,7 +158,8 @@ class CheckpointTask {
     for (let table = 0; table < tableCount; table++) await this.#writeTable(table)
     for (const { space } of this.#spaces) await this.#writeLeaves(space)
     await this.#writeLateEntries()
-    // Superseded marks are only ever added, so including later ones is harmless.
+    // The bits that mark superseded records are only ever set, so it is harmless to include those set after the
+    // snapshot.
     await this.#writeMarks()
   }
 

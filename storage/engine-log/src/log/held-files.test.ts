@@ -1,4 +1,4 @@
-/** File holds that outlive their engine. @orbitkv/backup tests holds as backups use them. */
+/** Pins on files that outlive their engine. @orbitkv/backup tests how backups use them. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

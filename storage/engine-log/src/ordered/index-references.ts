@@ -1,7 +1,7 @@
 /**
- * Tracks which log records an ordered index entry may point to: those that created a key, and those to which a range scan or
- * compaction last updated an entry. Overwrites do not update the entry, so under frequent overwrites most records are never
- * referenced, and compaction can drop them without looking up their keys.
+ * Tracks which log records the ordered index may point to: those that created a key, and those that a range scan or
+ * compaction repointed an entry to. Overwrites do not update the entry, so under frequent overwrites most records are
+ * never referenced, and compaction can drop them without looking up their keys.
  *
  * Invariant: `mayContain` has no false negatives. It has false positives, because one bit covers 64 bytes and bits are not
  * cleared until the segment is removed.

@@ -18,7 +18,7 @@ export class Alphabets {
   /** Maps bytes to digits, 256 entries per alphabet. */
   readonly digits = new Uint8Array(alphabetsMax << 8)
   readonly letters = new Int32Array(alphabetsMax)
-  /** Per alphabet, the number of values of half a head (four digits). */
+  /** Per alphabet, the number of distinct values of four digits (half of an 8-byte key head). */
   readonly halves = new Float64Array(alphabetsMax)
   #count = 0
   /** Per alphabet, a bitmap of its bytes. */
@@ -89,7 +89,7 @@ function has(set: Int32Array, byte: number): boolean {
   return ((set[byte >>> 5] >>> (byte & 31)) & 1) !== 0
 }
 
-/** Guesses from a sample whether the heads are text. */
+/** Guesses from a sample whether the 8-byte key heads are ASCII text. */
 function isText(high: Int32Array, low: Int32Array, from: number, to: number): boolean {
   const step = Math.max(1, (to - from) >>> 3)
   for (let i = from; i < to; i += step) {

@@ -70,20 +70,26 @@ const leafSlotsPoor = 96
 const branchSlotsPoor = 512
 /** Average shifts per slot, since the node was laid out, after which its model is refitted. */
 const workPerSlot = 4
-/** A leaf whose searches average more steps than this is refitted before it grows. */
+/** A leaf whose searches average more steps than this gets a new model before it grows, instead of a scaled one. */
 const stepsStretched = 1.6
 /** A node of maximum size splits at this density. */
 const densitySplit = 0.7
 /** The split density for a node whose entries arrive in order. */
 const densityFollowed = 0.9
-/** This many in-order keys form a run. A key predicted this many slots past the run starts a new one. */
+/** This many sequential inserts count as a run. A key that is predicted this many slots past the run starts a new one. */
 const runSlotsMin = 64
-/** A distance between adjacent entries of this multiple of the mean is a natural split point. */
+/** A node prefers to split between two adjacent keys that are more than this many times the mean distance apart. */
 const wideDistance = 16
-/** If one in this many neighbours have equal heads, the prefix is lengthened; at one in `tiesPoor`, the node splits. */
+/**
+ * If one in this many adjacent keys have the same 8 bytes after the node's prefix, the prefix is lengthened; at one in
+ * `tiesPoor`, the node splits.
+ */
 const tiesTightened = 8
 const tiesPoor = 4
-/** This many entries with equal heads get their own leaf: the extra header costs less than their key comparisons in the log. */
+/**
+ * This many keys with the same 8 bytes after the prefix get their own leaf: its header costs less than comparing their
+ * full keys in the log.
+ */
 const tiesSeparated = 12
 
 /** A key to insert whose search found no room for it. Its record is already in the log. */
@@ -361,7 +367,7 @@ export class Growth {
     const first = isBranch ? from + 1 : from
     const count = to - from
     if (layout.countTies(first, to) * tiesTightened > count) layout.extendPrefix(node, from, to)
-    // Leave a crowded leaf almost no gaps, so that it soon splits again.
+    // A leaf with many equal key heads gets almost no gaps, so that it soon splits again.
     const isCrowded = !isBranch && this.#isCrowded(from, to, layout.countTies(first, to))
     const wanted = isCrowded ? roundUp(count + 1) : Math.max(slots, roundUp((count + 1) / densityInitial))
     layout.layOut(node, from, to, Math.min(most, wanted), shape)
@@ -387,7 +393,7 @@ export class Growth {
     this.#tree.setWord(to, nodePrefixBytes, bytes)
   }
 
-  /** The key of a gathered entry of a leaf. */
+  /** The full key of a leaf entry that `Layout.gather` has copied. */
   #leafKey(i: number): Uint8Array {
     const layout = this.#layout
     return layout.keyAt(layout.a[i], layout.b[i])

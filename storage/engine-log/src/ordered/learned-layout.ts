@@ -62,7 +62,7 @@ const alphabetEntriesMin = 48
 /** Where a node's gaps go: between the entries, or all after or before them for keys that arrive in order. */
 export type Shape = 'spread' | 'spread-with-end' | 'gaps-after' | 'gaps-before'
 
-/** Fraction of the slots that 'spread-with-end' spreads the entries over. The rest are trailing gaps. */
+/** With the shape 'spread-with-end', the entries are spread over this fraction of the slots. The rest are trailing gaps. */
 const shareBeforeEnd = 0.75
 
 export function isSpread(shape: Shape): boolean {
@@ -87,7 +87,7 @@ const scratch = {
 
 export class Layout {
   readonly #tree: LearnedTree
-  /** The entries that were gathered, in order. */
+  /** The entries that `gather` copied, in order. */
   count = 0
   readonly high: Int32Array = scratch.high
   readonly low: Int32Array = scratch.low
@@ -131,7 +131,7 @@ export class Layout {
     this.count = count
   }
 
-  /** Gathers the entries of a leaf that is not in the tree yet. */
+  /** Copies the entries of a leaf that is not in the tree yet into the scratch arrays. */
   take({ words, count }: LeafCopy): void {
     const { high, low, a, b } = this
     for (let i = 0, at = 0; i < count; i++, at += leafEntryWords) {

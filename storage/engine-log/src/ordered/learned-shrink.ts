@@ -23,7 +23,10 @@ const {
   slotWords,
 } = nodeLayout
 
-/** Density at which a node shrinks. The next two are the threshold and the resulting density when memory is short. */
+/**
+ * The density at which a node shrinks. The next two constants are the threshold and the target density when memory is
+ * short.
+ */
 const densitySparse = 0.25
 const densitySparseShort = 0.6
 const densityInitialShort = 0.8

@@ -41,11 +41,14 @@ export class RangeCount {
     return count
   }
 
-  /** An equivalent range whose offset is at most the number of changes since its state. */
+  /**
+   * Converts a range with a large offset into an equivalent one, whose offset is at most the number of changes since
+   * the revision being read.
+   */
   skipOffset(space: KeyspaceIndex, range: Range): Range {
     const { at = published, offset = 0, reverse = false } = range
     const { reader, records, parts } = this.#index
-    // Each unseen link may have deleted a key that counts towards the offset.
+    // Each change after the revision being read may have deleted a key that counts towards the offset.
     const certain = offset - (parts.versions.nextNumber - reader.firstUnseenLink(at))
     if (certain <= steppedMax) return range
     const start = this.#startRank(space, range)

@@ -204,7 +204,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   #prefetch(locations: Uint32Array, count: number): void {
     const versions = this.#versions
     const isRun = !this.#isReverse && versions.accesses.readAhead.observe(locations, count)
-    // During a guarded read, touching a non-resident page would block on the disk (cold-reads.ts).
+    // An asynchronous read must not touch a non-resident page, which would block on the disk (cold-reads.ts).
     if (versions.records.guard !== undefined) return
     if (!isRun) versions.prefetch.records(locations, count)
     let stale = 0

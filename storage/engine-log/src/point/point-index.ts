@@ -36,7 +36,7 @@ const slotsAhead = 4
 const windowLowBits = 32 - windowShift
 
 export class PointIndex {
-  /** Whether most keys are looked up elsewhere (sparse-point-index.ts). */
+  /** Whether the table holds only tombstones, and live keys are looked up in the ordered index (sparse-point-index.ts). */
   readonly isSparse: boolean = false
   readonly #keys: PointKeys
   #hashes: PointHash

@@ -54,7 +54,8 @@ export class Slots {
   /** A count of 0 allocates one empty slot, which ends every search. */
   constructor(count: number) {
     this.count = count
-    // Two less than the tags allow: one because a search looks a slot further, one for rounding.
+    // Two less than the stored hash bits can distinguish: one because a search looks one slot further, and one for
+    // rounding.
     this.reach = Math.max(0, Math.floor(count / sections) - 2)
     this.scale = count / 2 ** hashBits
     this.step = 2 ** hashBits / count

@@ -33,7 +33,7 @@ function compare(reader: Engine, writer: Engine): void {
   const oldest = Math.max(reader.oldestRevision, writer.oldestRevision)
   const middle = Math.floor((oldest + writer.publishedRevision) / 2)
   for (const at of [oldest, middle]) {
-    // Unpublished housekeeping may share the newest revision, and the writer sees it at that revision.
+    // An unpublished internal batch may share the newest revision, and the writer sees it at that revision.
     if (at < writer.publishedRevision) assert.deepEqual(contentsAt(reader, at), contentsAt(writer, at))
   }
 }

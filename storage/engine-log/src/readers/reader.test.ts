@@ -328,7 +328,7 @@ describe('readers', () => {
     await clock.advanceAwaiting(3000)
     assert.equal(await read(reader, 'a'), 'one')
     assert.equal(reader.stats().details.timesRead, 1)
-    // The next writer's watermark does count.
+    // The next writer's watermark is trusted again.
     const next = await open(disk)
     commit(next, put('a', 'two'))
     assert.equal(await read(reader, 'a'), 'two')

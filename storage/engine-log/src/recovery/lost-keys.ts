@@ -79,7 +79,7 @@ export class LostKeys {
 
   /** Throws `engine.corrupt` if a read may have missed a newer version than the one it found (0 for none). */
   assertNotLost(keyspace: Keyspace, key: Uint8Array, { at, foundRevision }: { at: At; foundRevision: number }): void {
-    // Housekeeping batches share their revision with the batch before.
+    // Internal batches share their revision with the batch before.
     const isMissed = (loss: Loss): boolean => loss.revisionMax >= foundRevision && isSeen(loss, at)
     refuse(this.#anyKey.find(isMissed))
     refuse(this.#keys.get(keyspace)?.get(nameOf(key))?.find(isMissed))

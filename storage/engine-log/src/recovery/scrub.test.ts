@@ -30,7 +30,7 @@ async function filled(scrubBytesPerSecond: number): Promise<Opened> {
   await engine.sync()
   engine.publish(240)
   engine.retain(240)
-  // The scrub first sees the segments here.
+  // The scrub first notices the segments at this point.
   engine.stats()
   return { disk, clock, engine }
 }

@@ -80,7 +80,10 @@ function neededBytes(relocation: Relocation, segment: Segment, packs: boolean): 
   return (end - deadBytes(relocation, segment) + keptBytes) * (packs ? 1 : (end + savedBytes) / end)
 }
 
-/** A round of sorted segments to rewrite in order to purge deletes, and the fraction of them that is garbage. */
+/**
+ * The sorted segments that must all be rewritten before their tombstones can be dropped, and the fraction of them that
+ * is garbage.
+ */
 interface PurgeRound {
   readonly segments: ReadonlySet<Segment>
   readonly deletesBytes: number
@@ -142,7 +145,8 @@ export function pickInputs(
   const bytesMin = Math.min(inputBytesMin, inputSegmentsMin * segmentBytes)
   const inputBytesMax = Math.min(inputBytesCap, Math.max(bytesMin, storeBytes * inputShareMax))
   const round = purgeRoundOf(log, relocation, horizon)
-  // Ties go to the oldest. The segments of a delete-purging round all tie, unless one has more garbage of its own.
+  // Ties go to the oldest. Segments that are rewritten to drop tombstones all tie, unless one has more garbage of its
+  // own.
   found.sort((a, b) => a.madeRevision - b.madeRevision)
   const measured = found.map((segment) => {
     const { end } = segment

@@ -184,7 +184,7 @@ class History {
 
   #beginRange(): void {
     const { engine, model } = this
-    // Housekeeping may still change what the newest revision shows.
+    // An internal batch, which takes no revision, may still change what the newest revision shows.
     if (engine.oldestRevision === engine.publishedRevision) return
     const at = this.#random.between(engine.oldestRevision, engine.publishedRevision - 1)
     const keyspace = this.#random.pick(keyspaces)

@@ -143,7 +143,7 @@ class Compaction {
   readonly #moved = new LocationList()
   readonly #outputs: { segment: Segment; entry: SortedEntry; firstMoved: number }[] = []
   #writer: SortedWriter | undefined
-  /** The last copy failed because the mover was not ready. */
+  /** The last copy failed because a transfer to or from cold storage must finish first. */
   #isMoverBusy = false
   #isCommitting = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
@@ -199,8 +199,8 @@ class Compaction {
   }
 
   /**
-   * Queues a key's newest record for copying. Queues a superseded record as `notCopied` if the ordered index may point to
-   * it, so that the entry is updated.
+   * Queues a key's newest record for copying. A superseded record that the ordered index may point to is queued as
+   * `notCopied`, so that its entry is updated.
    */
   #list(record: LogRecord, segment: number, offset8: number): void {
     if (record.kind === 'delete-range') return
@@ -292,7 +292,10 @@ class Compaction {
     } while (from !== undefined)
   }
 
-  /** Copies the extras that sort before the given record or, without a record, all remaining extras up to `keyspace`. */
+  /**
+   * Copies the retained deletes and old versions that sort before the given record or, without a record, all that
+   * remain up to `keyspace`.
+   */
   async #writeExtrasBefore(keyspace: number, locations?: LocationList, slot = 0): Promise<void> {
     const extras = this.#extras
     // Re-read after each wait, because a segment may have released its image meanwhile.
@@ -319,7 +322,10 @@ class Compaction {
     }
   }
 
-  /** Prefetches the next extras, and the index entries of those that are not copied, so that their cache misses overlap. */
+  /**
+   * Prefetches the next records of `#extras`, and the index entries of those that are not copied, so that their cache
+   * misses overlap.
+   */
   #prefetchExtras(): void {
     const extras = this.#extras
     const locations = this.#locations
@@ -356,7 +362,7 @@ class Compaction {
     this.touched = sum
   }
 
-  /** Copies a record. Returns false if the output is full or the mover must prepare first. */
+  /** Copies a record. Returns false if the output is full, or if a transfer to or from cold storage must finish first. */
   #copy(locations: LocationList, index: number): boolean {
     const segment = locations.segment(index)
     const offset8 = locations.offset8(index)

@@ -141,7 +141,10 @@ export class Relocation {
     return this.#parts.references.mayContain(segment, offset8)
   }
 
-  /** Handles an input record that is not copied: if its key's entry points into an input, repoints it to the newest record. */
+  /**
+   * Handles a record that compaction drops. If the ordered index still points into a segment being compacted, repoints
+   * it to the key's newest record.
+   */
   leave(record: LogRecord, segment: number, inputs: SegmentSet): void {
     const { index } = this.#parts
     const space = index.existing(record.keyspace)

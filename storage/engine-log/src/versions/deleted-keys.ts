@@ -85,7 +85,7 @@ export class DeletedKeySet implements KeySource {
   catchUp(): void {
     const records = this.#records
     const link = this.#link
-    // Disable the guard: an insert must not be aborted halfway by a non-resident page.
+    // Allows blocking page faults: an insert must not be aborted halfway by a non-resident page.
     const { guard } = records
     records.guard = undefined
     try {

@@ -80,7 +80,8 @@ export class LinkSamples {
 
   #catchUp(): void {
     const records = this.#records
-    // Disable the guard: a guarded read restarts at each non-resident page, and would reach its retry limit here.
+    // Allows blocking page faults: an asynchronous read restarts at each non-resident page, and would reach its retry
+    // limit here.
     const { guard } = records
     records.guard = undefined
     try {

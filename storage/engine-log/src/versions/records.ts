@@ -75,8 +75,8 @@ export class Records implements KeySource, PointKeys {
   }
 
   /**
-   * Whether the key of an entry sorts strictly between those of its neighbours. A live key that does is the entry's own,
-   * even if the rest of the record is damaged. Leaves the index at that entry.
+   * Whether an entry's key sorts strictly between its neighbours' keys. If a live key does, it can be trusted even if
+   * the rest of the record is damaged. Leaves the index at that entry.
    */
   isInOrder(ordered: LearnedIndex, leaf: number, slot: number): boolean {
     ordered.load(leaf, slot)

@@ -293,7 +293,10 @@ export class VersionIndex {
     }
   }
 
-  /** Finds the key of an ordered entry in both indexes. False if the key is damaged: it stays, and scans over it fail. */
+  /**
+   * Looks up an ordered index entry's key in the point index and the ordered index. Returns false if the key is
+   * damaged: the entry then stays, and scans over it fail.
+   */
   #findEntry({ id, index: ordered }: KeyspaceIndex, segment: number, offset8: number): boolean {
     const { records } = this
     const point = this.#point

@@ -67,7 +67,7 @@ export class VersionReader {
     this.checksReads = this.#hasSlowPath = true
   }
 
-  /** Makes reads of these keys fail instead of returning an older version. */
+  /** Makes reads of these lost keys fail instead of returning an older version. */
   refuse(lostKeys: LostKeys): void {
     this.#lostKeys = lostKeys
     this.#hasSlowPath = true
@@ -119,7 +119,7 @@ export class VersionReader {
     if (!this.#superseded.has(segment, offset8)) return
     const point = this.#point
     const records = this.#records
-    // Only the key of the old record matters, so damage to its value does not fail the read.
+    // The old record is needed only for its key, so damage to its value does not fail the read.
     const isOwnKey = records.isIntact(segment, offset8) || records.isInOrder(space.index, leaf, slot)
     const { bytes, keyStart, valueStart } = records.keyAt(segment, offset8)
     if (!isOwnKey || !point.find(space.id, bytes, keyStart, valueStart) || point.segment >= deadBit) {
@@ -172,7 +172,10 @@ export class VersionReader {
     return into
   }
 
-  /** For the key at a location, finds the oldest sampled link that the state does not see and loads its older location. */
+  /**
+   * Skips ahead in the versions of the key at a location: finds its oldest sampled version link that is newer than the
+   * state being read, and loads that link's older location.
+   */
   #skipVersions(segment: number, offset8: number, at: At, record: LogRecord): boolean {
     const isAlias = (segment & segmentMask) === 0
     const { keyspace, bytes, keyStart, valueStart } = isAlias
@@ -204,7 +207,7 @@ export class VersionReader {
     )
   }
 
-  /** The number of the first version link that a state does not see; `versions.nextNumber` if it sees all. */
+  /** The number of the first version link that is newer than a state; `versions.nextNumber` if there is none. */
   firstUnseenLink(at: At): number {
     const versions = this.#versions
     if (at >= 0) return versions.firstAfterRevision(at)

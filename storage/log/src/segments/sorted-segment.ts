@@ -284,7 +284,8 @@ export interface SortedImage {
 
 /**
  * Visits the valid records in [start, end) and returns where it stopped: at `end`, or at an invalid or incomplete record.
- * Skips blocks, whose records each have their own stub. The record object is reused.
+ * Skips compressed blocks: each record in one also has an uncompressed entry that points into it (blocks.ts), which is
+ * visited instead. The record object is reused.
  */
 export function forEachSortedRecord(
   image: SortedImage,

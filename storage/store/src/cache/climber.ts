@@ -9,7 +9,7 @@ const initialStep = 0.0625
 const stepDecay = 0.98
 /** A change in the hit rate of at least this much resets the step size. */
 const restartChange = 0.05
-/** The length of a period in accesses: per cache entry, and at least. */
+/** The length of a sampling period, in accesses per cache entry, and its minimum. */
 const usesPerEntry = 10
 const usesMin = 1000
 

@@ -239,7 +239,7 @@ export class Evictor {
     const changes = completed.toReversed()
     let extended = 0
     while (extended < changes.length && engine.extend(changes[extended], now)) extended++
-    // The changes after the key's delete are invisible to users, so they take no revision or time of their own.
+    // The changes after the key's delete are invisible to users, so they get no revision or timestamp of their own.
     const isHousekeeping = extended > 0
     const revision = engine.appendedRevision + (isHousekeeping ? 0 : 1)
     const time = isHousekeeping ? engine.appendedTime : now

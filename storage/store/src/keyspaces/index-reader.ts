@@ -42,8 +42,8 @@ class Merge {
   }
 
   /**
-   * Yields the own entries before a stored one, then the stored one unless it is overridden. Without a record, yields the
-   * rest.
+   * Yields the transaction's uncommitted entries that sort before `record`, then `record` unless the transaction has
+   * written its key. Without a record, yields the remaining ones.
    */
   *upTo(record: RecordView | undefined): Generator<Found> {
     const stored = record && { entry: copyKey(record), key: keyOfEntry(record) }

@@ -25,7 +25,10 @@ export interface ReplicaLog {
   /** Position of the newest batch, committed or not. */
   readonly head: number
   readonly durable: number
-  /** After a restart, a lower bound: everything above it is hidden from readers and can be truncated. */
+  /**
+   * The commit position. After a restart it is a lower bound. Batches above it are hidden from readers and can be
+   * truncated.
+   */
   readonly committed: number
   /** Whether the disk has less than a segment left for puts. A quota does not count. */
   readonly isDiskFull: boolean

@@ -24,7 +24,10 @@ export class OwnWriteMerge {
     this.#entries = accessed.writes === 0 ? noEntries : entriesIn(accessed, keyspace, range)
   }
 
-  /** The next own write before a stored record, or the next remaining one if `record` is undefined. Valid until the next call. */
+  /**
+   * The transaction's next write that sorts before a stored record, or its next remaining one if `record` is undefined.
+   * Valid until the next call.
+   */
   before(record: RecordView | undefined): OwnRecord | undefined {
     for (; this.#next < this.#entries.length; this.#next++) {
       const entry = this.#entries[this.#next]

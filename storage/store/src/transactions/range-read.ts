@@ -49,7 +49,10 @@ export class RangeRead {
     this.#cursor = undefined
   }
 
-  /** If the range has changed since revision `base`, returns the conflict's retry lane (retries.ts). Otherwise returns -1. */
+  /**
+   * If the range has changed since revision `base`, returns the id of the retry queue for that conflict (retries.ts).
+   * Otherwise returns -1.
+   */
   conflict(engine: Engine, base: number, now: number): number {
     if (!this.#reachedEnd && this.#records === 0) return -1
     let records = 0

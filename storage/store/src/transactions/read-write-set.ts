@@ -47,7 +47,7 @@ const reusedChangesMax = 256
 const hashSeed = realRandomUint32()
 const hashFactor: number = realRandomUint32() | 1
 
-/** Hashes a key. The hash also identifies the retry lane for conflicts on that key (retries.ts). */
+/** Hashes a key. The hash also identifies the retry queue for conflicts on that key (retries.ts). */
 export function hashOf(keyspace: Keyspace, key: Uint8Array, start: number, end: number): number {
   let hash = hashSeed ^ keyspace ^ (end - start)
   for (let at = start; at < end; at++) {

@@ -371,7 +371,7 @@ export class StoreTransaction implements Transaction {
     return this.#ranges?.some(({ isOpen }) => isOpen) === true
   }
 
-  /** The retry lane (retries.ts) of this attempt's conflict, or -1 if it has none. */
+  /** The id of the retry queue (retries.ts) for this attempt's conflict, or -1 if it has none. */
   get conflictLane(): number {
     return this.#conflictLane
   }
@@ -388,8 +388,9 @@ export class StoreTransaction implements Transaction {
   }
 
   /**
-   * Validates the reads at time `now`. Returns the retry lane (retries.ts) of one whose result has changed, or -1 if the
-   * transaction can be serialized at this moment. `unsound` skips some checks, for tests that must detect the anomalies.
+   * Validates the reads at time `now`. Returns the id of the retry queue (retries.ts) for one whose result has changed,
+   * or -1 if the transaction can be serialized at this moment. `unsound` skips some checks, for tests that must detect
+   * the anomalies.
    */
   validate(now: number, unsound?: 'keys' | 'ranges'): number {
     const { accessed, base } = this

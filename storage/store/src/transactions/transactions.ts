@@ -21,7 +21,7 @@ import { StoreTransaction, type TransactionSource } from './transaction.ts'
 import { type Transaction, type TransactOptions, transactionLimits } from './types.ts'
 
 const defaultAttempts = 10
-/** The maximum number of `ReadWriteSet` sets pooled for reuse. */
+/** The maximum number of `ReadWriteSet` objects pooled for reuse. */
 const spareMax = 64
 
 /** The part of the store that transactions use. */
@@ -97,7 +97,10 @@ export class Transactions {
     }
   }
 
-  /** A synchronous read of a cold value throws before anything is written. */
+  /**
+   * A synchronous read of a value in cold storage throws before anything is written, so the attempt can be repeated
+   * after the fetch.
+   */
   async #attemptFetching<Result>(run: Run<Result>, options: TransactOptions): Promise<Result> {
     for (const values = new ColdValues(); ; ) {
       try {
@@ -249,7 +252,7 @@ export class Transactions {
     }
   }
 
-  /** Resolves to an attempt's committed result, or to the retry lane (retries.ts) of its conflict. */
+  /** Resolves to an attempt's committed result, or to the id of the retry queue (retries.ts) for its conflict. */
   async #outcomeOf<Result>(
     call: Call<Result>,
     tx: StoreTransaction,

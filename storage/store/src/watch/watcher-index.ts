@@ -57,7 +57,7 @@ export class WatcherIndex<Watcher extends HasInterval> {
     const space = this.#space(keyspace)
     if (space === undefined) return none
     const matched = this.#matched
-    // Setting the length to 0 would free the array's storage and force a new allocation.
+    // Pops instead of setting the length to 0, which would free the array's storage and force a new allocation.
     while (matched.length > 0) matched.pop()
     space.hashed.match(bytes, start, end, matched)
     space.intervals.match(bytes, start, end, matched)

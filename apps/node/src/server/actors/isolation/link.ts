@@ -67,7 +67,7 @@ export class Link {
     try {
       return run()
     } catch {
-      // The server is gone, or half a line was written.
+      // The pipe is unusable: the server has exited, or a partly written message has broken the framing.
       process.kill(process.pid, 'SIGKILL')
       throw new Error('unreachable')
     } finally {
