@@ -36,7 +36,8 @@ async function salvage(path: string, options: RepairOptions): Promise<RepairRepo
   // Fail with `disk.locked` on every backend if the store is in use.
   disk.lock(lockPath(path)).release()
   const openTable = options.table ?? ((await tableOf(openConfig.parse({ backend }))) as OpenTable)
-  // Without tiering options this checks the catalog but not the cold objects, which a repair could not restore anyway.
+  // Without tiering options this checks the list of cold objects but not their contents, which a repair
+  // could not restore anyway.
   const verified = await verifyStore(path, { ...config, disk, clock, table: openTable })
   const { faults } = verified
   if (faults.length === 0) {

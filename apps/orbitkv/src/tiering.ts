@@ -103,7 +103,7 @@ function directoryIdOf({ disk, path }: Pick<Environment, 'disk' | 'path'>): stri
 
 /**
  * Only user values may move to the cold tier. The store and its services read their own records synchronously from
- * timers, and tagged keys hold metadata.
+ * timers, and keys with a type tag, such as Redis collection headers, hold metadata.
  */
 function mayGoCold({ keyspace, tag }: RecordView): boolean {
   return tag === 0 && (keyspace === defaultKeyspace || isCollectionKeyspace(keyspace) || keyspace >= namedKeyspaceMin)

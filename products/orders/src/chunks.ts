@@ -1,8 +1,9 @@
 /**
  * Encodes events and packs them into chunks. A command stores nothing else. Spec: docs/formats/orders-v2.md
  *
- * Each event holds the whole order after it, so replaying events rebuilds the book. The history, the outbox and the
- * receipts are all chunks. An event is identified by its offset in a view.
+ * Each event holds the whole order after it, so replaying events rebuilds the book. The event history, the queue
+ * for the archive (outbox) and the stubs of archived events (receipts) are all chunks. An event is identified
+ * by its offset in a view.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -155,7 +156,7 @@ export function copyKept(chunk: DataView, target: DataView, at: number): number 
   return at
 }
 
-/** Copies an event without the part of its order that only the archive keeps. Returns the receipt's end. */
+/** Writes a receipt: a copy of an event without the order fields that only the archive keeps. Returns its end. */
 export function writeReceipt(source: DataView, event: number, target: DataView, at: number): number {
   const order = orderOf(source, event)
   const end = copyWords(

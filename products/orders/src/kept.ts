@@ -33,7 +33,7 @@ export interface KeptEvent {
   readonly event: number
   /** The offset of its order record, for the accessors of record.ts. */
   readonly order: number
-  /** The archive batch of a receipt, or 0 if the event is not archived. */
+  /** The archive batch that has the event, or 0 if it is not archived. */
   readonly batch: number
 }
 

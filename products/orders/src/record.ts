@@ -1,8 +1,9 @@
 /**
  * The order record: the same bytes in memory, in events and in checkpoints. Spec: docs/formats/orders-v2.md
  *
- * A record carries its own scales, so it stays valid when the tick gets finer. A receipt is a record without its first
- * `liveBytes`; the accessors of the other fields work on both. `at` is always where the whole record would start.
+ * A record carries its own scales, so it stays valid when the tick gets finer. A receipt, the stub that stays in
+ * the store once an order is archived, is a record without its first `liveBytes`; the accessors of the other fields
+ * work on both. `at` is always where the whole record would start.
  */
 
 import { formatUnits } from '@orbitkv/records'
@@ -168,7 +169,7 @@ export function readAmounts(view: DataView, at: number, scales: Scales, amounts:
   return readPlacedAmounts(view, at, scales, amounts)
 }
 
-/** Reads only the placed price and quantity, which a receipt has too. */
+/** Reads only the original price and quantity, which remain in the store after the order is archived. */
 export function readPlacedAmounts(view: DataView, at: number, scales: Scales, amounts: Amounts): Amounts {
   const price = amountAt(view, at, offsets.placedPrice)
   const quantity = amountAt(view, at, offsets.placedQuantity)

@@ -308,7 +308,7 @@ export class OrdersService implements Service<OrdersRequest> {
     return { orders: await this.#withArchived(query.instrument, orders), next }
   }
 
-  /** Replaces receipts with their orders from the archive. */
+  /** Replaces the stubs of archived orders with the full orders from the archive. */
   async #withArchived(instrument: string, known: readonly (Order | Archived)[]): Promise<Order[]> {
     const receipts = known.filter((one) => 'batch' in one)
     if (receipts.length === 0) return known as Order[]

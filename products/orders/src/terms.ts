@@ -11,7 +11,7 @@ import { fingerprintOf } from './v1.ts'
 
 const amounts = new Amounts()
 
-/** Whether a placement has the terms with which an order, or the order of a receipt, was placed. */
+/** Whether a placement has the same terms as the one that created this order, which may be archived. */
 export function isSamePlacement(
   command: CommandDraft,
   view: DataView,

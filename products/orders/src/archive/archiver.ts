@@ -1,10 +1,10 @@
 /**
  * Moves finished orders and executions to the archive, on a shard's leader and beside trading. It only copies bytes.
  *
- * 1. Commit where a batch ends. 2. Store and verify the batch. 3. Replace its events with receipts.
+ * 1. Commit where a batch ends. 2. Store and verify the batch. 3. Replace its events with short stubs (receipts).
  * After a crash or a failover the committed batch is sent again unchanged, which the archive deduplicates.
  *
- * An archive with a hold gets the events first, and step 2 only checks, once the hold has passed, that it still has them.
+ * An archive that does not sync its writes gets the events `holdMs` earlier, and step 2 only checks that it still has them.
  * Invariant: no event is replaced by a receipt before the archive has it durably.
  */
 

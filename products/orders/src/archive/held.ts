@@ -7,7 +7,7 @@ import type { Instrument } from '../instruments.ts'
 
 export class Held {
   /**
-   * What was sent and when, oldest first. An instrument has at most one mark for each round within the hold, and one older
+   * What was sent and when, oldest first. An instrument has at most one mark for each round within `holdMs`, and one older
    * mark.
    */
   readonly #marks = new Map<Instrument, { sequence: number; atMs: number }[]>()

@@ -32,7 +32,7 @@ const recordOverheadBytes = 64
 const nothingStored: Stored = { has: () => false, count: () => 0, range: () => [] }
 
 export class PendingChanges implements Owner {
-  /** The underlying owner, which serves reads and receives the commit. */
+  /** The store or enclosing transaction beneath this buffer, which serves reads and receives the commit. */
   base: Owner
   readonly #changes: Change[] = []
   readonly #byKey = new ChangeTable()

@@ -24,7 +24,7 @@ import {
 import type { PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
 
-/** Shorter than a call's timeout. It also bounds how long a disconnected client's request is kept. */
+/** The long poll of a remote blocking pop ends after this long, before its call times out, even if its client is gone. */
 const awaitMsMax = 3000
 /** An upper bound for the batch overhead of one argument. */
 const argumentOverheadBytes = 64

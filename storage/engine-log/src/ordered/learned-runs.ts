@@ -84,7 +84,7 @@ export function openRun(tree: LearnedTree, leaf: number, insertSlot: number): vo
   const gapsEnd = gapsStart + (runLeafSlots - slots) * slotWords
   words.set(source.subarray(pool.oldBase, middle), base)
   words.set(source.subarray(middle, pool.oldBase + slots * slotWords), gapsEnd)
-  // Give the gaps the head of the following entry, so that inserts fill them from the first one on.
+  // Copy the following entry's key bytes into the gaps, so that searches end at the first gap and inserts start there.
   for (let gap = gapsStart; gap < gapsEnd; gap += slotWords) {
     words[gap] = words[gapsEnd]
     words[gap + 1] = words[gapsEnd + 1]

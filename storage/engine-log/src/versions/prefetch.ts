@@ -79,7 +79,7 @@ export class Prefetch {
     return at
   }
 
-  /** Prefetches the keys of the records at `locations`: at most `prefetchKeysMax`, and no aliases. */
+  /** Prefetches the keys of the records at `locations`: at most `prefetchKeysMax`, and none for a range delete. */
   keysAt(locations: Uint32Array, count: number): void {
     this.records(locations, count)
     const record = this.#record

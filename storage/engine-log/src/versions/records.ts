@@ -139,7 +139,7 @@ export class Records implements KeySource, PointKeys {
     return true
   }
 
-  /** A record that holds the key of a location, which may be an alias. */
+  /** A record that holds the key of a location. The location may stand for a key in a range delete (aliases.ts). */
   keyAt(entrySegment: number, entryOffset8: number, into: LogRecord = this.#keyRecord): LogRecord {
     let segment = entrySegment & segmentMask
     let offset8 = entryOffset8

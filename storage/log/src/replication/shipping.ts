@@ -173,7 +173,7 @@ export class Shipping implements LogReplication {
     return { heads, mayUseReserve }
   }
 
-  /** Gives the batch copied to the end of a segment this log's durable watermark and checksums. */
+  /** Rewrites the batch that was just copied into the segment, with this log's own durable watermark and checksums. */
   #reseal(segment: Segment, head: BatchHead): void {
     const batch = new NewestBatch(segment, false, this.#spans)
     head.offset = batch.start

@@ -55,7 +55,7 @@ export interface Hole {
 export interface LogSurvey {
   /** The commit mark. */
   readonly committed: number
-  /** The last valid batch or, if there is none, the state before the log, whose epoch is unknown. */
+  /** The last valid batch. If there is none, the position just before the log starts, with an unknown epoch. */
   readonly last: { readonly position: number; readonly revision: number; readonly epoch: number | undefined }
   /** False if batches that were synced may have followed `last`. */
   readonly isEndCertain: boolean

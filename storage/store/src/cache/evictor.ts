@@ -129,7 +129,7 @@ export class Evictor {
     if (this.#cache.hasCapacityFor(changes)) return
     this.#options.expire(this.#options.now(), evictionsPerCall)
     if (!this.#isCounted) {
-      // Keys that the batch overwrites free space, even if the initial count has not reached them yet.
+      // Overwriting a key frees its space, so count the batch's keys now if the startup scan has not reached them.
       for (const { kind, keyspace, key, keyStart, keyEnd } of changes) {
         if (kind !== 'delete-range' && this.#cache.counts(keyspace)) this.#countKey(keyspace, key, keyStart, keyEnd)
       }

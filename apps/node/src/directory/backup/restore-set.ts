@@ -144,8 +144,8 @@ function rangesText({ ranges }: SlotMap): string {
 }
 
 /**
- * Returns the slot map from before any split, since member records may be newer than the restore point. Each split
- * incremented the version and gave the end of a range to the next shard id.
+ * Reconstructs the slot map from before any split, because the backup may hold a map that is newer than the restore point.
+ * Each split incremented the version and gave the end of a range to the next shard id.
  */
 function slotMapOf({ members }: BackupSet): SlotMap | undefined {
   const recorded = members.find(({ slots }) => slots !== undefined)?.slots
