@@ -132,7 +132,7 @@ describe('a unique index', () => {
     })
     assert.equal(found(users.index('byAge')), 'd,b,c,a')
     assert.equal(users.has('e'), false)
-    // Allowed: a key's own index key, one that was freed, and a swap of two.
+    // A unique index lets a key keep its indexed value, take one that was freed, or swap values with another key.
     await users.put('a', { email: 'a@x', age: 41 })
     await users.batch().put('e', { email: 'a@x', age: 0 }).delete('a').commit()
     await users.batch().put('b', { email: 'd@x', age: 1 }).put('d', { email: 'b@x', age: 2 }).commit()

@@ -155,7 +155,7 @@ class World {
     return { promise: batch.commit(), changes }
   }
 
-  /** Writes puts, a range delete and more puts as one batch, through the owner interface. */
+  /** Writes puts, a range delete and more puts as one batch, through the interface that servers use. */
   #deleteRange(): { promise: Promise<number | undefined>; changes: Written } {
     const random = this.#random
     const { owner } = this.#store

@@ -34,7 +34,7 @@ export const offsets = {
   user: 84,
 } as const
 export const liveBytes = offsets.length
-/** The bytes of a wide amount beyond its low eight. */
+/** The extra bytes of an amount that is too large for its eight-byte field. */
 export const highBytes = 16
 const wideBytes = 5 * highBytes
 export const recordBytesMax =
@@ -147,7 +147,7 @@ export function setWide(view: DataView, low: number, high: number, amount: Amoun
   view.setBigInt64(high + 8, value >> 128n, true)
 }
 
-/** The five amounts, in the order of their high parts. */
+/** The offsets of the five amounts, in the order in which the extra bytes of large amounts are stored. */
 const amountOffsets = [offsets.price, offsets.unfilled, offsets.filled, offsets.placedPrice, offsets.placedQuantity]
 
 /** Reads an amount at the record's own scale. */

@@ -19,7 +19,7 @@ const headBytes = 64
 /** Records that a range scan reads before yielding to the event loop, since resident reads never yield. */
 const recordsPerTurn = 256
 
-/** Thrown to abort a guarded lookup before it touches a non-resident page. */
+/** Thrown to abort the lookup of an asynchronous read before it touches a non-resident page. */
 class ColdPage {
   readonly segment: number
   readonly offset: number

@@ -251,7 +251,7 @@ export class BatchLog {
     }
   }
 
-  /** Every batch after a position, published or not. The head is reused. */
+  /** Every batch after a position, published or not. The `head` object is reused for each. */
   walk(position: number): Iterable<{ segment: Segment; head: BatchHead }> {
     return walkBatches(this.#log, this.#options.directory, position, this.isDamaged)
   }

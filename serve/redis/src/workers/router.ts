@@ -142,7 +142,7 @@ export class Router implements CommandRouter {
       const isOwned = shard.hosted?.owns(slot) ?? this.#placement.slots.shardOfSlot(slot) === shard.id
       if (!isOwned || !shard.isLeader) return 'ERR Script attempted to access a non local key in a cluster node'
     }
-    // The reply of a script that declared no keys is not yet waiting for any shard's commit.
+    // A script that declared no keys was not routed to a shard, so make its reply wait for this shard's commit now.
     if (isOfKeys && !server.isGated) this.#options.use(session as Client, shard, 'quorum')
     if (command.isWrite) this.#options.use(session as Client, shard, session.acknowledgement)
     return undefined

@@ -306,7 +306,10 @@ export class PointIndex {
     for (const [table, entries] of used.entries()) this.#tables[table].begin(entries)
   }
 
-  /** Restores an entry. Each table's entries must arrive in descending hash order. `aliasOf` renumbers aliases. */
+  /**
+   * Restores an entry. Each table's entries must arrive in descending hash order. `aliasOf` renumbers the
+   * placeholders for keys in range deletes (versions/aliases.ts).
+   */
   restore(table: number, hash: number, low: number, location: number, aliasOf: (before: number) => number): void {
     const at = (low & alias) === alias ? aliasOf(location) : location
     this.#tables[table].restore(hash, low, at)

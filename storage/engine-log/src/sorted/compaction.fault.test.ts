@@ -136,7 +136,7 @@ async function cutPower(seed: number): Promise<void> {
   await engine.close()
 }
 
-/** A store with garbage in its oldest segments, all of it before the compaction horizon. */
+/** A store with garbage in its oldest segments, all of it older than the retained history. */
 async function withGarbage(disk: SimulatedDisk, settings: object = config): Promise<LogEngine> {
   const engine = await open(disk, settings)
   for (let i = 0; i < 120; i++) {

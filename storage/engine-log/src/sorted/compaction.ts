@@ -431,7 +431,7 @@ class Compaction {
   async commit(): Promise<void> {
     const { disk, log, storeId, directory } = this.#options
     this.#throwIfStopped()
-    // Versions dropped meanwhile were not copied. Read the horizon before the sync, so that the manifest names a
+    // Versions dropped meanwhile were not copied. Read this revision before the sync, so that the manifest names a
     // durable state.
     const oldestRevision = this.#options.oldestNow()
     // The records that supersede the uncopied ones must be durable before those are removed.

@@ -167,7 +167,7 @@ export class Maintenance {
         // On a disk that others have filled, the garbage may all be in the active segment.
         await this.sealActive()
       }
-      // Do this last: the horizon may have advanced during the waits above, and no input record may still have a
+      // Do this last: retention may have advanced during the waits above, and no input record may still have a
       // version link.
       while (!retain()) await clock.turn()
       if (scope === 'garbage' && this.#defersForCheckpoint()) return 0

@@ -15,7 +15,7 @@ import type { Records } from './records.ts'
 import type { Superseded } from './superseded.ts'
 import { deadBit, segmentMask, type Versions } from './versions.ts'
 
-/** A read follows this many version links before it looks for a sampled one. */
+/** A read steps back through this many of a key's versions before it skips ahead with link-samples.ts. */
 const linksBeforeSkip = 4
 
 export class VersionReader {

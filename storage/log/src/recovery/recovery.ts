@@ -151,7 +151,7 @@ function* recoverSegments(
       const atStart = at <= segmentHeaderBytes && !isFirst
       const address = atStart ? lastGood : { segment: number, bytes: at }
       const watermark = highestWatermark(closedAt, segment, at, size, rest, sourceOf)
-      // A watermark at the end of a segment header guarantees no batch in that segment or in later ones.
+      // If the durable prefix ends with a segment's header, no batch in that or a later segment is known to be durable.
       const isAtHeader = watermark.segment <= number && watermark.bytes <= segmentHeaderBytes
       if (!covers(watermark, address) || (atStart && isAtHeader)) {
         if (atStart || segment === undefined) {
