@@ -26,10 +26,12 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
   const url = /^([^,\n]+),.*, true,/m.exec(status)![1]
   const requests = keys.map((key) => frame(rpc.put.request, { key: Buffer.from(key), value }))
   const ports = await leaderPorts(cluster)
+  const puts = { ...writing, url, requests, path: rpc.put.path }
+  await runGrpcLoad({ ...puts, durationMs: warmUpMs })
   await runLoad({ ...writing, ports, durationMs: warmUpMs })
   const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', target: 6 }, rounds, [
     () => runLoad({ ...writing, ports }),
-    () => runGrpcLoad({ ...writing, url, requests, path: rpc.put.path }),
+    () => runGrpcLoad(puts),
   ])
   const comparisons = [comparison]
   if (floor !== undefined) {

@@ -35,7 +35,7 @@ const requests: Part = async (servers, { quick, rounds = quick ? 1 : 5 }) => {
     const load = (side: number, durationMs: number) =>
       runLoad({ ...workload, url: servers[side]!.url, inFlight: 100, durationMs })
     // The JIT compiler needs some 30,000 requests.
-    if (!quick && name === 'Put') for (const side of [0, 1]) await load(side, 7000)
+    if (!quick) for (const side of [0, 1]) await load(side, 7000)
     const results = await alternate(rounds, (side) => load(side, 1500))
     const column = (metric: 'perSecond' | 'p99Ms'): number[][] =>
       results.map((side) => side.map((result) => result[metric]))

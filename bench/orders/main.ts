@@ -163,11 +163,11 @@ async function killAndServe(run: Run): Promise<{ served: Served; workload: Workl
   return { served, workload }
 }
 
-/** Alternates with the peer, after one round of each to warm up. */
+/** Alternates with the peer, after a longer round of each to warm up. */
 async function takeTurns(run: Run, round: SqlPeer['round'], peer?: SqlPeer): Promise<Samples> {
   const samples = new Samples()
-  const seconds = run.quick ? 0.3 : 2
   for (let index = -1; index < (run.rounds ?? (run.quick ? 1 : 5)); index++) {
+    const seconds = run.quick ? 0.3 : index < 0 ? 10 : 2
     const ours = await round(seconds)
     const theirs = await peer?.round(seconds)
     if (index < 0) continue
