@@ -31,14 +31,14 @@ interface Situation {
   readonly host: ShardHost
   readonly clock: GuardedClock
   readonly isCutOff: boolean
-  /** Why the node refuses the coordinator's records. */
-  readonly refusal: Error | undefined
+  /** What shows that the coordinator has lost records. */
+  readonly outdated: Error | undefined
 }
 
-export function conditionOf({ replicas, host, clock, isCutOff, refusal }: Situation): NodeCondition {
+export function conditionOf({ replicas, host, clock, isCutOff, outdated }: Situation): NodeCondition {
   const problems: NodeProblem[] = []
   const conditions = new Map<number, ReplicaCondition>()
-  if (refusal !== undefined) problems.push({ kind: 'coordinator-outdated', text: refusal.message })
+  if (outdated !== undefined) problems.push({ kind: 'coordinator-outdated', text: outdated.message })
   if (isCutOff) problems.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes' })
   const wrongClock = clockProblem(clock)
   if (wrongClock !== undefined) problems.push({ kind: 'clock', text: wrongClock })

@@ -21,6 +21,10 @@ export const clusterErrors = defineErrors('cluster', {
     retry: 'no',
     text: 'the coordinator does not know epoch {epoch} of shard {shard}; if it was restored from a backup, run orbit cluster recover',
   },
+  election_lost: {
+    retry: 'no',
+    text: 'shard {shard} follows an election of epoch {epoch} that the coordinator does not know; if it was restored from a backup, run orbit cluster recover',
+  },
   not_found: { retry: 'no', text: 'the coordinator holds no cluster of this name; check its address and cluster.name' },
   no_such_node: { retry: 'no', text: 'the cluster has no node {node}' },
   too_few_nodes: {

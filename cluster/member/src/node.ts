@@ -308,7 +308,9 @@ export class ClusterNode implements Locator {
       host: this.#options.host,
       clock: this.storeClock,
       isCutOff: this.#ticks > 0 && this.reach.isCutOff,
-      refusal: this.client.metadata.refusal,
+      outdated:
+        this.client.metadata.refusal ??
+        Array.from(this.#supervisors.values(), ({ lostElection }) => lostElection).find(Boolean),
     })
   }
 

@@ -84,6 +84,19 @@ export class Supervisor implements ShardScope {
     return this.client.plan.get(this.shard) ?? []
   }
 
+  /**
+   * Set while the replica leads or follows in an election that a restored coordinator has replaced with another of the
+   * same epoch. That leader has a quorum, so no election starts, but other nodes cannot find it.
+   */
+  get lostElection(): Error | undefined {
+    const { replica, shard } = this
+    const record = this.#record
+    if (!replica.isOpen || replica.activeLeader === undefined || replica.epoch !== record?.epoch) return undefined
+    return replica.election === record.election
+      ? undefined
+      : clusterErrors.election_lost({ shard, epoch: record.epoch })
+  }
+
   /** A replica that has no room to open is tried again later, and does not keep the node from starting. */
   async open(): Promise<void> {
     try {
@@ -150,6 +163,7 @@ export class Supervisor implements ShardScope {
     if (!replica.isHealthy) return this.#open()
     await replica.settleLoss()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
+    if (this.lostElection !== undefined) throw this.lostElection
     const rank = votersOf(record).indexOf(replica.id)
     const ticks = this.#leaderlessTicks - rank * staggerTicks
     if (rank < 0 || ticks <= staggerTicks) return

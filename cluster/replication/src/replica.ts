@@ -81,6 +81,10 @@ export class Replica implements ReplicaProtocol {
     return this.#directory.fence.epoch
   }
 
+  get election(): string {
+    return this.#directory.fence.election
+  }
+
   /** Throws `replication.not_ready` while the replica is closed. */
   get store(): Store {
     if (this.#store === undefined) throw this.#notReady()

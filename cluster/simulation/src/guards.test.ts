@@ -12,6 +12,12 @@ type Guard = readonly [scenario: string, file: string, expression: string, whenB
 const guards: Readonly<Record<string, Guard>> = {
   'records go back': ['a change of users', 'coordination/src/metadata.ts', 'this.#remembered !== undefined', 'false'],
   'recovery ignores the logs': ['found in the logs', 'restore-records.ts', 'ownership?.has(shard)', 'false'],
+  'recovery keeps an election that no quorum entered': [
+    'whose epoch is issued again',
+    'admin/recover.ts',
+    'Number(b.hasLeader) - Number(a.hasLeader)',
+    '0',
+  ],
   'status ignores slots': ['found in the logs', 'admin/status.ts', 'isStuck || lastServed < last', 'false'],
   'a parent thaws without asking': [
     'missed the publication',

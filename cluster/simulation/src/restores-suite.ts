@@ -7,6 +7,7 @@ import { clusterVersionMax } from '@orbitkv/routing'
 import type { SimulatedCluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
 import { diagnosis, present, put, scenario, until } from './scenario-suite.ts'
+import { electAmong } from './sudden-election.ts'
 
 const keys = Array.from({ length: 20 }, (_, index) => `key:${index}`)
 const nodeFile = '/data/node.json'
@@ -173,3 +174,37 @@ scenario('a parent that missed the publication of its split does not take the sl
   assert.ok(ownership(leader)?.freeze !== undefined || ownership(leader)?.last === 8191, 'two shards own the slots')
   await assertRecovers(cluster)
 })
+
+scenario(
+  'a majority follows an election that the coordinator lost, whose epoch is issued again',
+  async (cluster, former, ...others) => {
+    const { admin, clock, coordinator } = cluster
+    await put(former, keys.slice(1))
+    const { revision } = coordinator
+    for (const other of others) {
+      cluster.block(former, other)
+      cluster.block(other, former)
+    }
+    await until(cluster, () => cluster.leaderOf(0) !== former && cluster.leaderOf(0))
+    await put(others[0], keys.slice(0, 1))
+    const lost = others[0].running!.node.replica(0).status().fence
+    coordinator.restore(revision)
+    await electAmong(cluster, 0, [former])
+    cluster.heal()
+    await clock.sleep(10_000)
+    assert.deepEqual(await diagnosis(cluster), [
+      'unavailable',
+      ...others.map(({ name }) => `${name} coordinator-outdated`),
+    ])
+    const advice = new RegExp(`shard 0 follows an election of epoch ${lost.epoch} .* run orbit cluster recover`)
+    const { nodes } = await clusterStatus(admin)
+    for (const { name } of others) {
+      assert.match(nodes.find(({ id }) => id === name)!.problems[0].text, advice)
+      assert.match(cluster.trace.filter((line) => line.includes(` ${name}: `)).join('\n'), advice)
+    }
+    // The replica that agrees with the coordinator answers the recovery first.
+    for (const { running } of others) running!.process.pause()
+    clock.after(400, () => cluster.heal())
+    await assertRecovers(cluster)
+  },
+)

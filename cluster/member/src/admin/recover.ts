@@ -90,7 +90,10 @@ function decide(
       reason: `no replica of shard ${shard} is reachable; start one of its nodes, or restore a backup`,
     })
   }
-  const [highest] = replicas.map(({ fence }) => fence).sort((a, b) => b.epoch - a.epoch)
+  // Of two elections of one epoch, the one with a leader is the one that a quorum has entered.
+  const [{ fence: highest }] = replicas.toSorted(
+    (a, b) => b.fence.epoch - a.fence.epoch || Number(b.hasLeader) - Number(a.hasLeader),
+  )
   const isStoredCurrent = stored !== undefined && (stored.epoch > highest.epoch || stored.election === highest.election)
   const fence = isStoredCurrent ? stored : highest
   const heads = replicas.map(({ head }) => head)
