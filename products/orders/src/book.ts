@@ -16,12 +16,12 @@ import { type Counters, type Instrument, Instruments, type Settings } from './in
 import { KeptEvents } from './kept.ts'
 import { recordOf } from './open/rows.ts'
 import { Outbox } from './outbox.ts'
-import { depthOf } from './queries.ts'
+import { activeOrders, depthOf, type FinishedOrder, findRef, finishedOf, orderAt } from './queries.ts'
 import { idOf, priceOf, sideOf, unfilledOf } from './record.ts'
 import { loadInstruments, loadOrders } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
 import { formatVersion, keyspaces, putValue } from './schema.ts'
-import type { Depth } from './types.ts'
+import type { ActiveQuery, Depth, Order, OrderRef } from './types.ts'
 import { assertFitsV1, needsUpgrade } from './v1.ts'
 
 export class Book {
@@ -51,6 +51,25 @@ export class Book {
 
   depth(name: string, levelCount: number): Depth {
     return depthOf(this.instruments.loaded(name), levelCount)
+  }
+
+  /** @deprecated Use `Orders.active`. */
+  active(query: ActiveQuery): Order[] {
+    return activeOrders(this, query)
+  }
+
+  /**
+   * The row of an open order, for `orderAt`, or a finished order.
+   * @deprecated Use `Orders.get`.
+   */
+  find(instrument: Instrument, ref: OrderRef): number | FinishedOrder | undefined {
+    const found = findRef(this, instrument, ref)
+    return typeof found === 'object' ? finishedOf(found, instrument) : found
+  }
+
+  /** @deprecated Use `Orders.get`. */
+  orderAt(row: number, instrument: Instrument): Order {
+    return orderAt(instrument, row)
   }
 
   /** Whether the instrument's next values must have version 1. */

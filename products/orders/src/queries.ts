@@ -12,7 +12,7 @@ import type { Instrument } from './instruments.ts'
 import { type Archived, finishedOrderOf, type KeptEvent } from './kept.ts'
 import type { Position } from './open/open-orders.ts'
 import { recordOf } from './open/rows.ts'
-import { hasClientOrderId, hasUser, idOf, readOrder } from './record.ts'
+import { hasClientOrderId, hasUser, idOf, readOrder, stateOf, versionOf } from './record.ts'
 import { u48Max } from './schema.ts'
 import {
   type ActiveQuery,
@@ -31,6 +31,10 @@ import {
 
 /** The row of an open order, the event that finished one, or undefined. */
 export type Found = number | KeptEvent | undefined
+
+/** What `Book.find` returns for a finished order: all of it, or the archive batch that has it. */
+export type FinishedOrder = Pick<Order, 'id' | 'version' | 'state' | 'user' | 'clientOrderId'> &
+  ({ readonly order: Order } | { readonly order?: undefined; readonly batch: number })
 
 const draft = new CommandDraft()
 
@@ -79,11 +83,25 @@ export const viewOfFound = (found: number | KeptEvent, { open }: Instrument): Da
 export const orderOfFound = (found: number | KeptEvent): number =>
   typeof found === 'number' ? recordOf(found) : found.order
 
-const orderAt = ({ open, name }: Instrument, row: number): Order => readOrder(open.rows.view, recordOf(row), name)
+export const orderAt = ({ open, name }: Instrument, row: number): Order =>
+  readOrder(open.rows.view, recordOf(row), name)
 
-function findRef(book: Book, instrument: Instrument, ref: OrderRef): Found {
+export function findRef(book: Book, instrument: Instrument, ref: OrderRef): Found {
   readRef(ref, draft)
   return findOrder(book, instrument, draft)
+}
+
+export function finishedOf(kept: KeptEvent, { name }: Instrument): FinishedOrder {
+  const order = finishedOrderOf(kept, name)
+  const { id, user, clientOrderId } = order
+  const receipt = {
+    id,
+    version: versionOf(kept.view, kept.order),
+    state: stateOf(kept.view, kept.order),
+    user,
+    clientOrderId,
+  }
+  return 'batch' in order ? { ...receipt, batch: order.batch } : { ...receipt, order }
 }
 
 export function getOrder(book: Book, ref: OrderRef): Order | Archived | undefined {
