@@ -95,7 +95,7 @@ export class HostedType {
   }
 
   /** The delay before the next attempt, given the number of failures so far. */
-  retryMs(method: string, failures: number): number {
+  retryMs(failures: number, method = ''): number {
     const delayMs = this.manifest.retry[method]?.retryDelay ?? this.manifest.retryDelay
     return Math.min(delayMs * 2 ** (failures - 1), Math.max(delayMs, retryMsMax))
   }

@@ -1,13 +1,12 @@
 /** An actor type with its functions, and the steps that run them outside a method: migrations and schemas. */
 
-import { isPromise } from '@orbitkv/base'
+import { isPromise, type OrbitError } from '@orbitkv/base'
 import type { StandardSchema } from '@orbitkv/store'
 import { decodeStored, encodeStored } from '../api/codec.ts'
 import { defineActor } from '../api/define.ts'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorContext, ActorDefinition, ActorType, ViewContext } from '../api/types.ts'
-import type { StoredState } from '../code.ts'
-import { shownCharsMax } from '../failure.ts'
+import { failureOf, shownCharsMax } from '../failure.ts'
 import { type HookName, HostedType, manifestOf } from '../hosted-type.ts'
 
 type Method = (ctx: ActorContext<unknown>, ...args: unknown[]) => unknown
@@ -21,6 +20,21 @@ export class LoadedType extends HostedType {
     const definition = defineActor(type as ActorDefinition<unknown>) as ActorDefinition<unknown>
     super(manifestOf(definition))
     this.definition = definition
+  }
+
+  /** @deprecated Use `attemptsOf`. */
+  get attempts(): number {
+    return this.manifest.attempts
+  }
+
+  /** @deprecated Use `manifest.eventsMax`. */
+  get eventsMax(): number {
+    return this.manifest.eventsMax
+  }
+
+  /** @deprecated The runtime converts what an actor throws. */
+  failure(error: unknown, id: string, method: string): OrbitError {
+    return failureOf(error, { type: this.name, id }, method)
   }
 
   method(name: string): Method {
@@ -55,7 +69,7 @@ export class LoadedType extends HostedType {
   }
 
   /** Parses a stored state and migrates it to the current version. */
-  migrate(id: string, { version, text }: StoredState): unknown {
+  migrate(id: string, version: number, text: string): unknown {
     let state = decodeStored(text)
     if (version === this.version) return state
     const details = { actor: `${this.name}/${id}`, found: version }

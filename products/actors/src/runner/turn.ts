@@ -212,7 +212,7 @@ export class Turn {
     // A new or migrated state is copied through its text, in case the function returns the same object each time.
     if (stored === undefined) this.#loadedText = type.encode(type.definition.state(actor.id), 'the state')
     else if (stored.version === type.version) this.#loadedText = stored.text
-    else this.#loadedText = type.encode(type.migrate(actor.id, stored), 'the migrated state')
+    else this.#loadedText = type.encode(type.migrate(actor.id, stored.version, stored.text), 'the migrated state')
     return decodeStored(this.#loadedText)
   }
 

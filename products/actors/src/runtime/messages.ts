@@ -155,7 +155,7 @@ class Delivery implements Guard, AttemptMark {
   /** The delay between a failed attempt and the next. */
   get retryMs(): number {
     const type = this.#environment.registry.find(this.#address.type)
-    return type?.retryMs(this.#message.method, this.#position().attempts) ?? 0
+    return type?.retryMs(this.#position().attempts, this.#message.method) ?? 0
   }
 
   find(): Outcome | undefined {

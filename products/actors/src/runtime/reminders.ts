@@ -94,7 +94,7 @@ export class Firing implements Guard, AttemptMark {
       addDeadLetter(environment, batch, this.#address, { source: this.#source, method, args: this.#stored.text }, error)
       this.recordResult(batch)
     } else {
-      const waitMs = environment.registry.find(type)?.retryMs(method, attempts) ?? 0
+      const waitMs = environment.registry.find(type)?.retryMs(attempts, method) ?? 0
       this.#retry(batch, { ...this.#reminder, attempts }, waitMs, 0)
     }
   }
