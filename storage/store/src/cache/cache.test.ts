@@ -1,9 +1,9 @@
-/** Clearing one of several cached keyspaces: its entries stop counting immediately and are swept incrementally. */
+/** The cache by itself: clearing one of several keyspaces, and the deprecated names of its methods. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { encodeText } from '@orbitkv/bytes'
-import { deleteRangeChange, putChange } from '@orbitkv/engine'
+import { deleteRangeChange, putChange, type RecordView } from '@orbitkv/engine'
 import { Cache } from './cache.ts'
 import { type CachePolicy, cachedBytes } from './types.ts'
 
@@ -43,3 +43,27 @@ for (const policy of policies) {
     assert.deepEqual([cache.stats().bytes, cache.stats().entries], [0, 0])
   })
 }
+
+test('the methods keep the names that they had in release 0.1.0', () => {
+  const totals = { hits: 0, misses: 0, evictions: 0, refusals: 0 }
+  const options = { policy: 'none', keys: 'all', keyspaces: [0], randomUint32: () => 1, now: 0, totals } as const
+  const cache = new Cache({ ...options, bytesMax: 2 * cachedBytes(1, 0) })
+  const [a, b, c] = ['a', 'b', 'c'].map((name) => putChange(0, encodeText(name), nothing))
+  cache.noteWritten([a])
+  assert.equal(cache.hasRoomFor([c]), true)
+  const stored = {
+    bytes: b.key,
+    keyStart: 0,
+    keyBytes: 1,
+    valueStart: 1,
+    valueBytes: 0,
+    tag: 0,
+    lease: 0,
+    expiresAt: 0,
+  }
+  cache.noteStored(0, stored as RecordView)
+  assert.throws(() => cache.assertRoomFor([c]), { code: 'store.cache_full' })
+  cache.noteRead(0, a.key, 0, 1, true)
+  cache.noteEviction()
+  assert.deepEqual(totals, { hits: 1, misses: 0, evictions: 1, refusals: 1 })
+})
