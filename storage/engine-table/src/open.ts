@@ -33,7 +33,11 @@ import { readOnlyTable } from './read-only.ts'
 import { SegmentSummaries } from './segments.ts'
 import { StoredVersions } from './stored.ts'
 
-export interface OpenTableOptions extends EngineOptions {
+/** The default engine's index settings, which a table engine accepts and ignores. */
+type IgnoredSettings = Record<'prefault' | 'hugePages' | 'pointIndex', boolean> &
+  Record<'numaNode' | 'indexBytesMax', number>
+
+export interface OpenTableOptions extends EngineOptions<LogSettings & IgnoredSettings> {
   /** Recorded in the manifest of a new store, and checked against that of an existing one. */
   readonly backend: string
   readonly openTable: OpenTable
