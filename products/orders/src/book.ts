@@ -72,12 +72,12 @@ export class Book {
     return orderAt(instrument, row)
   }
 
-  /** Whether the instrument's next values must have version 1. */
+  /** Whether the instrument's records must still be written in format version 1. */
   writesV1({ counters }: Instrument): boolean {
     return counters.format === 1 && !this.isUpgraded()
   }
 
-  /** Stores all that `change` does as one batch, together with the writes of `alongside`, or nothing. */
+  /** Writes the changes that `change` makes and the writes of `alongside` as one atomic batch. */
   write<Result>(change: () => Result, alongside?: (tx: Transaction) => unknown): Result {
     assert(!this.#isWriting, 'transactions do not nest')
     this.#isWriting = true
@@ -98,7 +98,7 @@ export class Book {
     }
   }
 
-  /** Makes the instrument part of the transaction, and returns its counters to change. Its first write upgrades its format. */
+  /** Adds the instrument to the transaction and returns its mutable counters. Its first write upgrades its stored format. */
   touch(instrument: Instrument): Counters {
     if (instrument.before !== undefined) return instrument.counters
     assert(this.#isWriting, 'changes belong to a transaction')

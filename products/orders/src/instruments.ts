@@ -13,7 +13,10 @@ import { formatVersion, getU48, keyspaces, putValue, type Stored, setU48, viewOf
 import type { InstrumentInfo } from './types.ts'
 
 const instrumentsMax = 65_535
-/** The number of an instrument without a record. No slot is that high, so it matches no key. */
+/**
+ * The placeholder number of an instrument that is not stored yet. Its upper half is not a valid slot, so it matches no
+ * key.
+ */
 const unstored = 0xffff_0000
 
 /** The offsets of the counters in the record. A record of version 1 ends after the seed. */
@@ -25,7 +28,7 @@ const counterOffsets = {
   open: 54,
   /** Finished orders that are not archived. */
   finished: 60,
-  /** The kept events up to this one are receipts. */
+  /** Finishing events and executions up to this sequence number have been replaced by receipts. */
   archived: 66,
   /** The last event of the batch that is being archived, or 0. */
   archiving: 72,
@@ -33,11 +36,14 @@ const counterOffsets = {
   checkpointed: 78,
   /** Executions that are not archived. */
   executions: 88,
-  /** The archive has the kept events up to this one. */
+  /** The archive has confirmed the finishing events and executions up to this sequence number. */
   confirmed: 94,
   /** The number of parts of the checkpoint. 0 if there is none, or if it consists of pages of version 1. */
   checkpointParts: 100,
-  /** The kept events up to this one are in the outbox, unless they are receipts. Later ones are only in the history. */
+  /**
+   * Finishing events and executions up to this sequence number are in the outbox, or are receipts. Later ones are only
+   * in the history.
+   */
   outboxed: 106,
 } as const
 const offsets = { number: 0, format: 4, priceScale: 6, quantityScale: 8, name: 10, seed: 84 }
@@ -62,7 +68,7 @@ export class Instrument {
   readonly name: string
   /** The random seed for hashing users, client order ids and trade ids. No result depends on it. */
   readonly seed: number
-  /** The scales of its first rules, which all its values of version 1 use. */
+  /** The scales of the instrument's first rules, which all its records in format version 1 use. */
   readonly firstScales: Scales
   readonly open: OpenOrders
   readonly index: KeptIndex
@@ -74,7 +80,7 @@ export class Instrument {
    * cancelled.
    */
   refusal: Error | undefined
-  /** Within a transaction that has touched it: its counters before, and the offsets of its events. */
+  /** Set while a transaction has changed the instrument: its previous counters, and the offsets of its new events. */
   before: Counters | undefined
   readonly pending: number[] = []
   readonly #configured: InstrumentRules | undefined
@@ -136,7 +142,7 @@ export class Instrument {
     this.open.widen(priceScale, quantityScale)
   }
 
-  /** Where the kept event with this sequence number is stored. */
+  /** The keyspace that holds the finishing event or execution with this sequence number. */
   keyspaceOf(sequence: number): number {
     const { archived, outboxed } = this.counters
     return sequence <= archived ? keyspaces.receipts : sequence <= outboxed ? keyspaces.outbox : keyspaces.events

@@ -1,4 +1,7 @@
-/** Queries on a book. Their cost follows what they return, or the user's open orders in the instruments that they touch. */
+/**
+ * Queries on a book. Their cost is proportional to their result, or to the user's open orders in the instruments
+ * concerned.
+ */
 
 import { formatUnits } from '@orbitkv/records'
 import { amountOf } from './amounts.ts'
@@ -77,7 +80,7 @@ export function findByClientId(
   )
 }
 
-/** Where the accessors of record.ts find an order. */
+/** These two give the buffer and the offset of a found order's record, for the accessors of record.ts. */
 export const viewOfFound = (found: number | KeptEvent, { open }: Instrument): DataView =>
   typeof found === 'number' ? open.rows.view : found.view
 export const orderOfFound = (found: number | KeptEvent): number =>

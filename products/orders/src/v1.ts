@@ -1,8 +1,9 @@
 /**
- * Version 1 of the format, converted at the edge of the store. Spec: docs/formats/orders-v1.md
+ * Converts records from and to format version 1 as they are read and written. Spec: docs/formats/orders-v1.md
  *
- * Its values are read for as long as they exist. They are written only while a cluster may still have a node that knows
- * nothing else; `assertFitsV1` then refuses what they cannot hold. The amounts of version 1 have the instrument's first scales.
+ * Its values are read for as long as they exist. They are written only while a cluster may still have a node of release
+ * 0.1.0; `assertFitsV1` then refuses what they cannot hold. The amounts of version 1 have the instrument's first
+ * scales.
  */
 
 import { type Amount, rescale } from './amounts.ts'
@@ -71,7 +72,7 @@ const userBytesMax = v1.clientOrderId - v1.user
 const receiptHeaderBytes = 15
 const word = 2 ** 32
 
-/** What the conversions need of an instrument. */
+/** The fields of an instrument that the conversions need. */
 interface Origin {
   readonly number: number
   readonly firstScales: Scales
@@ -97,7 +98,10 @@ export function chunkOf(record: Stored, keyspace: number, { firstScales }: Origi
   return upgrade(value, numberInKey(record), firstScales)
 }
 
-/** The events are numbered so that the last has the key's number. In the outbox, that only keeps their order. */
+/**
+ * Numbers the events so that the last one has the sequence number in the key. In the outbox, only their order is then
+ * correct.
+ */
 function upgradeEvents(chunk: DataView, last: number, scales: Scales): DataView {
   const view = new DataView(new ArrayBuffer(2 * chunk.byteLength + recordBytesMax))
   let end = writeChunkHeader(view, 0)

@@ -1,8 +1,8 @@
 /**
- * One run of a method or hook, where the users' code is. Its other half is runtime/turn.ts.
+ * A turn is one run of a method or hook. This half runs with the user's code; runtime/turn.ts is the shard's half.
  *
- * Invariants: the turn works on its own copy of the state; and it returns its changes only while it has the actor, never
- * while suspended.
+ * Invariants: the turn works on its own copy of the state; and it returns its changes only while it holds the actor's
+ * lock, never while suspended.
  */
 
 import { decodeStored } from '../api/codec.ts'

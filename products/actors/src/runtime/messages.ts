@@ -32,7 +32,7 @@ const deliveryMs = second
 /** The margin covers clocks that differ between nodes. */
 const inboxMs = messageMs + day
 
-/** Delivers the oldest messages of this timer's channel, and sets the timer for the rest. */
+/** Delivers the oldest messages of the timer's channel (one sender and receiver), and sets the timer for the rest. */
 export async function deliverChannel(
   environment: Environment,
   timerKey: Buffer,
@@ -69,7 +69,7 @@ export async function deliverChannel(
   return 'done'
 }
 
-/** The oldest messages of a channel. Either all of those returned have expired, or none has. */
+/** The oldest messages from one sender to one receiver. Either all of those returned have expired, or none has. */
 function oldestMessages(
   { records, owner }: Environment,
   address: ActorAddress,

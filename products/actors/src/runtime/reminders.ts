@@ -1,4 +1,4 @@
-/** Fires a reminder. Its method's changes and the step to its next time are one batch, so each time takes effect once. */
+/** Fires a reminder. The method's changes and the rescheduling are one batch, so each occurrence takes effect once. */
 
 import { OrbitError } from '@orbitkv/base'
 import type { Outcome } from '../protocol.ts'
