@@ -99,7 +99,7 @@ export class Access {
     this.#log = log
   }
 
-  /** Call after changing `limits`. */
+  /** Call this after changing `limits`, to apply the new values. */
   limitsChanged(): void {
     this.registry.limitsChanged()
   }
@@ -249,7 +249,10 @@ function subjectOf({ user, remote }: Session): AuditSubject {
   return { protocol: 'redis', user: user.name, address: remote.host }
 }
 
-/** An unauthenticated client is displayed as the default user, but must not consume that user's quota. */
+/**
+ * Returns the user name that rate limits are charged to. An unauthenticated client has none: it is displayed as the
+ * default user, but must not consume that user's quota.
+ */
 function countedName(user: User): string | undefined {
   return user === unauthenticatedUser ? undefined : user.name
 }

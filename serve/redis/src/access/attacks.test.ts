@@ -23,7 +23,10 @@ async function loggedIn(...rules: string[]): Promise<TestClient> {
   return client
 }
 
-/** `K` is the forbidden key; `M` and `N` are allowed. `K` is the only reason to deny each command. */
+/**
+ * Commands that use the forbidden key `K`. The keys `M` and `N` are allowed, so `K` is the only reason to deny each
+ * command.
+ */
 const commandsOnKeys = `
 APPEND K v|BITCOUNT K|BITFIELD K GET u8 0|BITFIELD_RO K GET u8 0|BITOP AND K M|BITOP AND M K|BITOP AND M N K|BITPOS K 1
 BLMOVE K M LEFT LEFT 1|BLMOVE M K LEFT LEFT 1|BLMPOP 1 2 M K LEFT|BLPOP M K 1|BRPOP K M 1|BRPOPLPUSH M K 1|BZMPOP 1 1 K MIN

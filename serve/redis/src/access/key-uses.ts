@@ -94,8 +94,8 @@ function addKeys(uses: Uses, command: Command, spec: KeySpec, args: Arguments, o
 }
 
 /**
- * Scans from the first option, because options may come in any order. It skips the two names after GROUP, which could equal
- * the keyword.
+ * Adds the keys that follow a keyword, such as STREAMS. It searches from the first argument, because options may come
+ * in any order, and skips the two names after GROUP, which could equal the keyword.
  */
 function addKeysAfterKeyword(
   uses: Uses,
@@ -171,7 +171,10 @@ function hasWord(args: Arguments, first: number, word: string): boolean {
   return false
 }
 
-/** The last argument that names a channel or pattern (negative from the end). The first is always argument 1. */
+/**
+ * For each pub/sub command, the last argument that names a channel or pattern (negative values count from the end). The
+ * first such argument is always argument 1.
+ */
 const channelArguments: Readonly<Record<string, { readonly last: number; readonly isPattern: boolean }>> = {
   publish: { last: 1, isPattern: false },
   spublish: { last: 1, isPattern: false },

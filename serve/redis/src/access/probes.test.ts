@@ -67,7 +67,7 @@ for (const seed of seedsFor('redis privileges', { kept: [], fresh })) {
     const admin = await setup.connect()
     for (const command of secrets) await admin.call(...command)
     await admin.call('ACL', 'SETUSER', 'eve', 'on', '>pw', '~a', '+@all', '-@admin', '-@dangerous', '+sort', '+restore')
-    // With a default password, a client that logs out of eve is unauthenticated.
+    // Give the default user a password, so that a client that logs out of the user `eve` is left unauthenticated.
     await admin.call('CONFIG', 'SET', 'requirepass', 'other')
     const before = othersIn(setup.store.owner)
     const random = new Random(seed)

@@ -8,7 +8,7 @@ export interface OpenConnections {
   readonly sessions: () => Iterable<Session>
   /** Whether the session receives key changes or monitored commands that its user may no longer see. */
   readonly hasRevokedStream: (session: Session) => boolean
-  /** Ends a session's blocking wait on another worker, which cannot check its permissions. */
+  /** Ends a session's blocking wait on another worker. That worker cannot recheck the session's permissions. */
   readonly endWait: (session: Session) => void
 }
 

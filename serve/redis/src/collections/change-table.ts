@@ -10,14 +10,14 @@ const seed = realRandomUint32() | 0
 
 export class ChangeTable {
   size = 0
-  /** A power of two, at most half full. */
+  /** The length is a power of two, and at most half of the slots are used. */
   #slots: (Change | undefined)[] = []
 
   find(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Change | undefined {
     return this.#slots[this.#slotOf(keyspace, key, start, end)]
   }
 
-  /** The change's key must not be in the table, and must not be modified afterwards. */
+  /** Adds a change. Its key must not be in the table already, and must not be modified afterwards. */
   add(change: Change): void {
     if (2 * ++this.size > this.#slots.length) {
       const old = this.#slots

@@ -1,8 +1,10 @@
 /**
- * A handle on one collection for the duration of a command: its header, and its elements, each stored as its own record.
+ * A handle on one collection for the duration of a command. The collection is a header record plus one record per
+ * element. Element keys start with a number that is unique to the collection, its generation, so switching to a new
+ * generation empties the collection in O(1).
  *
- * A command that modifies the collection must call `save` once, at the end. The changes take effect only when the command's
- * pending changes are committed.
+ * A command that modifies the collection must call `save` once, at the end. The changes take effect only when the
+ * command's pending changes are committed.
  */
 
 import { assert, MiB } from '@orbitkv/base'
@@ -49,14 +51,19 @@ export const flagLarge = 1
 export const flagNotIntegers = 2
 /** Set if a list's positions have gaps, so that the n-th item must be found by counting. */
 export const flagGaps = 4
-/** Set if the collection may have members that are too long for a key. */
+/** Set if the collection may have members that are too long to fit in a record's key (long-members.ts). */
 const flagLongMembers = 8
 
-/** A new generation is written in batches of about this size. */
+/**
+ * A large new collection is written ahead of its command's batch, in batches of about this size (`Collections.stage`).
+ */
 const stagedBatchBytes = 4 * MiB
-/** Edits up to this size are written in place. The margin is for the header and for GC markers. */
+/**
+ * Changes up to this size are written in one batch; larger ones copy the collection (`#rewrite`). The margin leaves
+ * room for the header and for GC markers.
+ */
 const editBytesMax = defaultLimits.batchBytesMax - MiB
-/** Smaller removals are not worth a new generation, which also restarts open scans. */
+/** Removing fewer elements than this is not worth rebuilding the collection, which also restarts its open scans. */
 const rebuildElementsMin = 1000
 
 const noBytes = new Uint8Array(0)
@@ -101,7 +108,7 @@ export class Collection implements Header {
     return this.#collections.compactLimits
   }
 
-  /** The record of an element. */
+  /** Returns the record of the element `member[start, end)`, or undefined if there is none. */
   get(member: Uint8Array, start: number, end: number): RecordView | undefined {
     const { keys, pending } = this.#collections
     keys.element(this.generation, member, start, end)
@@ -112,7 +119,10 @@ export class Collection implements Header {
     return this.get(member, 0, member.length) !== undefined
   }
 
-  /** A caller that knows the size of the old value, or that it is `absent`, saves a lookup by passing it. */
+  /**
+   * Adds or replaces an element. A caller that knows the old value's size, or that it is `absent`, can pass it to save
+   * a lookup.
+   */
   put(
     member: Uint8Array,
     start: number,
@@ -146,7 +156,7 @@ export class Collection implements Header {
     this.#growthBytes -= elementSize(end - start, oldValueBytes)
   }
 
-  /** The size of an element's value, or `absent`. */
+  /** Returns the size of an element's value, or `absent` if the element does not exist. */
   valueBytes(member: Uint8Array, start: number, end: number): number {
     return this.get(member, start, end)?.valueBytes ?? absent
   }
@@ -224,7 +234,8 @@ export class Collection implements Header {
   putScored(score: number, member: Uint8Array, start: number, end: number): void {
     const { keys, pending } = this.#collections
     keys.scored(this.generation, score, member, start, end)
-    // The key can already exist only if a member was crafted to equal the prefix and digest of a long member.
+    // In the score index, the key of a long member holds a prefix and a digest. It can collide with an existing key
+    // only if another member was crafted to equal those bytes.
     if (end - start >= memberBytesMax && pending.get(elementKeyspace, keys.bytes, 0, keys.end) !== undefined) {
       throw new CommandError('ERR the member has the same index key as another member with this score')
     }
@@ -267,7 +278,7 @@ export class Collection implements Header {
     pending.delete(elementKeyspace, keys.bytes, 0, keys.end)
   }
 
-  /** The key range of one index, narrowed by the bounds in `within`, which are full keys. */
+  /** Returns the key range of one index, narrowed by the bounds in `within`, which are full keys. */
   bounds(order: number = elementOrder, within: Range = {}): Range {
     const range: { -readonly [Name in keyof Range]: Range[Name] } = { ...within }
     if (range.gt === undefined && range.gte === undefined) range.gte = orderStart(this.generation, order)
@@ -300,17 +311,23 @@ export class Collection implements Header {
     this.#collections.discardGroup(this.generation, head, this.#keyBytes, this.#keyStart, this.#keyEnd)
   }
 
-  /** Returns a positive number that is never issued again. */
+  /** Returns a positive number that is never issued again in this database. */
   newNumber(): number {
     return this.#collections.newGeneration()
   }
 
-  /** Without a rank index this scans, so pass a `limit` if the full count is not needed. */
+  /**
+   * Counts the records in a range of one index. This scans if the store has no rank index, so pass a `limit` if the
+   * full count is not needed.
+   */
   count(order: number, within: Range): number {
     return this.#collections.pending.count(elementKeyspace, this.bounds(order, within))
   }
 
-  /** Like `count`, for an index with one record per element. A scan covers the range or its complement, whichever is shorter. */
+  /**
+   * Like `count`, for an index with one record per element. If the store has to scan, this reads the range and the rest
+   * of the index in step, and stops as soon as either ends.
+   */
   countElements(order: number, within: Range): number {
     if (!this.#collections.scansToCount) return this.count(order, within)
     const inside = this.#stored(order, within)[Symbol.iterator]()
@@ -340,14 +357,14 @@ export class Collection implements Header {
     return reverse ? { ...within, lte: key } : { ...within, gte: key }
   }
 
-  /** The element with a zero-based rank, in key order. */
+  /** Returns the element at a zero-based rank, in key order. */
   at(index: number, within: Range = {}): RecordView {
     const [record] = this.records(elementOrder, { ...this.from(index, elementOrder, within), limit: 1 })
     assert(record !== undefined, 'the element count matches the header')
     return record
   }
 
-  /** Copies of the keys as they are stored, for use as bounds. */
+  /** Iterates over copies of the records' keys as they are stored, for use as range bounds. */
   *keys(order: number, within: Range): Iterable<Uint8Array> {
     for (const record of this.#stored(order, within)) yield copyKey(record)
   }
@@ -379,7 +396,8 @@ export class Collection implements Header {
     const key = this.#keyBytes
     const start = this.#keyStart
     const end = this.#keyEnd
-    // A stream's GC markers name its generation, so it cannot be rewritten.
+    // Never copy a stream to a new generation, because GC markers for its trimmed entries and deleted groups refer to
+    // this one.
     if (pending.batchBytes > editBytesMax && this.tag !== streamTag) this.#rewrite()
     if (this.isDeleted) {
       pending.delete(redisKeyspace, key, start, end)
@@ -471,7 +489,10 @@ export function isSameKey(args: Arguments, a: number, b: number): boolean {
   return equalBytes(args.copy(a), args.copy(b))
 }
 
-/** After `orbit repair` a header may count elements that are lost. A reply that announced them would leave its client waiting. */
+/**
+ * Throws if fewer or more elements were found than the header counts, which can happen after `orbit repair` has dropped
+ * damaged records. Otherwise the reply would announce elements that never come, and its client would wait forever.
+ */
 export function checkLength(found: number, expected: number): void {
   if (found === expected) return
   throw new CommandError(

@@ -35,7 +35,10 @@ export class Collections {
   onMarker: (at: number) => void = () => {}
   /** Called with the key, `key[start, end)`, of a collection that was written or deleted, to wake the clients blocked on it. */
   onReady: (key: Uint8Array, start: number, end: number) => void = () => {}
-  /** Whether any collection may have existed since startup. While this is false, string writes skip the check for one. */
+  /**
+   * False only if the database has had no collection since startup. String writes then skip checking whether they
+   * overwrite one.
+   */
   any: boolean
   /** The generation of the collection last opened or created. Only a prefetch hint; it may have been deleted since. */
   lastGeneration = 0
@@ -60,7 +63,10 @@ export class Collections {
     return ++this.#generation
   }
 
-  /** Raises the mark in its own batch, before the generation is used, so that a failed command cannot roll it back. */
+  /**
+   * Reserves more generation numbers by raising the stored high-water mark. The mark is written in its own batch before
+   * any of them is used, so that a failed command cannot roll it back.
+   */
   #reserve(): void {
     const mark = this.#generationMark + generationsReserved
     this.#owner.write([putChange(generationKeyspace, markKey, encodeText(String(mark)))])
@@ -83,8 +89,11 @@ export class Collections {
 
   /**
    * Writes the pending elements of a new generation ahead of the command's batch, so that a result can be larger than a
-   * batch. They are unreachable until that batch writes the header and removes their GC marker; if it never does, they are
-   * garbage-collected. Returns false if the running transaction has flushed the database, which would delete them.
+   * batch. They stay unreachable until that batch writes the header and removes their GC marker. If it never does, they
+   * are garbage-collected.
+   *
+   * Returns false, without writing the elements, if the running transaction has flushed the database: the flush would
+   * delete them when it commits.
    */
   stage(generation: number): boolean {
     const marker = markerKey({ at: 0, generation })
@@ -126,7 +135,8 @@ export class Collections {
   /** Updates the GC markers of a collection that has moved to another key. */
   moveMarkers(generation: number, expiresAt: number, key: Uint8Array, start: number, end: number): void {
     this.changeExpiry(generation, expiresAt, expiresAt, key, start, end)
-    // The old key may be evicted before a transaction commits; its GC marker must not outlive the move.
+    // If the old key is evicted before the enclosing transaction commits, the eviction writes a GC marker for this
+    // generation. Delete that marker, because the elements now belong to the new key.
     this.#removeMarker({ at: 0, generation })
     const trimmed = markerKey({ at: trimmedAt, generation })
     const hasTrimmed = this.pending.get(markerKeyspace, trimmed, 0, trimmed.length) !== undefined

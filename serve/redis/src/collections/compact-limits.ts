@@ -6,7 +6,7 @@
 export class CompactLimits {
   hashFields = 512
   hashBytes = 64
-  /** Applies to sets of integers. */
+  /** The limit for sets whose members are all integers. */
   setMembers = 512
   sortedSetMembers = 128
   sortedSetBytes = 64

@@ -25,7 +25,7 @@ export interface Contents {
   readonly orphans: number
 }
 
-/** An element without its generation. */
+/** An element record, without the generation number that starts its key. */
 interface Element {
   readonly order: number
   readonly member: string
@@ -64,7 +64,7 @@ function elementsOf(owner: Owner, keyspace: Keyspace): Map<number, Element[]> {
   return byGeneration
 }
 
-/** Removes a header's elements from `all`, checks them, and returns them as text. */
+/** Removes the elements of one collection from `all`, checks them against its header, and returns them as text. */
 function collectionIn(
   all: Map<number, Element[]>,
   tag: number,

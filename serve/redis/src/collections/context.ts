@@ -1,4 +1,4 @@
-/** The part of a command's call that the data types use. */
+/** The fields of `Call` (core/command.ts) that the data types use. */
 
 import type { Random } from '@orbitkv/base'
 import type { Arguments } from '../protocol/arguments.ts'

@@ -18,7 +18,10 @@ const fresh = Number(process.env.ORBIT_FUZZ_SEEDS ?? 4)
 const modes = ['drop-all', 'keep-all', 'random', 'prefix'] as const
 const cuts = 6
 const commandsPerCut = 80
-/** Random times to live are below this or far above it. Keys that may expire during the test are not compared. */
+/**
+ * Each random time to live is below this or far above it. Keys with the shorter ones may expire during the test, and
+ * are not compared.
+ */
 const horizonMs = 600_000
 /** Long enough for a command to arrive and run. */
 const commandMs = 5
@@ -44,12 +47,12 @@ function compoundOf(random: Random): (string | number)[] {
     () => ['XADD', stream, 'MAXLEN', 12, '*', 'field', some()],
     () => ['XADD', stream, 'MAXLEN', 12, '*', 'field', some()],
     () => ['XTRIM', stream, 'MAXLEN', 6],
-    // Enough entries that a trim leaves them to garbage collection.
+    // Add enough entries that a later trim leaves them to the garbage collector.
     () => ['EVAL', "for i = 1, 600 do redis.call('XADD', KEYS[1], '*', 'f', i) end", 1, stream],
     () => ['XGROUP', 'CREATE', stream, group, '0', 'MKSTREAM'],
     () => ['XGROUP', 'SETID', stream, group, '0'],
     () => ['XGROUP', random.pick(['DESTROY', 'DELCONSUMER']), stream, group, consumer].slice(0, random.between(4, 5)),
-    // Sometimes enough entries that deleting the group or consumer leaves them to garbage collection.
+    // Sometimes read so many entries that deleting the group or consumer leaves them to the garbage collector.
     () => ['XREADGROUP', 'GROUP', group, consumer, 'COUNT', random.pick([3, 900]), 'STREAMS', stream, '>'],
     () => ['XAUTOCLAIM', stream, group, consumer, 0, '-', 'COUNT', 2],
     () => ['EVAL', "redis.call('INCR','a') redis.call('LPUSH','list',1,2) redis.call('DEL','set')", 0],

@@ -32,7 +32,10 @@ export const elementHeadBytes = generationBytes + 1
 export const scoreHeadBytes = elementHeadBytes + 8
 /** The longest member that fits in a key. */
 export const memberBytesMax = userKeyBytesMax - scoreHeadBytes
-/** For a longer member, the key holds this many bytes followed by a digest. */
+/**
+ * For a member longer than `memberBytesMax`, the key holds this many of its bytes, followed by a digest of the whole
+ * member.
+ */
 export const prefixBytes = memberBytesMax - digestBytes
 
 /** A half-open range of element keys. An undefined `end` means unbounded. */
@@ -47,17 +50,17 @@ export class ElementKey {
   readonly #view = new DataView(this.bytes.buffer)
   end = 0
 
-  /** The key of a field or member. */
+  /** Builds the key of a field or member. */
   element(generation: number, member: Uint8Array, start: number, end: number, order: number = elementOrder): this {
     if (order !== elementOrder) assertFitsKey(end - start, 'stream group or consumer name')
     this.#head(generation, order)
     this.#member(elementHeadBytes, member, start, end)
-    // One more byte makes the key longer than that of any short member.
+    // Mark a long member with an extra byte, which makes its key longer than the key of any ordinary member.
     if (end - start > memberBytesMax) this.bytes[this.end++] = 0
     return this
   }
 
-  /** The key of a member in the score index. */
+  /** Builds the key of a member in the score index. */
   scored(generation: number, score: number, member: Uint8Array, start: number, end: number): this {
     this.#head(generation, scoreOrder)
     writeScore(this.#view, elementHeadBytes, score)
@@ -69,7 +72,7 @@ export class ElementKey {
     return this.bytes.slice(0, this.end)
   }
 
-  /** The digest in the element key of a long member. */
+  /** Returns the digest from the key that was just built for a long member. */
   digest(): Uint8Array {
     return this.bytes.slice(elementHeadBytes + prefixBytes, elementHeadBytes + memberBytesMax)
   }

@@ -8,7 +8,11 @@ import { unknownSize } from './header.ts'
 import { elementKeyspace, keyspaceAt, markerKeyspace, storageIndexOfKeys } from './keyspaces.ts'
 import { estimateSize } from './sizes.ts'
 
-/** `onGarbage` receives the storage index of a database with new garbage. `owner` is needed to size version 1 headers. */
+/**
+ * Builds the cache's callbacks for collections. `onGarbage` is called with the database's storage index when an
+ * eviction leaves elements to collect. `owner` is used to estimate the size of a collection whose header, in format 1,
+ * does not store it.
+ */
 export function collectionEviction(
   owner: Owner | undefined,
   onGarbage: (storageIndex: number) => void,

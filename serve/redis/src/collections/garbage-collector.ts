@@ -18,12 +18,15 @@ import { elementKeyspace, markerKeyspace, redisKeyspace, stringTag } from './key
 import { firstKeyOf, readState } from './stream.ts'
 import { groupSpans } from './stream-groups.ts'
 
-/** The limits of one slice: about a millisecond of work. */
+/** The limits of one run of the collector, which amount to about a millisecond of work. */
 const elementsPerSlice = 500
 const markersPerSlice = 100
 /** The pause between slices, which lets other work run. */
 const sliceGapMs = 1
-/** The longest sleep, because the wall clock may jump. Also the retry delay after a failed write. */
+/**
+ * The maximum time between checks for due work, in case the wall clock jumps. It is also the retry delay after a failed
+ * write.
+ */
 const sleepMsMax = 1000
 
 export class GarbageCollector {
@@ -67,7 +70,7 @@ export class GarbageCollector {
       if (next !== undefined) this.#schedule(next, sliceGapMs)
     } catch (error) {
       if (!(error instanceof OrbitError)) throw error
-      // A full disk may recover, but a closed or failed store will not.
+      // Retry only if the error may be temporary. A full disk may recover, but a closed or failed store will not.
       if (error.retry !== 'no') this.#schedule(0, sleepMsMax)
     }
   }
@@ -104,11 +107,14 @@ export class GarbageCollector {
     const record = this.#owner.get(redisKeyspace, key, 0, key.length)
     const isLive = record !== undefined && record.tag !== stringTag && headerOf(record).generation === generation
     if (at !== trimmedAt) return isLive ? [] : [{ first, end: prefixEnd(first) }]
-    // A deleted stream has a separate marker that covers all of its records.
+    // If the stream has been deleted, a separate marker covers all of its records, so this one has nothing to do.
     return isLive ? [{ first, end: firstKeyOf({ generation }, readState(headerOf(record).state).firstId) }] : []
   }
 
-  /** Adds a range delete for at most `most` elements. Returns their count, or `most + 1` if more remain. */
+  /**
+   * Adds a range delete for at most `most` elements of a span to `changes`. Returns their count, or `most + 1` if more
+   * remain.
+   */
   #take({ first, end }: Span, most: number, changes: Change[]): number {
     const bounds = end === undefined ? { gte: first } : { gte: first, lt: end }
     let taken = 0

@@ -14,7 +14,7 @@ import { copyBytes, readUint64, writeUint64 } from '@orbitkv/bytes'
 import { engineErrors, type RecordView } from '@orbitkv/engine'
 
 const headerFormat = 2
-/** The `sizeBytes` of a version 1 header. */
+/** The value of `sizeBytes` for a header in format 1, which does not store the size. */
 export const unknownSize = -1
 export const headerBytesShort = 24
 export const headerBytesList = 40

@@ -11,14 +11,16 @@ import type { Keyspace } from '@orbitkv/engine'
 
 /** Collection elements (fields, members and items), grouped by their collection's generation. */
 export const elementKeyspace = 32
-/** GC markers: generations to check at a given time, when their key may be gone (gc-markers.ts). */
+/**
+ * Holds the GC markers, each of which schedules a collection's elements for deletion at a given time (gc-markers.ts).
+ */
 export const markerKeyspace = 33
 /** Holds the generation high-water mark as decimal text, under the empty key. */
 export const generationKeyspace = 34
 /** Holds the storage index of each database, one byte each, under the empty key (databases.ts). */
 export const databasesKeyspace = 35
 
-/** Redis's default. */
+/** The number of databases, which is Redis's default. */
 export const databaseCount = 16
 
 /** Maps each keyspace of database 0 to the base number for the other databases. Storage index n uses base + n. */

@@ -100,7 +100,7 @@ export function positionAt(list: Collection, index: number): Uint8Array {
 export function positionBetween(lower: Uint8Array, upper: Uint8Array, nearLower: boolean): Uint8Array {
   const position: number[] = [...lower.subarray(0, integerBytes)]
   const isSameInteger = position.every((byte, i) => byte === upper[i])
-  /** True while the digits of `upper` still bound the new position. */
+  /** True while the digits so far equal those of `upper`, so that the next digit must not exceed `upper`'s. */
   let isBound = isSameInteger
   for (let at = integerBytes; ; at += digitBytes) {
     const low = digitAt(lower, at) ?? 0

@@ -16,7 +16,10 @@ import {
 } from './element-keys.ts'
 import { PendingRecord } from './pending-record.ts'
 
-/** The value of a long member's score record, whose key has no room for a mark. */
+/**
+ * The value of a long member's record in the score index. It marks the member as long, because that key has no room for
+ * the extra byte that does so in an element key.
+ */
 export const longMark: Uint8Array = Uint8Array.of(1)
 
 /** Wraps the records of one index so that their keys appear to hold the full members. */

@@ -2,16 +2,16 @@
  * The pending changes of one keyspace in key order, merged with the stored records beneath them.
  *
  * The structure is a treap in which each subtree caches its net effect on the key count. Those sums need lookups in the
- * store and are computed on first use. Together with cached runs of deletes, they keep a script from slowing down as its own
- * writes accumulate. Queries to the store are restricted to the caller's range and limit, because counting may require a
- * scan.
+ * store and are computed on first use. The index also remembers long runs of deleted keys, so that scans can skip them.
+ * Both keep a script from slowing down as its own writes accumulate. Queries to the store are restricted to the
+ * caller's range and limit, because counting may require a scan.
  */
 
 import { Random } from '@orbitkv/base'
 import { compareBytes, compareKeys, keyAfter } from '@orbitkv/bytes'
 import { type Change, EmptyRanges, type Range, type RecordView } from '@orbitkv/engine'
 
-/** The records beneath the changes. */
+/** The stored records that the pending changes are layered over. */
 export interface Stored {
   has(key: Uint8Array): boolean
   count(range: Range): number
@@ -43,7 +43,7 @@ interface Run {
   deletes: number
 }
 
-/** A longer run of deletes is remembered, so that later scans seek past it. */
+/** A run of more deletes than this is remembered, so that later scans can seek past it. */
 const deletesWalkedMax = 16
 const firstKey = new Uint8Array(0)
 const priorities = new Random(1)
@@ -69,7 +69,7 @@ export class PendingIndex {
     return this.#count(boundsOf(range), range.limit ?? Number.POSITIVE_INFINITY)
   }
 
-  /** Stored records and pending puts in the order of the range. The caller applies `limit`. */
+  /** Iterates over the stored records in a range, with the pending changes applied. The caller applies `limit`. */
   *range(range: Range): Iterable<RecordView | Change> {
     this.#update()
     let bounds: Bounds | undefined = boundsOf(range)
@@ -83,7 +83,10 @@ export class PendingIndex {
     }
   }
 
-  /** Merges until the end, or until a remembered run of deletes; then it returns the bounds beyond that run. */
+  /**
+   * Yields the stored records merged with the changes. On reaching a remembered run of deletes, it stops and returns
+   * the bounds beyond that run, from which the caller continues. Returns undefined at the end of the range.
+   */
   *#merge(bounds: Bounds, stored: Iterable<RecordView>, run: Run): Generator<RecordView | Change, Bounds | undefined> {
     const records = stored[Symbol.iterator]()
     const direction = bounds.reverse ? -1 : 1
@@ -124,7 +127,10 @@ export class PendingIndex {
     run.deletes = 0
   }
 
-  /** Skips every change before the live key at `offset`. The remaining offset applies only to stored records. */
+  /**
+   * Narrows `bounds` to start after the last change that precedes the live key at `offset`. Returns the new bounds and
+   * the remaining offset, which then skips only stored records.
+   */
   #seek(bounds: Bounds, offset: number): [Bounds, number] {
     for (let node = this.#root; node !== undefined; ) {
       let side = sideOf(node.key, bounds)
@@ -186,7 +192,10 @@ export class PendingIndex {
   }
 }
 
-/** Returns the new root of the subtree. The sums along the path are invalidated. */
+/**
+ * Inserts a change into a subtree and returns the subtree's new root. Clears the cached `growth` of the nodes on the
+ * path.
+ */
 function insert(node: Node | undefined, key: Uint8Array, change: Change): Node {
   if (node === undefined) {
     const priority = priorities.below(2 ** 30)
@@ -223,7 +232,7 @@ function through(bounds: Bounds, key: Uint8Array): Bounds {
   return bounds.reverse ? { ...bounds, gte: key } : { ...bounds, lt: keyAfter(key) }
 }
 
-/** -1 for a key below the bounds, 1 above, 0 within. */
+/** Returns -1 if the key is below the bounds, 1 if it is above them, and 0 if it is within them. */
 function sideOf(key: Uint8Array, { gte, lt }: Bounds): number {
   if (compareKeys(key, gte) < 0) return -1
   return lt !== undefined && compareKeys(key, lt) >= 0 ? 1 : 0

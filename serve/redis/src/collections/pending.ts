@@ -1,5 +1,6 @@
 /**
- * A write buffer with read-your-writes semantics: an `Owner` layered over another `Owner`.
+ * A write buffer with read-your-writes semantics: an `Owner` (the store's read and write interface) layered over
+ * another `Owner`.
  *
  * A collection command makes its changes here, element by element, and then writes them as one batch, so a crash keeps all
  * of them or none. A transaction uses the same class directly over the store, with each command's buffer layered on top.
@@ -21,10 +22,10 @@ import { PendingRecord } from './pending-record.ts'
 const searchedMax = 8
 /** Up to this many changes are compared with a range directly; beyond that, an index is built. */
 const comparedMax = 64
-/** A random pick that hits deleted keys retries this many times, then falls back to the first key. */
+/** `random` tries this many times to pick a key that has no pending delete, and then falls back to the first key. */
 const randomTriesMax = 100
 const nothing = new Uint8Array(0)
-/** What is retained for reuse by the next command: this much key and value memory, and `sparesMax` change objects. */
+/** The buffer keeps this much key and value memory, and `sparesMax` change objects, for reuse by the next command. */
 const sharedBytes = 16 * 1024
 const sparesMax = 64
 /** An upper bound for a record's header and padding in the log. */
@@ -116,7 +117,10 @@ export class PendingChanges implements Owner {
     return this.#touches(keyspace, range) ? this.#indexOf(keyspace).count(range) : this.base.count(keyspace, range)
   }
 
-  /** False only if no change lies in the range. For a few changes this is cheaper than indexing them. */
+  /**
+   * Whether any change may lie in the range; false is certain. For a few changes, this is cheaper than building an
+   * index.
+   */
   #touches(keyspace: Keyspace, { gt, gte = gt, lt, lte = lt }: Range): boolean {
     if (this.#changes.length > comparedMax || this.#emptied.has(keyspace)) return true
     for (const { keyspace: own, key, keyStart, keyEnd } of this.#changes) {
@@ -126,10 +130,13 @@ export class PendingChanges implements Owner {
     return false
   }
 
-  /** Built on first use, so that a command that reads no range pays nothing for it. */
+  /**
+   * Returns the ordered index of a keyspace's changes. It is built on first use, so a command that reads no range pays
+   * nothing.
+   */
   #indexOf(keyspace: Keyspace): PendingIndex {
-    // An index caches counts from the store, which become stale when a large result is written ahead of the
-    // transaction.
+    // An index caches counts from the store, so discard it if the store has changed. That happens when a large result
+    // is written ahead of its transaction (`Collections.stage`).
     if (this.#indexedRevision !== this.revision) this.#indexes.clear()
     this.#indexedRevision = this.revision
     const known = this.#indexes.get(keyspace)
@@ -226,8 +233,8 @@ export class PendingChanges implements Owner {
   }
 
   /**
-   * Writes everything as one batch, or as part of one (`mayJoin`; see `Owner.write`). On error, nothing is written and the
-   * buffer is still cleared.
+   * Writes all changes as one batch. With `mayJoin`, they may share a batch with other writes (see `Owner.write`). On
+   * error, nothing is written and the buffer is still cleared.
    */
   commit(mayJoin: boolean): void {
     if (this.size === 0) return
@@ -247,7 +254,7 @@ export class PendingChanges implements Owner {
     if (this.#emptied.size > 0) this.#emptied.clear()
     for (let i = 0; i < this.#changes.length && this.#spares.length < sparesMax; i++) {
       const change = this.#changes[i]
-      // A spare may stay unused for a long time, and must not keep large buffers alive.
+      // A change that is kept for reuse may sit idle for a long time, so it must not keep large buffers alive.
       change.key = nothing
       change.value = nothing
       this.#spares.push(change)

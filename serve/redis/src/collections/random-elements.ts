@@ -10,10 +10,10 @@ import type { Collection } from './collection.ts'
 import type { Context } from './context.ts'
 import { elementOrder, orderStart } from './element-keys.ts'
 
-/** The largest negative count allowed, because each element is looked up separately. */
+/** The maximum number of elements for a negative count. It is limited because each element is looked up separately. */
 const repeatsMax = 10_000_000
 
-/** Each record is valid until the iterator advances. */
+/** Iterates over `count` random elements. Each record is valid until the iterator advances. */
 export function* randomElements(call: Context, collection: Collection, count = 1): Iterable<RecordView> {
   const { length } = collection
   if (-count > repeatsMax) throw new CommandError('ERR value is out of range')
@@ -30,7 +30,7 @@ export function* randomElements(call: Context, collection: Collection, count = 1
   }
 }
 
-/** Distinct indexes (for a positive count) are returned in ascending order. */
+/** Picks random indexes below `length`. For a positive count, they are distinct and in ascending order. */
 function randomIndexes({ random }: Pick<Context, 'random'>, length: number, count: number): readonly number[] {
   if (count < 0) return Array.from({ length: -count }, () => random.below(length))
   // Floyd's sampling algorithm: every subset is equally likely.
@@ -55,7 +55,10 @@ function keysAt(collection: Collection, indexes: readonly number[]): Uint8Array[
   return indexes.map((index) => found.get(index) as Uint8Array)
 }
 
-/** Samples by random descents of the key prefix trie. Suits picking a few elements of many, where repeats are rare. */
+/**
+ * Picks keys by random descents of the trie that their prefixes form. This suits picking a few elements of many, where
+ * repeats are rare.
+ */
 function walkedKeys({ random }: Context, collection: Collection, count: number): Uint8Array[] {
   const read = (range: Range): Uint8Array[] => [...collection.keys(elementOrder, range)]
   const prefix = orderStart(collection.generation, elementOrder)

@@ -16,7 +16,10 @@ export function elementSize(memberBytes: number, valueBytes: number): number {
   return valueBytes === absent ? 0 : memberBytes + valueBytes + overheadBytes
 }
 
-/** For a version 1 header, which has no total. Extrapolates, so that upgrading a large collection does not stall. */
+/**
+ * Estimates the total size for a header in format 1, which does not store it. It extrapolates from a sample, so that
+ * upgrading a large collection does not stall the server.
+ */
 export function estimateSize(owner: Pick<Owner, 'range'>, keyspace: Keyspace, { generation, length }: Header): number {
   const bounds = { gte: orderStart(generation, elementOrder), lt: orderStart(generation, elementOrder + 1) }
   let bytes = 0

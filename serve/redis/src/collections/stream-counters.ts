@@ -1,6 +1,7 @@
 /**
- * Consumer group lag: how many of the entries ever added a group has read. As in Redis, the counter is incremented while no
- * entry ahead of the group has been deleted, and is otherwise recomputed when possible.
+ * Computes consumer group lag from `entriesRead`, the number of the stream's entries that a group has read. As in
+ * Redis, that counter is incremented as long as no entry ahead of the group has been deleted. Otherwise it is
+ * recomputed if possible.
  */
 
 import type { Stream } from './stream.ts'

@@ -60,7 +60,9 @@ export function fillStream(collection: Collection, parts: readonly Uint8Array[])
   return true
 }
 
-/** Returns false if the record is malformed or inconsistent with this stream. */
+/**
+ * Adds one record of a DUMP payload to the stream. Returns false if it is malformed or inconsistent with the stream.
+ */
 function addElement(stream: Stream, part: Uint8Array, value: Uint8Array): boolean {
   const { collection } = stream
   const order = part[0]

@@ -42,8 +42,8 @@ export const pendingHeadBytes = 16
 const deletedAtOnceMax = 500
 
 /**
- * Read-ahead when iterating over pending entries. It starts small and doubles each time, because changes made in between
- * must be sorted before the next batch can be read.
+ * The batch sizes for iterating over pending entries. They start small and double, which keeps the number of batches
+ * low: before each batch is read, the changes that the caller has made in between must be sorted.
  */
 const readAheadMin = 16
 const readAheadMax = 65_536
@@ -131,7 +131,7 @@ export class Group {
     this.#collection.putOf(consumerOrder, join(this.head, name), value)
   }
 
-  /** The number of records written when deleting a consumer. */
+  /** Returns the number of records that deleting this consumer would write. */
   countToDelete(name: Uint8Array): number {
     const owned = this.countOwned(name)
     if (!this.#movesOthers(owned)) return 2 * owned + 2
@@ -150,8 +150,8 @@ export class Group {
   }
 
   /**
-   * If a consumer owns most of the pending entries, it is cheaper to move the other consumers to a new key prefix and
-   * garbage-collect the old one.
+   * Whether to delete a consumer that has `owned` pending entries by moving the other consumers to a new key prefix and
+   * garbage-collecting the old one. That is cheaper if the consumer has most of a large number of entries.
    */
   #movesOthers(owned: number): boolean {
     return owned > deletedAtOnceMax && this.countRecords([pendingOrder], 2 * owned) < 2 * owned
@@ -177,7 +177,7 @@ export class Group {
     return record === undefined ? undefined : pendingIn(id, record)
   }
 
-  /** `old` is the existing pending entry with the same ID, if any. */
+  /** Adds or updates a pending entry. `old` is the existing pending entry with the same ID, if any. */
   putPending(pending: Pending, old: Pending | undefined): void {
     const { id, consumer, deliveredAt, deliveries } = pending
     const value = new Uint8Array(pendingHeadBytes + consumer.length)

@@ -16,7 +16,10 @@ export const partMax = 2n ** partBits - 1n
 
 export const invalidId = 'ERR Invalid stream ID specified as stream command argument'
 const idCharsMax = 127
-/** Reused because creating a view of a small new array is slow: V8 has to move the array off its heap. */
+/**
+ * A shared buffer for encoding IDs. Creating a view of a new small array is slow, because V8 has to move the array off
+ * its heap.
+ */
 const scratch = new Uint8Array(idBytes)
 const scratchView = new DataView(scratch.buffer)
 

@@ -122,7 +122,8 @@ describe('streams', () => {
       ['RENAME', 's', 'u'],
       ['RENAME', 'u', 's'],
     ]
-    // Use one turn, so that none of the first group's records is collected before the second group exists.
+    // Send all commands in one event-loop turn, so that the second group exists before any of the first group's records
+    // is collected.
     const replies = await client.say(commands.map(encode).join(''))
     assert.match(replies, /^:1\r\n\+OK\r\n\*1\r\n[\s\S]*:1\r\n\+OK\r\n\+OK\r\n$/)
     assert.deepEqual(changes.slice(0, 3), ['delete', 'put', 'put'], 'the group, its GC marker and the header')

@@ -108,7 +108,7 @@ export class Stream implements StreamState {
     for (const record of this.entries({ first, last: idMax, limit: 1 })) this.firstId = entryId(record)
   }
 
-  /** Each record is valid until the iterator advances. */
+  /** Iterates over the entries in a range. Each record is valid until the iterator advances. */
   entries({ isReverse = false, limit, ...range }: EntryRange): Iterable<RecordView> {
     const bounds = this.#bounds(range)
     if (bounds === undefined) return []
@@ -130,7 +130,10 @@ export class Stream implements StreamState {
     }
   }
 
-  /** Does not wake blocked clients. After adding an entry, call `collection.wake`. */
+  /**
+   * Writes the stream's header. It does not wake blocked clients, so after adding an entry, also call
+   * `collection.wake`.
+   */
   save(): void {
     this.store()
     this.collection.write()
@@ -147,7 +150,7 @@ export class Stream implements StreamState {
   }
 }
 
-/** The first live key of a stream. Earlier keys of the same generation have been trimmed. */
+/** Returns the key of a stream's first live record. Earlier records of the same stream are trimmed entries. */
 export function firstKeyOf({ generation }: Pick<Collection, 'generation'>, firstId: StreamId): Uint8Array {
   if (firstId === 0n) return orderStart(generation, groupOrder)
   const key = orderStart(generation, elementOrder)
@@ -189,7 +192,7 @@ export function entryId({ bytes, keyStart }: RecordView): StreamId {
   return readId(bytes, keyStart + elementHeadBytes)
 }
 
-/** Indicates that a 4-byte length follows. */
+/** A length byte with this value means that a 4-byte length follows. */
 const longMark = 255
 const countBytes = 4
 const lengthBytesMax = 5

@@ -22,7 +22,7 @@ const passwordBitsDefault = 256
 const passwordBitsMax = 4096
 const logEntriesDefault = 10
 
-/** `table` returns the complete command table, for ACL DRYRUN. */
+/** Builds the ACL command. `table` returns the complete command table, which ACL DRYRUN needs. */
 export function aclCommands(table: () => CommandTable): readonly CommandSpec[] {
   const subcommands: readonly CommandSpec[] = [
     {

@@ -139,7 +139,8 @@ function configSet(call: Call): void {
     if (typeof change === 'string') throw new CommandError(failed + change)
     changes.set(name, change)
   }
-  // The password belongs to the shared users, unlike other settings.
+  // `requirepass` sets the default user's password. If the users are shared with other workers, it must be applied
+  // through `changeUsers`, unlike the other settings.
   const password = server.access.registry.shared === undefined ? undefined : together.get('requirepass')
   if (password !== undefined) changes.delete('requirepass')
   for (const change of changes.values()) change()

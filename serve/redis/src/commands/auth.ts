@@ -29,7 +29,7 @@ export const authCommands: readonly CommandSpec[] = [
   },
 ]
 
-/** Throws the error reply of a failed attempt. */
+/** Authenticates the call's session, or throws the error reply if that fails. */
 export function logIn(call: Call, name: string, password: Uint8Array, command: 'AUTH' | 'HELLO'): void {
   const problem = call.server.access.logIn(call.session, name, password, command)
   if (problem !== undefined) throw new CommandError(problem)

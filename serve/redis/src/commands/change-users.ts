@@ -1,11 +1,17 @@
-/** Changes to users made by commands. Where users are shared, the reply waits until the change is stored. */
+/**
+ * Applies a command's changes to the ACL users. If the users are shared with other workers, the reply waits until the
+ * change is stored.
+ */
 
 import { rulesByUser, type UserChange, type Users, userChanges } from '@orbitkv/access'
 import type { Call } from '../core/command.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { answerLater } from './later.ts'
 
-/** Replies with the number that `change` returns, or with OK. `change` may run later, so it must not use `call`. */
+/**
+ * Applies `change` to the users, and replies with the number that it returns, or with OK. `change` may run later, so it
+ * must not use `call`.
+ */
 export function changeUsers(call: Call, change: (users: Users) => unknown): void {
   const { reply, server, session } = call
   const { registry } = server.access

@@ -15,14 +15,15 @@ import type { Reply } from '../protocol/reply.ts'
 interface SlotRun {
   readonly first: number
   last: number
-  /** The master first. */
+  /** The nodes that serve these slots, with the master first. */
   readonly nodes: readonly ClusterNode[]
 }
 
 export function answerCluster({ reply, server, session }: Call): void {
   const map = server.clusterMap()
   const name = session.lastCommand?.name
-  // An error sends cluster clients to another node. A reply would tell them that this node serves every slot.
+  // A partitioned node replies with an error, which sends cluster clients to another node. Its own map would tell them
+  // that it serves every slot.
   if (map.isCutOff === true && name !== 'myid')
     throw new CommandError('CLUSTERDOWN this node is cut off from the cluster')
   if (name === 'slots') slots(reply, runsOf(map))
@@ -32,7 +33,7 @@ export function answerCluster({ reply, server, session }: Call): void {
   else reply.bulkText(redisId(map.self))
 }
 
-/** Clients expect 40 hexadecimal digits. */
+/** Converts a node ID to the 40 hexadecimal digits that Redis clients expect. */
 function redisId(id: string): string {
   return /^[0-9a-f]{40}$/.test(id) ? id : createHash('sha1').update(id).digest('hex')
 }

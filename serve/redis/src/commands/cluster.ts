@@ -1,4 +1,7 @@
-/** CLUSTER, which only reports: the coordinator places shards. Also READONLY and READWRITE. */
+/**
+ * CLUSTER, READONLY and READWRITE. CLUSTER only reports the topology, because the cluster's coordinator decides where
+ * shards go.
+ */
 
 import { slotCount, slotOf } from '@orbitkv/routing'
 import { redisKeyspace } from '../collections/keyspaces.ts'

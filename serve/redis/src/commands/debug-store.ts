@@ -107,7 +107,7 @@ function reload(call: Call): void {
 function describe(call: Call): void {
   const record = lookUp(call, 2)
   const key = call.arguments.copy(2)
-  // Expired keys are still counted, although lookups do not return them.
+  // An expired key that has not been deleted yet is invisible to lookups, but `count` still finds it.
   const isThere =
     record !== undefined || call.owner.count(redisKeyspace, { gte: key, lt: Buffer.concat([key, zero]) }) > 0
   if (!isThere) throw new CommandError(noSuchKey)
@@ -120,7 +120,9 @@ const zero = new Uint8Array(1)
 const digestBytes = 20
 const noDigest = '0'.repeat(2 * digestBytes)
 
-/** As in Redis, the digest includes whether the key has an expiry, but not its time. */
+/**
+ * Returns the digest of a key's value. As in Redis, it covers whether the key has an expiry, but not the expiry time.
+ */
 function digestOf(call: Call, record: RecordView, key: Uint8Array): string {
   const expires = Uint8Array.of(record.expiresAt === 0 ? 0 : 1)
   return sha1(Buffer.concat([payloadOf(call, record, key), expires]))

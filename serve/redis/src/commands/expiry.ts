@@ -146,7 +146,10 @@ function readConditions(call: Call): Conditions {
   return wanted
 }
 
-/** A key without an expiry counts as expiring later than any time. */
+/**
+ * Whether the NX, XX, GT and LT options allow the new expiry time. A key without an expiry counts as expiring later
+ * than any time.
+ */
 function allows(wanted: Conditions, expiresAt: number, at: bigint): boolean {
   const hasExpiry = expiresAt !== 0
   if (wanted.onlyIfNone && hasExpiry) return false

@@ -10,12 +10,15 @@ import type { Databases } from '../core/databases.ts'
 
 const samplesMax = 100
 const countedKeysMax = 1000
-/** A table backend reads values along with keys, and each sample costs several seeks, so its samples are cached. */
+/**
+ * The limits for backends that keep their keys on disk. These read values along with keys, and each sample costs
+ * several seeks, so samples are cached between calls.
+ */
 const table = { countedKeysMax: 128, countedBytesMax: 1 * MiB, newSamples: 8, resampleMs: 1 * second }
 
 interface Samples {
   readonly takenMs: number
-  /** Time to live of each key when it was sampled, or 0. Oldest first. */
+  /** The time to live of each key when it was sampled, or 0 if it had none. The oldest sample is first. */
   readonly ttlsMs: readonly number[]
 }
 

@@ -255,7 +255,7 @@ function stats({ server }: Call): Lines {
   }
 }
 
-/** Uses the key names of orbit.toml. */
+/** The `limits` section of INFO. Its fields have the same names as the keys in orbit.toml. */
 function limits({ limits, server }: Call): Lines {
   const lines: Lines = {}
   for (const [name, value] of Object.entries({ ...limits, ...server.access.limits })) {

@@ -16,7 +16,7 @@ const shared = {
 } as const
 const anyOrder = ['nondeterministic_output_order']
 
-/** `table` returns the complete command table, which includes these commands. */
+/** Builds COMMAND. `table` returns the complete command table, which includes COMMAND itself. */
 export function introspectionCommands(table: () => CommandTable): readonly CommandSpec[] {
   const all = (): Command[] => [...table().values()]
   const subcommands: readonly CommandSpec[] = [

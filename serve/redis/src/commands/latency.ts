@@ -14,7 +14,10 @@ const latency = {
 } as const
 const perNode = ['nondeterministic_output', 'request_policy:all_nodes', 'response_policy:special']
 
-/** `find` looks up a command by its lowercase full name. A container command stands for all its subcommands. */
+/**
+ * Builds LATENCY. `find` looks up a command by its lowercase full name. In LATENCY HISTOGRAM, a command with
+ * subcommands stands for all of them.
+ */
 export function latencyCommands(find: (name: string) => Command | undefined): readonly CommandSpec[] {
   const subcommands: readonly CommandSpec[] = [
     {

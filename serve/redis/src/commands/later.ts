@@ -5,8 +5,8 @@ import { keepArguments } from '../core/transaction.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 
 /**
- * Blocks the current client and returns a function that completes the command with OK, a number or an error. Call it once,
- * from any context. Until then, CLIENT UNBLOCK ends the wait with the error `unfinished`.
+ * Blocks the current client and returns a function that completes the command with OK, a number or an error. Call that
+ * function once, at any time. If CLIENT UNBLOCK ends the wait first, the reply is the error text `unfinished`.
  */
 export function answerLater(call: Call, unfinished: string): (outcome?: string | number) => void {
   const { arguments: args, server, session } = call
@@ -27,7 +27,7 @@ export function answerLater(call: Call, unfinished: string): (outcome?: string |
   })
   return (outcome) => {
     problem = outcome
-    // This may be called in the middle of a turn of the command loop, so reply in a new one.
+    // Reply from a timer, because this may be called in the middle of another command.
     server.clock.after(0, end)
   }
 }

@@ -33,7 +33,7 @@ function lolwut(call: Call): void {
   reply.verbatim(`${rows.join('\n')}\n\nOrbitKV ver. ${server.info().version}\n`)
 }
 
-/** A planet, and a moon on an ellipse around it. */
+/** Returns one character of the drawing: a planet, and a moon on an ellipse around it. */
 function cellAt(x: number, y: number): string {
   const [dx, dy] = [(x - width / 2) / (width / 2 - 1), (y - height / 2) / (height / 2 - 1)]
   if (dx * dx + dy * dy < 0.06) return '@'

@@ -1,4 +1,4 @@
-/** MONITOR (monitors.ts). */
+/** The MONITOR command. It is implemented in core/monitors.ts. */
 
 import type { CommandSpec } from '../core/command.ts'
 import { CommandError } from '../protocol/command-error.ts'

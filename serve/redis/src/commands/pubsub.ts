@@ -245,7 +245,8 @@ function publish(call: Call, kind: string, receiversOf: (channel: string) => rea
   reply.integer(receivers.length)
   const message = { kind, channel, message: args.copy(2) }
   if (receivers.length > 0) deliver(server, receivers, message)
-  // A standalone PUBLISH is routed to every worker. Inside a transaction or script it runs on only one.
+  // A plain PUBLISH is routed to every worker. Inside a transaction or script it runs on only one, which must pass the
+  // message on.
   if (call.isInTransaction) server.later(() => server.sendToOtherWorkers(message))
 }
 

@@ -63,7 +63,7 @@ export const renameCommands: readonly CommandSpec[] = [
   },
 ]
 
-/** Returns false if `onlyIfFree` is set and the new name exists. */
+/** Renames the key in argument 1 to argument 2. Returns false if `onlyIfFree` is set and the new name exists. */
 function rename(call: Call, onlyIfFree: boolean): boolean {
   const { arguments: args, collections } = call
   const record = lookUp(call, 1)

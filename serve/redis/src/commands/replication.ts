@@ -102,7 +102,8 @@ function waitForDisk(call: Call): void {
     later.integer(isOnDisk ? 1 : 0)
     later.integer(0)
   }
-  // A transaction cannot block. Its replies are sent together, at the store's normal durability.
+  // Reply at once if no sync was requested, or inside a transaction, which cannot block. A transaction's replies are
+  // sent together, at the store's normal durability.
   if (local === 0 || call.isInTransaction) {
     reply.array(2)
     reply.integer(0)
@@ -121,7 +122,7 @@ function waitForDisk(call: Call): void {
   databases.base.settle((failure) => {
     isOnDisk = failure === undefined
     error = failure
-    // This may be called in the middle of a turn of the command loop, so reply in a new one.
+    // Reply from a timer, because this may be called in the middle of another command.
     server.clock.after(0, end)
   }, 'always')
 }

@@ -260,7 +260,10 @@ function known({ arguments: args, server }: Call): () => Script {
   }
 }
 
-/** As in Redis, `find` is called only after the arguments have been validated. */
+/**
+ * Validates the arguments of EVAL or EVALSHA and runs the script. As in Redis, `find` looks it up only after the
+ * validation.
+ */
 function runScript(call: Call, find: () => Script, mayWrite: boolean): void {
   const { arguments: args, server } = call
   const keyCount = parseInteger(args.bytes, args.start(2), args.end(2))

@@ -21,7 +21,7 @@ export const shutdownCommands: readonly CommandSpec[] = [
 
 const options = ['NOSAVE', 'SAVE', 'NOW', 'FORCE']
 
-/** Has no reply, as in Redis: the connection closes. */
+/** Handles SHUTDOWN. As in Redis, it sends no reply on success; the connection just closes. */
 function shutdown({ arguments: args, server, session }: Call): void {
   for (let index = 1; index < args.count; index++) {
     if (args.count === 2 && args.is(1, 'ABORT')) throw new CommandError('ERR No shutdown in progress.')

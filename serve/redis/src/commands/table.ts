@@ -13,7 +13,10 @@ export function commandTable(specs: readonly CommandSpec[]): CommandTable {
   return new Map(specs.map((spec) => [spec.name, commandOf(spec, spec.name)]))
 }
 
-/** Spreading this first gives all commands the same fields in the same order, so V8 sees a single shape in the executor. */
+/**
+ * An object with every spec field set to undefined. Spreading it first gives all commands the same fields in the same
+ * order, so that V8 sees a single object shape in the executor.
+ */
 const oneShape: object = Object.fromEntries(
   `name arity flags group categories keys tips since deprecatedSince replacedBy complexity scalesWithArguments elementAt summary
    syntax difference secretsFrom run subcommands`
@@ -74,7 +77,7 @@ export class CommandIndex {
   }
 }
 
-/** No command name is longer, so hashing stops here and an overlong name costs no more. */
+/** Only this many bytes of a name are hashed. No command name is longer, and the limit keeps an overlong name cheap. */
 const nameBytesMax = 32
 
 function hash(bytes: Uint8Array, start: number, end: number): number {

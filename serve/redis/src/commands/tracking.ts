@@ -168,7 +168,7 @@ function notSwitched(what: string): string {
   return `ERR You can't switch ${what} before disabling tracking for this client, and then re-enabling it with a different mode.`
 }
 
-/** Limited because every changed key is compared with each prefix of each client. */
+/** The number and size of a client's prefixes are limited, because every changed key is compared with each of them. */
 const prefixesMax = 100
 const prefixBytesMax = 1024
 

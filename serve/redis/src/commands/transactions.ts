@@ -123,7 +123,7 @@ function exec(call: Call): void {
       }
     })
   } finally {
-    // If the batch is rejected, all of its replies are discarded.
+    // Restore the outer mark, so that all of the queued commands' replies are discarded if the store rejects the batch.
     reply.restoreMark(start)
     call.isInTransaction = false
     call.arguments = outer

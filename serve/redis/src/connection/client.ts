@@ -54,7 +54,7 @@ const laneParts = 16
 /** A command's wait for slot locks. */
 export interface LockWait {
   readonly locks: SlotLocks
-  /** `missed` means that the command must request the locks again. */
+  /** `missed` means that the command neither holds the locks nor was refused them, and must request them again. */
   state: 'granted' | 'refused' | 'missed'
   release: () => void
 }
@@ -72,7 +72,10 @@ export class Client implements Session, GateClient, ReplySlotClient {
   lastActiveMs: number
   protocol: ProtocolVersion = 2
   outputBytes = 0
-  /** When the output buffer exceeded the soft limit of the client's class. Undefined while it is below the limit. */
+  /**
+   * The time at which the output buffer exceeded the soft limit for this type of client. Undefined while it is below
+   * the limit.
+   */
   overSoftSinceMs: number | undefined
   database = 0
   connectionName = ''
@@ -86,12 +89,15 @@ export class Client implements Session, GateClient, ReplySlotClient {
   isChangingUsers = false
   deferred: Arguments | undefined
   lockWait: LockWait | undefined
-  /** The version of the slot map that routed the commands in flight. */
+  /** The version of the hash slot map that was used to route the commands now in flight. */
   slotMapVersion = 0
   readonly held: GateClient['held'] = []
   /** On a connection that forwards commands from another worker, the shard that they run on. */
   shard: LocalShard | undefined
-  /** The number of routed commands that may have had an effect. */
+  /**
+   * The number of possibly writing commands that the router has seen from this client. A forwarded read is not retried
+   * if this has changed since the read was sent.
+   */
   writesSent = 0
   lastCommand: Command | undefined
   transaction: Transaction | undefined
@@ -117,13 +123,16 @@ export class Client implements Session, GateClient, ReplySlotClient {
   #user: User
   readonly #connection: Connection
   readonly #host: ClientHost
-  /** Slices released by the reply gate and queued until the socket drains. */
+  /** Output that is ready to send but must wait for the socket to drain. */
   readonly #backlog: Waiting[] = []
-  /** A slice that the socket is still reading from, so its memory cannot be released yet. */
+  /** The output that the socket is still sending. Its memory cannot be released yet. */
   #pinned: Waiting | undefined
   #lastWriteTurn = 0
   #lastSetupTurn = 0
-  /** The error that replaces each local reply of a turn. */
+  /**
+   * Set by `fail` in a cluster: the error reply to send in place of each reply that this worker encoded during the turn
+   * whose commit failed.
+   */
   #failure: (SliceSource & { readonly turn: number; readonly scanner: ReplyScanner }) | undefined
   #isDraining = false
   #onDrained: (() => void) | undefined
@@ -210,7 +219,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     this.#lastSetupTurn = this.#host.gate.turn
   }
 
-  /** Suspends the current command until the client is released. */
+  /** Suspends the current command, and keeps a copy of its arguments so that it can be resumed later. */
   defer(args: Arguments): void {
     this.deferred = keepArguments(args)
     this.isBlocked = true
@@ -273,7 +282,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   closeIfDone(): void {
     if (!this.isInputClosed || this.isStalled) return
     if (!this.#isWaitingRemotely) this.closeAfterReply()
-    // After any other command, such as WATCH, more commands may still have to run.
+    // Treat a client in a blocking command as gone. A client that waits for any other command, such as WATCH, stays
+    // open, because it may have more commands to run.
     else if (this.lastCommand?.flags.includes('blocking') === true) this.disconnect()
   }
 

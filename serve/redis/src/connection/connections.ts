@@ -24,7 +24,9 @@ export interface ConnectionsOptions {
   readonly newParser: () => RequestParser
   /** Shared by all workers. */
   readonly clientCount: ClientCount
-  /** This server's index within the node, and the number of servers. */
+  /**
+   * Despite their names, these are this server's index within the node and the number of servers. They keep IDs unique.
+   */
   readonly shard: number
   readonly shardCount: number
 }

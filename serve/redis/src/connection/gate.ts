@@ -1,10 +1,11 @@
 /**
  * The reply gate: no reply leaves before the state that it reveals has committed.
  *
- * Commands see uncommitted writes, so that they need not wait for each other. In exchange their replies, those of reads too,
- * wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked once per
- * turn and acknowledgement level, and a slow shard delays only the connections that used it. Replies that show only
- * committed state (server/run-holds.ts) wait for nothing while the shard is standalone or its leader holds a lease.
+ * Commands see uncommitted writes, so that they need not wait for each other. In exchange their replies, those of reads
+ * too, wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked
+ * once per turn and acknowledgement level, and a slow shard delays only the connections that used it. Replies that show
+ * only committed state (server/run-holds.ts) are sent at once, provided that the shard is not replicated or its leader
+ * holds a read lease.
  *
  * Invariants: a connection's replies keep their order. A reply whose commit failed is never sent.
  */
@@ -30,7 +31,10 @@ interface HeldReply {
 
 type Committer = Pick<Owner, 'settle' | 'settled'> & Partial<Pick<CommittedReads, 'isCurrent'>>
 
-/** `current` is satisfied immediately on a shard that no other replica can be ahead of. Otherwise it is treated as `quorum`. */
+/**
+ * What a reply waits for. `current` is for replies that show only committed state: it needs no wait if no other replica
+ * can be ahead of this one, and is otherwise treated as `quorum`.
+ */
 type HoldLevel = AckLevel | 'current'
 
 class Commit {
@@ -55,7 +59,7 @@ export class Gate {
   /** The number of the current turn. */
   turn = 1
   readonly #onFailure: (error: Error) => void
-  /** The commits that the current turn needs, and that have not been requested yet. */
+  /** The commits that the current turn needs and that have not been requested yet. */
   #open: Commit[] = []
   /** When each unfinished commit was requested, oldest first. */
   readonly #pending = new Map<Commit, number>()
@@ -76,7 +80,7 @@ export class Gate {
     client.held.push(commit)
   }
 
-  /** Calls back if and when the shard commits this turn. */
+  /** Calls `callback` once the shard has committed this turn's writes. It is not called if the commit fails. */
   afterCommit(owner: Committer, callback: () => void): void {
     this.#commitOf(owner, 'quorum').callbacks.push(callback)
   }
@@ -96,7 +100,10 @@ export class Gate {
     }
   }
 
-  /** Takes the replies of a turn and empties `slices`. Returns whether any has to wait. */
+  /**
+   * Ends a turn: requests its commits, delivers the replies that need none, and queues the rest. Empties `slices`, and
+   * returns whether any reply has to wait.
+   */
   endTurn(slices: Slices<GateClient>, nowMs: number, onCommitted?: () => void): boolean {
     const turn = this.turn++
     this.requestCommits(nowMs, onCommitted)

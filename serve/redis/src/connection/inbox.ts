@@ -51,7 +51,10 @@ export class Inbox {
     this.#current = undefined
   }
 
-  /** Accounts for bytes that arrived for a client but must wait for earlier replies. */
+  /**
+   * Counts reply bytes that are buffered behind earlier replies toward the client's output limit, and fails the client
+   * if it exceeds that limit.
+   */
   keep(client: ReplySlotClient, bytes: number): void {
     client.outputBytes += bytes
     if (client.outputBytes > this.#limits.outputBytesMax) this.#onFailure(client, new OutputLimitReached())

@@ -2,8 +2,9 @@
  * Reply slots and reply ordering. A `ReplySlot` is a slot in a client's reply stream, reserved for a reply that another worker or
  * node produces.
  *
- * A slot sits among the slices of its event-loop turn like any reply (protocol/output.ts), so the reply gate releases it in
- * order. Replies released behind an unfilled slot are queued here.
+ * A slot is added to the output of its event-loop turn like any other reply (protocol/output.ts), so the reply gate
+ * (gate.ts), which holds replies until they have committed, releases it in order. Replies released behind an unfilled
+ * slot are queued here.
  *
  * Invariants:
  * - Replies are sent in command order, whichever worker produces them.
@@ -19,7 +20,10 @@ import type { SliceSource } from '../protocol/output.ts'
 import type { ReplyOwner } from '../protocol/reply.ts'
 import type { Inbox } from './inbox.ts'
 
-/** The connection state that a lane (an internal connection to another shard) mirrors at its other end. */
+/**
+ * The client settings that a lane (an internal connection that forwards commands to another shard) must reproduce at
+ * its far end. Clients share a lane only if these are equal.
+ */
 export type LaneMode = Pick<Session, 'protocol' | 'database' | 'acknowledgement'>
 
 export const laneModeCount = databaseCount * 2 * 3
@@ -62,7 +66,7 @@ export class ReplySlot implements Sink, SliceSource {
     this.#onFilled = onFilled
   }
 
-  /** Called when the slot is discarded before the reply gate releases it. */
+  /** Called if the slot is discarded while it is still in the reply writer, for example because of CLIENT REPLY OFF. */
   release(): void {
     this.isDropped = true
     this.#order.unsent--
@@ -87,9 +91,10 @@ type Part =
   | { readonly chunk: SliceSource; readonly start: number; readonly end: number; next: Part | undefined }
 
 /**
- * The estimated size of an outstanding reply before any has arrived. Each read command also reserves `readReserveBytes`,
- * however small recent replies were, because the next may be large. This allows at most 32 reads in flight, which bounds the
- * memory held by a client that does not read its replies.
+ * Flow control for forwarded commands works from an estimate of their reply sizes. `initialReplyBytes` is the estimate
+ * before any reply has arrived. Each read command also reserves `readReserveBytes`, however small recent replies were,
+ * because the next may be large. This allows at most 32 reads in flight, which bounds the memory held by a client that
+ * does not read its replies.
  */
 const initialReplyBytes = 128 * 1024
 const replyBytesMin = 64
@@ -102,14 +107,20 @@ export class ReplyOrder {
   unsent = 0
   readonly #client: ReplySlotClient
   readonly #inbox: Inbox
-  /** The queue of replies that have passed the gate. */
+  /** The head of a linked list of replies that no longer wait for a commit, only for an earlier unfilled slot. */
   #first: Part | undefined
   #last: Part | undefined
   /** The number of unfilled slots of read commands, whose replies may be large. */
   #openReads = 0
-  /** Whether a read reply has arrived, so that `#replyBytes` is based on an observation. */
+  /**
+   * Whether the reply to any read command has arrived yet. Until then, `#replyBytes` says nothing about the size of
+   * reads.
+   */
   #hasRead = false
-  /** The connection state with which the last command was forwarded. */
+  /**
+   * The client's protocol, database and acknowledgement level when its last command was forwarded, as encoded by
+   * `laneModeOf`.
+   */
   #mode = 0
   /** Called once, when all slots are filled. */
   onIdle: (() => void) | undefined
@@ -122,15 +133,18 @@ export class ReplyOrder {
   }
 
   /**
-   * The estimated size of the outstanding replies. The first read is sent alone, because several maximum-size replies would
-   * exceed the client's output limit.
+   * The estimated total size of the outstanding replies. It is infinite while the client's first read is in flight, so
+   * that no other command is sent: several maximum-size replies would exceed the client's output limit.
    */
   get expectedBytes(): number {
     if (this.#openReads > 0 && !this.#hasRead) return Number.POSITIVE_INFINITY
     return this.open * this.#replyBytes + this.#openReads * readReserveBytes
   }
 
-  /** Whether the next command would be forwarded on another connection than those in flight, and so could overtake them. */
+  /**
+   * Whether the next command could overtake the commands in flight. That happens if the client has changed a setting
+   * such as its database, because its commands are then forwarded on a different connection.
+   */
   get mayOvertake(): boolean {
     return this.open > 0 && laneModeOf(this.#client) !== this.#mode
   }
@@ -145,7 +159,10 @@ export class ReplyOrder {
     return new ReplySlot(this, isWrite, onFilled)
   }
 
-  /** Accepts a slice released by the reply gate. Returns false if the caller can send it immediately. */
+  /**
+   * Queues output that no longer waits for a commit, if it is a reply slot or follows an unfilled one. Returns false if
+   * it was not queued and the caller should send it immediately.
+   */
   tryQueue(chunk: SliceSource, start: number, end: number): boolean {
     if (chunk instanceof ReplySlot) {
       chunk.slices--
@@ -219,7 +236,7 @@ export class ReplyOrder {
         this.#inbox.add(this.#client, part.chunk.bytes, part.start, part.end, 'local')
         this.#release(part.chunk, part.end - part.start)
       }
-      // A stale reference to a part must not keep all later ones alive.
+      // Unlink the sent part, so that a stale reference to it does not keep all later parts in memory.
       part.next = undefined
     }
   }

@@ -2,7 +2,10 @@
 
 import type { Arguments } from '../protocol/arguments.ts'
 
-/** A command that changes users is recorded a second time, with its result (commands/change-users.ts). */
+/**
+ * The full names of the audited commands. A command that changes users is recorded a second time, with its result
+ * (commands/change-users.ts).
+ */
 export const auditedCommands: ReadonlySet<string> = new Set(
   `acl|setuser acl|deluser acl|load acl|save config|set config|rewrite config|resetstat client|kill client|pause client|unpause
    flushall flushdb swapdb script|flush save bgsave bgrewriteaof shutdown monitor debug slowlog|reset latency|reset

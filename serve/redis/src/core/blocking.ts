@@ -28,7 +28,7 @@ export interface Wait {
   readonly session: Session
   /** Argument indexes of the keys. */
   readonly keyIndexes: readonly number[]
-  /** Relative to now; 0 waits forever. */
+  /** How long to wait, in milliseconds. 0 means forever. */
   readonly timeoutMs: number
   /** Pops from a ready key and replies. Returns false if the key has nothing to pop. */
   readonly take: (call: Call, name: string) => boolean
@@ -71,7 +71,7 @@ export class Blocking {
   /** Keys to serve again once a cold value has been fetched. */
   readonly #fetching = new Set<string>()
 
-  /** `inTurn` runs shard work that was not triggered by a command. */
+  /** `inTurn` runs a callback in the context of this shard, for work that no command triggered. */
   constructor(host: BlockingHost, inTurn: (run: () => void) => void) {
     this.#host = host
     this.#inTurn = inTurn
@@ -141,7 +141,10 @@ export class Blocking {
     return true
   }
 
-  /** Calls the equivalent of `markReady` for every awaited key of a database whose contents were replaced. */
+  /**
+   * Marks every key of a database that clients wait for as ready, after the database's contents were replaced. Returns
+   * whether any key is ready.
+   */
   markAllReady(database: number): boolean {
     const first = nameOf(database, '')
     for (const name of this.#byName.keys()) if (name.startsWith(first)) this.#ready.add(name)

@@ -135,7 +135,7 @@ export class Channels {
   }
 }
 
-/** The subscription count that ends the replies of SUBSCRIBE and related commands. */
+/** Returns the subscription count that is the last element of the replies to SUBSCRIBE and related commands. */
 export function subscriptionCount({ subscriptions }: Session): number {
   return subscriptions === undefined ? 0 : subscriptions.channels.size + subscriptions.patterns.size
 }

@@ -16,7 +16,7 @@ export interface ClusterShard {
   readonly id: number
   readonly epoch: number
   readonly leader: string | undefined
-  /** Includes the leader. */
+  /** The IDs of the nodes that hold a replica of the shard, including the leader. */
   readonly replicas: readonly string[]
 }
 
@@ -29,7 +29,7 @@ export interface ClusterMap {
   readonly shards: readonly ClusterShard[]
 }
 
-/** Undefined while the shard has no live leader. */
+/** Returns the node that leads a shard, or undefined while the shard has no live leader. */
 export function leaderOf({ nodes, shards }: ClusterMap, shard: number): ClusterNode | undefined {
   const leader = shards.find(({ id }) => id === shard)?.leader
   return nodes.find(({ id, isLive }) => id === leader && isLive)

@@ -91,7 +91,10 @@ export interface KeysAfterKeyword {
 /** Keys whose positions depend on the command's own parsing. */
 export interface UnknownKeys {
   readonly unknown: true
-  /** What COMMAND reports, if possible: one key after each of `words`, searched from index `from`. */
+  /**
+   * An approximation for COMMAND to report, if there is one: a key follows each of `words`, searched for from argument
+   * `from`.
+   */
   readonly reported?: { readonly words: readonly string[]; readonly from: number }
   readonly flags: readonly string[]
   /**
@@ -122,7 +125,10 @@ export interface CommandSpec {
   readonly complexity: string
   /** Whether the cost is proportional to the number of arguments, so that a call with few arguments is cheap. */
   readonly scalesWithArguments?: boolean
-  /** The index of the argument that names the first collection element looked up. Used to prefetch in a pipeline. */
+  /**
+   * The index of the argument that names the first field or member that the command looks up. Pipelines use it to
+   * prefetch.
+   */
   readonly elementAt?: number
   readonly summary: string
   /** The argument syntax, for help text and documentation. */
@@ -149,7 +155,7 @@ export interface Command extends CommandSpec {
   readonly mayWrite: boolean
   readonly mayBlock: boolean
   readonly isAudited: boolean
-  /** The first of `keys` that has fixed positions. */
+  /** The first entry of `keys` whose keys are at fixed argument positions. */
   readonly keyRange: KeyRange | undefined
   calls: number
   failures: number
@@ -159,7 +165,7 @@ export interface Command extends CommandSpec {
   durations: Durations | undefined
   /** The number of calls that `durations` accounts for. */
   timedCalls: number
-  /** The value of `calls` at which the next sample is taken. */
+  /** The next call is timed once `calls` reaches this value. */
   nextTimedCall: number
 }
 
@@ -198,7 +204,10 @@ export interface CommandRouter {
 
 /** Runs nested commands on behalf of EXEC and EVAL. */
 export interface CommandRunner {
-  /** `miss` is set once the running command needs a value from the cold tier. It must then commit nothing, and is retried. */
+  /**
+   * `miss` is set once the running command needs a value from the cold tier (object storage). The command must then
+   * commit nothing, and is run again after the value has been fetched.
+   */
   readonly cold: { readonly miss: unknown }
   /** Runs a command whose arity has been checked. A thrown error becomes its reply. */
   runQueued(command: Command, call: Call): void
@@ -221,13 +230,13 @@ export const keysAheadMax = 32
 const keySpans = new Uint32Array(2 * keysAheadMax)
 
 /**
- * A prefetch hint for commands whose arguments are all keys. Call it before each lookup, in argument order; it prefetches
- * the next batch of keys at each batch boundary.
+ * Prefetches keys for a command whose arguments are all keys. Call it before each lookup, in argument order. At every
+ * `keysAheadMax`th key, it prefetches the next batch of keys.
  */
 export function lookAhead({ arguments: args, owner }: Call, index: number): void {
   if ((index - 1) % keysAheadMax !== 0) return
   const count = Math.min(keysAheadMax, args.count - index)
-  // A single lookup has no latency to overlap with.
+  // Prefetching helps only by overlapping several lookups, so skip it for a single key.
   if (count < 2) return
   for (let i = 0; i < count; i++) {
     keySpans[2 * i] = args.start(index + i)

@@ -10,7 +10,7 @@ export const outOfMemory = "OOM command not allowed when used memory > 'maxmemor
 export const noReplicas = 'NOREPLICAS Not enough good replicas to write.'
 
 export class Conditions {
-  /** `min-replicas-to-write`. */
+  /** The value of the `min-replicas-to-write` setting. */
   replicasMin = 0
   readonly #memory: MemoryLimit
 

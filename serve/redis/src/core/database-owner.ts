@@ -1,9 +1,10 @@
 /**
- * An `Owner` for one Redis database. It maps the keyspace numbers that commands use (keys, elements, GC markers and
- * generations) to that database's own keyspaces. databases.ts creates these; the database at storage index 0 needs none.
+ * An `Owner` (the store's read and write interface) for one Redis database. It maps the keyspace numbers that commands
+ * use (keys, elements, GC markers and generations) to that database's own keyspaces. databases.ts creates these
+ * wrappers; the database at storage index 0 needs none.
  *
- * Invariants: `base` is the store or the running transaction. `write` restores the keyspace numbers of the changes passed to
- * it.
+ * Invariants: `base` is the store or the running transaction. `write` restores the keyspace numbers of the changes
+ * passed to it.
  */
 
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'

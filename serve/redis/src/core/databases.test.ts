@@ -101,7 +101,7 @@ test('SWAPDB applies to all clients, survives a restart and serves blocked clien
 test('a transaction across several databases is one batch', async () => {
   const setup = await startTestServer()
   const client = await setup.connect()
-  // Reserve generations in each database first.
+  // The first collection in a database writes an extra batch to reserve generation numbers, so get that out of the way.
   for (const database of [0, 4, 5]) await client.say(encode(['SELECT', database]) + encode(['SADD', 'first', 'x']))
   await client.call('SELECT', 0)
   const before = setup.store.stats().appendedPosition

@@ -28,7 +28,7 @@ import type { Session } from './session.ts'
 
 /** The state of one storage index. */
 interface DatabaseState {
-  /** Undefined for storage index 0. */
+  /** The wrapper that maps keyspace numbers to this storage index. Index 0 needs none. */
   readonly mapped: DatabaseOwner | undefined
   readonly collections: Collections
   readonly collector: GarbageCollector
@@ -51,7 +51,10 @@ export class Databases {
   #storageIndexes: number[]
   /** The store, or the running transaction. */
   #base: Owner
-  /** `#base` wrapped by the observer of commands' changes, or `#base` itself if there is no observer. */
+  /**
+   * What commands read and write through: `#base` inside the observer's wrapper, or `#base` itself if there is no
+   * observer.
+   */
   #top: Owner
   #observer: ((base: Owner) => Owner) | undefined
 
@@ -113,7 +116,7 @@ export class Databases {
     return this.#store.scansToCount === true
   }
 
-  /** Returns the database that currently has a storage index. */
+  /** Returns the number of the database that is currently stored at `storageIndex`. */
   databaseAt(storageIndex: number): number {
     return this.#storageIndexes.indexOf(storageIndex)
   }
@@ -132,7 +135,10 @@ export class Databases {
     this.#storageIndexes = storageIndexes
   }
 
-  /** Reloads the SWAPDB map: after a refused transaction, and on a follower. */
+  /**
+   * Reloads the mapping from databases to storage indexes. It can be stale after a transaction fails, and on a
+   * follower.
+   */
   reread(): void {
     this.#storageIndexes = readSwapMap(this.#base)
   }
@@ -149,7 +155,8 @@ export class Databases {
       const storageIndex = this.#storageIndexes[database]
       return { storageIndex, keys: this.#base.count(keyspaceAt(storageIndex, 0)) }
     })
-    // Delete the largest database last: a cache then has no other keys, and can reset its tracking in one step.
+    // Delete the largest database last. In cache mode the store then has no other keys left, so it can reset its
+    // eviction state in one step.
     for (const { storageIndex, keys } of sizes.sort((one, other) => one.keys - other.keys)) {
       const hasElements = this.#at(storageIndex).collections.any
       // A database without keys has no reachable elements. Garbage collection removes the unreachable ones.
@@ -178,7 +185,8 @@ export class Databases {
   #at(storageIndex: number): DatabaseState {
     const known = this.#states[storageIndex]
     if (known !== undefined) return known
-    // Generations are reserved and elements are garbage-collected outside any transaction.
+    // These two use the store directly, because they reserve generation numbers and delete garbage outside any
+    // transaction.
     const owner = storageIndex === 0 ? this.#store : new DatabaseOwner(this.#store, storageIndex)
     const mapped = storageIndex === 0 ? undefined : new DatabaseOwner(this.#top, storageIndex)
     const collections = new Collections(owner, this.#compactLimits, this.scansToCount)

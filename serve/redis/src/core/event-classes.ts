@@ -1,6 +1,6 @@
 /** Parses and formats `notify-keyspace-events`: the event classes and the two channel types (K and E). */
 
-/** In output order. */
+/** All class letters, in the order in which CONFIG GET prints them. */
 const letters = 'g$lshzxetdnKEm'
 /** What `A` stands for. */
 const allLetters = 'g$lshzxetd'

@@ -37,7 +37,7 @@ export class MemoryLimit {
     this.#shardCount = shardCount
     this.#bytesMax = (settings?.bytesMax ?? 0) * shardCount
     this.#policy = settings === undefined || settings.policy === 'none' ? noEviction : nameOf(settings)
-    // A newly opened cache covers only database 0, so extend it to all databases.
+    // A newly opened store applies its cache limit only to database 0, so extend the limit to all databases.
     if (settings !== undefined) store?.changeCache(this.#settings())
   }
 

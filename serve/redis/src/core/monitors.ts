@@ -48,7 +48,8 @@ export class Monitors {
     const send = (): void => {
       for (const monitor of this.#sessions) this.#server.message(monitor, (reply) => reply.raw(line))
     }
-    // Defer EXEC twice: its queued commands are reported later, but must be shown first.
+    // For EXEC, defer the line a second time, so that it follows the lines of the queued commands, which are reported
+    // later.
     this.#server.later(command.name === 'exec' ? () => this.#server.later(send) : send)
   }
 }

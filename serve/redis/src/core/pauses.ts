@@ -38,7 +38,7 @@ export class Pauses {
   isOn = false
   readonly #options: PausesOptions
   #scope: PauseScope = 'write'
-  /** On the monotonic clock. */
+  /** When the pause ends, on the monotonic clock. */
   #endsAtMs = 0
   #timer: Timer | undefined
   #heldBytes = 0

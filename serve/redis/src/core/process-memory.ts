@@ -20,7 +20,7 @@ export interface ProcessMemory {
 let peakBytes = 0
 
 export function processMemory(): ProcessMemory {
-  // `external` would also count mapped files.
+  // Use `arrayBuffers` rather than `external`, which would also count mapped files.
   const { heapUsed, heapTotal, arrayBuffers, rss } = process.memoryUsage()
   const usedBytes = heapUsed + arrayBuffers
   peakBytes = Math.max(peakBytes, usedBytes)

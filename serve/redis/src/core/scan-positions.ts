@@ -20,7 +20,10 @@ import { MiB } from '@orbitkv/base'
 const tableBytesMax = 16 * MiB
 /** The approximate size of an entry, excluding its key. */
 const entryOverheadBytes = 128
-/** Cursor numbers reserved per millisecond of uptime. A server would have to exceed this rate to collide with a later restart. */
+/**
+ * The cursor numbers reserved for each millisecond of uptime. Cursors are reused after a restart only if the server
+ * issued them faster than this.
+ */
 const cursorsPerMs = 1000
 
 export class ScanPositions {
@@ -28,12 +31,15 @@ export class ScanPositions {
   readonly #keys = new Map<number, Uint8Array>()
   #bytes = 0
   readonly #shard: number
-  /** A cursor identifies its shard: the shard is the cursor modulo this step. */
+  /** The difference between consecutive cursors. A cursor modulo this step is the number of its shard. */
   readonly #step: number
   readonly #shardCount: () => number
   #next: number
 
-  /** If shards can split, `step` is the maximum possible number of shards. */
+  /**
+   * If shards can split, pass the maximum possible number of shards as `step`, so that cursors stay valid after a
+   * split.
+   */
   constructor(nowMs: number, shard = 0, step = 1, shardCount = (): number => step) {
     this.#shard = shard
     this.#step = step
@@ -41,7 +47,7 @@ export class ScanPositions {
     this.#next = Math.ceil((nowMs * cursorsPerMs + 1) / step) * step + shard
   }
 
-  /** The cursor returned at the end of this shard: the next shard's number, or 0 after the last shard. */
+  /** The cursor to return when this shard has no more keys: the next shard's number, or 0 after the last shard. */
   get ended(): number {
     return (this.#shard + 1) % this.#shardCount()
   }

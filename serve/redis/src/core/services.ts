@@ -1,4 +1,4 @@
-/** The services that commands call. The folders above implement them, and server/ wires them together. */
+/** The interfaces of the services that commands call. Higher layers implement them, and server/ wires them together. */
 
 import type {
   AccessLimits,
@@ -16,7 +16,10 @@ import type { Call, Command } from './command.ts'
 import type { EventClass } from './event-classes.ts'
 import type { Session, TrackingMode } from './session.ts'
 
-/** Implemented in access/access.ts. Methods that return a string return the error reply, or undefined to allow. */
+/**
+ * Authentication and permission checks, implemented in access/access.ts. A method that returns a string returns the
+ * error reply, or undefined to allow the request.
+ */
 export interface AccessControl {
   readonly registry: AccessRegistry
   readonly users: Users
@@ -28,7 +31,7 @@ export interface AccessControl {
   readonly newcomer: User
   limitsChanged(): void
   logIn(session: Session, name: string, password: Uint8Array, command: 'AUTH' | 'HELLO'): string | undefined
-  /** Records a command for which `isAudited` is set. */
+  /** Writes a command to the audit log. Call it for commands whose `isAudited` is set. */
   audit(command: Command, call: Call, outcome: 'allowed' | 'denied'): void
   auditUsers(session: Session, changes: readonly UserChange[]): void
   refusal(command: Command, call: Call): string | undefined
@@ -39,7 +42,7 @@ export interface AccessControl {
   denialOf(user: User, command: Command, args: Arguments, offset?: number): Denial | undefined
 }
 
-/** Implemented in scripts/scripts.ts. */
+/** The Lua script cache and runner, implemented in scripts/scripts.ts. */
 export interface ScriptRunner {
   mayRunAll: boolean
   readonly isRunning: boolean

@@ -9,7 +9,7 @@ import type { Subscriptions } from './channels.ts'
 import type { Command } from './command.ts'
 import type { Transaction, Watched } from './transaction.ts'
 
-/** Whether replies are sent: CLIENT REPLY. `skip-next` becomes `skip` for one command, then `on`. */
+/** Whether replies are sent, as set by CLIENT REPLY. `skip-next` becomes `skip` for one command, and then `on`. */
 export type ReplyMode = 'on' | 'off' | 'skip' | 'skip-next'
 
 export interface Session extends ReplyOwner {
@@ -35,7 +35,7 @@ export interface Session extends ReplyOwner {
   revisions: Map<number, number> | undefined
   /** Whether the client is waiting for its own ACL change. It gets the reply even if the change removes its user. */
   isChangingUsers: boolean
-  /** The arguments of `lastCommand`, if that command was admitted and is waiting to run. */
+  /** Set while `lastCommand` has passed its checks but is suspended. It holds a copy of that command's arguments. */
   deferred: Arguments | undefined
   lastCommand: Command | undefined
   /** Set from MULTI until EXEC or DISCARD. */

@@ -9,12 +9,17 @@ export interface LocalShard {
   readonly id: number
   readonly epoch: number
   readonly isLeader: boolean
-  /** Whether the role that this object was built for has ended. */
+  /**
+   * Whether the replica has since changed its role (leader or follower) or was detached, which makes this object
+   * obsolete.
+   */
   readonly isStopped: boolean
   readonly owner: Owner
   readonly databases: Databases
   readonly publishedRevision: number
-  /** Undefined for a server that was started on a bare store. */
+  /**
+   * The shard host's view of this shard. Undefined for a server that was started directly on a store (`startRedis`).
+   */
   readonly hosted: Shard | undefined
 }
 
@@ -24,8 +29,8 @@ export function isLeftOver({ hosted }: LocalShard, key: Uint8Array, start: numbe
 }
 
 /**
- * Whether the shard's slot range really ends at `lastSlot`. If not, the caller's slot map and the shard disagree about
- * a split.
+ * Whether the last hash slot that the shard owns is `lastSlot`. If not, either the caller's slot map or the shard has
+ * not seen a split yet.
  */
 export function endsAt({ hosted }: LocalShard, lastSlot: number): boolean {
   return (hosted?.ownership?.last ?? lastSlot) === lastSlot

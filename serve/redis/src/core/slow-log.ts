@@ -54,7 +54,7 @@ export class SlowLog {
     })
   }
 
-  /** Also used for requests of other protocols. */
+  /** Adds an entry. Slow requests of other protocols are also recorded through this method. */
   addEntry(entry: Omit<SlowCommand, 'id'>): void {
     this.entries.unshift({ id: this.#nextId, ...entry })
     this.#nextId += this.#idStep

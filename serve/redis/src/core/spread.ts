@@ -18,7 +18,7 @@ export type MergeKind =
   | 'texts'
   /** CLIENT KILL: sum the counts. The form that takes an address succeeds if any worker found the connection. */
   | 'kills'
-  /** Use any non-null reply. */
+  /** Pick one of the non-null replies at random. */
   | 'any'
   /** Sort entries by their second field, a timestamp, newest first, and keep the requested number. */
   | 'newest'
@@ -37,8 +37,8 @@ export type Spread =
   /** Send each key to its own shard and merge the replies. */
   | { readonly kind: 'split'; readonly merge: 'agg_sum' | 'in_key_order' }
   /**
-   * Send to all shards, all workers of this node, all nodes, or all workers with their own user registry, and merge the
-   * replies.
+   * Send to all shards, to all workers of this node, to all nodes, or to all workers that keep their own copy of the
+   * users (`registries`). Then merge the replies.
    */
   | { readonly kind: 'all'; readonly of: 'shards' | 'workers' | 'nodes' | 'registries'; readonly merge: MergeKind }
   /** Run on the shard that the cursor identifies. */

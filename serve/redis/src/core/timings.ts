@@ -68,8 +68,9 @@ export class Timings {
   }
 
   /**
-   * `writes` is the cumulative count of write commands. Returns the sample that the reply gate must pass to `released`, if
-   * any.
+   * Returns a write latency sample for the turn that is ending, or undefined if the turn was not timed or had no
+   * writes. `writes` is the cumulative count of write commands. Pass the sample to `released` once the turn's writes
+   * have committed.
    */
   endOfTurn(startedMs: number, writes: number): TurnSample | undefined {
     if (startedMs !== 0) this.slowTurns.noteBusy(this.#clock.monotonic() - startedMs)
@@ -94,7 +95,7 @@ export class Timings {
       command.timedCalls = command.calls
       command.nextTimedCall = command.calls + (startedMs < this.#timeAllUntilMs ? 1 : this.#stride(command))
     } else {
-      // This call was timed because of its argument count, so it represents only itself.
+      // This call was timed because it has many arguments, not as a sample, so give it a weight of 1.
       command.durations.add(microseconds, 1)
       command.timedCalls++
     }

@@ -56,7 +56,10 @@ export interface RedisStats {
 }
 
 export interface ServerView {
-  /** Approximate stream trimming (`~`) removes whole multiples of this many entries. 0 treats the whole stream as one node. */
+  /**
+   * The `stream-node-max-entries` setting. Approximate stream trimming (`~`) removes whole multiples of this many
+   * entries. With 0, the whole stream counts as one such block.
+   */
   streamNodeEntries: number
   readonly stats: RedisStats
   readonly access: AccessControl
@@ -79,9 +82,12 @@ export interface ServerView {
   info(): { readonly version: string; readonly store: StoreTotals }
   /** The number of user keys in this worker's shards. Must not be called from a command. */
   userKeys(): number
-  /** The shard of the running command. `blocking`, `notifications` and the other per-shard services are this shard's. */
+  /**
+   * The shard of the running command. `blocking`, `notifications` and the other per-shard services belong to this
+   * shard.
+   */
   readonly shard: LocalShard
-  /** Whether the running command's reply waits for that shard's commit. */
+  /** Whether the running command's reply is held back until `shard` has committed. */
   readonly isGated: boolean
   readonly ledShards: readonly LocalShard[]
   readonly blockedClients: number
@@ -90,7 +96,7 @@ export interface ServerView {
   /** Every command and subcommand. */
   commands(): Iterable<Command>
   resetStats(): void
-  /** Store access for ORBIT.AT and ORBIT.WATCH; see RedisOptions. */
+  /** Opens a snapshot of the store, for ORBIT.AT. See `StoreOptions.snapshot` in server/options.ts. */
   readonly snapshot: ((at: number | Date) => Snapshot) | undefined
   readonly shutdown: (() => void) | undefined
   readonly backup: ((args: readonly string[]) => string) | undefined

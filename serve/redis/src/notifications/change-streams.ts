@@ -79,7 +79,7 @@ export class ChangeStreams {
     for (const session of [...this.#bySession.keys()]) this.forget(session)
   }
 
-  /** Defers delivery to a new turn, because a batch may be published in the middle of one. */
+  /** Schedules delivery on a timer, because the store may report new changes in the middle of a command. */
   #wake(session: Session, id: number): void {
     const { clock, inTurn } = this.#options
     clock.after(0, () => inTurn(() => this.#take(session, id)))

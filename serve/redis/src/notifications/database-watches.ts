@@ -1,9 +1,9 @@
 /**
  * Watches the keys of all databases through the store. This also reports changes that no command made, such as expiry.
  *
- * Events are delivered in their own event-loop turns, because a batch may be published in the middle of one. The number per
- * turn is bounded, because flushing a database produces one event per key. If the store fails, the watches end and nothing
- * else is affected.
+ * Events are delivered from a timer, because the store may report new changes in the middle of a command. The number
+ * per turn is bounded, because flushing a database produces one event per key. If the store fails, the watches end and
+ * nothing else is affected.
  */
 
 import type { Keyspace } from '@orbitkv/engine'

@@ -50,7 +50,7 @@ const classes: Partial<Record<CommandGroup, EventClass>> = {
 /** Events that belong to class `g` regardless of their command's group. */
 const genericNames = new Set(['del', 'expire', 'persist'])
 
-/** Commands that report the key in argument 2 before the key in argument 1. */
+/** Commands whose event for the destination (argument 2) precedes the event for the source (argument 1). */
 const targetsFirst = new Set(['lmove', 'blmove', 'rpoplpush', 'brpoplpush'])
 
 /** Events that already imply deletion, so no `del` follows them. */

@@ -1,8 +1,8 @@
 /**
  * Keyspace notifications: pub/sub messages that report which keys changed and how.
  *
- * A command's events are derived from the keys it wrote (recording-owner.ts) and its name (events.ts). Expiry and eviction
- * events come from a store watch. Both kinds pass through the reply gate, so an event reports only durable changes.
+ * A command's events are derived from the keys it wrote (recording-owner.ts) and its name (events.ts). Expiry and
+ * eviction events come from a store watch. Like replies, both kinds are held until their changes have committed.
  *
  * Invariants: while no event class is enabled, nothing is recorded and each command pays for one comparison. Events of a
  * failed command or an unwritten transaction are never sent.
@@ -33,7 +33,7 @@ export interface NotificationsOptions {
   readonly inTurn: (run: () => void) => void
 }
 
-/** A write to the default keyspace by another protocol. */
+/** A write to the default keyspace that was made through another protocol, such as HTTP. */
 export interface ExternalKeyEvent {
   readonly name: 'set' | 'del' | 'expire'
   readonly key: Uint8Array
@@ -104,7 +104,7 @@ export class Notifications {
         if (this.#classes.has(kind)) this.#publish({ database, kind, name, key })
       }
     }
-    // A commit may complete in the middle of a command.
+    // Publish from a timer, because this is called when a commit completes, which may be in the middle of a command.
     clock.after(0, () => inTurn(tell))
   }
 
@@ -133,7 +133,9 @@ export class Notifications {
     if (!call.isInTransaction) this.committed()
   }
 
-  /** Called once the completed commands have been written. */
+  /**
+   * Schedules the waiting events to be sent. Call it once the commands that caused them have been written to the store.
+   */
   committed(): void {
     if (this.#waiting.length > 0) this.#options.server.later(() => this.#send())
   }

@@ -35,7 +35,7 @@ export class TrackedKeys {
     return this.#bytes
   }
 
-  /** Records that a client read a key at `revision`. No later write may be added to that revision. */
+  /** Records that a client read a key at `revision`. The caller must ensure that later writes get a later revision. */
   add(key: string, client: number, revision: number): void {
     const row = this.#rows.get(key)
     if (row === undefined) {
@@ -55,8 +55,8 @@ export class TrackedKeys {
   }
 
   /**
-   * Removes the row of a key that changed at `revision` and returns its clients. Returns none if all read it at or after
-   * that revision.
+   * Removes the row of a key that changed at `revision`, and returns its clients. If they all read the key at or after
+   * that revision, it keeps the row and returns no clients.
    */
   take(key: string, revision = Number.POSITIVE_INFINITY): Iterable<number> {
     const row = this.#rows.get(key)

@@ -150,7 +150,7 @@ describe('a client that has read a key', () => {
     await reader.call('CLIENT', 'TRACKING', 'OFF')
     await track('OPTOUT')
     await reader.call('CLIENT', 'CACHING', 'NO')
-    // A rejected command also consumes CLIENT CACHING.
+    // CLIENT CACHING applies to the next command even if that command is rejected.
     await reader.call('GET')
     await reader.call('GET', 'a')
     await reader.call('CLIENT', 'CACHING', 'NO')
@@ -166,7 +166,7 @@ describe('a client that has read a key', () => {
     await reader.call('GET', 'k')
     for (let i = 0; i < 20; i++) {
       await reader.call('MGET', 'k', 'l')
-      // During a sync, writes within one millisecond join one batch where possible.
+      // While a sync is in progress, writes within one millisecond join one batch where possible.
       const hold = setup.disk.holdSyncs()
       await other.call('SET', 'm', 1)
       reader.send(encode(['SET', 'k', 3]))
@@ -191,7 +191,7 @@ describe('a client that has read a key', () => {
     await reader.call('HGETALL', 'h')
     const hold = setup.disk.holdSyncs()
     await other.call('SET', 'm', 1)
-    // Both changes are published together by the next sync.
+    // Both changes become visible together, after the next sync.
     other.send(encode(['HSET', 'h', 'b', 1]))
     await setup.pass(10)
     reader.send(encode(['HSET', 'h', 'c', 1]))
@@ -252,7 +252,7 @@ test('an evicted key is invalidated', async () => {
 
 for (const [what, by, answer] of [
   ['its own write', [['SET', 'large', 'x'.repeat(50_000)]], '+OK\r\n'],
-  // An immediate eviction may join the previous batch.
+  // An eviction caused by lowering the limit may share a batch with the previous write.
   [
     'a lower limit',
     [

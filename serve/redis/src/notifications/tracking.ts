@@ -43,7 +43,10 @@ interface Change {
   readonly revision: number | undefined
 }
 
-/** The number of revisions remembered for NOLOOP. Clients are notified of their own changes in older revisions. */
+/**
+ * The number of revisions whose writer is remembered for NOLOOP. Beyond that, a client is also notified of its own
+ * changes.
+ */
 const ownRevisionsMax = 100_000
 /** The channel on which a RESP2 client receives redirected invalidations. */
 const channel = '__redis__:invalidate'
@@ -69,7 +72,7 @@ export class Tracking {
     })
   }
 
-  /** For INFO. */
+  /** The tracking statistics that INFO reports. */
   get counts(): { clients: number; keys: number; items: number; prefixes: number } {
     const { keys, clients: items } = this.#read
     return { clients: this.#clients.size, keys, items, prefixes: this.#broadcasts.size }
@@ -115,7 +118,7 @@ export class Tracking {
   began({ isInTransaction, session }: Call): void {
     if (isInTransaction) return
     const { owner } = this.#options
-    // Recorded even without NOLOOP, because this command may be the one that enables it.
+    // Record the revision even if NOLOOP is off, because this command may be the one that turns it on.
     this.#revisionBefore = owner.revision
     // The client's writes must not share a revision with other clients' writes.
     if (session.tracking?.isNoLoop === true) owner.endBatch()
@@ -174,14 +177,18 @@ export class Tracking {
     server.later(() => owner.settle(() => clock.after(0, () => inTurn(proceed))))
   }
 
-  /** Handles changes individually, because only some of a key's changes may be a client's own. */
+  /**
+   * Sends the invalidations for a watch's events. Events for the same key are not merged, because NOLOOP must skip only
+   * those that the client itself caused.
+   */
   #changed(storageIndex: number, events: readonly WatchEvent[]): void {
     const database = this.#options.databases.databaseAt(storageIndex)
     const changes: Change[] = []
     for (const event of events) {
       if (event.kind === 'progress') continue
       const { kind, key, revision } = event
-      // An expiry or eviction may share its revision with an unrelated command, or with an earlier read.
+      // Ignore the revision of an expiry or eviction, because it may be shared with an unrelated command or an earlier
+      // read.
       const isByCommand = kind === 'put' || kind === 'delete'
       changes.push({ name: nameOf(database, key, 0, key.length), revision: isByCommand ? revision : undefined })
     }

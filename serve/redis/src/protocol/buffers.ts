@@ -49,7 +49,7 @@ export class BufferPool {
     if (this.takenBytes + bytesMin > this.#takenBytesMax) throw new BuffersExhausted()
     const index = this.#kept.findIndex((buffer) => buffer.length >= bytesMin)
     const found = this.#kept[index]
-    // Do not use a much larger buffer than requested: it would waste space and be unavailable for large requests.
+    // Skip a buffer that is much larger than requested: it would waste space and be unavailable for large requests.
     if (found === undefined || found.length > Math.max(bufferBytes, bytesMin * 4)) return undefined
     this.#kept.splice(index, 1)
     this.#keptBytes -= found.length

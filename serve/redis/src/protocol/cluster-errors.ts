@@ -1,4 +1,7 @@
-/** The replies to commands that a leader did not complete. Cluster clients retry CLUSTERDOWN, so it must imply no effect. */
+/**
+ * Error replies for commands that a shard's leader did not complete. Cluster clients retry after CLUSTERDOWN, so that
+ * error is used only when the command had no effect.
+ */
 
 import { decodeText, encodeText } from '@orbitkv/bytes'
 

@@ -1,14 +1,14 @@
 /**
- * Copies many short spans between the same two buffers, eight bytes at a time and without allocating.
- * Each stream of copies needs its own instance, because a change of buffer costs a new view.
+ * Copies many short spans between the same two buffers, eight bytes at a time and without allocating. Use one instance
+ * for each source and target pair, because switching buffers allocates a new `DataView`.
  */
 
 import { MiB } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 
-/** Above this, the built-in copy is faster. */
+/** For longer spans, the built-in copy is faster. */
 const spanBytesMax = 512
-/** Larger buffers are not kept alive for the sake of a view. */
+/** Larger buffers use the built-in copy, so that a cached `DataView` does not keep them from being freed. */
 const viewedBytesMax = MiB
 const empty = new Uint8Array(0)
 

@@ -72,7 +72,7 @@ export function formatExtended(value: Finite): string {
 
 /** Rounds `numerator / denominator`, both positive, to 64 bits. Returns 'inf' on overflow and zero on underflow. */
 function roundQuotient(numerator: bigint, denominator: bigint): Extended {
-  // Shifted so that the quotient has 64 or 65 bits; a 65th is rounded away below.
+  // Scale the division so that the quotient has 64 or 65 bits. A 65th bit is rounded away below.
   const shift = mantissaBits - (bitsOf(numerator) - bitsOf(denominator))
   let mantissa =
     shift >= 0

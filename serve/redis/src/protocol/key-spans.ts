@@ -10,12 +10,12 @@ const star = 0x2a
 const dollar = 0x24
 const carriageReturn = 0x0d
 
-/** The offset after the line that `readNumber` last read. */
+/** The offset just past the line most recently parsed by `readNumber`. */
 let lineEnd = 0
 
 /**
- * Writes the (start, end) of argument `index` of each frame to `spans`, until it is full or the frames end. Returns the pair
- * count.
+ * Writes the start and end offsets of argument `index` of each frame to `spans`, until `spans` is full or the frames
+ * end. Returns the number of offset pairs written.
  */
 export function findSpans(bytes: Uint8Array, start: number, end: number, index: number, spans: Uint32Array): number {
   const most = spans.length >> 1

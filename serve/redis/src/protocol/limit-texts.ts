@@ -30,7 +30,7 @@ export interface BufferLimits {
   messageSoftMs: number
 }
 
-/** There are no Redis replica clients, so this class always reports Redis's defaults. */
+/** OrbitKV has no Redis replica clients, so the `slave` client class always reports Redis's default limits. */
 const replicas = 'slave 268435456 67108864 60'
 
 export function bufferLimitText(limits: BufferLimits): string {
@@ -39,7 +39,7 @@ export function bufferLimitText(limits: BufferLimits): string {
   return `normal ${normal.join(' ')} ${replicas} pubsub ${pubsub.join(' ')}`
 }
 
-/** Used when the hard limit is 0, which means unlimited in Redis. */
+/** The hard limit that is applied when the configured value is 0, which means unlimited in Redis. */
 const bufferBytesMax = 1 * GiB
 
 /** Parses groups of four words: class, hard limit, soft limit and seconds. Returns an error message for invalid input. */

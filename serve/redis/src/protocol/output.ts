@@ -10,10 +10,10 @@
 import { assert } from '@orbitkv/base'
 import { type BufferPool, bufferBytes } from './buffers.ts'
 
-/** The backing of a slice: a chunk, or a slot reserved for a reply that arrives later (connection/reply-slot.ts). */
+/** The memory that a slice refers to: a chunk, or a placeholder for a reply that arrives later (`ReplySlot`). */
 export interface SliceSource {
   readonly bytes: Uint8Array
-  /** The number of its slices not yet sent. */
+  /** The number of slices of this source that have not been sent yet. */
   slices: number
   /** Called when a slice has been sent or dropped. */
   release(): void
@@ -47,7 +47,7 @@ export class Chunk implements SliceSource {
 
 /** The connection that a slice belongs to. */
 export interface SliceOwner {
-  /** Bytes encoded for it but not yet sent. */
+  /** The bytes that have been encoded for this connection but not sent yet. */
   outputBytes: number
 }
 

@@ -67,7 +67,10 @@ export class RequestParser {
   #bulkBytes = -1
   /** The offset after the last line read. */
   #lineEnd = 0
-  /** The unparsed input, copied to a buffer that the parser owns: `held[position, end)` after `finish`. */
+  /**
+   * A buffer that the parser owns, with a copy of the unparsed input. After `finish`, that input is
+   * `held[position, end)`.
+   */
   #held: Uint8Array | undefined
 
   /** `shared` holds the arguments of commands that arrive complete. All connections of a server use the same object. */
@@ -95,7 +98,10 @@ export class RequestParser {
     this.#end = end
   }
 
-  /** For prefetching: finds argument `index` (1 for the key) of the upcoming commands in `bytes`. Returns the number of spans. */
+  /**
+   * Finds the offsets of argument `index` (1 for the key) in the upcoming commands without consuming them, so that the
+   * caller can prefetch. Returns the number of offset pairs written to `spans`.
+   */
   peek(index: number, spans: Uint32Array): number {
     return this.#missing > 0 ? 0 : findSpans(this.#bytes, this.#position, this.#end, index, spans)
   }
@@ -147,7 +153,10 @@ export class RequestParser {
     this.arguments = this.#shared
   }
 
-  /** Reads `*<count>` or an inline command; undefined when arguments follow. */
+  /**
+   * Reads an array header (`*<count>`) or an inline command. Returns undefined if the caller must now read the
+   * arguments.
+   */
   #readHeader(): ParseResult | undefined {
     for (;;) {
       this.#frameStart = this.#position
@@ -247,7 +256,7 @@ export class RequestParser {
     return /^[1-9]\d{0,17}$/.test(text) ? Number(text) : notANumber
   }
 
-  /** Undefined after an empty line, which is skipped. */
+  /** Reads an inline command. Returns undefined if the line is empty and must be skipped. */
   #readInline(): ParseResult | undefined {
     const bytes = this.#bytes
     const lineFeedAt = bytes.indexOf(lineFeed, this.#position)
@@ -288,7 +297,10 @@ export class RequestParser {
     return `a command of more than ${this.limits.frameBytesMax} bytes`
   }
 
-  /** Copies the offsets of an incomplete frame's arguments to a private object, adjusted for the frame's move. */
+  /**
+   * Moves the argument offsets of an incomplete frame out of the shared `Arguments` object. It subtracts `shift` from
+   * them, because the frame is about to move to the start of the parser's own buffer.
+   */
   #keepArguments(shift: number): void {
     const own = this.arguments === this.#shared ? new Arguments() : this.arguments
     own.takeFrom(this.arguments, -shift)

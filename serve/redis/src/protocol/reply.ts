@@ -42,7 +42,7 @@ const wordCopyBytesMax = 320
 const carriageReturn = 0x0d
 const lineFeed = 0x0a
 
-/** Read at encoding time, so changes take effect immediately. */
+/** The writer reads these limits each time it needs them, so changes take effect immediately. */
 export interface OutputLimits {
   /** The maximum unsent bytes for one connection. */
   readonly outputBytesMax: number
@@ -54,7 +54,7 @@ export interface ErrorStats {
   readonly errors?: Map<string, number>
 }
 
-/** Limits the distinct prefixes tracked, because scripts can return arbitrary ones. */
+/** The maximum number of distinct error prefixes that are counted. Scripts can return arbitrary ones. */
 const errorNamesMax = 128
 
 function countError(stats: ErrorStats, text: string): void {
@@ -67,7 +67,10 @@ function countError(stats: ErrorStats, text: string): void {
 }
 
 export class ReplyWriter<Owner extends ReplyOwner> {
-  /** The slices of the current event-loop turn. The reply gate replaces this object at the end of each turn. */
+  /**
+   * The output encoded in the current event-loop turn. The reply gate (connection/gate.ts) takes it at the end of each
+   * turn.
+   */
   slices = new Slices<Owner>()
   readonly #pool: BufferPool
   readonly #limits: OutputLimits
@@ -109,7 +112,10 @@ export class ReplyWriter<Owner extends ReplyOwner> {
     this.#owner = undefined
   }
 
-  /** Drops uncollected slices and returns the writer's memory to the pool. The writer must not be used again. */
+  /**
+   * Drops any output that has not been taken and returns the writer's memory to the pool. The writer must not be used
+   * again.
+   */
   close(): void {
     this.slices.truncate(0, 0)
     this.#chunk.isFull = true
@@ -191,7 +197,7 @@ export class ReplyWriter<Owner extends ReplyOwner> {
     this.#endLine()
   }
 
-  /** May write up to three bytes beyond the copy. */
+  /** Copies `bytes[start, end)` four bytes at a time. It may overwrite up to three bytes past the end of the copy. */
   #copyWords(bytes: Uint8Array, words: Uint32Array, start: number, end: number): void {
     const { view } = this.#chunk
     let from = start
@@ -297,7 +303,10 @@ export class ReplyWriter<Owner extends ReplyOwner> {
     this.#position += end - start
   }
 
-  /** Appends a reply by reference, without allocating: either a pre-encoded reply or a slot for one that arrives later. */
+  /**
+   * Appends a reply by reference, without allocating. `source` is a pre-encoded reply or a placeholder for one that
+   * arrives later.
+   */
   attach(source: SliceSource): void {
     this.#closeSlice()
     this.slices.add(this.#owner as Owner, source, 0, source.bytes.length)

@@ -1,9 +1,10 @@
 /**
  * Adds a countdown to every loop of a WebAssembly module, so that the host regains control inside C library code.
  *
- * Lua's hook runs only between Lua instructions, and one call of `string.find` can run for years. After the rewrite
- * the module calls a new last slot of its function table, of type (i32, i32) -> (), every `iterationsPerPoll` loop
- * iterations. No index changes. Only the instructions of the pinned Lua module are known; others fail an assertion.
+ * Lua's hook runs only between Lua instructions, and one call of `string.find` can run for years. The rewrite appends a
+ * slot of type (i32, i32) -> () to the module's function table, and calls it every `iterationsPerPoll` loop iterations.
+ * Existing indexes do not change. The rewriter knows only the instructions that the pinned Lua module uses; any other
+ * fails an assertion.
  */
 
 import { assert } from '@orbitkv/base'
@@ -42,7 +43,7 @@ class Reader {
     return this.bytes[this.offset++]
   }
 
-  /** An unsigned LEB128 number. */
+  /** Reads an unsigned LEB128 number. */
   number(): number {
     const byte = this.byte()
     return byte < 0x80 ? byte : byte - 0x80 + 0x80 * this.number()
@@ -112,7 +113,7 @@ function insertAtLoops(body: Uint8Array, inserted: Uint8Array): Uint8Array {
   return Buffer.concat([...parts, body.subarray(copied)])
 }
 
-/** First opcode, last opcode, and the number of LEB128 operands. */
+/** Each row is a range of opcodes (first and last), and the number of LEB128 operands that they take. */
 const operandCounts = [
   [0x20, 0x24, 1], // locals and globals
   [0x45, 0xc4, 0], // arithmetic
@@ -128,7 +129,10 @@ const operandCounts = [
   [0x11, 0x11, 2], // call_indirect
   [0x1a, 0x1b, 0], // drop, select
 ] as const
-/** Operand counts by the number after the 0xfc prefix: eight saturating conversions, then the bulk memory instructions. */
+/**
+ * The operand counts of the instructions with the prefix 0xfc, indexed by the number that follows it. The first eight
+ * are saturating conversions, and the rest are bulk memory instructions.
+ */
 const prefixedOperandCounts = [0, 0, 0, 0, 0, 0, 0, 0, 2, 1, 2, 1]
 const [brTable, f32Const, f64Const, prefix] = [0x0e, 0x43, 0x44, 0xfc]
 
@@ -150,7 +154,7 @@ function sized(bytes: Uint8Array): Uint8Array {
   return Buffer.concat([Uint8Array.from(leb(bytes.length)), bytes])
 }
 
-/** LEB128 with a clear sign bit, so that it reads the same as signed and as unsigned. */
+/** Encodes a number as LEB128 with a clear sign bit, so that it reads the same as signed and as unsigned. */
 function leb(value: number): number[] {
   return value < 0x40 ? [value] : [(value & 0x7f) | 0x80, ...leb(value >>> 7)]
 }

@@ -20,7 +20,7 @@ const depthMax = 100
 /** The limit on the source size of cached compiled scripts. Exceeding it clears the cache. */
 const compiledBytesMax = 4 * 1024 * 1024
 
-/** The status reply that represents nil. */
+/** A special status reply that the Lua driver converts to nil. */
 export const nilStatus = '\u0001nil'
 
 const driver = `
@@ -237,18 +237,18 @@ end
 `
 
 /**
- * Evaluated once, before the globals are locked. Its chunk name differs from that of scripts, so errors do not report its
- * lines.
+ * The Lua source that installs the driver. It is evaluated once, before the globals are locked. Its chunk name differs
+ * from that of scripts, so that errors do not report its line numbers.
  */
 export const luaSetup = `
 assert(loadstring([==[${driver}]==], '@orbit'))()
 assert(loadstring([==[${luaIntegers}]==], '@orbit'))()
 return true`
 
-/** Evaluated for each script. */
+/** The Lua source that is evaluated to start each script. */
 export const luaEntry = `return redis['\\0']()`
 
-/** The first argument with which `acl_check_cmd` calls the host. It is not a valid command name. */
+/** The driver's `acl_check_cmd` calls the host with this as the command name. No real command has this name. */
 export const mayPrefix = '\0may'
-/** The first argument with which the driver requests a script's source. */
+/** The driver calls the host with this as the command name to request a script's source. */
 export const textRequest = '\0text'

@@ -1,7 +1,7 @@
 /**
  * Lua wrappers for the library functions that use C's `long`, which has 64 bits in Redis and 32 in WebAssembly:
- * `string.format`, `tonumber` with a base, and `struct`. A 64-bit integer is handled as two unsigned 32-bit halves.
- * Whatever does not depend on the width, argument errors included, is left to the original functions.
+ * `string.format`, `tonumber` with a base, and `struct`. A 64-bit integer is handled as two unsigned 32-bit halves. The
+ * original functions still handle everything that does not depend on the width, including argument errors.
  */
 
 export const luaIntegers = `

@@ -57,7 +57,10 @@ export class LuaMachineFailed extends Error {
   override readonly name = 'LuaMachineFailed'
 }
 
-/** Implements Lua's longjmp; the only exception that stays inside the VM. It is shared because creating an Error is slow. */
+/**
+ * Thrown to implement Lua's longjmp, and the only exception that is caught inside the VM. One instance is reused
+ * because creating an Error is slow.
+ */
 const longJump = new Error('a longjmp escaped from the Lua VM')
 
 export const instructionsPerTick = 100
@@ -66,9 +69,14 @@ const hookStepOfModule = 1000
 const pairBytes = 8
 const setup = encodeText(luaSetup)
 const entry = encodeText(luaEntry)
-/** The Lua state is allocated early, so it lies below this address. */
+/**
+ * `#takeHook` searches for the Lua state below this address. The state is allocated early, so it lies in low memory.
+ */
 const stateEndMax = 2 * MiB
-/** The module's own C stack has 64 KiB and no guard, so nested input would overwrite its data. This one replaces it. */
+/**
+ * The size of the C stack that replaces the module's own. That one has only 64 KiB and no guard, so deeply nested input
+ * would overwrite the module's data.
+ */
 const stackBytes = 4 * MiB
 
 export class LuaMachine {
@@ -92,7 +100,7 @@ export class LuaMachine {
     // The table slot that the instrumented loops call (loop-polling.ts).
     table.set(table.length - 1, hook)
     exports.__wasm_call_ctors()
-    // Redis 7.0: no `print`, no `os`, no `server`.
+    // Match Redis 7.0, which has no `print`, `os` or `server` globals.
     exports.set_compat(0)
     assert(exports.init() === 0, 'the Lua VM initializes')
     this.#takeHook(hook)
@@ -172,7 +180,10 @@ export class LuaMachine {
     }
   }
 
-  /** A protected call: it catches Lua errors and rethrows everything else. */
+  /**
+   * Calls a function in the module's table on behalf of Lua's protected calls. It catches Lua errors and rethrows
+   * everything else.
+   */
   #invoke(index: number, a: number, b: number): void {
     const { __indirect_function_table: table } = this.#exports
     const stack = this.#exports.emscripten_stack_get_current()
@@ -204,9 +215,10 @@ export class LuaMachine {
   }
 
   /**
-   * Replaces the module's hook, an entry of its function table, with ours. The Lua state holds these fields consecutively:
-   * the hook mask, the allow-hook flag, the hook interval, the remaining count and the hook. Searching memory for the
-   * interval that the module sets finds exactly one match.
+   * Replaces the module's instruction hook, an entry of its function table, with ours. The entry's index is in the Lua
+   * state, which holds these fields consecutively: the hook mask, the allow-hook flag, the hook interval, the remaining
+   * count and the hook. The state is located by searching memory for the values that the module sets, which must match
+   * exactly once.
    */
   #takeHook(hook: unknown): void {
     const view = this.#view

@@ -180,7 +180,7 @@ export class ValueReader {
     for (let left = kind === valueKinds.map ? count * 2 : count; left > 0; left--) this.reply(reply)
   }
 
-  /** `u32 length | format`, then the text. */
+  /** Converts a verbatim string, which is encoded as the u32 length of its format, the format, and then the text. */
   #verbatim(reply: Reply, start: number, length: number): void {
     const format = start + 4
     const text = format + this.#view.getUint32(start, true)

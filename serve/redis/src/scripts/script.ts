@@ -6,14 +6,17 @@ import { CommandError } from '../protocol/command-error.ts'
 
 const knownFlags = new Set(['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'])
 
-/** The overhead per script. Without it, many short scripts would exhaust memory long before reaching the limit. */
+/**
+ * The memory charged for each script in addition to its source. Without it, many short scripts would exhaust memory
+ * long before reaching the limit.
+ */
 const objectBytes = 500
 
 export function sha1(bytes: Uint8Array): string {
   return createHash('sha1').update(bytes).digest('hex')
 }
 
-/** Throws a `CommandError` if the shebang line is invalid. */
+/** Parses a script's source. Throws a `CommandError` if the shebang line is invalid. */
 export function readScript(source: Uint8Array): Script {
   const digest = sha1(source)
   const bytes = source.length + objectBytes

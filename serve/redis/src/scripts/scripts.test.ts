@@ -101,7 +101,7 @@ test("Redis's Lua libraries are available", async () => {
 
 test('a script is one batch', async () => {
   await withServer(async (client, { store }) => {
-    // The first collection reserves generations in a separate batch.
+    // The first collection writes an extra batch to reserve generation numbers, so create one before counting.
     await client.call('LPUSH', 'l', 0)
     const before = store.stats().revision
     await evaluated(client, 'for i = 1, 10 do redis.call("SET", "k" .. i, i) end redis.call("LPUSH", "l", 1, 2)')

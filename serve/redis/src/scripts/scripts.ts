@@ -39,13 +39,16 @@ class ScriptStopped extends Error {
   override readonly name = 'ScriptStopped'
 }
 
-/** Some source text takes quadratic time to compile. This allows about 300 million loop iterations. */
+/**
+ * Limits the work of compiling a script, because some source text takes quadratic time. This many ticks are about 300
+ * million loop iterations.
+ */
 const compileTicksMax = 20_000
 const reportMs = 5
 const compileMode = Buffer.from('compile')
 const runMode = Buffer.from('run')
 const logLevels = ['debug', 'debug', 'info', 'warn'] as const
-/** Data passed to or from the VM must fit in its memory several times over. */
+/** The size limit for data passed to or from the VM. Such data must fit in the VM's memory several times over. */
 const transferBytesMax = 16 * 1024 * 1024
 
 export class Scripts implements LuaHost {
@@ -220,7 +223,10 @@ export class Scripts implements LuaHost {
     this.onBusy(run.endsAtMs - nowMs)
   }
 
-  /** Discards the VM if a JavaScript exception unwinds through it. */
+  /**
+   * Calls `use` with the VM, which is created if necessary. If a JavaScript exception unwinds through the VM, it is
+   * discarded.
+   */
   #withMachine(use: (machine: LuaMachine) => void): void {
     try {
       const machine = this.#machine ?? new LuaMachine(this.#module, this)
@@ -258,7 +264,10 @@ export class Scripts implements LuaHost {
   }
 }
 
-/** As in Redis, this is decided once, when the script starts. */
+/**
+ * Whether a script may run commands that need more memory. As in Redis, this is decided once, when the script starts.
+ * Throws if the script's shebang flags do not let it start under the current conditions.
+ */
 function mayGrow({ server }: Call, { flags }: Script, mayWrite: boolean): boolean {
   if (flags !== undefined && mayWrite && server.conditions.replicasMin > 0) throw new CommandError(noReplicas)
   if (!server.memoryLimit.isExceeded || flags?.has('allow-oom') === true) return true
@@ -300,7 +309,7 @@ interface Outcome {
   readonly hasValue: boolean
 }
 
-/** Reads what the driver returns (lua-driver.ts) up to the value. */
+/** Reads the status part of the driver's result (lua-driver.ts), and leaves `reader` at the script's return value. */
 function readOutcome(reader: ValueReader): Outcome {
   const { kind, length: count } = reader.header()
   if (kind !== valueKinds.array) {

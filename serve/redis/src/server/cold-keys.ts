@@ -5,7 +5,10 @@ import type { Call, Command } from '../core/command.ts'
 /** Bounds the disk reads that one command starts. */
 const coldKeysMax = 128
 
-/** Returns undefined if the keys are in memory. Covers only the first `coldKeysMax` keys, and not the elements of collections. */
+/**
+ * Starts reading the command's keys into memory. Returns a promise for the reads, or undefined if the keys are already
+ * there. It covers only the first `coldKeysMax` keys, and not the elements of collections.
+ */
 export function warmKeys({ keyRange }: Command, call: Call): Promise<unknown> | undefined {
   if (keyRange === undefined) return undefined
   const { arguments: args, databases, session } = call

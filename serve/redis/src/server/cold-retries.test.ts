@@ -9,7 +9,9 @@ import { startTestWorkers } from '../workers/workers-suite.ts'
 const coldValue = 'a cold value'
 const coldError = '-[A-Z]+ [^\r]*cold storage[^\r]*\r\n'
 
-/** Makes the next `times` attempts to read `coldValue` miss. An attempt's dry run waits for the same fetch. */
+/**
+ * Makes the next `times` attempts to read `coldValue` miss. The dry run that follows a miss counts as the same attempt.
+ */
 function miss(owner: Owner, times: number): { misses: number } {
   const counter = { misses: 0 }
   let fetched: Promise<void> | undefined

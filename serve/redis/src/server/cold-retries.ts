@@ -1,6 +1,7 @@
 /**
- * Retries a command after fetching the values that it needs from the cold tier. This is safe because a command that throws
- * has changed nothing, and a transaction or script in which a command missed is abandoned before it commits.
+ * Retries a command after fetching the values that it needs from the cold tier (object storage). This is safe because a
+ * command that throws has changed nothing, and a transaction or script is abandoned before it commits if any of its
+ * commands needed such a value.
  */
 
 import { ColdValues, coldFetchOf, coldRetriesMax } from '@orbitkv/engine'
@@ -13,12 +14,15 @@ import { indexesOfKeys } from '../workers/routed-keys.ts'
 import { runsOtherCommands } from '../workers/spread.ts'
 
 export class ColdRetries {
-  /** The running command's first read of a value that is not in the cold tier's cache. */
+  /**
+   * The error thrown when the running command first read a cold value that is not cached locally. Undefined if there
+   * was none.
+   */
   miss: unknown
   #mayRetry = false
   readonly #values = new WeakMap<Session | Wait, ColdValues>()
 
-  /** What the earlier attempts of a suspended command or a blocked client have fetched. */
+  /** Returns the cold values fetched by the earlier attempts of a suspended command or a blocked client. */
   valuesOf(request: Session | Wait): ColdValues | undefined {
     return this.#values.get(request)
   }
@@ -28,7 +32,9 @@ export class ColdRetries {
     this.#mayRetry = retries < coldRetriesMax
   }
 
-  /** Whether the error will be handled by running the command again. */
+  /**
+   * Records the error if it is a cold miss and a retry is still allowed. Returns true if the command will be run again.
+   */
   recordMiss(error: unknown): boolean {
     if (!this.#mayRetry || coldFetchOf(error) === undefined) return false
     this.miss ??= error
@@ -36,28 +42,35 @@ export class ColdRetries {
   }
 
   /**
-   * After a miss, starts fetching the command's other values from the cold tier, by a dry run. The caller discards the
-   * reply that this encodes.
+   * After a miss, does a dry run of the command to start fetching all its other cold values too. The caller discards
+   * the reply that the dry run encodes.
    */
   probe(command: Command, call: Call): void {
     const run = (): void => command.run?.(call)
-    // Inner commands are probed individually, and a script must not run on the zero-filled placeholder values.
+    // For a command that runs other commands, read only its declared keys. Its inner commands get their own dry runs,
+    // and a script must not see the zero-filled placeholders that a dry run returns for cold values.
     if (runsOtherCommands(command) || command.name === 'exec' || command.name === 'orbit.at') {
       ColdValues.probe(() => readDeclaredKeys(command, call))
     } else {
-      // Nothing commits while a miss is recorded.
+      // `runAtomically` commits nothing while a miss is recorded, so the dry run of a write has no effect.
       ColdValues.probe(command.mayWrite ? () => runAtomically(call, run) : run)
     }
   }
 
-  /** Whether to skip an inner command. Once a command with an irreversible effect has run, no retry is possible. */
+  /**
+   * Returns whether to skip a command inside a transaction or script. Pub/sub and admin commands cannot be undone, so
+   * they are skipped if a retry is already due. Running one rules out any later retry.
+   */
   skips({ flags }: Command): boolean {
     if (this.miss !== undefined) return flags.includes('pubsub') || flags.includes('admin')
     if (flags.includes('pubsub') || flags.includes('admin')) this.#mayRetry = false
     return false
   }
 
-  /** Given an error from serving a blocked client, returns the fetch after which to try again, if there is one. */
+  /**
+   * Handles an error thrown while serving a blocked client. If it is a cold miss and retries remain, returns a promise
+   * for the fetch, after which the caller should try again. Otherwise returns undefined.
+   */
   fetchFor(wait: Wait, error: unknown): Promise<void> | undefined {
     const fetched = coldFetchOf(error)
     if (fetched === undefined || this.valuesOf(wait)?.retries === coldRetriesMax) return undefined
@@ -70,7 +83,10 @@ export class ColdRetries {
     this.#mayRetry = false
   }
 
-  /** Suspends the command if it missed a cold value. */
+  /**
+   * Ends an attempt. If the command missed a cold value, discards its reply, suspends it until the fetch is done, and
+   * returns true.
+   */
   end(command: Command, call: Call, isResumed: boolean): boolean {
     const { miss } = this
     this.#mayRetry = false

@@ -24,12 +24,18 @@ import {
 import type { PartRunner } from './part-runner.ts'
 import type { RedisShard } from './redis-shard.ts'
 
-/** The long poll of a remote blocking pop ends after this long, before its call times out, even if its client is gone. */
+/**
+ * A blocking pop on another worker waits here by long polling. Each poll ends after this long, so that it returns
+ * before the RPC times out and does not linger if its client has gone.
+ */
 const awaitMsMax = 3000
-/** An upper bound for the batch overhead of one argument. */
+/** An upper bound on the bytes that one argument adds to a batch, beyond its own length. */
 const argumentOverheadBytes = 64
 
-/** The error reply. Undefined if there is no error, including when a watched key has changed. */
+/**
+ * The error reply with which a shard votes to abort. It is undefined if the shard can commit, and also if it aborts
+ * because a watched key has changed.
+ */
 type Refusal = string | undefined
 
 export class CrossShardService implements Participant<Work, Refusal, Uint8Array[]> {
@@ -78,7 +84,10 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
     return this.#runner.run(this.#shard, this.#hosted, work, records)
   }
 
-  /** A collection is deleted as if it were evicted, which leaves its elements to garbage collection. */
+  /**
+   * Deletes the keys that a split has moved to another shard. A collection is deleted as if it were evicted, which
+   * leaves its elements to the garbage collector.
+   */
   *sweep(): Generator<void> {
     const { evictWith } = collectionEviction(undefined, (index) => this.#shard.databases.wakeCollector(index))
     for (let index = 0; index < databaseCount; index++) {

@@ -24,9 +24,12 @@ export interface ExchangeHost {
   readonly reply: ReplyWriter<Client>
   readonly limits: RedisLimits
   openTurn(): void
-  /** Prepares to run commands of the client. */
+  /** Selects the client's shard and database, so that its commands can run. */
   enter(client: Client): void
-  /** If the running command's reply waits for a commit, makes this client's replies of the turn wait for it too. */
+  /**
+   * Makes this client's replies of the current turn wait for the same commit as the running command's reply, if that
+   * waits for one.
+   */
   hold(client: Client, level: AckLevel): void
   /** Schedules a client to resume its commands. */
   runLater(client: Client): void

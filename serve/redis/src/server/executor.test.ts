@@ -57,7 +57,7 @@ function run(error: unknown): { reply: string; logged: [LogLevel, unknown][] } {
     server: { stats, timings, notifications, pauses, conditions: { isOn: false }, monitors: { isOn: false } },
     databases: { drop() {} },
   }
-  // The call has only the fields that the executor uses.
+  // The cast is safe because `call` has all the fields that the executor uses.
   executor.run(call as unknown as Call)
   writer.end()
   const { slices } = writer

@@ -42,7 +42,7 @@ const pushes = new Set(['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 
 const shownCharsMax = 128
 
 export class Executor implements CommandRunner {
-  /** Set if there are several shards. */
+  /** Forwards commands to other shards. Undefined if there is only one shard. */
   router: CommandRouter | undefined
   readonly cold = new ColdRetries()
   readonly #index: CommandIndex
@@ -53,7 +53,10 @@ export class Executor implements CommandRunner {
     this.#log = log
   }
 
-  /** `call` holds the session and the arguments. The caller must have marked the reply, so that it can be rewound. */
+  /**
+   * Runs the command in `call.arguments` for `call.session`. The caller must have called `reply.mark`, so that a
+   * partial reply can be discarded.
+   */
   run(call: Call): void {
     const { arguments: args, server, session } = call
     const named = this.#index.find(args.bytes, args.starts[0], args.ends[0])
@@ -269,7 +272,7 @@ export class Executor implements CommandRunner {
 
   #queue(command: Command, call: Call): void {
     const transaction = call.session.transaction as Transaction
-    // EXEC may run on another worker, which does not know the client.
+    // Audit the command now, because EXEC may run it on another worker, which does not know the client.
     if (command.isAudited) call.server.access.audit(command, call, 'allowed')
     if (command.flags.includes('no_multi')) {
       command.rejections++

@@ -13,7 +13,7 @@ const smallerBytes = [20_000, 2000, 200]
 const capacityBytes = 60_000_000
 const reserveBytes = 4_000_000
 const commandCount = 1500
-/** Commands that could free space. */
+/** These commands are excluded because they could free disk space. */
 const emptying = new Set(['flushall', 'flushdb', 'swapdb'])
 
 for (const seed of seedsFor('redis full disk', { kept: [400637482], fresh })) {
@@ -25,7 +25,7 @@ for (const seed of seedsFor('redis full disk', { kept: [400637482], fresh })) {
     while ((await client.call('SET', `large:${filled}`, large)) === '+OK\r\n') filled++
     assert.ok(filled > 50, `${filled} values`)
     assert.match(client.received, /^-MISCONF no space left/)
-    // Space too small for a large value still fits many small commands.
+    // A disk that is too full for a large value still has room for small ones, so fill that space too.
     for (const rest of smallerBytes) {
       const small = 'x'.repeat(rest)
       for (let i = 0; (await client.call('SET', `${rest}:${i}`, small)) === '+OK\r\n'; ) i++

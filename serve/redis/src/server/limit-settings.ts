@@ -14,7 +14,7 @@ import { bufferLimitText, readBufferLimits, readMemory } from '../protocol/limit
 
 type Change = NonNullable<Setting['change']>
 
-/** Limits that have a Redis name or are fixed at startup. */
+/** The limits that do not get a generated setting name, because they have a Redis name or are fixed at startup. */
 const specialLimits = new Set<string>([
   'clientsMax',
   'bulkBytesMax',
@@ -54,7 +54,8 @@ export function limitSettings(server: ServerView, limits: RedisLimits): Record<s
       changedIn(access.limits, accessConfig, read, () => access.limitsChanged()),
     ),
     ...accessSettings(server),
-    // Fixed, so that permission to change settings does not grant access to the store through DEBUG.
+    // This setting is read-only, so that a user who may run CONFIG SET cannot enable DEBUG and reach the store through
+    // it.
     'debug-command': fixed(() => String(limits.debugCommand)),
     ...tlsSettings(server),
     maxclients: {
@@ -179,7 +180,10 @@ function changed(limits: RedisLimits, read: (text: string) => Part): Change {
   return changedIn(limits, redisConfig, read, () => {}, beside)
 }
 
-/** Builds a `change` function for some values of a config table, validated together with the others. */
+/**
+ * Builds the `change` function of a setting that is backed by a config table. The new value is validated together with
+ * the table's other values. `then` is called after the change is applied.
+ */
 function changedIn<Values extends object>(
   values: Values,
   table: Table<Values>,
@@ -191,7 +195,7 @@ function changedIn<Values extends object>(
     const part = read(text)
     const { values: next, faults } = table.read({ ...values, ...beside(together), ...part })
     const [fault] = faults
-    // Name the limits as they appear in orbit.toml and INFO.
+    // Convert limit names in the message to snake_case, as they appear in orbit.toml and INFO.
     if (fault !== undefined) return fault.fault.replace(/(?<=[a-z])[A-Z]/g, (capital) => `_${capital.toLowerCase()}`)
     return () => {
       for (const name of Object.keys(part)) Object.assign(values, { [name]: (next as Record<string, unknown>)[name] })

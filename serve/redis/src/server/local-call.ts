@@ -1,4 +1,7 @@
-/** Runs one command for the host program over an in-memory connection, so that it is routed like a client's command. */
+/**
+ * Lets the program that hosts the server run one command. The command goes over an in-memory connection, so that it is
+ * routed like a client's command.
+ */
 
 import type { Connection } from '@orbitkv/runtime'
 import { CommandError } from '../protocol/command-error.ts'
@@ -8,7 +11,10 @@ export type LocalReply = Uint8Array | string | number | null | readonly LocalRep
 
 const address = { host: 'local', port: 0 }
 
-/** `accept` registers the connection as a client. Rejects with the text of an error reply. */
+/**
+ * Runs a command and resolves to its reply, or rejects with the text of an error reply. `accept` must register the
+ * connection as a client.
+ */
 export function callLocally(
   accept: (connection: Connection) => void,
   args: readonly LocalArgument[],

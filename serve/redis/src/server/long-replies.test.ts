@@ -27,7 +27,7 @@ test('a sliced reply equals the one built synchronously in a transaction', async
   await client.call('RPUSH', 'list', ...numbers)
   await client.call('ZADD', 'zset', ...numbers.flatMap((i) => [i / 2, `m${i}`]))
   await client.say(numbers.map((i) => encode(['XADD', 'stream', `${i + 1}-0`, 'f', i])).join(''))
-  // The key expires after the last write, so it still exists at the time of the latest revision.
+  // This key expires after the last write, so a plain snapshot of the latest revision would wrongly still show it.
   await client.call('SET', 'k7', 'expired', 'PX', 150)
   const { mock: snapshots } = t.mock.method(server.store, 'snapshot')
   const commands = [

@@ -2,7 +2,8 @@
  * Builds large replies in time slices, no faster than their clients read them (core/sliced.ts).
  *
  * The reply reflects the state at which its command ran, and no part of it is sent before that state has committed. It
- * occupies a reply slot, like a reply from another worker, so later replies and push messages queue behind it.
+ * takes a placeholder in the client's output (`ReplySlot`), like a reply from another worker, so later replies and push
+ * messages queue behind it.
  */
 
 import { KiB, minute } from '@orbitkv/base'
@@ -28,14 +29,20 @@ import type { RedisShard } from './redis-shard.ts'
 import type { Turns } from './turns.ts'
 
 const sliceBytesMax = 512 * KiB
-/** A client that reads nothing for this long is disconnected, because its reply pins an old revision. */
+/**
+ * A client that reads nothing for this long is disconnected, because its reply keeps an old revision from being
+ * compacted.
+ */
 const stallMsMax = minute
-/** A snapshot at this time is the latest published state. */
+/** The latest possible date. A snapshot at this date shows the newest state that is visible to readers. */
 const endOfTime = new Date(8.64e15)
 
 export class LongReplyQueue implements LongReplies {
   readonly #turns: Turns
-  /** Each client's latest large reply. A client's replies are built one at a time. */
+  /**
+   * For each client, a promise that resolves when its latest large reply is sent. A client's replies are built one at a
+   * time.
+   */
   readonly #last = new WeakMap<Client, Promise<void>>()
 
   constructor(turns: Turns) {
@@ -69,7 +76,10 @@ class LongReply {
   readonly #slice: TimeSlice
   readonly #steps: Steps
 
-  /** Replaces the reply of the running command. */
+  /**
+   * Takes over the running command: discards its partial reply, reserves a reply slot, and holds the current state for
+   * reading.
+   */
   constructor(turns: Turns, command: SlicedCommand, snapshot: (at: Date) => Snapshot) {
     const { call, shard } = turns
     const { protocol, database } = call.session
@@ -78,7 +88,7 @@ class LongReply {
     this.#client = call.session as Client
     this.#shard = shard
     this.#isGated = turns.isGated
-    // If a store supports snapshots, its owner can also read at a revision.
+    // The cast is safe: `tryStart` checked that the store has snapshots, and such a store can read at a given revision.
     this.#state = new FrozenOwner(shard.owner as ShardOwner)
     this.#writer = new ReplyWriter<Session>(turns.pool, turns.limits, call.server.stats)
     const own = { session, reply: this.#writer, arguments: keepArguments(call.arguments), scratch: new Scratch() }
@@ -87,7 +97,8 @@ class LongReply {
     const isOver = (bytes: number): boolean =>
       this.#slice.isOver(bytes) || (!this.#client.isLane && session.outputBytes >= sliceBytesMax)
     this.#steps = lazily(() => command(this.#call, { isOver }))
-    // The latest state cannot be pinned before it is published, but a pin also retains all later states.
+    // The snapshot keeps the state from being compacted. The command may have seen uncommitted writes, which no
+    // snapshot can show yet, but a snapshot of the newest committed state also retains every later one.
     this.#pin = snapshot(endOfTime)
     shard.owner.endBatch()
     turns.reply.rewind()
@@ -96,7 +107,10 @@ class LongReply {
     turns.reply.attach(this.#slot)
   }
 
-  /** Never rejects. */
+  /**
+   * Builds and sends the reply, once its state has committed and the client's `previous` large reply is done. Never
+   * rejects.
+   */
   async send(previous: Promise<void> | undefined): Promise<void> {
     try {
       const failure = await this.#commit()
@@ -114,7 +128,7 @@ class LongReply {
     }
   }
 
-  /** Resolves to the error if the state does not commit. */
+  /** Waits until the state that the reply shows has committed. Resolves to the error if the commit fails. */
   async #commit(): Promise<Error | undefined> {
     // Yield first, so that the turn's other writes share the commit.
     await this.#slice.next()
@@ -137,7 +151,7 @@ class LongReply {
     this.#end(new Uint8Array(0))
   }
 
-  /** Returns whether the command has ended. */
+  /** Runs the command for one time slice. Returns true if the command has finished. */
   #runSlice(): boolean {
     const call = this.#call
     const { databases } = this.#shard
@@ -148,8 +162,8 @@ class LongReply {
     databases.base = this.#state
     this.#writer.begin(call.session)
     try {
-      // Databases may have been swapped since the command ran. This read also fails if a retention limit has released
-      // the pin.
+      // SWAPDB may have run since the command did, so read the database mapping from the frozen state. This read also
+      // throws if a history retention limit has released the snapshot.
       databases.reread()
       databases.enter(call, call.session)
       return this.#steps.next().done === true
@@ -193,7 +207,7 @@ function* lazily(start: () => Steps): Steps {
   yield* start()
 }
 
-/** Returns undefined for an error that is not reported to clients. */
+/** Encodes an error as a reply. Returns undefined for an unexpected error, which is not reported to clients. */
 function errorReplyOf(error: unknown): Uint8Array | undefined {
   if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) return tooLargeReply
   const text = error instanceof CommandError ? error.message : storeErrorText(error)
@@ -201,8 +215,8 @@ function errorReplyOf(error: unknown): Uint8Array | undefined {
 }
 
 /**
- * A fixed view of an owner's current revision. Unlike in a historical read, keys expire by the current time, not by the time
- * of the last write.
+ * A read-only view of the store, fixed at its current revision. Keys are checked for expiry against the time at which
+ * the view was created, whereas a historical read would use the time of the revision's write.
  */
 class FrozenOwner extends PastOwner {
   readonly #base: ShardOwner

@@ -22,7 +22,10 @@ const counter = (name: string, help: string, value: number): Family => ({
   samples: [{ value }],
 })
 
-/** Marks a metric that is not summed across the servers of a process: all report the same value, or the worst one matters. */
+/**
+ * Marks a metric that must not be summed across a process's servers, because they all report the same value or only the
+ * worst value matters.
+ */
 const notSummed = (family: Family): Family => ({ ...family, isOfAll: true })
 
 export function redisFamilies(server: ServerView, machine: MachineResources): Family[] {

@@ -19,7 +19,10 @@ export interface RedisOptions extends ServerOptions, StoreOptions {}
 export interface HostedRedisOptions extends ServerOptions {
   /** The OrbitKV version, for INFO. */
   readonly version: string
-  /** For a cluster node. Replaces `worker`. */
+  /**
+   * Set this instead of `worker` if the server is part of a cluster. It provides the topology and connections to other
+   * nodes.
+   */
   readonly cluster?: RedisCluster
 }
 
@@ -27,9 +30,9 @@ export interface StoreOptions {
   readonly owner: Owner
   /** Supplies the store information for INFO. */
   readonly info: () => ServerInfo
-  /** `Store.snapshot`. Without it, ORBIT.AT is rejected. */
+  /** Pass `Store.snapshot` here. Without it, ORBIT.AT is rejected. */
   readonly snapshot?: (at: number | Date) => Snapshot
-  /** `Store.watcher`. Without it, subscribers are not notified of expired keys. */
+  /** Pass `Store.watcher` here. Without it, subscribers are not notified of expired keys. */
   readonly watch?: OpenWatcher
   /** The store's cache controls. Without them, `maxmemory` cannot be changed. */
   readonly cache?: CachedStore
@@ -40,7 +43,9 @@ export interface StoreOptions {
 export interface ServerOptions {
   readonly network: Network
   readonly clock: Clock
-  /** Default: `127.0.0.1`. A non-loopback address requires a password (`redis.not_loopback`). */
+  /**
+   * The address to listen on. Default: `127.0.0.1`. A non-loopback address requires a password (`redis.not_loopback`).
+   */
   readonly host?: string
   /** 0 picks a free port. */
   readonly port: number
@@ -48,7 +53,7 @@ export interface ServerOptions {
   readonly limits?: Partial<RedisLimits>
   readonly tls?: TlsListener
   readonly access?: AccessSettings
-  /** Users shared with other protocols. Replaces `access`. */
+  /** The users and permissions, if they are shared with other protocol servers. Set this instead of `access`. */
   readonly registry?: AccessRegistry
   /** Requests a graceful shutdown. Without it, SHUTDOWN is rejected. */
   readonly shutdown?: () => void
@@ -56,17 +61,17 @@ export interface ServerOptions {
   readonly backup?: (args: readonly string[]) => string
   /** Handles ORBIT.VERIFY. Without it, the command is rejected. */
   readonly verify?: (args: readonly string[]) => string
-  /** For INFO: the node's other services, whose data no Redis command shows. */
+  /** The names of the node's other services, which INFO lists because no Redis command shows their data. */
   readonly services?: readonly string[]
   readonly log?: Log
   /**
-   * Schedules `run` for the end of the current event-loop turn; for simulation. Default: the network's `afterDelivery`, or
-   * else `setImmediate`.
+   * Schedules `run` for the end of the current event-loop turn. Simulations override it. Default: the network's
+   * `afterDelivery` if it has one, otherwise `setImmediate`.
    */
   readonly endOfTurn?: (run: () => void) => void
   /** The run ID in INFO: 40 hexadecimal digits. Default: derived from the start time. */
   readonly runId?: string
-  /** Set if keys are distributed over several shards. */
+  /** Set this if the server is one of several workers, among whose shards the keys are distributed. */
   readonly worker?: WorkerOptions
 }
 
@@ -75,7 +80,10 @@ export interface RedisServer {
   /** The address of the TLS listener, if any. */
   readonly tlsAddress: Address | undefined
   readonly access: Access
-  /** Starts accepting clients. Needed for a worker, because `startRedis` does not listen then. Errors: those of `startRedis`. */
+  /**
+   * Starts accepting clients. `startRedis` calls it itself, unless the `worker` option is set. It fails with the same
+   * errors as `startRedis`.
+   */
   listen(sharedPort?: number): Promise<void>
   /** The address that all workers share. */
   readonly sharedAddress: Address | undefined
@@ -85,7 +93,7 @@ export interface RedisServer {
   families(machine: MachineResources): Family[]
   /** Runs a command with full permissions on the shard that has its keys. Rejects with the text of an error reply. */
   call(args: readonly LocalArgument[]): Promise<LocalReply>
-  /** Adds a request of another protocol to SLOWLOG, unless that is off or its threshold is higher. */
+  /** Adds a request of another protocol to the slow log, if the log is on and the duration reaches its threshold. */
   noteSlow(words: readonly string[], durationMs: number, address: string): void
   /** Serves an internal connection that carries commands forwarded by another worker, or by this one. */
   acceptLane(connection: Connection, shard?: number): void

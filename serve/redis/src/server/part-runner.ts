@@ -37,7 +37,7 @@ export class PartRunner {
     this.#turns = turns
   }
 
-  /** The lookup cannot fail, because it succeeded when the command was queued. */
+  /** Looks up a command. This cannot fail, because the same lookup succeeded when the command was queued. */
   readonly find = (args: Arguments): Command => this.#turns.executor.find(args) as Command
 
   /**
@@ -116,15 +116,20 @@ export class PartRunner {
   }
 }
 
-/** The shard host holds the replies until they commit, so the reply gate has nothing to deliver for this session. */
+/**
+ * Builds a session for running a part. Its replies are returned to the shard host, which holds them until they commit,
+ * so `deliver` and `fail` have nothing to do.
+ */
 function sessionOf({ database, protocol }: Work): Session & GateClient {
   return { ...placeholderSession, database, protocol, isLane: true, held: [], deliver: () => {}, fail: () => {} }
 }
 
-/** Rejects early each write that would later make the store reject the whole batch. */
+/**
+ * Checks size limits at each write, so that an oversized write fails its own command instead of the whole batch later.
+ */
 class LimitedChanges extends PendingChanges {
   readonly #shard: Shard
-  /** What the store may add for each key: its old and its new entry in the expiry or lease index. */
+  /** An allowance for the index records that the store may add: an old and a new expiry or lease entry for each key. */
   #indexBytes = 0
 
   constructor(shard: Shard, records: readonly Change[]) {

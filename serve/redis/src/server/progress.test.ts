@@ -1,4 +1,7 @@
-/** Commands that hold the event loop report progress, which keeps a cluster from replacing their worker. */
+/**
+ * A command that blocks the event loop reports progress, so that a cluster does not take its worker for hung and
+ * replace it.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -20,7 +23,7 @@ test('large commands report progress in each of their phases', async (t) => {
     const passes = ((reports + 1) * stepsPerProgressReport) / count
     assert.ok(passes >= passesMin, `${request.slice(0, 40)} reported ${passes} steps per element`)
   }
-  // Staging the changes, and writing them.
+  // SADD makes two passes over the elements: one to stage the changes and one to write them.
   await assertPasses(2, encode(['SADD', 'set', ...members]))
   await assertPasses(3, encode(['SUNIONSTORE', 'copy', 'set']))
   await assertPasses(2, encode(['SINTERCARD', 2, 'set', 'copy']))

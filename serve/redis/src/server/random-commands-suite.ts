@@ -7,7 +7,7 @@ import type { Random } from '@orbitkv/base'
 import { allCommands } from '../commands/index.ts'
 import type { Command } from '../core/command.ts'
 
-/** Few keys, so that types collide and commands in a sequence often touch the same key. */
+/** There are few keys, so that commands often use the same key, and often find a value of the wrong type. */
 const keys = ['a', 'b', 'c', 'd', '{a}e']
 const names = ['x', 'y', 'z', '1', '2', '']
 const patterns = ['*', 'a*', '[a-c]', '?', '\\', '[', 'x->*', '#']
@@ -38,7 +38,7 @@ const values: Readonly<Record<string, readonly (string | number)[]>> = {
   encoding: ['u8', 'i16', 'u1', 'i64', 'u63', 'u64'],
   offset: [0, 1, 7, '#3', 100, 70_000],
   unit: ['m', 'km', 'ft', 'mi', 'x'],
-  // Negative or very short, so that blocked clients resume quickly.
+  // Timeouts are invalid or very short, so that blocked clients resume quickly.
   timeout: [0.01, 0.1, -1],
   type: ['string', 'list', 'stream'],
   db: [0, 1],

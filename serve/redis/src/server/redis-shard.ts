@@ -1,4 +1,7 @@
-/** The Redis state of one shard in one role: built from the store when the role begins, discarded when it ends. */
+/**
+ * The Redis state of one shard while this replica keeps one role (leader or follower). It is built from the store when
+ * the role begins and discarded when the role ends.
+ */
 
 import type { Shard } from '@orbitkv/shard'
 import type { CommittedReads, Owner, StoreStats } from '@orbitkv/store'
@@ -31,9 +34,9 @@ export interface ShardEnvironment {
   readonly server: ServerView
   readonly limits: RedisLimits
   readonly exchange: Exchange
-  /** Undefined for a server without routing. */
+  /** Where the other shards are. Undefined for a server that has only one shard and forwards no commands. */
   readonly placement: Placement | undefined
-  /** Makes the shard current, for work outside a command. */
+  /** Makes `shard` the server's current shard, for work that runs outside a command. */
   readonly enter: (shard: RedisShard) => void
 }
 

@@ -12,7 +12,7 @@ import type { Gate } from '../connection/gate.ts'
 import type { Command, CommandGroup } from '../core/command.ts'
 import type { RedisShard } from './redis-shard.ts'
 
-/** Replies of these groups also depend on in-memory state, which may be ahead of the committed state. */
+/** The replies of these command groups also depend on in-memory state, which may be ahead of the committed state. */
 const statefulGroups: readonly CommandGroup[] = ['scripting', 'server', 'cluster', 'orbit']
 
 export class RunHolds {
@@ -20,7 +20,10 @@ export class RunHolds {
   client: Client | undefined
   readonly #gate: Gate
   readonly #shards: RedisShard[] = []
-  /** For each of the shards, its count of uncommitted accesses when the run first used it. */
+  /**
+   * For each entry of `#shards`, the store's count of accesses to uncommitted data when the run first used the shard.
+   * If the count is the same at the end, the run saw only committed data there.
+   */
   readonly #accesses: (number | undefined)[] = []
   #onlyReads = true
   #lastRead: Command | undefined
@@ -42,7 +45,7 @@ export class RunHolds {
     this.#accesses.push(shard.owner.uncommittedAccesses)
   }
 
-  /** Records a completed command. Undefined means one that ran other commands, such as EXEC. */
+  /** Records a completed command. Pass undefined for a command that ran other commands, such as EXEC. */
   ran(command: Command | undefined): void {
     if (!this.#onlyReads) return
     if (command !== undefined && (command === this.#lastRead || isRead(command))) this.#lastRead = command

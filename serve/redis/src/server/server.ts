@@ -179,7 +179,10 @@ export class Server implements RedisServer, ServerView {
     return this.#turns.shards.add(source)
   }
 
-  /** Must be called before the store changes its role, so that in-flight replies are confirmed in the old role. */
+  /**
+   * Removes a shard from this server. Call it before the store changes between leader and follower, so that the commits
+   * for pending replies are requested in the old role.
+   */
   detach(shard: RedisShard): void {
     if (shard.isStopped) return
     const turns = this.#turns
@@ -384,13 +387,13 @@ export class Server implements RedisServer, ServerView {
     this.pauses.stop()
     for (const shard of this.#turns.shards.all) shard.stopBackgroundWork()
     await this.#listeners.close()
-    // A client blocked on another shard has a reply outstanding, which would delay shutdown until the deadline.
+    // Unblock clients that wait on another shard, or their outstanding replies would delay shutdown until the deadline.
     for (const client of this.#connections.clients.values()) this.#turns.router?.unblock(client, true)
     await this.#connections.close(deadlineMs)
   }
 }
 
-/** Distinguishes restarts. It does not need to be unpredictable. */
+/** Returns the run ID that INFO reports. It only has to differ between restarts, so it need not be unpredictable. */
 function runIdOf(startedMs: number): string {
   const random = new Random(startedMs)
   return Buffer.from(random.bytes(20)).toString('hex')

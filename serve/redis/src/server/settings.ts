@@ -33,7 +33,7 @@ export function settingsOf(server: ServerView, limits: RedisLimits, shards: Shar
   }
   for (const [name, get] of Object.entries(fixedSettings(server))) settings.set(name, fixed(get))
   for (const [name, setting] of Object.entries(limitSettings(server, limits))) settings.set(name, setting)
-  // An alias. It stops no script, here or in Redis; `script-ms` does that.
+  // `lua-time-limit` is an alias of `busy-reply-threshold`. Neither stops a script, here or in Redis; `script-ms` does.
   settings.set('lua-time-limit', settings.get('busy-reply-threshold') as Setting)
   settings.set('slowlog-log-slower-than', {
     get: () => timings.slowerThanMicroseconds,
@@ -157,10 +157,10 @@ const inertDefaults: Readonly<Record<string, string | number>> = {
   'tcp-keepalive': 300,
 }
 
-/** Used by the Redis test suite. */
+/** Settings that CONFIG GET returns only for their exact name. The Redis test suite uses them. */
 const hidden = new Set(['key-load-delay', 'rdb-key-save-delay'])
 
-/** The maximum length of the value of a setting without effect. */
+/** The maximum length of a value stored for one of the settings that have no effect. */
 const inertCharsMax = 4096
 
 function inertSettings(): Record<string, Setting> {

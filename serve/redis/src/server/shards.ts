@@ -8,7 +8,7 @@ import { RedisShard, type ShardEnvironment, type ShardSource } from './redis-sha
 type ShardSetting = (shard: RedisShard) => (() => void) | string
 
 export class Shards {
-  /** Ascending by id. */
+  /** This worker's shards, in ascending order of ID. */
   all: readonly RedisShard[] = []
   /** The shard on which keyless commands run: the first leader, or else the first follower, or else an empty placeholder. */
   home: RedisShard
@@ -27,7 +27,9 @@ export class Shards {
     return this.#byId[id]
   }
 
-  /** All shards that may hold connection state, including the placeholder. */
+  /**
+   * Every shard that may hold per-connection state: `all`, plus the empty placeholder that is used when there is none.
+   */
   get withPlaceholder(): RedisShard[] {
     return [...this.all, this.#empty]
   }
@@ -48,7 +50,10 @@ export class Shards {
     this.#set(shard.id, undefined)
   }
 
-  /** Like `setting`, but for all shards, including those added later. */
+  /**
+   * Validates a setting for every shard. Returns an error message, or a function that applies the setting to the
+   * current shards and to those added later.
+   */
   configure(name: string, setting: ShardSetting): (() => void) | string {
     const changes: (() => void)[] = []
     for (const shard of this.withPlaceholder) {
@@ -69,7 +74,7 @@ export class Shards {
   }
 }
 
-/** A cluster node may hold no replica at all, and still serves connections. */
+/** Builds an empty placeholder shard, because a cluster node that holds no replica must still serve connections. */
 function emptySource(clock: Clock): ShardSource {
   const nothing = (): undefined => undefined
   return {

@@ -40,8 +40,8 @@ interface RedisService extends Service<RedisRequest>, Participant<Work> {
 const services = new WeakMap<ShardHost, ServiceDefinition<RedisService>>()
 
 /**
- * Serves the shards of a host through their role changes. The caller calls `listen`.
- * Transactions across shards need the host's `transactionService`.
+ * Serves the shards of a shard host, and follows them as they change between leader and follower. The caller must call
+ * `listen`. Transactions across shards require the host's `transactionService`.
  */
 export async function hostRedis(host: ShardHost, options: HostedRedisOptions): Promise<RedisServer> {
   const { worker, cluster, clock } = options
@@ -71,8 +71,8 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
         notify: (events) => shard.notify(events),
         drain() {
           stop()
-          // Replies in flight requested their own commits earlier and report any failure, so this one's error is
-          // ignored.
+          // Ignore a failure of this commit: each pending reply has already requested its own commit and reports its
+          // own error.
           return hosted.commit().catch(() => {})
         },
         stop,

@@ -44,8 +44,8 @@ export interface TurnsOptions {
 }
 
 /**
- * A turn that another worker is waiting for ends after this many commands. With full turns, two workers would alternate,
- * with one always idle.
+ * A turn that another worker is waiting for ends after this many commands. With longer turns, two workers would run
+ * alternately, and one would always be idle.
  */
 const sharedTurnCommandsMax = 200
 
@@ -65,7 +65,7 @@ export class Turns implements ClientHost, ExchangeHost {
   readonly call: Call
   /** The shard of the running command. */
   shard: RedisShard
-  /** Whether the running command's reply waits for that shard's commit. */
+  /** Whether the running command's reply is held back until `shard` has committed. */
   isGated = false
   readonly #options: TurnsOptions
   readonly #server: TurnsOptions['server']
@@ -80,7 +80,10 @@ export class Turns implements ClientHost, ExchangeHost {
     this.#endTurn()
     this.#depth--
   }
-  /** Above 0 while commands run or a turn is ending. Commands forwarded within this thread may then re-enter `received`. */
+  /**
+   * The nesting depth, which is above 0 while commands run or a turn is ending. During that time, a command forwarded
+   * to a shard in this thread can re-enter `received`.
+   */
   #depth = 0
   #commandsBeforeTurn = 0
   #isTurnOpen = false
@@ -195,12 +198,13 @@ export class Turns implements ClientHost, ExchangeHost {
   enter(client: Client): void {
     this.#select((client.shard as RedisShard | undefined) ?? this.shards.home)
     this.call.databases.enter(this.call, client)
-    // With a router, each command's reply waits for the shard that it is routed to.
+    // With a router, the shard is not known yet. The router later makes each reply wait for the shard that runs its
+    // command.
     this.isGated = this.router === undefined
     if (this.isGated) this.#holdOwn(client, 'quorum')
   }
 
-  /** Makes a shard current, for work outside a connection's commands. */
+  /** Makes `shard` the current shard, for work that runs outside any connection's commands. */
   enterShard(shard: RedisShard): void {
     this.openTurn()
     this.#select(shard)
@@ -220,7 +224,7 @@ export class Turns implements ClientHost, ExchangeHost {
     if (level !== undefined) this.#holdOwn(client, level)
   }
 
-  /** Like `hold`, for the client whose command is about to run. */
+  /** Makes the replies of the client whose command is about to run wait for the current shard's commit. */
   #holdOwn(client: Client, level: AckLevel): void {
     if (level === 'quorum' && this.#holds.client === client) this.#holds.use(this.shard)
     else this.gate.hold(client, this.shard.owner, level)
@@ -265,7 +269,7 @@ export class Turns implements ClientHost, ExchangeHost {
     const sample = timings.endOfTurn(this.#turnStartedMs, stats.writes)
     if (this.gate.endTurn(this.reply.slices, this.#turnMs, sample && (() => timings.released(sample))))
       stats.turnsWithheld++
-    // These clients were stalled by the per-turn limit, not by unsent output.
+    // Start another turn for the clients that reached the per-turn command limit and have commands left.
     if (this.#stalled.size > 0) this.openTurn()
   }
 
@@ -294,8 +298,8 @@ export class Turns implements ClientHost, ExchangeHost {
   }
 
   /**
-   * Whether to stop reading from a blocked client. Pausing a forwarding connection also tells its sender not to
-   * overtake the commands in it.
+   * Whether to stop reading from a blocked client. On a connection from another worker, the pause also tells that
+   * worker that commands are still queued here, so that it does not run later ones ahead of them.
    */
   #holdsEnough({ deferred, isLane, lastCommand, parser }: Client): boolean {
     const isSharedLane = isLane && lastCommand?.spread?.kind === 'all'
@@ -336,7 +340,7 @@ export class Turns implements ClientHost, ExchangeHost {
       else if (client.deferred === undefined) this.executor.run(call)
       else this.executor.resume(call)
       this.#holds.ran(stats.commandsProcessed > processedAlone ? undefined : client.lastCommand)
-      // Counts the encoded bytes as output, so that `hasCapacity` sees them.
+      // Marking adds the bytes encoded so far to the client's output count, which `hasCapacity` checks.
       this.reply.mark()
       if (!this.exchange.isEmpty) this.exchange.run(client)
     }
@@ -370,7 +374,7 @@ export class Turns implements ClientHost, ExchangeHost {
   #prefetch(parser: RequestParser): number {
     const spans = this.#keySpans
     const count = parser.peek(1, spans)
-    // A single lookup has no latency to overlap with.
+    // Prefetching helps only by overlapping several lookups, so skip it for a single key.
     if (count > 1) {
       const call = this.call
       call.owner.prefetch(redisKeyspace, parser.bytes, spans, count)
@@ -398,7 +402,7 @@ export class Turns implements ClientHost, ExchangeHost {
 
 const noBytes = new Uint8Array(0)
 
-/** Preallocated, because memory may be exhausted when it is needed. */
+/** The error reply for an oversized reply. It is preallocated, because memory may be exhausted when it is needed. */
 const tooLarge = {
   bytes: tooLargeReply,
   slices: 0,

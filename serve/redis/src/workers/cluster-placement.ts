@@ -20,7 +20,7 @@ import { relayLane } from './lane-relay.ts'
 import { PendingConnection } from './pending-connection.ts'
 import type { Placement } from './placement.ts'
 
-/** For a server that is one of a node's several workers. */
+/** Describes the workers of this node, for a server that is one of several. */
 interface NodeWorkers {
   readonly index: number
   /** Each worker's ID in the cluster map. */
@@ -30,15 +30,15 @@ interface NodeWorkers {
   hasReplica(shard: number): boolean
 }
 
-/** What Redis needs from cluster membership. */
+/** What the Redis server needs from the cluster membership layer. */
 export interface RedisCluster {
   readonly slots: SlotMap
   readonly workers?: NodeWorkers
   map(): ClusterMap
-  /** Opens an authenticated stream to a node. Its commands run without further access checks. */
+  /** Opens an authenticated stream to a node. Commands sent on the stream run without further access checks. */
   openStream(node: string): Promise<Connection>
   onStream(accept: (connection: Connection) => void): void
-  /** Whether this node can reach only a minority of the nodes, and no shard. */
+  /** Whether this node is partitioned: it can reach only a minority of the nodes, and no shard. */
   isCutOff?(): boolean
   onCutOff?(listener: () => void): void
 }
@@ -49,9 +49,15 @@ interface LaneServer {
   acceptLane(connection: Connection, shard: number): void
 }
 
-/** The target id that addresses this server rather than one of its shards. Other servers have lower ids. */
+/**
+ * A target is a number that says where a lane leads: a shard ID, or a negative number for a server. This target stands
+ * for this server, and other servers have lower numbers.
+ */
 const wholeServer = -1
-/** Adding this to a shard ID gives the target for this node's replica of the shard, in any role. */
+/**
+ * A shard ID plus this offset is the target for this node's own replica of the shard, whether it is the leader or a
+ * follower.
+ */
 const replicaTargetMin = shardCountMax
 /** The prefixes of a lane's handshake line. */
 const openings = { node: 'lane 1', worker: 'worker 1', replica: 'read 1' }
@@ -59,8 +65,8 @@ const retryMs = 25
 const handshakeMsMax = 2000
 const lineCharsMax = 64
 /**
- * A lane is closed once its node is seen as deposed or dead in two checks this far apart. In-flight replies can arrive
- * meanwhile.
+ * The interval between checks of a lane's remote node. The lane is closed when two consecutive checks find that the
+ * node is dead or no longer the leader. The delay lets in-flight replies arrive.
  */
 const checkMs = 250
 
@@ -130,7 +136,7 @@ export class ClusterPlacement implements Placement {
     const pending = new PendingConnection(this.#clock)
     this.#giveUp(pending, waitMs)
     const lastSlot = this.slots.lastSlotOf(shardOf(target))
-    // Deferred because the caller is in the middle of a command.
+    // Open the lane in a microtask, because the caller is in the middle of a command.
     void Promise.resolve().then(() => this.#open(pending, target, lastSlot))
     return pending
   }
@@ -179,7 +185,10 @@ export class ClusterPlacement implements Placement {
     })
   }
 
-  /** Calls `onOpen` as soon as the other server has accepted the lane. Resolves after that, or when it has failed. */
+  /**
+   * Opens a stream to another server and asks it to accept a lane. Calls `onOpen` as soon as it has. The promise
+   * resolves after that call, or when the attempt has failed.
+   */
   async #handshake(
     node: string,
     target: number,
@@ -210,7 +219,8 @@ export class ClusterPlacement implements Placement {
     if (this.isCutOff()) return true
     const map = this.map()
     if (shard === wholeServer) return !map.nodes.some(({ id, isLive }) => id === node && isLive)
-    // A node that has become leader again is reachable, and closes its old lanes itself.
+    // If the same node leads in a later epoch, keep the lane: that node is reachable and closes its outdated lanes
+    // itself.
     const leader = leaderOf(map, shard)?.id
     return leader !== node && map.shards.some((its) => its.id === shard && its.epoch > epoch)
   }
@@ -236,14 +246,20 @@ export class ClusterPlacement implements Placement {
     })
   }
 
-  /** The other workers that a lane to this node must reach for a target. */
+  /**
+   * Returns the other workers of this node that are involved in serving a target: the shard's worker, or all of them if
+   * the target is the whole server.
+   */
   #siblingsFor(target: number): readonly string[] {
     const ids = this.#cluster.workers?.ids
     if (ids === undefined || target === wholeServer) return this.#siblings
     return this.#siblings.filter((id) => id === ids[workerOfShard(target, ids.length)])
   }
 
-  /** Relays a shard's lane to its worker. A lane for the whole node is served here and copied to the other workers. */
+  /**
+   * Relays an incoming lane to the worker that has its shard. A lane addressed to the whole node is served by this
+   * worker, and its commands are also copied to the other workers.
+   */
   async #relay(opener: Connection, workers: readonly string[], target: number, lastSlot: number): Promise<void> {
     const streams: Connection[] = []
     let epoch = 0
@@ -258,8 +274,8 @@ export class ClusterPlacement implements Placement {
       streams.push(stream)
       epoch = itsEpoch
       watch(stream)
-      // A leader that steps down says so at once. Pause the stream until it is relayed, so that the peer does not miss
-      // that.
+      // A leader that steps down sends a notice immediately. Pause the stream until the relay is set up, so that the
+      // notice is not lost.
       stream.pause()
     }
     await Promise.all(workers.map((worker) => this.#handshake(worker, target, lastSlot, onOpen)))
@@ -276,7 +292,10 @@ export class ClusterPlacement implements Placement {
     for (const stream of streams) stream.resume()
   }
 
-  /** Calls `done` once: with the line, or with an empty one if none arrives. */
+  /**
+   * Reads one handshake line and calls `done` with it, exactly once. The line is empty if the stream closes, times out
+   * or sends too much.
+   */
   #readLine(stream: Connection, done: (line: string) => void): void {
     let text = ''
     const finish = (line: string): void => {

@@ -27,7 +27,10 @@ interface TestNode {
   readonly peer: Address
 }
 
-/** Nodes a, b and c. Initially a leads shard 0, which has the key `s`, and b leads shard 1, which has `t`. */
+/**
+ * A cluster of the nodes a, b and c. Initially node a leads shard 0, which has the key `s`, and node b leads shard 1,
+ * which has `t`.
+ */
 export class TestCluster {
   readonly clock = new SimulatedClock()
   readonly network: SimulatedNetwork
@@ -109,7 +112,7 @@ export class TestCluster {
     target.commit(source.committed)
   }
 
-  /** A planned change of leader. */
+  /** Transfers a shard's leadership gracefully to its other replica. */
   async handOver(id: number): Promise<void> {
     const from = this.shards[id].leader!
     const to = from === 'a' ? 'b' : 'a'

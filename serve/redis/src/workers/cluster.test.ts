@@ -67,7 +67,7 @@ test('a follower restarts, drops an uncommitted tail, and leads with its collect
   assert.equal(await ask(reader, reads), committed)
   assert.match(writer.received, /^(-UNCERTAIN .*\r\n){6}$/)
   assert.equal(await ask(writer, reads), committed)
-  // A reused generation would show the elements of an older collection.
+  // If the new leader reused a generation number, the new hash would show the elements of an older collection.
   assert.equal(await ask(reader, 'HSET {s}new n 1; HGETALL {s}new; DEL {s}z', 7000), ':1 *2 n 1 :1')
   const { keys, orphans } = contentsOf(promoted.owner)
   assert.deepEqual([keys.size, orphans], [5, 0])

@@ -40,7 +40,7 @@ export interface CrossShardOptions {
 }
 
 interface Pop {
-  /** The reply, once the wait has ended without an element. */
+  /** The reply to send, set when the wait ends by a timeout or an unblock rather than with an element. */
   ending: Uint8Array | undefined
   wake: () => void
 }
@@ -61,7 +61,7 @@ export class CrossShardRequests {
     return this.#pops.size
   }
 
-  /** The shard that owns `slot` coordinates the transaction. */
+  /** Runs a transaction whose keys span shards. The shard that owns `slot` coordinates it. */
   exec(client: Client, slot: number, { commands }: Transaction, watched: Watched | undefined): void {
     const needsUser = !client.user.allowsAll && commands.some(({ command }) => runsOtherCommands(command))
     const words = commands.map((queued) => wordsOf(queued.arguments))
@@ -77,7 +77,9 @@ export class CrossShardRequests {
     })
   }
 
-  /** MSETNX is an MSET that watches its keys as missing. */
+  /**
+   * Runs MSET or MSETNX across shards. MSETNX runs as an MSET that watches its keys and aborts if any of them exists.
+   */
   mset(command: Command, { arguments: args, session }: Call, slot: number): void {
     const client = session as Client
     const isConditional = command.name === 'msetnx'
@@ -92,7 +94,10 @@ export class CrossShardRequests {
     })
   }
 
-  /** Tries the keys in order, then waits on all their shards without popping, so that no element is popped and then discarded. */
+  /**
+   * Runs a blocking pop whose keys span shards. It tries the keys in order, then waits on all their shards and tries
+   * again. The wait itself pops nothing, so that no element is popped and then discarded.
+   */
   pop(command: Command, call: Call): void {
     const { clock, limits } = this.#options
     const { arguments: args, server } = call
@@ -130,7 +135,7 @@ export class CrossShardRequests {
     })
   }
 
-  /** Ends a pop with an error or as a timeout. Returns false if the client has none. */
+  /** Ends the client's blocking pop with an error or as a timeout. Returns false if the client is not in one. */
   unblock(client: Client, isError: boolean): boolean {
     const pop = this.#pops.get(client)
     if (pop === undefined) return false
@@ -139,7 +144,10 @@ export class CrossShardRequests {
     return true
   }
 
-  /** Makes one call for each run of adjacent keys on the same shard. It runs as a transaction, in which a pop does not block. */
+  /**
+   * Tries to pop from each key in order, with one call for each group of adjacent keys on the same shard. Each call
+   * runs as a transaction, in which a pop does not block. Returns undefined if there is nothing to pop.
+   */
   async #tryPop(client: Client, keys: Words, withKeys: (some: Words) => Words): Promise<Uint8Array | undefined> {
     for (let first = 0, end = 1; first < keys.length && !client.isClosed; first = end++) {
       const slot = slotOfText(keys[first])
@@ -182,7 +190,7 @@ export class CrossShardRequests {
   #answer(client: Client, run: () => Promise<Uint8Array>): void {
     const { forwarder, received } = this.#options
     const sink = forwarder.reserveAndBlock(client)
-    // Deferred, or a local shard would be entered in the middle of the client's command.
+    // Start in a microtask. Otherwise a call to a local shard would run in the middle of the client's current command.
     void Promise.resolve()
       .then(run)
       .catch(failureReply)
@@ -205,7 +213,10 @@ function errorReply(text: string): Uint8Array {
   return encodeText(`-${text.replace(/[\r\n]/g, ' ')}\r\n`)
 }
 
-/** Only rejections by a store or by routing are known to have had no effect. */
+/**
+ * Converts an error to a reply. Only rejections by a store or by routing are known to have had no effect, so any other
+ * error is reported as UNCERTAIN.
+ */
 function failureReply(error: Error): Uint8Array {
   if (hasCode(error, 'routing.locked')) return errorReply(lockedText)
   if (notRunCodes.some((code) => hasCode(error, code))) return unavailableReply(error)

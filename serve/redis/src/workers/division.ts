@@ -8,7 +8,10 @@ import { slotOfText, slotsOfKeys } from './routed-keys.ts'
 import { argumentsOf, type Words, type Work } from './shard-messages.ts'
 import { argumentsPerKey } from './spread.ts'
 
-/** Locates the reply to a command, or to the part of it that covers the keys at argument indexes `indexes`. */
+/**
+ * The part of a command that runs on one shard. `index` is its position among that shard's commands, and `indexes` are
+ * the argument indexes of the keys that it covers.
+ */
 interface Fragment {
   readonly shard: number
   readonly index: number

@@ -76,7 +76,10 @@ export class FanOut {
     }
   }
 
-  /** Sends a command to all servers of this process. Later commands may depend on it, so it runs alone. */
+  /**
+   * Sends a command to all servers of this process. The client's later commands may depend on it, so they wait for its
+   * reply.
+   */
   toWorkers(call: Call, kind: MergeKind): boolean {
     const client = call.session as Client
     const { workers, isCluster } = this.#placement
@@ -103,7 +106,10 @@ export class FanOut {
     return true
   }
 
-  /** As in Redis Cluster, the reply counts the subscribers of this node and does not wait for other nodes. */
+  /**
+   * Sends PUBLISH to every server. As in Redis Cluster, the reply counts only this node's subscribers and does not wait
+   * for other nodes.
+   */
   publish(call: Call): boolean {
     const { isCluster, workers } = this.#placement
     if (isCluster) {
@@ -121,7 +127,10 @@ export class FanOut {
       this.#lanes.shared(target, call.session).send(call.arguments, gather.part(i))
   }
 
-  /** Only this worker knows which of its connections sent CLIENT KILL, so its part runs here. */
+  /**
+   * Runs CLIENT KILL on all workers. This worker's part runs directly, because only here is it known which connection
+   * sent the command.
+   */
   #kill(call: Call): boolean {
     const killed = killClients(call)
     const isOldForm = call.arguments.count === 3

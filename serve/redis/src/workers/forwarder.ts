@@ -1,6 +1,6 @@
 /**
- * Sends a client's commands over lanes (lane.ts) and reserves slots for their replies. In a cluster it follows leader
- * changes.
+ * Sends a client's commands to other shards over internal connections (`Lane`), and reserves slots for their replies.
+ * In a cluster it retries after a leader change.
  *
  * Invariant: a write is sent again only if it is known not to have run. A failed lane reports its commands in order, so
  * retries keep their order.
@@ -37,16 +37,21 @@ export interface ForwarderOptions {
 
 export interface Request {
   readonly shard: number
-  /** The slots of its keys, used to reroute it after a split. Undefined if it applies to the whole shard. */
+  /**
+   * The hash slots of the request's keys, used to reroute it after a split. Undefined if it applies to the whole shard.
+   */
   readonly slots?: readonly number[] | undefined
   /** Resends the request in parts after a split has separated its keys. Without this, the request fails in that case. */
   readonly divide?: (sink: Sink) => void
   readonly isWrite: boolean
-  /** Whether it runs nested commands, whose permissions can only be checked where they run. */
+  /**
+   * Whether the request runs nested commands, as a script does. The remote shard then needs the user to check their
+   * permissions.
+   */
   readonly needsUser: boolean
-  /** An eventual read, which a replica in another worker may answer. */
+  /** Whether this is an eventually consistent read, which a replica in another worker may answer. */
   readonly isReplicaRead?: boolean
-  /** A connection for this client alone. A request sent on it is not retried. */
+  /** A private connection of this client to use instead of a shared one. A request sent on it is not retried. */
   readonly lane?: Lane | undefined
   /** Writes the request. `sink` receives the reply that the client gets. */
   readonly write: (lane: Lane, sink: Sink) => void
@@ -134,7 +139,10 @@ function shardAfterSplits({ shard, slots }: Request, before: SlotMap, now: SlotM
   return slots && commonShard(now, slots)
 }
 
-/** Asks for the shard's revision after the request, and records it before the client gets its reply. */
+/**
+ * Sends the request followed by a query for the shard's revision. Records that revision, for session consistency,
+ * before the client gets its reply.
+ */
 function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, revisions: Map<number, number>): void {
   const both = new Gather(2, sink, ([reply, revision]) => {
     revisions.set(shard, integerOf(revision!))
@@ -142,10 +150,13 @@ function writeWithRevision(lane: Lane, { shard, write }: Request, sink: Sink, re
   })
   write(lane, both.part(0))
   const second = both.part(1)
-  // If only this part fails, the request's own reply stands.
+  // If only the revision query fails, the client still gets the reply to its request.
   const fail = (): void => both.part(1).feed(unknownRevision, 0, unknownRevision.length, true)
   lane.sendWords([laneCommand, 'REVISION'], { ...second, fail })
 }
 
-/** No replica can have reached this revision, so the session's next read goes to the leader, which corrects it. */
+/**
+ * Recorded when the revision query fails. No replica can have reached this revision, so the session's next read goes to
+ * the leader, which supplies the real one.
+ */
 const unknownRevision = encodeText(':999999999999999\r\n')

@@ -1,4 +1,7 @@
-/** The internal command that only lanes may send. It is not in the command table. Protocol: docs/formats/redis-lane-v1.md */
+/**
+ * The internal command that only lanes (the connections on which workers forward commands) may send. It is not in the
+ * command table. Protocol: docs/formats/redis-lane-v1.md
+ */
 
 import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
@@ -7,7 +10,10 @@ import { wordsOf } from './shard-messages.ts'
 
 export const laneCommand = 'ORBIT.LANE'
 
-/** On a lane, WATCH stores no state and returns the revisions of its keys. */
+/**
+ * Handles a forwarded WATCH. It stores no state here and replies with the keys' revisions, which the client's worker
+ * keeps.
+ */
 export function replyRevisions(call: Call): void {
   const { arguments: args, owner, reply } = call
   reply.array(args.count - 1)

@@ -1,5 +1,6 @@
 /**
- * Relays the lanes of a peer that treats this node as a single server, as release 0.1.0 does.
+ * Relays a peer's lanes (connections for forwarded commands) to the right worker. This is needed for a peer that treats
+ * this node as a single server, as release 0.1.0 does.
  *
  * Invariant: bytes pass unchanged and in order, and closing one stream closes the others.
  */
@@ -7,7 +8,10 @@
 import { MiB } from '@orbitkv/base'
 import type { Connection } from '@orbitkv/runtime'
 
-/** If a worker falls further behind than this, the lane closes and it misses messages, as a slow node would. */
+/**
+ * If a worker has more unsent copied bytes than this, the lane is closed and messages are lost, as they are for a slow
+ * node.
+ */
 const copyBacklogBytesMax = 32 * MiB
 
 /** Joins two streams. `copies` also receive what the opener sends, and their replies are dropped. */

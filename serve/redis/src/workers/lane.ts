@@ -27,7 +27,7 @@ export class NotRun extends Error {
   override readonly message = 'the shard has no reachable leader'
 }
 
-/** Sent instead of a reply by a leader that has stepped down. It runs no further commands from the lane. */
+/** A leader that has stepped down sends this byte instead of a reply. It runs no further commands from the lane. */
 export const steppedDownByte = 0
 
 export interface LaneHost {
@@ -43,7 +43,7 @@ const initialBufferBytes = 16 * 1024
 const bufferBytesKept = 256 * 1024
 /** The unsent bytes beyond which clients must stop submitting commands. */
 export const laneBytesMax = 4 * 1024 * 1024
-/** A type byte, ten digits, and the CRLF before and after the payload. */
+/** The maximum framing of one argument: a type byte, ten digits, and the CRLF before and after the payload. */
 const headerBytes = 16
 
 export class Lane {
@@ -77,7 +77,10 @@ export class Lane {
     return this.#first < this.#sinks.length
   }
 
-  /** Whether a command run directly on the shard could run before one on this lane. */
+  /**
+   * Whether commands on this lane may not have run yet, so that a command run directly on the shard could overtake
+   * them.
+   */
   get mayBeOvertaken(): boolean {
     return this.#used > 0 || this.#isSending || (this.#connection.isRemote === true && this.isBusy)
   }
@@ -122,7 +125,8 @@ export class Lane {
     const bytes = this.#buffer
     const used = this.#used
     this.#used = 0
-    // The peer may respond synchronously, so the buffer is reused only after `send` reports that it is done with it.
+    // Detach the buffer first, because the peer may respond synchronously and queue more commands. It is reused only if
+    // `send` reports that it has finished with it.
     this.#buffer = noBuffer
     const isOut = this.#connection.send(bytes, 0, used)
     this.#isSending = !isOut

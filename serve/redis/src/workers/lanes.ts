@@ -1,6 +1,7 @@
 /**
- * One server's pool of lanes (lane.ts). Connections with the same protocol version, database and acknowledgement level share
- * a lane to each target. Blocking commands need state at the other end, so they use a private lane.
+ * One server's pool of lanes, the internal connections that forward commands (lane.ts). Clients with the same protocol
+ * version, database and acknowledgement level share one lane to each target. A blocking command would hold up a shared
+ * lane, so it uses a private one.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -26,7 +27,7 @@ export interface LanesOptions {
 
 interface PrivateLane {
   readonly lane: Lane
-  /** Its client id at the other end. */
+  /** The lane's client ID on the remote server, which CLIENT UNBLOCK needs. */
   remoteId: string
 }
 
@@ -67,7 +68,10 @@ export class Lanes implements LaneHost {
     return lane
   }
 
-  /** The client must have no command in flight, because this lane could overtake it. */
+  /**
+   * Returns the client's private lane to a shard, and opens it if necessary. The client must have no command in flight,
+   * because commands on this lane could overtake it.
+   */
   private(client: Client, shard: number): Lane {
     const lanes = this.#private.get(client) ?? new Map<number, PrivateLane>()
     this.#private.set(client, lanes)
@@ -88,7 +92,10 @@ export class Lanes implements LaneHost {
     return own.lane
   }
 
-  /** Ends a wait on another server, with an error or as a timeout. Returns false if the client has none. */
+  /**
+   * Ends the client's blocking command on another server, with an error or as a timeout. Returns false if there is
+   * none.
+   */
   unblock(client: Client, isError: boolean): boolean {
     const waiting = [...(this.#private.get(client) ?? [])].filter(([, { lane }]) => lane.isBusy)
     if (!client.isBlocked) return false
@@ -98,7 +105,10 @@ export class Lanes implements LaneHost {
     return waiting.length > 0
   }
 
-  /** Sends to other servers, by default all, without waiting. A node that does not keep up misses messages. */
+  /**
+   * Calls `send` with the lane to each of `peers`, without waiting for replies. In a cluster, a peer whose backlog is
+   * over the limit is skipped and misses the message.
+   */
   broadcast(send: (lane: Lane) => void, peers: readonly number[] = this.#options.placement.peers()): void {
     const { placement } = this.#options
     if (this.#isClosed) return
@@ -111,7 +121,7 @@ export class Lanes implements LaneHost {
   /** Sends the commands of this turn. */
   flush(): void {
     if (this.#withCommands.size === 0) return
-    // A command that runs in this thread may send further ones.
+    // Repeat, because a command forwarded within this thread runs during the flush and may forward further commands.
     while (this.#withCommands.size > 0) {
       const lanes = [...this.#withCommands]
       this.#withCommands.clear()
@@ -145,13 +155,19 @@ export class Lanes implements LaneHost {
     if (!this.isFull) this.#options.drained()
   }
 
-  /** Private lanes hold one command, and lanes to whole nodes are bounded by `broadcast`. */
+  /**
+   * Whether any shared lane to a shard is full. Other lanes need no check: a private lane holds one command, and
+   * `broadcast` limits the lanes to whole servers, which have negative keys.
+   */
   #isAnyFull(): boolean {
     for (const [key, lane] of this.#shared) if (key >= 0 && lane.isFull) return true
     return false
   }
 
-  /** Detects a partition between this node and a leader that the coordinator still reaches. */
+  /**
+   * Periodically closes the shared lanes that have waited too long for a reply. This detects a partition between this
+   * node and a leader that the coordinator can still reach, and therefore does not replace.
+   */
   #closeStalled(): void {
     const { clock, limits } = this.#options
     this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())

@@ -12,8 +12,9 @@ import { slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
 const turnMsMax = 50
 
 /**
- * Returns true if the command has been suspended. `earlier` is the wait that it is resuming from. That wait has already
- * released its lock, which is safe because the next holder starts only after the current command.
+ * Suspends the command if it must wait for locks, and returns true if so. `earlier` is the wait from which the command
+ * is resuming, if any. Its locks have already been released, which is safe because their next holder cannot start until
+ * the current command has finished.
  */
 export function waitsForLocks(shard: Shard, command: Command, call: Call, earlier: LockWait | undefined): boolean {
   const client = call.session as Client
@@ -39,7 +40,7 @@ export function waitsForLocks(shard: Shard, command: Command, call: Call, earlie
       unlock?.()
     }
   }
-  // After a role change, the command is routed again.
+  // Losing the leadership is not a refusal: the state stays `missed`, and the command is routed again.
   const refused = (error: unknown): void => {
     if (!hasCode(error, 'routing.not_leader')) wait.state = 'refused'
   }

@@ -11,7 +11,10 @@ import type { MergeKind } from '../core/spread.ts'
 import { ReplyScanner } from '../protocol/reply-scanner.ts'
 import { mergeInfo } from './merge-info.ts'
 
-/** For `any`, `pick` returns a random number below its argument. `entriesMax` applies to `newest` and `youngest`. */
+/**
+ * Merges encoded replies into one. `pick`, which returns a random integer below its argument, is used for the kind
+ * `any`. `entriesMax` limits the result for `newest` and `youngest`.
+ */
 export function mergeReplies(
   kind: MergeKind,
   replies: readonly Uint8Array[],
@@ -169,7 +172,10 @@ function joined(like: Uint8Array, text: string): Uint8Array {
   return Buffer.concat([encodeText(`${isVerbatim ? '=' : '$'}${bytes.length}\r\n`), bytes, encodeText('\r\n')])
 }
 
-/** Merges arrays into the original key order. `keys` holds the one-based position of each element. */
+/**
+ * Merges the array replies of several shards into the order of the original keys. `keys[i][j]` is the one-based
+ * position in the result of element `j` of reply `i`.
+ */
 export function inKeyOrder(replies: readonly Uint8Array[], keys: readonly (readonly number[])[]): Uint8Array {
   const failed = replies.find(isError)
   if (failed !== undefined) return failed

@@ -1,4 +1,7 @@
-/** A lane's connection that is still being opened. It buffers one `send` until then, like a full socket. */
+/**
+ * A connection for forwarding commands that may still be being opened. Until it is open, it accepts one `send` and
+ * reports backpressure, like a full socket.
+ */
 
 import type { Clock, Connection, Timer } from '@orbitkv/runtime'
 import type { LaneConnection } from './lane.ts'
@@ -22,7 +25,9 @@ export class PendingConnection implements LaneConnection {
     return this.#stream === undefined && !this.#isClosed
   }
 
-  /** Replaces the previous timer. Establishing or closing the connection cancels it. */
+  /**
+   * Sets the connection's only timer, replacing any previous one. Establishing or closing the connection cancels it.
+   */
   setTimer(delayMs: number, run: () => void): void {
     this.#timer?.cancel()
     if (!this.#isClosed) this.#timer = this.#clock.after(delayMs, run)

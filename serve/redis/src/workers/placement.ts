@@ -11,21 +11,24 @@ export interface Placement {
   /** Whether shards have replicas and change leaders. */
   readonly isCluster: boolean
   readonly slots: SlotMap
-  /** Reaches the shards' services. Without it no command can span shards. */
+  /** The router for calls to the shards' services. Without it, no command can span shards. */
   readonly router: Router | undefined
   /** The target that stands for this server. */
   readonly self: number
-  /** The servers of this process. */
+  /** The targets of all servers in this process, including this one. */
   readonly workers: readonly number[]
-  /** This server's client ids are `index` modulo `count`, and so unique in the process. */
+  /** This server's client IDs are congruent to `index` modulo `count`, which makes them unique in the process. */
   readonly numbering: { readonly index: number; readonly count: number }
-  /** Shared by the servers of this process, for the connection limit. */
+  /** The client count that the servers of this process share, to enforce the connection limit. */
   readonly clientCount: ClientCount | undefined
-  /** All other servers, in this process or the cluster. */
+  /** Returns the targets of all other servers, in this process or in the cluster. */
   peers(): readonly number[]
-  /** The connection may be used at once. It closes with `NotRun` if the target is unreachable for `waitMs`. */
+  /**
+   * Opens a connection to a target, which may be used at once. It closes with `NotRun` if the target is unreachable for
+   * `waitMs`.
+   */
   connect(target: number, waitMs: number): LaneConnection
-  /** The target for eventually consistent reads of a shard whose replica is in another worker of this node. */
+  /** If another worker of this node has a replica of the shard, returns its target, for eventually consistent reads. */
   nearbyReplica(shard: number): number | undefined
   map(): ClusterMap
   /** Whether this node is partitioned, so that waiting for another node is futile and clients should connect elsewhere. */
@@ -36,14 +39,20 @@ export interface Placement {
 export interface WorkerOptions {
   /** The server's first shard. */
   readonly shard: number
-  /** The addresses are known only once all workers are listening. */
+  /**
+   * Returns the workers and their shards. It is a function because the addresses are known only once all workers are
+   * listening.
+   */
   readonly topology: () => Topology
   readonly connect: (shard: number) => Connection
   /** Shared by all workers, for the connection limit. */
   readonly clientCount?: ClientCount
 }
 
-/** Within a process, a server is reached through its first shard. */
+/**
+ * Builds the placement for the workers of one process, outside a cluster. A server's target is the ID of its first
+ * shard.
+ */
 export function workerPlacement(
   { shard, topology, connect, clientCount }: WorkerOptions,
   layout: 'server-per-shard' | 'server-per-worker',
@@ -68,7 +77,10 @@ export function workerPlacement(
   }
 }
 
-/** A SCAN cursor modulo this is its shard, however many shards a split adds meanwhile. */
+/**
+ * Returns the step between a shard's SCAN cursors: a cursor modulo the step is its shard. In a cluster it is the
+ * maximum shard count, so that cursors stay valid after a split.
+ */
 export function cursorStepOf({ isCluster, slots }: Placement): number {
   return isCluster ? shardCountMax : slots.shards.length
 }

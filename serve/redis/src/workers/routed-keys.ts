@@ -16,7 +16,10 @@ export function slotsOfKeys(command: Command, args: Arguments): number[] {
   return indexes.map((index) => slotOf(args.bytes, args.start(index), args.end(index)))
 }
 
-/** The slots of the queued commands, then of the watched keys. Stops once it has `enough`. */
+/**
+ * Returns the hash slots of the queued commands' keys, followed by those of the watched keys. Stops after `enough`
+ * slots.
+ */
 export function slotsOfTransaction({ transaction, watched }: Session, enough = Number.POSITIVE_INFINITY): number[] {
   const slots: number[] = []
   for (const { command, arguments: args } of transaction?.commands ?? []) {
@@ -34,7 +37,7 @@ export function isOneSlot(slots: readonly number[]): boolean {
   return slots.every((slot) => slot === slots[0])
 }
 
-/** Undefined unless one shard has all the slots. */
+/** Returns the shard that owns all the slots, or undefined if they belong to several shards. */
 export function commonShard(map: SlotMap, slots: readonly number[]): number | undefined {
   const shard = map.shardOfSlot(slots[0])
   return slots.every((slot) => map.shardOfSlot(slot) === shard) ? shard : undefined
@@ -82,8 +85,8 @@ function sequence(first: number, last: number, step: number): number[] {
 }
 
 /**
- * SORT patterns read keys derived from the elements, which cannot be known in advance. They are rejected, as in Redis
- * Cluster.
+ * Rejects the BY and GET patterns of SORT, as Redis Cluster does. They read keys derived from the elements, so their
+ * shards cannot be known in advance.
  */
 function assertNoPatterns(args: Arguments): void {
   for (let index = 2; index + 1 < args.count; index++) {

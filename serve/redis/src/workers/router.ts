@@ -1,8 +1,9 @@
 /**
- * Decides where a command runs. A shard that this worker leads is used directly; any other is reached over a lane (lane.ts).
+ * Decides where a command runs. A shard that this worker leads is used directly. Any other shard is reached over a
+ * lane, an internal connection that forwards commands (lane.ts).
  *
- * Invariants: a command runs once, on the shard that owns its keys. A client's commands on one key run in the order sent, so
- * while one is still in flight to a local shard, the following ones take the same lane.
+ * Invariants: a command runs once, on the shard that owns its keys. A client's commands on one key run in the order
+ * sent: while one is still on a lane to a shard that has become local, the following ones take the same lane.
  */
 
 import { slotCount, slotOf } from '@orbitkv/routing'
@@ -30,7 +31,10 @@ import { RoutedTransactions } from './transactions.ts'
 export interface RouterOptions extends ForwarderOptions, LanesOptions {
   readonly commands: Iterable<Command>
   readonly shards: { readonly home: LocalShard; get(id: number): LocalShard | undefined }
-  /** Runs the current command on a shard. With a level, its reply waits for that shard's commit. */
+  /**
+   * Selects the shard on which the current command runs. If `level` is given, the reply waits for that shard to commit
+   * at that level.
+   */
   use(client: Client, shard: LocalShard, level: AckLevel | undefined): void
 }
 
@@ -67,7 +71,7 @@ export class Router implements CommandRouter {
     for (const command of options.commands) command.spread = spreadOf(command)
   }
 
-  /** Clients whose pop waits on several shards. */
+  /** The number of clients in a blocking pop whose keys span shards. */
   get blockedClients(): number {
     return this.#crossShard?.blockedClients ?? 0
   }
@@ -88,8 +92,8 @@ export class Router implements CommandRouter {
 
   #tryForwardFromLane(command: Command, call: Call): boolean {
     const client = call.session as Client
-    // MULTI and the internal commands that set up a forwarding connection reveal no data, and must not raise the
-    // acknowledgement level of neighbouring writes.
+    // MULTI and the commands that set up a forwarding connection reveal no data, so they wait for no commit. Waiting
+    // for a quorum would also delay neighbouring writes that asked for a lower acknowledgement level.
     const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
     if (client.shard !== undefined) {
       const isGated = client.shard.isLeader && !isSetup
@@ -125,7 +129,9 @@ export class Router implements CommandRouter {
     this.#transactions.queue(command, call)
   }
 
-  /** Ends a wait on other shards, with an error or as a timeout. Returns false if the client has none. */
+  /**
+   * Ends the client's blocking command on other shards, with an error or as a timeout. Returns false if there is none.
+   */
   unblock(client: Client, isError: boolean): boolean {
     return this.#crossShard?.unblock(client, isError) === true || this.lanes.unblock(client, isError)
   }
@@ -211,7 +217,7 @@ export class Router implements CommandRouter {
     const isMset = command.name === 'mset' || command.name === 'msetnx'
     if (this.#crossShard === undefined || !(isMset || popsFromAnyKey.has(command.name)))
       throw new CommandError(crossSlot)
-    // The command itself reports this error.
+    // An MSET with a missing value runs locally, so that its handler reports the wrong number of arguments.
     if (isMset && args.count % 2 === 0) return false
     const client = call.session as Client
     const shard = commonShard(this.#placement.slots, slots)
@@ -257,7 +263,8 @@ export class Router implements CommandRouter {
     const shard = this.#options.shards.get(id)
     if (shard === undefined || !shard.isLeader) return undefined
     const ownership = shard.hosted?.ownership
-    // This node's map may not show the shard's latest split yet.
+    // If the shard has split but this node's slot map does not show it yet, the key may have moved, so do not run
+    // locally.
     if (ownership !== undefined && this.#placement.slots.shardOfSlot(ownership.last + 1) === id) return undefined
     if (client.hasForwarded && this.lanes.find(id, client)?.mayBeOvertaken === true) return undefined
     this.#options.use(client, shard, levelOf(client, isWrite))
@@ -272,7 +279,7 @@ export class Router implements CommandRouter {
     // A read after WATCH must be no older than the watch.
     if (client.watched !== undefined) return false
     const { publishedRevision } = shard
-    // On a leader, commands would see uncommitted writes.
+    // A leader with uncommitted writes does not qualify, because the command would see them.
     if (shard.isLeader && shard.owner.revision > publishedRevision) return false
     const { revisions } = client
     if (revisions !== undefined) {
@@ -295,7 +302,10 @@ export class Router implements CommandRouter {
     return true
   }
 
-  /** A write is forwarded on another connection, and must not reach the replica before a read that was sent first. */
+  /**
+   * Defers a write while the client may have reads in flight to another worker's replica, and returns true if so. The
+   * write travels on a different connection, and could otherwise reach that replica before the earlier reads.
+   */
   #waitsForNearbyReads(client: Client, call: Call): boolean {
     return this.#readingNearby.delete(client) && this.#forwarder.defersUntilIdle(client, call.arguments)
   }
@@ -308,13 +318,17 @@ export class Router implements CommandRouter {
     const leader = leaderOf(map, shard)
     if (leader === undefined || leader.id === map.self) return
     const { host, port } = leader.address
-    // Workers that serve only TLS share their one port, so the client would come back here.
+    // Do not redirect to this worker's own address. Workers that serve only TLS share one port, so the client would
+    // come back.
     if (map.nodes.some(({ id, address }) => id === map.self && address.host === host && address.port === port)) return
     throw new CommandError(`MOVED ${slot} ${host}:${port}`)
   }
 }
 
-/** Reads confirm the leadership with a quorum, whatever the connection's write level. */
+/**
+ * Returns the acknowledgement level that a reply waits for. A read always confirms the leadership with a quorum,
+ * whatever level the client chose for its writes.
+ */
 function levelOf(client: Client, isWrite: boolean): AckLevel {
   return isWrite ? client.acknowledgement : 'quorum'
 }
@@ -328,7 +342,7 @@ function mayWrite(command: Command, { transaction }: Client): boolean {
   return command.mayWrite || (command.name === 'exec' && transaction?.mayWrite === true)
 }
 
-/** A command's load is attributed to its first key. */
+/** Counts a command in the shard's load statistics, under its first key. */
 function recordLoad({ load }: Shard, { name, keyRange }: Command, { arguments: args, session }: Call): void {
   if (name === 'exec') for (const slot of slotsOfTransaction(session, 1)) load.noteSlot(slot)
   const index = keyRange?.first ?? (name.startsWith('eval') ? scriptKeyIndex : args.count)

@@ -18,19 +18,25 @@ export interface Work {
    */
   readonly user: string | undefined
   readonly commands: Words[]
-  /** The entries of a `Watched` map. */
+  /** The watched keys and their revisions at WATCH time, as the entries of a `Watched` map. */
   readonly watched: [name: string, revision: number][]
 }
 
 export interface ExecResult {
-  /** One per command. Undefined if nothing ran, either because of `refusal` or because a watched key changed. */
+  /**
+   * One encoded reply per command. Undefined if nothing ran, either because of `refusal` or because a watched key
+   * changed.
+   */
   readonly replies?: readonly Uint8Array[]
   readonly refusal?: string | undefined
   /** The revisions of the other participating shards. */
   readonly revisions?: readonly (readonly [shard: number, revision: number])[]
 }
 
-/** Returns once one of the keys may exist, or after a timeout. It replaces the waiter's earlier request. */
+/**
+ * A request that is answered once one of the keys may exist, or after a timeout. It replaces any earlier request with
+ * the same `waiter`.
+ */
 export interface Await {
   readonly kind: 'await'
   readonly waiter: string

@@ -17,7 +17,7 @@ const refused = (name: string, reason: string): Spread => ({
   error: `ERR ${name} is not possible with several shards: ${reason}`,
 })
 
-/** By full command name. Routing for all other commands is derived from their table entries. */
+/** Routing overrides, by full command name. Routing for all other commands is derived from their table entries. */
 const exceptions: Readonly<Record<string, Spread>> = {
   ping: here,
   scan: { kind: 'cursor' },
@@ -30,7 +30,7 @@ const exceptions: Readonly<Record<string, Spread>> = {
   'orbit.consistency': { kind: 'barrier' },
   'config|get': here,
   'config|resetstat': workers('all_succeeded'),
-  // The reply is an array of two numbers.
+  // WAITAOF replies with an array of two numbers, so the replies are merged element by element.
   waitaof: shards('agg_logical_and'),
   save: shards('all_succeeded'),
   bgsave: shards('all_succeeded'),
@@ -57,7 +57,7 @@ const exceptions: Readonly<Record<string, Spread>> = {
   'acl|deluser': registries,
   'acl|load': registries,
   'acl|log': workers('youngest'),
-  // All workers have the same users.
+  // All workers have the same users, so one of them can write the file.
   'acl|save': here,
   'orbit.at': refused('ORBIT.AT', 'each shard has its own revisions'),
   'orbit.range': refused('ORBIT.RANGE', 'a range spans all shards'),

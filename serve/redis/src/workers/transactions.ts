@@ -36,7 +36,7 @@ export interface TransactionRouting {
 
 const ok = encodeText('+OK\r\n')
 
-/** `watch` and `exec` return false if the command must run locally. */
+/** Routes the transaction commands. `watch` and `exec` return false if the command must run locally. */
 export class RoutedTransactions {
   readonly #routing: TransactionRouting
 
@@ -48,7 +48,7 @@ export class RoutedTransactions {
     const { forwarder, fanOut, placement, useLeader } = this.#routing
     const { arguments: args } = call
     const client = call.session as Client
-    // The command itself reports this error.
+    // WATCH inside MULTI runs locally, so that its handler reports the error.
     if (client.transaction !== undefined) return false
     if (forwarder.defersUntilIdle(client, args)) return true
     const slots = slotsOfKeys(command, args)
@@ -122,7 +122,9 @@ export class RoutedTransactions {
   }
 }
 
-/** Permissions may have changed since the commands were queued. */
+/**
+ * Checks the queued commands' permissions again, because they may have changed. Returns the first error reply, if any.
+ */
 function denialOf(call: Call, { commands }: Transaction): string | undefined {
   if (call.session.user.isFree) return undefined
   for (const { command, arguments: args } of commands) {

@@ -28,7 +28,7 @@ export interface TestWorkersOptions {
   readonly ringBytes?: number
   /** Uses `startRedis` for each shard instead of `hostRedis` for each worker. */
   readonly isServerPerShard?: boolean
-  /** One for each shard. */
+  /** The disks to use, one for each shard. */
   readonly disks?: readonly SimulatedDisk[]
 }
 

@@ -20,7 +20,7 @@ class ClientModel {
   expected = ''
   readonly #random: Random
   readonly #name: string
-  /** By database and key. */
+  /** The expected values, by database and key. */
   readonly #values = new Map<string, string>()
   #database = 0
 

@@ -19,7 +19,7 @@ import { PastOwner } from './past-owner.ts'
 const orbit = { group: 'orbit', categories: [], since: 'OrbitKV 0.1' } as const
 const oneKey = (...flags: string[]) => [{ first: 1, last: 1, step: 1, flags }]
 
-/** `find` looks up a command by its lowercase full name. */
+/** Builds the ORBIT commands. `find` looks up a command by its lowercase full name. */
 export function orbitCommands(find: (name: string) => Command | undefined): readonly CommandSpec[] {
   return [
     {
@@ -151,7 +151,7 @@ function transact(call: Call, find: (name: string) => Command | undefined): void
       }
     })
   } finally {
-    // If the batch is rejected, all of its replies are discarded.
+    // Restore the outer mark, so that all of the inner commands' replies are discarded if the store rejects the batch.
     reply.restoreMark(start)
     call.isInTransaction = isInTransaction
     call.arguments = outer

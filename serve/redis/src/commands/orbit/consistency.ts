@@ -1,4 +1,7 @@
-/** The read and write levels of a connection, and its session token. Outside a cluster all levels behave alike. */
+/**
+ * ORBIT.CONSISTENCY and ORBIT.TOKEN: a connection's read consistency, write acknowledgement level and session token.
+ * Outside a cluster, all levels behave alike.
+ */
 
 import { formatPosition, type Position, parsePosition, revisionOfShard } from '@orbitkv/kv'
 import type { Consistency } from '@orbitkv/routing'

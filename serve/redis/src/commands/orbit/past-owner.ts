@@ -1,4 +1,4 @@
-/** A read-only `Owner` for a past revision. Commands see both the data and the clock as they were then. */
+/** A read-only view of the store at a past revision. Commands see both the data and the clock as they were then. */
 
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
@@ -39,7 +39,8 @@ export class PastOwner implements Owner {
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {
-    // Elements never expire, so the index can count them.
+    // Collection elements never expire, so the store can count them directly. Other keys are iterated, to leave out
+    // expired ones.
     if (keyspace === elementKeyspace) return this.#base.count(keyspace, { ...range, at: this.#revision })
     let count = 0
     for (const _ of this.range(keyspace, range)) count++

@@ -23,7 +23,7 @@ interface Step extends FieldType {
 }
 
 const badType = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
-/** The number of bits in 512 MiB, as in Redis. */
+/** The limit on bit offsets: the number of bits in 512 MiB, as in Redis. */
 const bitOffsetEnd = 2 ** 32
 
 export function bitfield(call: Call, onlyReads: boolean): void {

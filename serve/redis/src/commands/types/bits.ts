@@ -10,7 +10,10 @@ import { latin1 } from '../../protocol/text.ts'
 import { fromEnd } from './collections.ts'
 
 export const badOffset = 'ERR bit offset is not an integer or out of range'
-/** The number of bits in 512 MiB, as in Redis. The store's value limit is lower and reports its own error. */
+/**
+ * The limit on bit offsets: the number of bits in 512 MiB, as in Redis. The store's value limit is lower and has its
+ * own error.
+ */
 const bitOffsetEnd = 2 ** 32
 
 export function bitOffsetAt(call: Call, index: number): number {

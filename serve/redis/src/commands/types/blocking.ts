@@ -15,7 +15,9 @@ import { keysEndAt, oneKey, writing } from './collections.ts'
 import { isHeadAt, lmpop, moveItem, takeItem } from './list.ts'
 import { takeScored, zmpop } from './sorted-set-writes.ts'
 
-/** Redis stores times as signed 64-bit milliseconds, and treats values that overflow as negative. */
+/**
+ * The limit on timeouts. Redis stores times as signed 64-bit milliseconds, and treats values that overflow as negative.
+ */
 const timeoutMsEnd = 2 ** 63
 
 interface Waiter {

@@ -13,7 +13,10 @@ import type { RequestParser } from '../../protocol/parser.ts'
 const memberBytesMax = 119
 
 export class ElementsAhead {
-  /** First the members' offsets in the request, then their keys' offsets in `#keys`. */
+  /**
+   * A buffer of start and end offsets. It first locates the members in the request, and is then reused for their keys
+   * in `#keys`.
+   */
   readonly #spans: Uint32Array
   readonly #keys: Uint8Array
 
@@ -22,7 +25,10 @@ export class ElementsAhead {
     this.#keys = new Uint8Array(elementsMax * (elementHeadBytes + memberBytesMax))
   }
 
-  /** `call` belongs to the last command. `[start, end)` is the next command's key in the parser's buffer. */
+  /**
+   * Prefetches elements if the next command has the same key as the last one. `call` still describes the last command,
+   * and `[start, end)` is the next command's key in the parser's buffer.
+   */
   prefetch({ arguments: last, collections, session }: Call, parser: RequestParser, start: number, end: number): void {
     const index = session.lastCommand?.elementAt
     if (index === undefined || last.count <= index) return

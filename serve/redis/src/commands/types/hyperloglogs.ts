@@ -20,7 +20,7 @@ import { pack, sparseForm, unpack } from '../../protocol/hyperloglog-sparse.ts'
 const notASketch = 'WRONGTYPE Key is not a valid HyperLogLog string value.'
 const damaged = 'INVALIDOBJ Corrupted HLL object detected'
 
-/** A larger sketch is converted to the dense encoding permanently. */
+/** A sketch whose sparse encoding would exceed this size is converted to the dense encoding permanently. */
 export const sparseBytesMax = 3000
 
 interface Known {

@@ -113,7 +113,10 @@ function getrange(call: Call): void {
   call.reply.bulk(record.bytes, record.valueStart + start, record.valueStart + end + 1)
 }
 
-/** Redis's wording. A value within this limit but too large for the store gets the store's own error. */
+/**
+ * Redis's error for a string longer than `proto-max-bulk-len`. A shorter value that is too large for the store gets the
+ * store's own error.
+ */
 const tooLong = 'ERR string exceeds maximum allowed size (proto-max-bulk-len)'
 
 function setrange(call: Call): void {

@@ -213,7 +213,10 @@ function membersOf(
   return smallest === undefined ? [] : select(smallest, (member) => others.every((set) => set.has(member)), limit)
 }
 
-/** Returns a predicate for set difference. Sets smaller than `testCount` are read once, which keeps the total cost linear. */
+/**
+ * Returns a function that tests whether a member is in none of the sets. `testCount` is the number of members to be
+ * tested. Sets smaller than that are read into memory once, which keeps the total cost linear.
+ */
 export function absentFromAll(
   sets: readonly (Collection | undefined)[],
   testCount: number,

@@ -97,7 +97,10 @@ export function keyStoredUnder(args: Arguments, offset: number): readonly number
   return stored === undefined ? [] : [stored]
 }
 
-/** Returns `any` if a BY or GET pattern reads keys derived from the elements. */
+/**
+ * Finds the keys that SORT's patterns read, for an ACL check. Returns `any` if a BY or GET pattern derives keys from
+ * the elements, and otherwise no keys.
+ */
 export function keysOfPatterns(args: Arguments, offset: number): readonly number[] | 'any' {
   for (let index = 2; offset + index + 1 < args.count; index++) {
     const pattern = args.copy(offset + index + 1)

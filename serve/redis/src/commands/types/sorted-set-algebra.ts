@@ -93,7 +93,7 @@ function sourcesAt(call: Call, first: number, end: number): Source[] {
   return sources
 }
 
-/** An intersection stops at `limit` members. */
+/** Computes the union, intersection or difference. An intersection stops after `limit` members. */
 function resultOf(plan: Plan, limit?: number): Scored[] {
   const { operation, sources } = plan
   const [first, ...others] = sources
@@ -147,13 +147,13 @@ function weightedScore({ set, weight }: Source, member: Uint8Array): number | un
   return weighted(set?.tag === setTag ? 1 : scoreIn(record), weight)
 }
 
-/** Infinity times 0 is 0, as in Redis. */
+/** Multiplies a score by its weight. As in Redis, infinity times 0 is 0. */
 function weighted(score: number, weight: number): number {
   const product = score * weight
   return Number.isNaN(product) ? 0 : product
 }
 
-/** The sum of opposite infinities is 0, as in Redis. */
+/** Combines two scores. As in Redis, the sum of opposite infinities is 0. */
 function aggregated(aggregate: Aggregate, a: number, b: number): number {
   if (aggregate === 'min') return Math.min(a, b)
   if (aggregate === 'max') return Math.max(a, b)

@@ -62,7 +62,7 @@ export function lexRangeAt(call: Call, lowIndex: number, highIndex: number): Lex
   return { by: 'lex', low: lexEndAt(call, lowIndex, 0x2d), high: lexEndAt(call, highIndex, 0x2b) }
 }
 
-/** `open` is the character (`-` or `+`) that means unbounded at this end. */
+/** Parses one end of a lexicographic range. `open` is the character (`-` or `+`) that means unbounded at this end. */
 function lexEndAt({ arguments: args }: Call, index: number, open: number): End<Uint8Array> {
   const text = args.copy(index)
   const isSign = text.length === 1 && (text[0] === 0x2d || text[0] === 0x2b)
@@ -95,7 +95,8 @@ const noMember = new Uint8Array(0)
 
 function scoreKeys(set: Collection, { low, high }: ScoreRange): Range {
   const keys: { -readonly [Name in keyof Range]: Range[Name] } = {}
-  // The members with a given score lie between the bare key of that score and that of the next larger double.
+  // The members with a given score start at the key for that score and an empty member. They end before the same key
+  // for the next larger double.
   if (low.bound !== undefined) keys.gte = set.scoredKey(low.isExcluded ? nextUp(low.bound) : low.bound, noMember)
   if (high.bound !== undefined && (high.isExcluded || high.bound !== Number.POSITIVE_INFINITY)) {
     keys.lt = set.scoredKey(high.isExcluded ? high.bound : nextUp(high.bound), noMember)

@@ -140,7 +140,7 @@ export function zremrangebyrank(call: Call): void {
   call.reply.integer(removeRun(set, run))
 }
 
-/** Returns the number of members removed. */
+/** Removes consecutive members and returns their number. */
 function removeRun(set: Collection, { order, count, start, offset }: Run): number {
   if (count <= 0) return 0
   if (set.prefersRebuild(count)) {

@@ -11,9 +11,12 @@ import { existingGroup, seeConsumer } from './stream-group-commands.ts'
 /** XAUTOCLAIM examines at most this many entries for each one requested. */
 const scansPerClaim = 10
 const autoCountDefault = 100
-/** Caps one XAUTOCLAIM regardless of COUNT, because it blocks other clients. The caller continues with the returned cursor. */
+/**
+ * The most entries that one XAUTOCLAIM claims, whatever its COUNT, because other clients wait meanwhile. The client
+ * continues with the returned cursor.
+ */
 const claimsMax = 10_000
-/** Redis's limit on COUNT, which there guards a memory allocation. */
+/** The largest COUNT that Redis accepts. In Redis, the limit protects a memory allocation. */
 const autoCountMax = 2 ** 63 / 16
 
 interface ClaimOptions {
@@ -89,7 +92,7 @@ function claim(
   }
   if (pending === undefined && !isForced) return false
   if (pending !== undefined && now - pending.deliveredAt < idleMsMin) return false
-  // A future or negative time means that the client's clock is wrong.
+  // Use the current time instead of a future or negative one, which can only come from a wrong client clock.
   const at = deliveredAt < 0 || deliveredAt > now ? now : deliveredAt
   // A pending entry created by FORCE counts as delivered once.
   const before = pending?.deliveries ?? 1n

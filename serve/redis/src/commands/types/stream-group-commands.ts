@@ -1,8 +1,8 @@
 /**
  * XGROUP, XACK and XPENDING. Their table entries are in stream-groups.ts.
  *
- * XGROUP also rewrites the stream's header, so that the key appears modified. Changes to pending entries are too frequent
- * for that.
+ * XGROUP also rewrites the stream's header, so that the key appears modified. Commands that change only pending entries
+ * do not, because they are too frequent.
  */
 
 import { findStream, newStream, readStream, replyCounter, type Stream } from '../../collections/stream.ts'
@@ -16,7 +16,7 @@ import { assertFitsBatch, idsFrom } from './stream-writes.ts'
 const noStream =
   'ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM option to create an empty stream automatically.'
 
-/** In every XGROUP subcommand, the key is argument 2 and the group is argument 3. */
+/** Returns the stream of an XGROUP subcommand, whose key is always argument 2. */
 function streamOf(call: Call): Stream {
   const stream = findStream(call, 2)
   if (stream === undefined) throw new CommandError(noStream)

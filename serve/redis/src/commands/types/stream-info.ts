@@ -17,7 +17,7 @@ import { CommandError, noSuchKey } from '../../protocol/command-error.ts'
 import { groupOf, unknownOption } from './stream-group-commands.ts'
 import { nodeEntries } from './stream-writes.ts'
 
-/** The number of items that FULL shows per list without COUNT. */
+/** The number of items that XINFO STREAM FULL shows in each list if no COUNT is given. */
 const fullCountDefault = 10
 
 function streamOf(call: Call): Stream {

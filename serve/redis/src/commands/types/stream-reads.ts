@@ -2,8 +2,8 @@
  * Commands that read streams, including XREADGROUP, which also records its deliveries. Their table entries are in streams.ts
  * and stream-groups.ts.
  *
- * A blocked client is served from the key that was written. It gets the entries after the last ID that it knew, or that was
- * delivered to its group.
+ * A blocked client is served from the key that was written. XREAD then returns the entries after the ID that the client
+ * waited on, and XREADGROUP those after the group's last delivered ID.
  */
 
 import { streamTag } from '../../collections/collection.ts'
@@ -302,7 +302,11 @@ function textAt({ arguments: args }: Call, index: number): string {
   return latin1(args.bytes, args.start(index), args.end(index))
 }
 
-/** Serves a blocked read. Unlike a non-blocking one, it compares with the last ID ever added, and a deleted group is an error. */
+/**
+ * Serves a blocked read, or returns false if the stream has nothing new. Unlike a non-blocking read, it decides that
+ * from the last ID ever added, even if that entry is gone. If the client's group or its stream has been deleted, it
+ * throws.
+ */
 function serveBlocked(call: Call, options: ReadOptions, key: number, from: From): boolean {
   const { groupIndex, count } = options
   const isStream = lookUp(call, key)?.tag === streamTag

@@ -21,7 +21,10 @@ import { CommandError, noSuchKey, syntaxError } from '../../protocol/command-err
 
 /** A trimming request: keep the last `keep` entries (MAXLEN), or remove those before an ID (MINID). */
 type Trim = ({ readonly keep: number } | { readonly before: StreamId }) & {
-  /** Approximate trimming (`~`), which removes only whole nodes, as in Redis. */
+  /**
+   * Whether trimming is approximate (`~`). It then removes only whole blocks of entries, like Redis, which calls them
+   * nodes.
+   */
   readonly isApproximate: boolean
   /** The maximum number of entries to remove. */
   readonly limit: number
@@ -153,7 +156,7 @@ function trimStream(stream: Stream, trim: Trim, entriesPerNode: number): number 
   const range = 'before' in trim ? { first: 0n, last: trim.before - 1n } : { first: 0n, last: idMax }
   const over = 'before' in trim ? stream.count({ ...range, limit: trim.limit }) : Math.max(0, stream.length - trim.keep)
   const most = Math.min(over, trim.limit)
-  // The last node may be partial, so it is removed if all entries are.
+  // Approximate trimming removes whole nodes, unless it removes every entry, which includes a partly filled last node.
   const count = trim.isApproximate && most < stream.length ? wholeNodes(stream, most, entriesPerNode) : most
   if (count <= 0) return 0
   if (count > trimmedAtOnceMax) {
@@ -172,7 +175,7 @@ function wholeNodes({ entriesAdded, length }: Stream, most: number, entriesPerNo
   return most - ((gone + most) % entriesPerNode)
 }
 
-/** Rejects a command that would exceed the batch record limit, before it does the work. */
+/** Throws if a command would write more records than fit in one batch. Call it before doing the work. */
 export function assertFitsBatch(changes: number): void {
   const { batchRecordsMax } = defaultLimits
   if (changes <= batchRecordsMax) return
@@ -233,7 +236,8 @@ export function xsetid(call: Call): void {
   if (stream === undefined) throw new CommandError(noSuchKey)
   assertAbove(stream, id, entriesAdded)
   if (stream.length === 0 && id < stream.lastId) {
-    // New IDs could now fall among the trimmed entries, so delete those first.
+    // Lowering the last ID lets new IDs fall among trimmed entries that await garbage collection, so delete those
+    // entries now.
     const remains = stream.trimmedIds()
     assertFitsBatch(remains.length + 1)
     for (const remaining of remains) stream.collection.delete(idToBytes(remaining), 0, idBytes)
