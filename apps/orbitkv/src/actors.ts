@@ -14,20 +14,23 @@ export { hasCode, OrbitError } from '@orbitkv/base'
 
 export interface OpenActorsOptions extends Partial<ActorsConfig> {
   readonly actors: readonly ActorType[]
-  /** As for `open`. */
+  /** Options for the underlying store, as passed to `open`. */
   readonly store?: OpenOptions
   /** Receives dead letters and failures of background work. Default: process warnings. */
   readonly onError?: (error: unknown) => void
 }
 
 export interface EmbeddedActors extends Actors, AsyncDisposable {
-  /** For keys of your own, backups and statistics. */
+  /** The underlying store. Use it for your own keys, for backups and for statistics. */
   readonly store: Store
   /** Waits for the calls in progress, deactivates every actor and closes the store. */
   close(): Promise<void>
 }
 
-/** Keeps the process alive until `close`, so that reminders fire. Fails as `open` does, or with `actors.bad_definition`. */
+/**
+ * Opens a store and hosts actors on it. The process stays alive until `close` is called, so that reminders fire. Fails
+ * with the errors of `open`, or with `actors.bad_definition`.
+ */
 export async function openActors(path: string, options: OpenActorsOptions): Promise<EmbeddedActors> {
   const { store: storeOptions = {}, onError = warn, ...settings } = options ?? {}
   if (storeOptions.readOnly || storeOptions.replica) {

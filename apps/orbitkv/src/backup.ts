@@ -37,7 +37,7 @@ export interface Backup {
   readonly kind: BackupKind
   /** Why `kind` differs from the requested kind, or empty. */
   readonly because: string
-  /** The id of the store. `sequence` numbers that store's backups. */
+  /** The id of the store that was backed up. `sequence` is the number of this backup among that store's backups. */
   readonly storeId: string
   readonly sequence: number
   /** The newest revision in the backup. `time` is when it was written, in Unix milliseconds. */
@@ -49,7 +49,10 @@ export interface Backup {
 }
 
 export interface RestoreOptions extends RepositoryOptions {
-  /** A revision, or a time, which selects the state after the last write up to then. Default: the newest state. */
+  /**
+   * The state to restore, by revision or by time. A time selects the state after the last write at or before it.
+   * Default: the newest state.
+   */
   readonly at?: number | Date
   /** Selects a store, if the repository holds backups of several. */
   readonly storeId?: string

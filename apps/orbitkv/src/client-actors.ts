@@ -1,4 +1,6 @@
-/** The actors of a server or cluster, through a client's connections, retries and failover. */
+/**
+ * Implements the `Actors` interface for a remote server or cluster, using a client's connections, retries and failover.
+ */
 
 import {
   type ActorCallOptions,
@@ -34,18 +36,24 @@ import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
 
 export interface RemoteActorsOptions {
-  /** The default for calls, subscriptions and connections. */
+  /** The default credentials for calls, subscriptions and connections. */
   readonly credentials?: Credentials | undefined
 }
 
 type TypeArgument = ActorType | string
 type Headers = Record<string, string>
 
-/** Marks the idempotency key as client-generated, so the server need not store the reply of a call that changes nothing. */
+/**
+ * Tells the server that the client library generated the idempotency key, not the application. The server then need not
+ * store the reply of a call that changes nothing.
+ */
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
 const purgeTimeoutMs = 300_000
 
-/** Each call gets an idempotency key, so the client's retries never repeat its effects. */
+/**
+ * Returns the actors of the server or cluster that `client` is connected to. Each call gets an idempotency key, so the
+ * client's retries never repeat its effects.
+ */
 export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = {}): Actors {
   return new RemoteActors(client.api, credentials)
 }
@@ -76,7 +84,7 @@ class RemoteActors implements Actors {
     const { signal, idempotencyKey, onOutput } = options
     const actorPath = pathOf(type, id)
     const headers = this.#headersOf(options)
-    // A cancellation names the key, so it must be known here.
+    // A cancellation identifies the call by its idempotency key, so choose the key here if the call can be aborted.
     if (signal !== undefined) headers['idempotency-key'] = idempotencyKey ?? randomKey()
     const call = {
       method: 'POST',
@@ -186,7 +194,7 @@ function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
   return `/v1/${root}/${typeNameOf(type)}/${encodePathSegment(checkId(id))}`
 }
 
-/** Validates the value as the server does, and copies it so that the caller cannot change it between retries. */
+/** Validates arguments as the server does, and copies them so that the caller cannot change them between retries. */
 function copyOf(args: readonly unknown[]): unknown {
   return JSON.parse(encodeArguments(args))
 }

@@ -2,7 +2,7 @@
  * Changes the backend of a closed store, in place. Spec: docs/formats/table-v1.md
  *
  * The new store is built in `DIR/convert/` and compared with the old one record by record. The old store is untouched
- * until one rename commits the change; whoever opens the directory after that finishes it.
+ * until one rename commits the conversion. If the process crashes after that, the next `open` completes it.
  */
 
 import { rm } from 'node:fs/promises'
@@ -24,10 +24,13 @@ export const convertErrors = defineErrors('convert', {
 export interface ConvertOptions extends Partial<OpenValues> {
   /** The backend to convert to. The other settings are those of `open`. */
   readonly backend: Backend
-  /** Needed if the store has cold values. They are fetched, and the new store has everything in its directory. */
+  /**
+   * Required if the store has values in the cold tier. They are fetched, so that the new store holds all of its data
+   * locally.
+   */
   readonly tiering?: TierOptions | undefined
   readonly progress?: (step: 'copy' | 'verify', recordsDone: number, recordsTotal: number) => void
-  /** Aborts with the store unchanged. */
+  /** Cancels the conversion, which leaves the store unchanged. */
   readonly signal?: AbortSignal
 }
 
@@ -155,7 +158,7 @@ async function* recordsOf(engine: Engine, report?: (recordsDone: number) => void
 
 const comparedFields = ['keyspace', 'revision', 'createRevision', 'version', 'expiresAt', 'lease', 'tag'] as const
 
-/** The first difference, if any. */
+/** Compares two streams of records. Returns a description of the first difference, or undefined if they are equal. */
 async function compare(
   source: AsyncIterable<RecordView>,
   copy: AsyncIterator<RecordView>,
@@ -174,7 +177,10 @@ async function compare(
   return (await copy.next()).done === true ? undefined : `it has more than ${index} records`
 }
 
-/** Copies a replica's uncommitted tail, which the cluster may have committed without this replica knowing. */
+/**
+ * Copies the batches at the end of a replica's log that it has not seen commit, since the cluster may have committed
+ * them. Returns a description of the problem if the two logs then end at different positions.
+ */
 function shipTail(source: Engine, copy: Engine): string | undefined {
   for (;;) {
     const part = source.replication?.read(copy.appendedPosition, shippedBytesMax)

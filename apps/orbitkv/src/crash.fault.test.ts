@@ -1,8 +1,9 @@
 /**
  * Power cuts at random points of random histories, on a disk that loses, tears and reorders unsynced writes.
  *
- * After each cut the store must open unaided, verify, and hold exactly the state after some prefix of the writes. With
- * durability `always`, that prefix includes every acknowledged write. The canary runs the same on a disk that ignores syncs.
+ * After each cut the store must open without repair, pass verification, and hold exactly the state after some prefix of
+ * the writes. With durability `always`, that prefix includes every acknowledged write. A canary test runs on a disk
+ * that ignores syncs, to prove that these checks can fail.
  */
 
 import assert from 'node:assert/strict'
@@ -68,7 +69,7 @@ async function someWrites(store: Store, history: History, random: Random, durabi
   }
 }
 
-/** Drains the microtask queue, where all operations of the simulated disk run. */
+/** Yields to the microtask queue `times` times. All operations of the simulated disk run as microtasks. */
 async function turn(times: number): Promise<void> {
   for (let turns = times; turns > 0; turns--) await undefined
 }

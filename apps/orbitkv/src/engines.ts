@@ -1,4 +1,7 @@
-/** Maps a backend name to its engine, and opens it. Table backends are loaded on first use. */
+/**
+ * Maps a backend name to its engine, and opens it. The `lsm_tree`, `rocksdb` and `btree` backends are loaded on first
+ * use.
+ */
 
 import { defineErrors } from '@orbitkv/base'
 import { type Engine, engineErrors, type OpenTable } from '@orbitkv/engine'
@@ -27,7 +30,10 @@ export function backendIn(disk: Disk, path: string): Backend | undefined {
   return backend === undefined ? undefined : checkBackend(backend)
 }
 
-/** Undefined for a backend without a table. Throws `engine.package_missing` before any directory is made. */
+/**
+ * Loads the backend's on-disk key table, and returns the function that opens it. Returns undefined for `mmap` and
+ * `memory`, which have none. Throws `engine.package_missing` before any directory is created.
+ */
 export async function tableOf(values: OpenValues, memory?: MemoryShare): Promise<OpenTable | undefined> {
   if (values.backend === 'lsm_tree') {
     const { lsmTable } = await import('@orbitkv/engine-lsm')
@@ -68,7 +74,7 @@ export async function openEngine(
   return openTableEngine(path, { ...options, config, backend, openTable })
 }
 
-/** A closed standalone store of any backend as a replica snapshot, for seeding a cluster. */
+/** Streams a closed standalone store of any backend in the format of a replica snapshot, for seeding a cluster. */
 export async function* exportStore(path: string, { disk }: { readonly disk: Disk }): AsyncGenerator<Uint8Array> {
   const values = openConfig.parse({ backend: backendIn(disk, path) })
   const engine = await openEngine(path, values, { disk, createIfMissing: false })

@@ -4,17 +4,21 @@ import { MiB } from '@orbitkv/base'
 import type { LsmSizes } from '@orbitkv/engine-lsm'
 import { type OpenValues, openConfig } from './config.ts'
 
-/** Smaller segments would make too many files. */
+/** The smallest log segment size. Smaller segments would make too many files. */
 const segmentBytesMin = 8 * MiB
 const bufferBytesMin = 2 * MiB
-/** A table's approximate memory besides its buffers: a compaction thread, and changes not yet applied from the log. */
+/**
+ * The approximate memory that `lsm_tree`, `rocksdb` and `btree` need besides their buffers: a compaction thread, and
+ * changes not yet applied from the log.
+ */
 const tableOverheadBytes = 32 * MiB
 
 type SizeName = Extract<keyof OpenValues, `${string}Bytes${string}`>
 
 /**
- * Two log buffers take a quarter of the share. A table's memtables take half, and its block cache a quarter. The default
- * backend has an index and log images instead, which adapt while it runs (engine-log's memory/memory.ts).
+ * Returns the settings with their buffer sizes reduced to fit a store's share of the memory budget. Two log buffers
+ * take a quarter of the share, memtables half, and the block cache a quarter. The `mmap` backend has no memtables or
+ * block cache. Its key index and in-memory copies of log segments adapt at run time (engine-log's memory/memory.ts).
  */
 export function fitToShare(values: OpenValues, shareBytes: number, stores: number): OpenValues {
   const part = (fraction: number): number => fraction * buffersBytes(values, shareBytes)
@@ -29,7 +33,7 @@ export function fitToShare(values: OpenValues, shareBytes: number, stores: numbe
   }
 }
 
-/** The LSM buffer sizes, which track the share as it changes. */
+/** Returns the LSM buffer sizes as getters, so that they follow changes in the store's share of the memory budget. */
 export function lsmSizes(values: OpenValues, share: { readonly bytes: number }): LsmSizes {
   return {
     get lsmMemtableBytes() {

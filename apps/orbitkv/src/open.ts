@@ -28,14 +28,20 @@ export interface OpenOptions extends Partial<OpenValues> {
    * fail with `engine.read_only`. Default: false.
    */
   readonly readOnly?: boolean
-  /** Opens a replica of a cluster, as a follower. From then on the directory is read-only without this option. */
+  /**
+   * Opens the store as a cluster replica, which starts as a follower. Once a directory has been opened this way,
+   * opening it without this option gives a read-only store.
+   */
   readonly replica?: boolean
   /**
    * Whether syncs run on the event loop while they take less than 2 ms, which is faster for a single writer. Default: true.
    * Turn it off in a program that must answer other requests meanwhile.
    */
   readonly syncOnLoop?: boolean
-  /** How many stores are expected to share `memoryBytesMax`. If more are open, they share it too. 1 by default. */
+  /**
+   * The number of stores that are expected to share `memoryBytesMax`. If more are opened, each gets a smaller share.
+   * Default: 1.
+   */
   readonly memoryShares?: number
   /** Warm and cold tiers (docs/operating/tiering.md). */
   readonly tiering?: TierOptions | undefined
@@ -45,7 +51,10 @@ export interface OpenOptions extends Partial<OpenValues> {
   readonly disk?: Disk
   readonly clock?: Clock
   readonly randomUint32?: RandomUint32
-  /** The table to use instead of the backend's built-in one, which may not work on a custom `disk`. */
+  /**
+   * Replaces the on-disk key table of the `lsm_tree`, `rocksdb` or `btree` backend. The built-in one may not work on a
+   * custom `disk`.
+   */
   readonly table?: OpenTable
 }
 
@@ -105,7 +114,8 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   }
   const engine = await openEngine(path, values, engineOptions)
     .catch((error: unknown) => {
-      // A replica has the backend of the store that it was copied from.
+      // Retry with the backend found on disk if none was requested, or if this is a replica, which has the backend of
+      // the store that it was copied from.
       if (!hasCode(error, 'engine.wrong_backend') || (raw.backend !== undefined && !replica)) throw error
       return openEngine(path, { ...values, backend: backendIn(own, path) ?? values.backend }, engineOptions)
     })

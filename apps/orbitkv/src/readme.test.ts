@@ -40,7 +40,8 @@ for (const page of pages) {
     const folder = mkdtempSync(join(tmpdir(), 'orbit-readme-'))
     try {
       symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'), 'dir')
-      // In the workspace, `orbitkv` is the library alone. tests/packages checks this export of the published package.
+      // The workspace's `orbitkv` package has no `/level` export, so import the workspace package that provides it.
+      // tests/packages checks that export in the published package.
       writeFileSync(join(folder, 'example.mts'), example.replace("'orbitkv/level'", "'@orbitkv/level'"))
       const { stdout, stderr } = await promisify(execFile)(process.execPath, [...flags, 'example.mts'], { cwd: folder })
       assert.equal(stderr, '')

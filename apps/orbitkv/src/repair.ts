@@ -11,7 +11,7 @@ import { tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
 
 export interface RepairOptions extends LogRepairOptions {
-  /** As for `open`. */
+  /** Replaces the backend's built-in key table. See `OpenOptions.table`. */
   readonly table?: OpenTable
 }
 
@@ -36,8 +36,8 @@ async function salvage(path: string, options: RepairOptions): Promise<RepairRepo
   // Fail with `disk.locked` on every backend if the store is in use.
   disk.lock(lockPath(path)).release()
   const openTable = options.table ?? ((await tableOf(openConfig.parse({ backend }))) as OpenTable)
-  // Without tiering options this checks the list of cold objects but not their contents, which a repair
-  // could not restore anyway.
+  // No tiering options are passed, so this checks the list of objects in cold storage but not their contents. A repair
+  // could not restore those anyway.
   const verified = await verifyStore(path, { ...config, disk, clock, table: openTable })
   const { faults } = verified
   if (faults.length === 0) {

@@ -32,7 +32,10 @@ export interface SetupOptions {
   readonly disk?: SimulatedDiskOptions
 }
 
-/** Declares a test with a store in `/store`. Afterwards the store is verified and closed, unless the test has closed it. */
+/**
+ * Declares a test that runs with a store in `/store` on a simulated disk and clock. If the store is still open and
+ * healthy at the end, its files are checked for corruption. It is then closed.
+ */
 export function storeTest(
   name: string,
   body: (setup: Setup) => Promise<void> | void,
@@ -63,8 +66,8 @@ export function storeTest(
     } finally {
       if (hasPassed) await setup.store.close()
       else {
-        // Report the test's own failure. A simulated power cut ends any pending work, including syncs that the test
-        // holds.
+        // The test failed: close the store without hiding its error. Simulate a power cut first, so that closing does
+        // not wait for syncs that the test has blocked.
         disk.crash()
         await Promise.allSettled([setup.store.close()])
       }

@@ -13,7 +13,7 @@ const items = {
   indexes: { bySize: { by: (item: { size: number }) => item.size } },
 }
 
-/** Enough data that most of it is in sealed segments. */
+/** Writes enough data that most of it is in log segments that are no longer appended to. */
 async function fill(store: Store): Promise<void> {
   for (let from = 0; from < 1000; from += 100) {
     const batch = store.batch()
@@ -117,8 +117,8 @@ describe('async reads', () => {
       tx.put('count', `${counts.at(-1)}`)
     })
     assert.deepEqual(counts, [100, 101])
-    // A function that is not declared `async` but returns a promise continues at the published state, without
-    // unpublished writes.
+    // This function returns a promise without being declared `async`. Its scan reads committed data, so it sees the put
+    // below only if that has committed by the time of the attempt.
     const unawaited = store.put('key-00y', 'not published yet')
     const seen = await store.transact((tx) => collect(tx.rangeAsync({ prefix: 'key-00' })))
     assert.ok(seen.length === 101 || seen.length === 102)
@@ -224,7 +224,8 @@ test('stats report the longest blocking read, sampling one in 128 and every read
   ]
   assert.equal(longest(), 0)
   for (const [i, read] of reads.entries()) {
-    // Enough reads for one to be sampled, and for the last slow one to be forgotten.
+    // First do enough fast reads that the store goes back to timing one read in 128. Then do 128 slow reads, so that at
+    // least one is timed.
     clock.stepMs = 0
     for (let n = 0; n < 300; n++) store.get('a')
     clock.stepMs = i + 1

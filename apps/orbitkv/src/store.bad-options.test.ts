@@ -76,7 +76,7 @@ function refusals(calls: Readonly<Record<string, Call>>, given: readonly unknown
       await users(store).index('byValue').ready()
       const before = store.stats().revision
       for (const one of given) {
-        // A call that returns a promise must reject instead of throwing.
+        // The async wrapper accepts both a synchronous throw and a rejected promise.
         await assert.rejects(async () => call(one as never, store), { code: 'store.bad_argument', retry: 'no' })
       }
       assert.equal(store.stats().revision, before, 'nothing was written')

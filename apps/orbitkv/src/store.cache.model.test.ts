@@ -73,7 +73,7 @@ class History {
     if (await this.#isTaken(done)) this.#recordWrite(made)
   }
 
-  /** A batch in flight: the new state of each key. */
+  /** Starts committing a random batch. Returns the new state of each key that it changes, and the commit's promise. */
   #begin(changes: number): { made: Map<string, Written | undefined>; done: Promise<unknown> } {
     const random = this.#random
     const batch = this.#store.batch()
@@ -94,7 +94,7 @@ class History {
     return { made, done: batch.commit() }
   }
 
-  /** Returns false if the cache had no space, in which case nothing has changed. */
+  /** Awaits a write. Returns false if it was refused with `store.cache_full`, in which case nothing has changed. */
   async #isTaken(writing: Promise<unknown>): Promise<boolean> {
     try {
       await writing
@@ -115,7 +115,7 @@ class History {
     if (await this.#isTaken(done)) this.#recordWrite(new Map([[key, { value, lease: 0, expires: false }]]))
   }
 
-  /** Drain the watch first, because its events precede these writes. */
+  /** Applies a successful write to the model. */
   #recordWrite(made: ReadonlyMap<string, Written | undefined>): void {
     for (const [key, written] of made)
       written === undefined ? this.#written.delete(key) : this.#written.set(key, written)
@@ -127,7 +127,10 @@ class History {
     this.#snapshots.push({ snapshot, entries: entriesOf(snapshot) })
   }
 
-  /** Revoking a lease deletes its keys, so the store issues these deletes itself. */
+  /**
+   * Revokes the current lease, if any, and grants a new one. The store deletes the old lease's keys, so the model drops
+   * them too.
+   */
   async #replaceLease(): Promise<void> {
     const { leases } = this.#store
     if (this.#lease !== undefined) {

@@ -1,4 +1,4 @@
-/** Which reads may be answered before other writes commit, and where a server's syncs run. */
+/** Tests which reads a server may answer before other writes commit, and whether its syncs run on the event loop. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'

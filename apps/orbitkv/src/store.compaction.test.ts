@@ -20,7 +20,10 @@ async function overwrite(store: Store, rounds: number, between: () => Promise<vo
   }
 }
 
-/** The file of a `btree` also keeps the pages that were copied between two flushes, however few keys it has. */
+/**
+ * The store's size on disk. For `btree`, up to 4 MiB is left out: its file keeps the pages that were copied on write
+ * between two flushes, however few keys it has.
+ */
 function sizeOf(store: Store) {
   const { diskBytes, details } = store.stats()
   const copiedBytes = 'btreeDepth' in details ? Math.min(Number(details.tableBytes), 4 * 1024 * 1024) : 0

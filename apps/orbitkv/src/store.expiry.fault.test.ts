@@ -15,7 +15,7 @@ const keysPerRound = 2400
 /** Few distinct times, so that more keys expire together than one slice removes. */
 const ttls = [undefined, 100, 200]
 
-/** Each key's expiry time, or 0 for none. One map covers all puts, and the other only the acknowledged ones. */
+/** The expiry time of each key, or 0 for none. `put` covers all puts, and `acknowledged` only those that resolved. */
 interface Keys {
   readonly put: Map<string, number>
   readonly acknowledged: Map<string, number>
@@ -104,14 +104,14 @@ for (const damaged of ['record', 'due entry']) {
     const store = await open('/store', { ...smallSegments, imageBytesMax: 0, checksums: 'always', disk, clock })
     await store.put('session', 'v', { ttl: 1000 })
     await store.put('later', 'v', { ttl: 2000 })
-    // Records of the newest segment are not checked.
+    // Fill the first log segment, because reads do not verify checksums in the newest one.
     for (let i = 0; i < 40; i++) await store.put(`k${i}`, 'v'.repeat(600), { durability: 'none' })
     const path = '/store/log-00/0000000001.log'
     const file = disk.open(path, 'read')
     const bytes = Buffer.alloc(file.size())
     file.read(bytes, 0, bytes.length, 0)
     file.close()
-    // The index entry precedes its key's record.
+    // The key appears twice in the log: first in its expiry index entry, then in its own record.
     const entry = bytes.indexOf('session')
     disk.flipBit(path, damaged === 'record' ? bytes.indexOf('session', entry + 1) + 'session'.length : entry - 1, 1)
     await clock.advanceAwaiting(3000)

@@ -212,7 +212,7 @@ describe('expiry', () => {
 
   storeTest('a revision reads the same after expired keys are removed', async (setup) => {
     const { store, clock } = setup
-    // More stale entries than a slice removes, all due before the one that is live.
+    // Leave more stale expiry entries than one expiry pass removes, all of them due before the key `live`.
     const batch = store.batch()
     for (let i = 0; i < 600; i++) batch.put(`k${i}`, '', { ttl: 1000 })
     await batch.commit()

@@ -193,7 +193,7 @@ describe('a full disk', () => {
     }
   }
 
-  /** An unrelated file, which can be removed to free space. */
+  /** Takes up disk space with an unrelated file, which the test can remove later. */
   function takeSpace({ disk }: Setup, bytes: number): void {
     const file = disk.open('/another', 'create')
     file.write(new Uint8Array(bytes), 0, bytes, 0)
@@ -229,7 +229,7 @@ describe('a full disk', () => {
       disk.remove('/another')
       await store.put('back', 'v'.repeat(5000))
       assert.equal(read(store, 'back'), 'v'.repeat(5000))
-      // The reserve has been restored, so it works a second time.
+      // The store has restored its reserve of disk space, so deletes also work when the disk fills up a second time.
       takeSpace(setup, disk.freeBytes('/') - 16 * KiB)
       const more = await fillAgain(store)
       for (const key of more) await store.delete(key)
@@ -291,7 +291,7 @@ describe('a full disk', () => {
       await batch.commit()
       takeSpace(setup, 200 * KiB)
       const keys = await fill(store)
-      // Delete until the reserve is used up too. The snapshot prevents reclaiming the space.
+      // Delete until the store's reserve of disk space is used up too. The snapshot prevents reclaiming any space.
       store.snapshot()
       let code: unknown
       for (let i = 0; code === undefined && i < 10_000; i++) {

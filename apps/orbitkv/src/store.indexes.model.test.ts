@@ -59,7 +59,7 @@ class History {
   readonly disk: SimulatedDisk
   store!: Store
   items!: Items
-  /** The sign that the index applies to sizes, and the index's version. */
+  /** The version of the index `bySize`. Odd versions index the size, and even ones its negation. */
   sizeVersion = 1
   isUnique = false
   readonly snapshots: Snapshot[] = []
@@ -155,7 +155,7 @@ class History {
   compared = 0
 }
 
-/** A unique index may refuse a write. */
+/** Awaits a write, and ignores a refusal by a unique index. */
 async function allowed(write: Promise<unknown>): Promise<void> {
   await write.catch((error: unknown) => {
     if (!hasCode(error, 'store.not_unique')) throw error

@@ -401,7 +401,7 @@ test('the directory and its first record survive a power cut together', async ()
   await Promise.allSettled([lost, store.close()])
   const again = await open('/store', options)
   assert.deepEqual(again.keyspace('people', users).get('a'), ada)
-  // A lost id is assigned again, which is safe because nothing was written under it.
+  // The keyspace id that the crash lost is assigned again, which is safe because no data survived under it.
   const birds = again.keyspace('birds', users)
   await birds.put('c', ada)
   assert.deepEqual(keys(again.keyspace('pets', users).range()), [])

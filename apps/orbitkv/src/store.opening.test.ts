@@ -322,7 +322,7 @@ describe('files are closed', () => {
     for (const operation of ['open', 'read'] as const) {
       for (let nth = 1; nth <= 6; nth++) {
         disk.fail({ operation, error: 'failed', nth })
-        // The second failure only affects the file for readers, and does not prevent opening.
+        // The second call only concerns the file that read-only openers use, so its failure does not prevent opening.
         if (nth === 2) await (await openOn(disk)).close()
         else await assert.rejects(openOn(disk), { code: 'disk.failed' }, `the ${nth}th ${operation}`)
         disk.clearFaults()
@@ -365,7 +365,7 @@ describe('settings', () => {
     for (const checksums of ['entry', 'always'] as const) {
       const store = await openOn(new SimulatedDisk(), { checksums }, `/${checksums}`)
       await store.put('key', 'value')
-      // The newest segment is not checked.
+      // Fill the first log segment, because reads do not verify checksums in the newest one.
       for (let i = 0; i < 100; i++) await store.put(`k${i}`, 'v'.repeat(500), { durability: 'none' })
       store.view('key', (bytes, offset) => void bytes.fill(0, offset, offset + 1))
       if (checksums === 'entry') assert.equal(store.get('key')?.[0], 0)

@@ -1,4 +1,7 @@
-/** The store in its process: values from another realm, and awaited operations that only a timer can complete. */
+/**
+ * Tests values from another JavaScript realm (a `vm` context), and that the process stays alive for awaited operations
+ * that only a timer can complete.
+ */
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'

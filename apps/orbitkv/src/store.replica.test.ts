@@ -1,4 +1,6 @@
-/** A store as leader and follower. The tests play the replication protocol: they ship, commit and truncate. */
+/**
+ * A store as leader and follower. The tests act as the replication protocol: they copy, commit and truncate batches.
+ */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'

@@ -12,7 +12,7 @@ async function putMany(store: Store, count: number, value = ''): Promise<void> {
   for (let i = 1; i <= count; i++) await store.put('k', `${revision + i}${value}`)
 }
 
-/** Lets history be trimmed. */
+/** Advances the clock past the next periodic trim of history. */
 async function trimHistory({ clock }: Setup): Promise<void> {
   await clock.advanceAwaiting(1100)
 }

@@ -1,6 +1,6 @@
 /**
- * Disk space with default settings: history is dropped first, a full disk recovers, and short-lived processes reclaim
- * space.
+ * Disk space with default settings: history is dropped before writes are refused, a store recovers from a full disk,
+ * and short-lived processes reclaim space.
  */
 
 import assert from 'node:assert/strict'

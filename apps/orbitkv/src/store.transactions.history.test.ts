@@ -1,6 +1,7 @@
 /**
- * Random histories of many concurrent transactions on a real store, checked for strict serializability, including across
- * power cuts with durability `always`. Canaries that skip the validation of keys or ranges must be caught.
+ * Random histories of many concurrent transactions on a real store, checked for strict serializability, including
+ * across power cuts with durability `always`. Canary tests turn off the validation of keys or ranges, to prove that the
+ * checker detects the anomalies.
  */
 
 import assert from 'node:assert/strict'
@@ -65,7 +66,10 @@ function valueOf(text: string | undefined): Value | undefined {
   return text === undefined ? undefined : Number(text)
 }
 
-/** The keys of a group that a range scan observed, including absent ones, up to where it stopped. */
+/**
+ * Scans a random group of keys, possibly stopping early. Returns each key that the scan covered with its value, or with
+ * undefined if it was absent.
+ */
 function readGroup(tx: Transaction, random: Random): [string, string | undefined][] {
   const keys = keysOfGroup(random.pick(groups))
   const [first = '', last = ''] = [keys[0], keys.at(-1)]

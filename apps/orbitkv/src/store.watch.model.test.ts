@@ -287,7 +287,7 @@ class World {
     await this.observe()
     for (const follower of this.followers) {
       await this.take(follower, Number.POSITIVE_INFINITY)
-      // The revisions that it still needs may have been dropped.
+      // `take` removes a watch that cannot resume because the revisions that it needs were discarded.
       if (!this.followers.includes(follower)) continue
       assert.deepEqual(follower.seen, this.#expectedOf(follower))
       follower.watcher.close()
@@ -296,7 +296,7 @@ class World {
     this.#witness?.close()
   }
 
-  // ---- events of the store
+  // ---- restarts and power cuts
 
   async restart(cut: boolean): Promise<void> {
     await this.observe()

@@ -1,4 +1,4 @@
-/** Watchers that resume from old revisions share the log. */
+/** Watchers that resume from old revisions share one scan of the log. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

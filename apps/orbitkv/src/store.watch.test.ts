@@ -374,7 +374,7 @@ storeTest('the number of pending next() calls is limited', async ({ store }) => 
   await assert.rejects(watch.next(), { code: 'store.watch_crowded', retry: 'later' })
   await store.put('k', 'v')
   assert.equal((await waiting[0])?.value?.kind, 'put')
-  // One more call fits again.
+  // The put resolved one pending call, so one more `next` is within the limit.
   waiting.push(watch.next())
   watch.close()
   for (const step of await Promise.all(waiting.slice(1))) assert.equal(step.done, true)
@@ -393,13 +393,13 @@ storeTest('exactly the batches that match no watch are skipped', async ({ store,
     seen.push(...(await next(watch, 1)))
     assert.equal(seen.at(-1), `put w=v @${revision}.`)
   }
-  // In one commit: matches before, between and after unmatched changes, and in a batch that started without a match.
+  // Mix matching and unmatched writes in one group commit, including a batch whose first change does not match.
   const writes = ['q', 'w1', 'q', 'q', 'w2', 'q'].map((key) => store.put(key, 'v'))
   const { owner } = store
   owner.beginTurn()
   for (const key of ['q', 'w3', 'q']) owner.write([putChange(0, encodeText(key), encodeText('v'))])
   const settled = new Promise<void>((resolve, reject) => owner.settle((error) => (error ? reject(error) : resolve())))
-  // A watch that starts while a write is appended but unpublished must also see it.
+  // A watch that starts after a write was appended, but before it commits, must also see that write.
   const late = store.watch({ key: 'q' })
   await Promise.all([...writes, settled])
   assert.deepEqual(
@@ -407,7 +407,7 @@ storeTest('exactly the batches that match no watch are skipped', async ({ store,
     ['w1=v', 'w2=v', 'w3=v'],
   )
   assert.equal((await next(late, 1))[0]?.split(' ')[1], 'q=v')
-  // Expiries and range deletes.
+  // Expiries and range deletes must not be skipped either.
   await store.put('w4', 'v', { ttl: 10 })
   await put(3)
   clock.advance(20)

@@ -67,7 +67,7 @@ export async function withTiering<Store extends object>(
   return store
 }
 
-/** Removes the warm files of a closed store whose data files are about to be removed. */
+/** Removes the files that a closed store has in the warm tier. Call it before removing the store's data files. */
 export async function removeWarmFiles(disk: Disk, path: string, warmDirectory?: string): Promise<void> {
   if (!disk.exists(`${path}/${tierCatalogName}`)) return
   for (const directory of ownWarmDirectories(disk, path, directoryIdOf({ disk, path }), warmDirectory)) {
@@ -78,12 +78,16 @@ export async function removeWarmFiles(disk: Disk, path: string, warmDirectory?: 
   }
 }
 
-/** Deletes keys whose cold values are lost. Collection elements are kept, because the collection's header would be wrong. */
+/**
+ * Deletes keys whose values have been lost from cold storage. Elements of Redis collections are not deleted, because
+ * the collection's header would no longer match them.
+ */
 async function deleteThrough(owner: OpenStore['owner'], lost: readonly ColdKey[]): Promise<void> {
   const keys = lost.filter(({ keyspace }) => !isCollectionKeyspace(keyspace))
   for (let at = 0; at < keys.length; at += deletesPerBatch) {
     owner.beginTurn()
-    // A key that was written since the check has a local value: nothing goes cold during a repair.
+    // Skip keys that were overwritten after they were found to be lost. Their new values are still local, because no
+    // value moves to cold storage during a repair.
     const stillLost = keys
       .slice(at, at + deletesPerBatch)
       .filter(({ keyspace, key }) => owner.get(keyspace, key, 0, key.length) instanceof ColdRecord)
@@ -93,7 +97,10 @@ async function deleteThrough(owner: OpenStore['owner'], lost: readonly ColdKey[]
   }
 }
 
-/** The inode and its birth time. Device numbers change between mounts. */
+/**
+ * Identifies a store's directory by its inode number and birth time, so that a copy gets a different id. The device
+ * number is left out because it changes between mounts.
+ */
 function directoryIdOf({ disk, path }: Pick<Environment, 'disk' | 'path'>): string {
   if (disk.kind !== 'native' && disk.kind !== 'javascript') return ''
   const { ino, birthtimeNs, ctimeNs } = statSync(path, { bigint: true })

@@ -1,4 +1,4 @@
-/** What the tests of transactions share. For tests only; not part of the build. */
+/** Helpers shared by the transaction tests. For tests only; not part of the build. */
 
 import type { Transaction } from './index.ts'
 

@@ -13,7 +13,7 @@ import { withTiering } from './tiering.ts'
 /** The options of `open`. `progress` reports the progress of the check. */
 export type VerifyOptions = Omit<OpenOptions, 'backend' | 'createIfMissing' | 'readOnly' | 'replica'>
 
-/** For each table backend, a file name that only it uses. */
+/** For each backend with an on-disk key table, a pattern of file names that only that backend uses. */
 const tableFiles: Readonly<Record<string, RegExp>> = {
   lsm_tree: /^manifest/,
   rocksdb: /^(CURRENT|MANIFEST-\d+)$/,

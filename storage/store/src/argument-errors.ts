@@ -1,4 +1,7 @@
-/** The errors of errors.ts that the client also throws. They are separate to keep the rest out of browser bundles. */
+/**
+ * The store errors that the client also throws. They are kept apart from errors.ts, so that browser bundles do not
+ * include the other errors.
+ */
 
 import { defineErrors } from '@orbitkv/base'
 

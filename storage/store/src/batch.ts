@@ -14,7 +14,10 @@ export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'commit
 export class StoreBatch implements BatchBuilder {
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
-  /** The role-change count at creation. Changes hold keyspace ids, which a role change can reassign. */
+  /**
+   * The store's count of leader/follower changes when this batch was created. The batch is refused if the role has
+   * changed since, because that can reassign the keyspace ids in its changes.
+   */
   readonly #tenure: number
   #committed = false
 

@@ -1,7 +1,8 @@
 /**
- * Keeps expiry running across restarts while the store's time is ahead of the wall clock, as after a clock that was set
- * ahead by mistake. The store records both times; the next opening adds the wall time that has passed since.
- * Format: docs/formats/keyspaces-v1.md
+ * Keeps expiry running across restarts while the store's time is ahead of the wall clock. That happens when a wall
+ * clock that was wrongly set ahead is corrected, because the store's time never goes back. The store records its time
+ * and the skew, and the next open advances that time by the wall time that has passed. Format:
+ * docs/formats/keyspaces-v1.md
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -11,14 +12,20 @@ import { historyKeyspace } from './keyspaces.ts'
 import type { SteadyClock } from './steady-clock.ts'
 
 const key = encodeText('clock')
-/** A smaller skew, or change in skew, is not recorded. It delays expiry by at most this much. */
+/** A skew, or a change in skew, below this is not recorded. Ignoring it delays expiry by at most this much. */
 const skewMsMin = 10_000
-/** A longer downtime more likely means that the clock was decades behind. Adding it would expire every key. */
+/**
+ * The longest downtime that is added to the store's time. A longer one more likely means that the wall clock was
+ * decades behind, and adding it would expire every key.
+ */
 const downtimeMsMax = 366 * 86_400_000
 
 export class ClockSkew {
   readonly #clock: SteadyClock
-  /** Off on replicas, whose record would be read on another machine with a different wall clock. */
+  /**
+   * Whether the skew is recorded. False on replicas, where another machine with a different wall clock would read the
+   * record.
+   */
   readonly #isOn: boolean
   #recordedMs = 0
 
@@ -40,7 +47,10 @@ export class ClockSkew {
     return Math.abs(this.#clock.skewMs - this.#recordedMs) >= skewMsMin && this.#isOn
   }
 
-  /** Writes the record, unless there is no skew and none is recorded. */
+  /**
+   * Records the store's time and the skew through `append`. Does nothing if both the current and the recorded skew are
+   * negligible.
+   */
   save(append: (change: Change) => void): void {
     const now = this.#clock.now()
     const { skewMs } = this.#clock
@@ -53,7 +63,7 @@ export class ClockSkew {
   }
 }
 
-/** If the record is corrupt, the store opens without it. Keys then expire late, never early. */
+/** Reads the stored skew record. A corrupt record is treated as missing, so keys may expire late, but never early. */
 function readRecord(engine: Engine): RecordView | undefined {
   try {
     return engine.get(historyKeyspace, key, 0, key.length)

@@ -13,7 +13,10 @@ import type { Durability } from './types.ts'
 
 export class CommitGate {
   role: Role
-  /** Counts role changes. Work prepared in one tenure must not be appended in another. */
+  /**
+   * Counts changes between leader and follower. Work that was prepared before such a change must not be appended after
+   * it.
+   */
   tenure = 0
   readonly #engine: Engine
   readonly #local: Committer
@@ -51,7 +54,7 @@ export class CommitGate {
     if (this.role !== 'leader' || tenure !== this.tenure) throw storeErrors.not_leader({ path: this.#path })
   }
 
-  /** Calls `done` once everything appended so far is acknowledged. `now`: see `Committer.settle`. */
+  /** Calls `done` once everything appended so far has committed. For `now`, see `Committer.settle`. */
   settle(durability: Durability, done: Done, now: boolean, level: AckLevel = 'quorum'): void {
     if (this.role !== 'leader') done(storeErrors.not_leader({ path: this.#path }))
     else if (this.#policy === undefined) this.#local.settle(durability, done, now)

@@ -1,9 +1,10 @@
 /**
- * The local commit policy: group commit, which writes, syncs, publishes and acknowledges appended batches.
+ * Group commit on the local disk: writes and syncs appended batches, publishes them (makes them visible to readers),
+ * and acknowledges their writers.
  *
- * Batches that arrive during a sync share the next one. Writes are published in log order once their durability level is
- * met, so a write with weaker durability waits for those before it. After a failure nothing more is published: waiting
- * writes are rejected and unpublished batches are rolled back.
+ * Batches that arrive during a sync share the next one. Writes are published in log order once their durability level
+ * is met, so a write with weaker durability waits for those before it. After a failure nothing more is published:
+ * waiting writes are rejected and unpublished batches are rolled back.
  */
 
 import { AssertionError, hasCode } from '@orbitkv/base'
@@ -13,8 +14,9 @@ import type { StoreConfig } from './config.ts'
 import type { Durability } from './types.ts'
 
 /**
- * While syncs finish within this time, they run on the event loop at the end of the turn. Requests that arrive meanwhile
- * queue up and share the next sync, and no thread has to be woken, which takes longer than a sync on a fast disk.
+ * As long as syncs finish within this time, they run on the event loop, at the end of the current iteration. That
+ * avoids waking a thread, which takes longer than a sync on a fast disk. Requests that arrive meanwhile queue up and
+ * share the next sync.
  */
 export const inlineSyncMsMax = 2
 /** Syncs run in the thread pool until this many have been fast, so that an unknown disk cannot block the event loop. */
@@ -53,9 +55,12 @@ export class Committer {
   readonly #log: NamedLog
   readonly #clock: Clock
   readonly #config: StoreConfig
-  /** In order of position. Its length is bounded by the writes that callers await. */
+  /**
+   * The writes that await acknowledgement, in log order. The length is bounded by the writes that callers have in
+   * flight.
+   */
   #queue: Waiter[] = []
-  /** Waiters that need only a write. */
+  /** The number of queued waiters that need a write to the operating system, but no sync. */
   #writeWaiters = 0
   #scheduled = false
   #syncing: Promise<void> | undefined
@@ -72,7 +77,10 @@ export class Committer {
   #failure: Error | undefined
   /** The longest time that a sync blocked the event loop. */
   longestInlineMs = 0
-  /** Called after publishing, before waiters are acknowledged. It must not write. Unset while there are no watches. */
+  /**
+   * Called after batches become visible to readers, before their writers are acknowledged. It must not write to the
+   * store. Unset while there are no watches.
+   */
   onPublished: (() => void) | undefined
   /** Called once, when a failure stops all writes. */
   onFailure: ((failure: Error) => void) | undefined
@@ -95,9 +103,9 @@ export class Committer {
   }
 
   /**
-   * Calls `done` once everything appended so far meets `durability` and is published. With `now`, the write (and on a fast
-   * disk the sync) happens before this returns, so `done` may be called synchronously. Otherwise the work is deferred to a
-   * microtask and shared with the writes that arrive until then.
+   * Calls `done` once everything appended so far meets `durability` and is visible to readers. If `now` is true, the
+   * write (and on a fast disk the sync) happens before this returns, so `done` may be called synchronously. Otherwise
+   * the work is deferred to a microtask and shared with the writes that arrive until then.
    */
   settle(durability: Durability, done: Done, now: boolean): void {
     if (this.#failure !== undefined) {
@@ -162,7 +170,8 @@ export class Committer {
 
   #run(mayWait: boolean): void {
     if (this.#failure !== undefined) return
-    // Every waiter needs the running sync or the next one, which begins with one write for all of them.
+    // A sync is running and all waiters need a sync. Do not write now: the next sync starts with one write for all of
+    // them.
     if (this.#syncing !== undefined && this.#writeWaiters === 0) return
     try {
       if (this.#log.appendedPosition > this.#written) this.#written = this.#log.write()

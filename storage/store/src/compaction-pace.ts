@@ -17,21 +17,30 @@ export interface Pace {
   /** While no writer is waiting, compaction pauses after each slice for this multiple of the slice's duration. */
   readonly pauseFactor: number
   /**
-   * How many compaction slices an embedded writer must wait for before it is acknowledged. `serverSlicesOwed` is the
-   * same for servers.
+   * How many slices (short steps) of compaction a throttled embedded writer must wait for before it is acknowledged.
+   * `serverSlicesOwed` is the same for servers.
    */
   readonly slicesOwed: number
   readonly serverSlicesOwed: number
 }
 
 const slicesMax = 32
-/** As multiples of the garbage limit: where throttling of embedded writers starts, and where it peaks. */
+/**
+ * Throttling of embedded writers starts when garbage reaches `from` times its limit, and is at its maximum at `to`
+ * times.
+ */
 const embeddedThrottling = { from: 1.02, to: 1.52 }
-/** A server's bound is this multiple of the limit, but at most two thirds of the way from the limit to 100%. */
+/**
+ * A server tolerates this multiple of `garbagePercentMax` (its bound), but at most two thirds of the way from that
+ * percentage to 100%.
+ */
 const boundFactor = 3
-/** The bound is at least this multiple of `garbageBytesMin` (2 GiB by default). */
+/** A server's garbage bound is at least this multiple of `garbageBytesMin`, which makes 2 GiB by default. */
 const boundMinFactor = 8
-/** As fractions of the server's bound: where compaction pauses shrink, and where servers are throttled. */
+/**
+ * Ranges of garbage, as fractions of the server's bound. Over the first, compaction shortens its pauses. Over the
+ * second, throttling of servers rises to its maximum.
+ */
 const speedingUp = { from: 0.55, to: 0.7 }
 const serverThrottling = { from: 0.7, to: 1 }
 const pauseFactor = { max: 19, min: 1 }

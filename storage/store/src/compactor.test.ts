@@ -8,7 +8,7 @@ import { Compactor } from './compactor.ts'
 import { storeConfig } from './config.ts'
 import type { History } from './history.ts'
 
-/** A throttled server on a large store with the given share of garbage. */
+/** Sets up a large store with the given share of garbage, and a server's write that is waiting for compaction. */
 function waitingServer(garbageShare: number) {
   const clock = new SimulatedClock()
   const scene = { clock, isAcknowledged: false, endSlice: async () => {}, endCompaction: (_freedBytes: number) => {} }

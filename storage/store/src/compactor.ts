@@ -17,13 +17,18 @@ import type { History } from './history.ts'
 const tickMs = 1000
 /** Records written between two garbage checks. */
 const recordsPerCheck = 4096
-/** While old versions exceed their limit, history is trimmed after this many records, which keeps each trim small. */
+/**
+ * While there are more old versions than `historyVersionsMax`, history is trimmed every time this many records have
+ * been written, which keeps each trim small.
+ */
 const recordsPerTick = 512
 /** Caps the pause after a slice, whose duration may include time spent waiting for the disk. */
 const sleepMsMax = 50
 /** A writer waits at most this long per slice, because a slice may itself be blocked by verification or the disk. */
 const waitMsPerSlice = 4
-/** A slice that takes longer is assumed to be waiting for the disk, and writers stop waiting for it. */
+/**
+ * A compaction slice that takes longer than this is assumed to be blocked on the disk, and writers stop waiting for it.
+ */
 const sliceMsMax = 3
 /**
  * If writers must wait for more slices than this, they also wait for slices that are blocked on the disk. Otherwise
@@ -65,7 +70,7 @@ export class Compactor {
   /** Compaction sleeps between slices, and throttled writers sleep during them. */
   readonly #compaction: Sleeper
   readonly #writers: Sleeper
-  /** Compaction is between two slices. */
+  /** Whether compaction is pausing between two slices. */
   #isPausing = false
   /** When the current slice started. */
   #resumedMs = Number.NEGATIVE_INFINITY
@@ -164,7 +169,7 @@ export class Compactor {
     }
   }
 
-  /** Compacts at full speed. Its slices count towards those that throttled writers wait for. */
+  /** Compacts without sleeping between slices. These slices also count as progress for throttled writers. */
   #compactNow(scope: 'garbage' | 'all'): Promise<number> {
     const { engine, clock } = this.#options
     const pause = async (): Promise<void> => {
@@ -175,7 +180,10 @@ export class Compactor {
     return this.hurry(() => engine.compact(scope, pause))
   }
 
-  /** Runs an operation that must wait for the current compaction, which runs without pauses meanwhile. */
+  /**
+   * Runs an operation that has to wait for the current compaction. Until the operation ends, compaction skips its
+   * pauses.
+   */
   async hurry<Result>(run: () => Promise<Result>): Promise<Result> {
     this.#waiters++
     this.#compaction.wake()
@@ -225,7 +233,10 @@ export class Compactor {
     this.#start()
   }
 
-  /** On a full disk, any new garbage justifies a retry, because a segment that is all garbage needs no space to reclaim. */
+  /**
+   * Starts compaction on a full disk. Any new garbage justifies a retry, because a segment that holds only garbage can
+   * be reclaimed without free space.
+   */
   #reclaimOnFullDisk(garbageBytes: number): void {
     if (garbageBytes > 0 && this.#running === undefined && !this.#hasFailedAt(garbageBytes)) this.#start()
   }

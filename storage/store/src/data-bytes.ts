@@ -2,7 +2,10 @@
 
 import type { StoreStats } from './types.ts'
 
-/** The log and, on a table backend, the table. Unlike `diskBytes` it leaves out preallocated space. */
+/**
+ * The size of the log plus, on backends that keep their keys on disk, the size of their table files. Unlike
+ * `diskBytes`, it excludes preallocated space.
+ */
 export function dataBytesOf({ logBytes, details }: StoreStats): number {
   return logBytes + Number(details.tableBytes ?? 0)
 }

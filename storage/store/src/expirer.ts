@@ -3,13 +3,18 @@
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
-/** The result of a slice: written, refused temporarily (such as on a full disk), or refused permanently. */
+/**
+ * The result of deleting a batch of expired keys: `done`, refused for now (`later`, as on a full disk), or refused
+ * permanently (`never`).
+ */
 export type Expired = 'done' | 'later' | 'never'
 
 const keysPerSlice = 500
 /** The pause between slices, which lets other work run. */
 const sliceGapMs = 1
-/** The longest timer delay, because the wall clock may jump. */
+/**
+ * The longest timer delay. Expiry times follow the wall clock, which may jump, so they are checked at least this often.
+ */
 const sleepMsMax = 1000
 
 export class Expirer {
@@ -37,7 +42,7 @@ export class Expirer {
     if (at < this.#dueAt) this.#schedule()
   }
 
-  /** While off, expired keys are not deleted. */
+  /** Whether expired keys are deleted in the background. */
   get isOn(): boolean {
     return this.#isOn
   }

@@ -65,8 +65,9 @@ export class ExpiryIndex {
   }
 
   /**
-   * Adds the changes that expiry requires to a batch: index entries to write and delete, and an expiry event before an
-   * expired key is overwritten. Most batches involve no expiry and are returned unchanged.
+   * Returns a batch with the changes that expiry requires added: puts and deletes of index entries, and a delete marked
+   * as expired before any put that overwrites an expired key. Most batches involve no expiry and are returned
+   * unchanged.
    */
   complete(changes: readonly Change[], now: number): readonly Change[] {
     const anyEntries = this.#hasEntries
@@ -139,7 +140,9 @@ export class ExpiryIndex {
     return { changes, expired }
   }
 
-  /** Skips a corrupt record, so that other keys still expire. It is left for `verify` to report. */
+  /**
+   * Reads a key's record. A corrupt record is treated as missing, so that other keys still expire; `verify` reports it.
+   */
   #readUnlessCorrupt(keyspace: Keyspace, key: Uint8Array): RecordView | undefined {
     try {
       return this.#engine.get(keyspace, key, 0, key.length, latest)

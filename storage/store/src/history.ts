@@ -1,8 +1,8 @@
 /**
  * History retention: decides which old revisions stay readable, and tells the engine which it may discard.
  *
- * Revisions are retained within limits on age, count and size, and none before the last `compactTo`. Snapshots, and watches
- * that are reading the log, pin their revision beyond those limits.
+ * Revisions are retained within limits on age, count and size, and `compactTo` discards all those before a given one. A
+ * snapshot, or a watch that is reading the log, pins its revision, which keeps it beyond those limits.
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
@@ -13,7 +13,7 @@ import { storeErrors } from './errors.ts'
 import { historyKeyspace } from './keyspaces.ts'
 
 const tickMs = 1000
-/** Calls of `retain` in one tick; each drops a bounded number of versions. */
+/** The maximum number of `Engine.retain` calls in one `tick`. Each call drops a bounded number of old versions. */
 const callsPerTick = 4
 /** The delay before the next tick if this one left work undone. */
 const continueMs = 5
@@ -27,7 +27,7 @@ export type Holder = 'snapshot' | 'watch'
 /** Describes a pin on an old revision. */
 export interface PinStats {
   readonly holder: Holder
-  /** The label that the holder gave. May be empty. */
+  /** A label that identifies the holder, such as `SnapshotOptions.name`. May be empty. */
   readonly name: string
   readonly revision: number
   /** When the pin was created, in Unix milliseconds. */
@@ -97,7 +97,7 @@ export class History {
     this.#schedule(tickMs)
   }
 
-  /** Applies the published `compactTo`, which another process or replica may have written. */
+  /** Loads the revision of the last committed `compactTo`, which another process or replica may have written. */
   reload(): void {
     const record = this.#engine.get(historyKeyspace, empty, 0, 0)
     if (record === undefined) return
@@ -175,7 +175,8 @@ export class History {
     try {
       return this.#tick()
     } catch (error) {
-      // Timers and writes call this. Damage in the log shows in `health` and must not fail them.
+      // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
+      // corruption.
       if (!hasCode(error, 'engine.corrupt')) throw error
       return true
     }
@@ -240,7 +241,7 @@ export class History {
     return Math.min(oldest, publishedRevision)
   }
 
-  /** The revision that was current at a time, or else the oldest one. */
+  /** The revision that was current at `time`, or the oldest retained revision if `time` is earlier than that. */
   #lastBefore(time: number): number {
     const engine = this.#engine
     if (engine.publishedTime <= time) return engine.publishedRevision
@@ -251,13 +252,14 @@ export class History {
   }
 
   /**
-   * Finds the newest retained revision that satisfies a predicate, or else the oldest. Once false, the predicate must stay
-   * false.
+   * Finds the newest retained revision for which `holds` is true, or the oldest retained revision if there is none. If
+   * `holds` is false for one revision, it must be false for all later ones.
    */
   #newestWhere(holds: (revision: number) => boolean): number {
     let from = this.oldestRevision
     let to = this.#engine.publishedRevision
-    // Each probe reads and verifies some log. Retention moves in small steps, so look near the oldest first.
+    // Each probe reads and verifies part of the log. The answer is usually close to the oldest revision, so search
+    // outwards from there before bisecting.
     for (let step = 1; from + step < to; step *= 8) {
       if (holds(from + step)) from += step
       else to = from + step - 1

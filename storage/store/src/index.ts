@@ -1,4 +1,4 @@
-/** The store over any engine, its public types, settings and errors. */
+/** Exports the store, which runs on any storage engine, with its public types, settings and errors. */
 
 export { type CacheKeys, type CachePolicy, type CacheSettings, type CacheStats, cachedBytes } from './cache/types.ts'
 export { inlineSyncMsMax } from './committer.ts'

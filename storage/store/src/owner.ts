@@ -1,4 +1,4 @@
-/** The interface for servers: see `Owner` in types.ts. */
+/** Implements `Owner` (types.ts), the low-level interface through which servers read and write a store. */
 
 import {
   type At,
@@ -177,13 +177,18 @@ export class StoreOwner implements ShardOwner {
     this.#writes.settleReplies(done, durability, level)
   }
 
-  /** The newest state is the latest on a leader and the committed one on a follower. */
+  /**
+   * Resolves `at` to the state to read. A request for the newest state reads uncommitted writes on a leader, but only
+   * committed ones on a follower.
+   */
   #stateOf(at: At = latest): At {
     if (at !== latest && (at <= this.#engine.publishedRevision || at !== this.#newestRevision)) return at
     return this.#writes.gate.role === 'leader' ? latest : published
   }
 
-  /** Expiry in an older state is judged by that state's own time. */
+  /**
+   * The time at which expiry is evaluated: the timestamp of `at` if that is a committed revision, and otherwise now.
+   */
   #timeOf(at: At = latest): number {
     return at >= 0 && at <= this.#engine.publishedRevision ? this.#engine.timeAt(at) : this.#now
   }

@@ -7,7 +7,7 @@ import type { ReadMeter } from './read-meter.ts'
 
 /** The maximum number of concurrent reads, each of which may go to the disk. */
 const concurrentReadsMax = 64
-/** Yield after this many keys, because reads from memory never yield on their own. */
+/** The number of keys read between two yields to the event loop. Reads from memory never yield on their own. */
 const keysPerTurn = 256
 
 /** Resolves to the result of `read` for each key. The caller may modify the array and its keys once the call has returned. */

@@ -31,7 +31,10 @@ export class ReadMeter {
     return this.#clock.turn()
   }
 
-  /** Returns the start time if this read is sampled, in which case the caller must pass it to `end`. */
+  /**
+   * Starts timing a read if it is sampled. Returns the start time, which the caller must pass to `end`, or
+   * `notMeasured`.
+   */
   begin(): number {
     return --this.#readsUntilNext > 0 ? notMeasured : this.#clock.monotonic()
   }

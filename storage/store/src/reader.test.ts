@@ -1,4 +1,4 @@
-/** Returned values are independent copies, on every copy path. */
+/** Tests that a returned value is an independent copy, whichever way it was copied. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

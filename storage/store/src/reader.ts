@@ -61,8 +61,8 @@ let slabWords = new Uint32Array(slab)
 let slabUsed = 0
 
 /**
- * The slab is untransferable, because transferring one value to another thread would detach all the others. It is not
- * zeroed, which would cost as much as copying values into it.
+ * Allocates a slab. It is marked untransferable, because transferring one value to another thread would detach all the
+ * others. It is not zeroed, which would cost as much as copying values into it.
  */
 function newSlab(): ArrayBuffer {
   const buffer = Buffer.allocUnsafeSlow(slabBytes).buffer
@@ -75,14 +75,16 @@ export function copyOut(record: Pick<RecordView, 'bytes' | 'words' | 'valueStart
   return copySpan(record.bytes, record.valueStart, record.valueBytes, record.words)
 }
 
-/** Returns a copy of `bytes[start, start + length)`. `words` is as in `RecordView`. */
+/**
+ * Returns a copy of `bytes[start, start + length)`. `words` is an optional 32-bit view of `bytes`, for faster copying.
+ */
 export function copySpan(bytes: Uint8Array, start: number, length: number, words?: Uint32Array): Uint8Array {
   if (length > slabValueBytesMax) return bytes.slice(start, start + length)
   const offset = copyToSlab(bytes, start, length, words)
   return new Uint8Array(slab, offset, length)
 }
 
-/** Returns the offset of the copy in the slab. */
+/** Copies `bytes[start, start + length)` into the shared slab, and returns the offset of the copy. */
 function copyToSlab(bytes: Uint8Array, start: number, length: number, words: Uint32Array | undefined): number {
   const offset = allocateFromSlab(length)
   if (words !== undefined && length <= wordsCopyBytesMax && (start & 3) === 0) {
@@ -125,7 +127,7 @@ export abstract class StoreReader implements Reader {
   protected readonly at: At
 
   protected readonly meter: ReadMeter
-  /** In cache mode, it is notified of reads of the current state. */
+  /** The cache that reads are reported to. Set only in cache mode, and never for a snapshot. */
   protected cache: Cache | undefined
 
   constructor(engine: Engine, keyspaceId: Keyspace, at: At, meter: ReadMeter, cache?: Cache) {

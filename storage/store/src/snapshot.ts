@@ -42,7 +42,7 @@ export class StoreSnapshot extends StoreReader implements Snapshot {
     return this.engine === engine
   }
 
-  /** Public because keyspace readers at this snapshot also call it. */
+  /** Throws if the snapshot can no longer be read. It is public because readers of typed keyspaces also call it. */
   assertReadable(): void {
     if (this.#closed) throw storeErrors.snapshot_closed({ revision: this.revision })
     if (this.#pin.failure !== undefined) throw this.#pin.failure

@@ -1,7 +1,8 @@
 /**
- * Reclaims disk space where paced compaction (compactor.ts) would come too late.
+ * Reclaims disk space in two cases where the rate-limited background compaction (compactor.ts) would be too late.
  *
- * 1. When overwritten data outgrows the free space, unpinned history is dropped, oldest first, and compacted away.
+ * 1. When overwritten data outgrows the free space, history that no snapshot or watch needs is dropped, oldest first,
+ *    and compacted away.
  * 2. A process's first write catches up on overdue compaction, since the process may exit before any timer fires.
  *
  * Reasons: docs/decisions/disk-space.md
@@ -24,11 +25,18 @@ const deadShareMin = 0.05
 /** Writers wait once overwritten data is this many times the free space. */
 const stallFactor = 3
 const stallMsMax = 250
-/** Above this multiple, all unpinned history is dropped at once, because there is no space to copy retained data. */
+/**
+ * Once overwritten data is this many times the free space, all unpinned history is dropped at once, because compaction
+ * has no space to copy retained data.
+ */
 const fullFactor = 8
-/** The delay after a pass that freed nothing, unless more history can be dropped. */
+/**
+ * How long to wait before trying again after a compaction pass freed nothing. Ignored if more history can be dropped.
+ */
 const retryMs = 30_000
-/** A process's first write waits for overdue compaction, but starts no further pass after this long. */
+/**
+ * A process's first write waits for overdue compaction. No further compaction pass is started for it after this time.
+ */
 const catchUpMsMax = 1000
 
 export interface SpaceGuardOptions {

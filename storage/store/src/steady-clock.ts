@@ -12,7 +12,7 @@ export class SteadyClock implements Clock {
   skewMs = 0
   readonly #clock: Clock
   #newest = 0
-  /** The store's time minus the monotonic clock. Set only while the wall clock is behind. */
+  /** The offset that converts the monotonic clock to the store's time. Set only while the wall clock is behind. */
   #offsetMs: number | undefined
 
   constructor(clock: Clock) {
@@ -23,7 +23,7 @@ export class SteadyClock implements Clock {
     return this.notBefore(0)
   }
 
-  /** The current time, advanced to `time` if that is later. */
+  /** Returns the current time, after first advancing this clock to `time` if that is later. */
   notBefore(time: number): number {
     const wall = this.#clock.now()
     if (wall >= this.#newest && wall >= time) {

@@ -67,11 +67,11 @@ export interface EngineStoreOptions {
   readonly path: string
   readonly clock: Clock
   readonly config: StoreConfig
-  /** The limit that the engine was opened with, if not the default. */
+  /** The value size limit that the engine was opened with, if it is not the default. */
   readonly valueBytesMax?: number
   /** Whether syncs may run on the event loop while the disk is fast. Default: true. */
   readonly syncOnLoop?: boolean
-  /** Released when the store closes. */
+  /** This store's share of the process's memory budget. It is released when the store closes. */
   readonly memory?: MemoryShare | undefined
   /** The source of random numbers. Default: an unpredictable one. */
   readonly randomUint32?: RandomUint32
@@ -192,7 +192,10 @@ export class EngineStore extends StoreReader implements Store {
     this.#writes.settleInBackground()
   }
 
-  /** Only a leader evicts, so only a leader tracks usage. */
+  /**
+   * Replaces the cache with a new one for the current settings and role. A follower gets none, because only a leader
+   * evicts.
+   */
   #rebuildCache(): void {
     const { clock, randomUint32 } = this.#writes
     const settings = this.#cacheSettings
@@ -218,7 +221,7 @@ export class EngineStore extends StoreReader implements Store {
 
   // ---- writing
 
-  /** Not `async`: see `WritePath.commit`. */
+  /** Not declared `async`, to avoid the cost of extra promises. See `WritePath.commit`. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
       checkOptions(options)
@@ -240,7 +243,8 @@ export class EngineStore extends StoreReader implements Store {
     const record = this.engine.get(defaultKeyspace, bytes, 0, bytes.length, latest)
     const isLive = record !== undefined && (record.expiresAt === 0 || record.expiresAt > this.now())
     if (record === undefined && (expected ?? 0) === 0) {
-      // The key may be missing because of an unpublished delete, which could still be rolled back.
+      // The key may be missing because of an uncommitted delete, which could still be rolled back, so wait for the
+      // commit.
       if (!this.owner.settled) await this.#writes.settle({ durability })
       return false
     }
@@ -448,7 +452,7 @@ export class EngineStore extends StoreReader implements Store {
   }
 }
 
-/** Throws `config.invalid`. */
+/** Validates cache settings and converts them to a store configuration. Throws `config.invalid`. */
 function cacheConfig({ bytesMax, policy, keys }: CacheSettings): StoreConfig {
   return storeConfig.parse({ cacheBytesMax: bytesMax, cachePolicy: policy, cacheKeys: keys })
 }

@@ -1,4 +1,7 @@
-/** The public interface of an embedded store, and the owner interface that servers use. store.ts implements both. */
+/**
+ * The public interface of an embedded store (`Store`), and the lower-level interface that servers use (`Owner`).
+ * store.ts and owner.ts implement them.
+ */
 
 import type {
   At,
@@ -22,23 +25,30 @@ import type { AckLevel, Replica } from './replication/types.ts'
 import type { Transaction, TransactOptions } from './transactions/types.ts'
 import type { Watch, WatchChange, Watcher, WatchOptions } from './watch/types.ts'
 
-/** Strings are encoded as UTF-8. */
+/** A key or value. Strings are encoded as UTF-8. */
 export type Bytes = string | Uint8Array
 
 /**
- * When a write resolves. `always`: after fdatasync. `interval`: after the write to the operating system, with an fdatasync
- * within 100 ms or 1,000 writes. `none`: after the write to the operating system.
+ * Determines when a write's promise resolves.
+ * `always`: after fdatasync.
+ * `interval`: after the write to the operating system. An fdatasync follows, by default within 100 ms or 1,000 writes.
+ * `none`: after the write to the operating system.
  */
 export type Durability = 'always' | 'interval' | 'none'
 
 export interface WriteOptions {
-  /** Overrides the store's setting. A write never becomes visible before earlier writes. */
+  /**
+   * Overrides the store's durability for this write. Even with a weaker level, the write does not become visible before
+   * earlier writes do.
+   */
   readonly durability?: Durability
 }
 
-/** If the condition does not hold, the write fails with `store.conflict` and changes nothing. */
+/**
+ * Makes a write conditional. If the condition does not hold, the write fails with `store.conflict` and changes nothing.
+ */
 export interface ConditionOptions {
-  /** The revision that last wrote the key, or 0 if the key must not exist. */
+  /** Writes only if the key was last written at this revision. 0 means that the key must not exist. */
   readonly ifRevision?: number
 }
 
@@ -72,7 +82,7 @@ export interface RangeOptions {
 export interface Entry {
   readonly key: Uint8Array
   readonly value: Uint8Array
-  /** The revision that wrote it. */
+  /** The revision that last wrote this key. */
   readonly revision: number
 }
 
@@ -106,7 +116,7 @@ export interface Snapshot extends Reader, Disposable {
 }
 
 export interface ReadOptions {
-  /** A revision, or a time, which selects the state after the last write up to then. */
+  /** Selects a past state, by revision or by time. A time selects the state after the last write at or before it. */
   readonly at?: number | Date
 }
 
@@ -123,7 +133,10 @@ export interface BatchBuilder {
   delete(key: Bytes): this
   /** The number of changes so far. */
   readonly size: number
-  /** Writes the batch atomically and resolves to its revision. A batch commits once; a refused one can be retried. */
+  /**
+   * Writes the batch atomically and resolves to its revision. A batch can be committed only once, but if the store
+   * refuses it (on a full disk, for example), `commit` can be called again.
+   */
   commit(options?: WriteOptions): Promise<number>
 }
 
@@ -133,11 +146,13 @@ export interface StoreStats extends EngineStats {
   readonly durability: Durability
   readonly snapshotsOpen: number
   /**
-   * The longest time that a sampled synchronous read blocked the event loop. Sampled are one read in 128, each read after a
-   * slow one, and every `getMany`. Each step of a range counts as a read.
+   * The longest time that a synchronous read blocked the event loop, among the reads that were timed: one in 128, those
+   * that follow a slow read, and every `getMany`. Each step of a range counts as a read.
    */
   readonly longestReadMs: number
-  /** The longest time that a sync blocked the event loop. Syncs run on the loop only while the disk is fast. */
+  /**
+   * The longest time that a disk sync blocked the event loop. Syncs run on the event loop only while the disk is fast.
+   */
   readonly longestSyncMs: number
   readonly watchesOpen: number
   readonly leasesHeld: number
@@ -147,7 +162,7 @@ export interface StoreStats extends EngineStats {
   readonly historyRevisionsYielded: number
   /** How far the store's time is ahead of the wall clock, after that clock was set back. */
   readonly clockSkewMs: number
-  /** The 16 oldest holders of history, such as snapshots and watches. */
+  /** The snapshots and watches that keep old revisions from being discarded. Only the 16 oldest are listed. */
   readonly pins: readonly PinStats[]
   readonly transactionsOpen: number
   /** Transaction attempts that failed with a conflict. */
@@ -165,7 +180,7 @@ export interface StoreStats extends EngineStats {
 }
 
 export interface CompactOptions {
-  /** Reclaim only what the retention settings have already released. */
+  /** Keeps the history that the retention settings still cover. By default, `compact` discards it. */
   readonly keepHistory?: boolean
 }
 
@@ -176,16 +191,16 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   readonly health: Health
   /** The maximum size of a value. */
   readonly valueBytesMax: number
-  /** Resolves to the write's revision. Key and value are copied before the call returns. */
+  /** Writes a key, and resolves to the revision of the write. The key and value are copied before the call returns. */
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
-  /** Resolves to whether the key existed. */
+  /** Deletes a key, and resolves to whether it existed. */
   delete(key: Bytes, options?: DeleteOptions): Promise<boolean>
   batch(): BatchBuilder
   /** Leases. When one expires, all its keys are deleted. */
   readonly leases: Leases
   /**
-   * A separate, typed keyspace, created by its first write. Fails with `store.keyspace_codec` if it was created with another
-   * key codec.
+   * Opens a named keyspace, which has typed keys and values and is separate from the store's other keys. Its first
+   * write creates it. Fails with `store.keyspace_codec` if it was created with another key codec.
    */
   keyspace<Key, Value, IndexName extends string = never>(
     name: string,
@@ -197,9 +212,15 @@ export interface Store extends Reader, Replica, AsyncDisposable {
    * Fails with `store.transaction_conflict`, `store.transaction_too_old` or `store.transaction_too_large`.
    */
   transact<Result>(run: (tx: Transaction) => Result | PromiseLike<Result>, options?: TransactOptions): Promise<Result>
-  /** A consistent view of the present, or of a retained revision or time (one hour by default). Close it after use. */
+  /**
+   * Opens a consistent view of the current state, or of a past revision or time. History is retained for one hour by
+   * default. Close the snapshot after use.
+   */
   snapshot(options?: SnapshotOptions): Snapshot
-  /** A copy of the value, or undefined. `at` reads a retained past state; use `snapshot` to read several keys from one. */
+  /**
+   * Returns a copy of the value, or undefined if the key does not exist. With `at`, it reads a retained past state. To
+   * read several keys from the same state, use `snapshot`.
+   */
   get(key: Bytes, options?: ReadOptions): Uint8Array | undefined
   /**
    * Watches a key, prefix or range, from now or from a retained revision. Fails with `engine.compacted` if `from` is no
@@ -208,14 +229,17 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
   /**
-   * A callback form of `watch` for servers, on any keyspace. `ready` is called when events become available, never from
-   * inside `take`. If it throws, the watch ends.
+   * Like `watch`, but uses a callback instead of promises and works on any keyspace. Intended for servers. `ready` is
+   * called when events become available, never from inside `take`. If `ready` throws, the watch ends.
    */
   watcher(keyspace: Keyspace, options: WatchOptions, ready: () => void): Watcher
   /** Resolves once all earlier writes are durable. */
   flush(): Promise<void>
   stats(): StoreStats
-  /** Calls `observe` with the duration of each sync of the log, instead of any earlier observer. It must not throw. */
+  /**
+   * Registers a callback that receives the duration of each disk sync of the log. It replaces any earlier callback, and
+   * must not throw.
+   */
   observeSyncs(observe: (ms: number) => void): void
   /**
    * Permanently discards the history before a revision. Its space is reclaimed once no snapshot or watch needs it. Fails
@@ -228,33 +252,38 @@ export interface Store extends Reader, Replica, AsyncDisposable {
    * size. With less free space than live data, it only reclaims garbage.
    */
   compact(options?: CompactOptions): Promise<number>
-  /** Checks every byte on the disk. */
+  /** Checks all of the store's files for corruption, and resolves to a report. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
   /**
-   * Pins the files with all published data, so that a backup can copy them while the store is in use. Release them promptly:
-   * compaction cannot reclaim them meanwhile. Fails with `engine.not_supported` if the engine has no files.
+   * Keeps the files that hold all committed data from being removed, so that a backup can copy them while the store is
+   * in use. Release them promptly, because compaction cannot reclaim them meanwhile. Fails with `engine.not_supported`
+   * if the engine has no files.
    */
   holdFiles(): Promise<FilesHold>
   close(): Promise<void>
   /**
-   * Turns cache mode on or off, or changes its settings, until the store is closed. A new policy or key selection recounts
-   * the existing keys in the background. Throws `config.invalid`.
+   * Turns cache mode on or off, or changes its settings. The change lasts until the store is closed. If `policy` or
+   * `keys` changes, the existing keys are counted again in the background. Throws `config.invalid` for invalid
+   * settings.
    */
   changeCache(settings: CacheSettings): void
   /** Whether expired keys are deleted in the background. Reads hide them either way. True unless a test turns it off. */
   removesExpired: boolean
   /** Whether the cache is full of keys that cannot be evicted. */
   readonly isCacheFull: boolean
-  /** Whether a server has ever stored collections here: tagged keys whose elements are separate records. */
+  /**
+   * Whether the store may contain Redis collections (hashes, lists and so on), which a server stores as one key with a
+   * type tag plus separate records for the elements.
+   */
   readonly mayHoldCollections: boolean
-  /** The owner interface, for servers: see `Owner`. */
+  /** The low-level interface through which a server runs commands. See `Owner`. */
   readonly owner: ShardOwner
 }
 
 /**
- * The interface through which a server runs commands. Reads see the latest state, published or not, without expired keys, so
- * the server must hold each reply until `settle` confirms it. All methods are synchronous, which makes a read-modify-write
- * command atomic.
+ * The interface through which a server runs commands. Reads skip expired keys and see the latest state, including
+ * writes that have not committed yet, so the server must hold each reply until `settle` calls back. All methods are
+ * synchronous, which makes a read-modify-write command atomic.
  */
 export interface Owner {
   /** Updates `now`. Call it before the first command of each turn of the event loop. */
@@ -265,34 +294,53 @@ export interface Owner {
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number): RecordView | undefined
   /** Hints that these keys will be read or written next. See `Engine.prefetch`. */
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void
-  /** Loads the key's pages off the event loop. Returns undefined if `get` would not wait for the disk. Never rejects. */
+  /**
+   * Loads a key's pages from disk in the background, so that a later `get` does not block. Returns undefined if `get`
+   * would not wait for the disk anyway. The promise never rejects.
+   */
   warm?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /** Iterates over live records in key order. Each is valid until the next step or write. */
   range(keyspace: Keyspace, range: Range): Iterable<RecordView>
   /** Counts the keys in a keyspace or range, including expired keys that have not been removed yet. */
   count(keyspace: Keyspace, range?: Range): number
-  /** See `Capabilities.scansToCount`. A wrapper around the store's owner may omit it. */
+  /**
+   * Whether `count` has to step through the keys, because the engine has no rank index. A wrapper around the store's
+   * `Owner` may omit this.
+   */
   readonly scansToCount?: boolean
   /** A random live key's record; undefined in an empty keyspace. */
   random(keyspace: Keyspace): RecordView | undefined
   /**
-   * Appends changes as one batch, visible here at once and to others once settled. If it throws, nothing has changed. With
-   * `mayJoin`, the changes may be merged into the previous batch and share its revision. Reads then see only a key's last
-   * change in that batch; watches see that one and possibly earlier ones.
+   * Appends changes as one atomic batch. They are visible through this interface immediately, and to other readers once
+   * they commit (see `settle`). If it throws, nothing has changed.
+   *
+   * With `mayJoin`, the changes may be merged into the previous batch and share its revision. If the merged batch
+   * changes a key several times, reads see only the last change, while watches see the last and possibly earlier ones.
    */
   write(changes: readonly Change[], mayJoin?: boolean): void
-  /** The latest revision, published or not. */
+  /** The latest revision, which may not be committed yet. */
   readonly revision: number
-  /** Ensures that later writes get a new revision, for callers that detect changes by comparing revisions. So does `settle`. */
+  /**
+   * Closes the current batch, so that later writes get a new revision. This is for callers that detect changes by
+   * comparing revisions. `settle` also closes the batch.
+   */
   endBatch(): void
-  /** Whether a read may meet a value in cold storage. */
+  /**
+   * Whether the store uses tiered storage. If so, a read may find a value that must first be fetched from cold storage.
+   */
   readonly hasColdTier?: boolean
-  /** Whether a reply may be sent immediately. False on a follower and under a commit policy, which must confirm its epoch. */
+  /**
+   * Whether a reply may be sent immediately, without calling `settle`. Always false on a follower, and on a leader with
+   * a `CommitPolicy`, which must first confirm that it is still the leader.
+   */
   readonly settled: boolean
   /**
-   * Calls `done`, possibly before returning, once everything appended so far meets `durability` (default: the store's) or,
-   * under a commit policy, `level` (default: `quorum`). Fails with `engine.poisoned`, `store.leadership_lost`, or on a
-   * follower `store.not_leader`. A follower reads only committed data, so stale reads need not call this.
+   * Calls `done` once everything appended so far has committed, possibly before returning. On a standalone store,
+   * `durability` decides when that is (default: the store's setting). Under a `CommitPolicy`, `level` decides (default:
+   * `quorum`).
+   *
+   * Fails with `engine.poisoned`, `store.leadership_lost` or, on a follower, `store.not_leader`. A follower reads only
+   * committed data, so reads that may be stale need not call this.
    */
   settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void
 }
@@ -302,32 +350,49 @@ export interface Owner {
  * the read ran, and `isCurrent` is true afterwards. The reply then shows the state of `publishedRevision`.
  */
 export interface CommittedReads {
-  /** Counts writes, and reads whose result may differ from the committed state. Reading `revision` can be one. */
+  /**
+   * A counter that increases with every write, and with every read whose result may differ from the committed state.
+   * Reading `Owner.revision` can count as such a read.
+   */
   readonly uncommittedAccesses: number
-  /** Whether no other replica can be ahead: the store is standalone, or its leader holds a lease. */
+  /**
+   * Whether no other replica can have newer data: the store is standalone, or it is a leader that holds a read lease.
+   */
   readonly isCurrent: boolean
-  /** Treats every read as uncommitted until all current batches commit. For writes that also change the server's memory. */
+  /**
+   * Treats every read as uncommitted until all batches appended so far have committed. Call it after a write that also
+   * changes state in the server's memory.
+   */
   holdReads(): void
 }
 
-/** A store's own `Owner`, with access to history. `at` may be a retained revision or `revision` itself. */
+/**
+ * The full interface behind `Store.owner`. It extends `Owner` with access to history: an `at` argument may be any
+ * retained revision, or the current value of `revision`.
+ */
 export interface ShardOwner extends Owner, CommittedReads {
   /**
-   * Resets the store's time to the wall clock and drops all history. Returns false if it only removed some expired keys and
-   * must be called again.
+   * Resets the store's time to the wall clock and drops all history. Expired keys must be deleted first, a limited
+   * number per call: if it returns false, some remain and it must be called again.
    */
   resetTime(): boolean
   readonly keyspaces: KeyspaceDirectory
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined
   /**
-   * Runs a synchronous transaction on the latest state, and appends its writes and `changes` as one batch. If it throws,
-   * nothing has changed. The caller settles, as after `write`.
+   * Runs a synchronous transaction on the latest state, and appends its writes and `changes` as one batch. If it
+   * throws, nothing has changed. As after `write`, the caller must call `settle` before replying.
    */
   writeWith(changes: readonly Change[], run: (tx: Transaction) => unknown): void
-  /** Appends a batch that takes no revision. Only for plain puts and deletes, without expiry, lease or index. */
+  /**
+   * Appends a batch without creating a new revision. It may hold only plain puts and deletes, with no expiry, lease or
+   * secondary index.
+   */
   writeHousekeeping(changes: readonly Change[]): void
-  /** The revision that deleted a key, while that is its newest change and history retains it. It may be uncommitted. */
+  /**
+   * The revision at which a key was deleted, which may be uncommitted. Undefined if the key has been written since, or
+   * the delete is no longer in the retained history.
+   */
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
-  /** The published batches after a retained revision. See `Log.changes`. */
+  /** Iterates over the committed batches after a retained revision. See `Log.changes`. */
   changes(afterRevision: number): IterableIterator<CommittedBatch>
 }

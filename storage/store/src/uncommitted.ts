@@ -7,17 +7,19 @@
 
 import { type Change, type Engine, type Keyspace, published, type RecordView } from '@orbitkv/engine'
 
-/** Keyspaces whose ids are equal modulo this number share their tracked positions. */
+/** The size of the per-keyspace arrays below. Keyspaces whose ids are equal modulo this number share an element. */
 const slotCount = 256
 
 export class Uncommitted {
-  /** See `CommittedReads.uncommittedAccesses`. */
+  /** The number of writes, plus reads whose result may differ from the committed state. */
   accesses = 0
   readonly #engine: Engine
   /** Per keyspace: the position of the newest batch that changed it, and of the newest that deleted from it. */
   readonly #changedAt = new Float64Array(slotCount)
   readonly #deletedAt = new Float64Array(slotCount)
-  /** Until this position commits, a record's revision does not show whether the record is committed. */
+  /**
+   * Per keyspace: a log position. Until that position commits, any record may be uncommitted, whatever its revision.
+   */
   readonly #unknownAt = new Float64Array(slotCount)
 
   constructor(engine: Engine) {
@@ -32,8 +34,8 @@ export class Uncommitted {
   }
 
   /**
-   * Records an appended batch. An internal batch takes no revision, so its records' revisions do not show that they are
-   * uncommitted.
+   * Records an appended batch. A housekeeping batch creates no revision, so the revisions of its records cannot show
+   * that they are uncommitted.
    */
   onAppended(changes: readonly Change[], isHousekeeping: boolean): void {
     const position = this.#engine.appendedPosition
@@ -58,12 +60,18 @@ export class Uncommitted {
     else if (mayBeDeleted && this.#engine.get(keyspace, key, start, end, published) !== undefined) this.accesses++
   }
 
-  /** Accounts for keys that a scan may have missed. The records that it finds go to `trackRecord`. */
+  /**
+   * Counts a range scan as uncommitted if an uncommitted delete may hide a key from it. The caller passes the records
+   * that the scan does find to `trackRecord`.
+   */
   trackScan(keyspace: Keyspace): void {
     if (this.#isAhead(this.#deletedAt, keyspace) || this.#isAhead(this.#unknownAt, keyspace)) this.accesses++
   }
 
-  /** For a result that depends on keys that it does not return: a count, an offset or a random sample. */
+  /**
+   * Counts a read as uncommitted if the keyspace has any uncommitted change. Used for results that depend on keys that
+   * they do not return: a count, an offset or a random sample.
+   */
   trackKeyspace(keyspace: Keyspace): void {
     if (this.#isAhead(this.#changedAt, keyspace)) this.accesses++
   }

@@ -5,7 +5,7 @@ import { decodeTuple } from '@orbitkv/codecs'
 import { defaultKeyspace, directoryKeyspace } from './keyspaces.ts'
 import type { Store } from './types.ts'
 
-/** The keys of the Redis databases 1 to 15. Spec: docs/formats/redis-collections-v2.md */
+/** The keyspaces of Redis databases 1 to 15. Spec: docs/formats/redis-collections-v2.md */
 const databaseKeyspaces = Array.from({ length: 15 }, (_, index) => 65 + index)
 
 /** Counts raw keys, Redis keys and keys of named keyspaces. On corruption, it falls back to the number of all records. */

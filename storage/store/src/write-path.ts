@@ -1,8 +1,9 @@
 /**
- * The write path: validate, add what expiry, leases and indexes require, append, and acknowledge under backpressure.
+ * The write path. It validates a write, adds the changes that expiry, leases and indexes require, and appends the batch
+ * to the log. It then acknowledges the write, with a delay if background work has fallen behind.
  *
- * Writes of users, servers and the store's own timers all end in `#appendBatch`. A refused write changes nothing.
- * The in-memory state that is derived from the log lives here too, and is rebuilt when the store becomes leader.
+ * Writes of users, servers and the store's own timers all end in `#appendBatch`. A refused write changes nothing. The
+ * in-memory state that is derived from the log lives here too, and is rebuilt when the store becomes leader.
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
@@ -34,13 +35,13 @@ import { Uncommitted } from './uncommitted.ts'
 import type { WatchHub } from './watch/hub.ts'
 
 const durabilities: readonly Durability[] = ['always', 'interval', 'none']
-/** A ttl above a hundred years is a mistake. */
+/** The longest time to live. Anything above a hundred years is assumed to be a mistake. */
 const ttlMsMax = 100 * 365 * 86_400_000
 /** The approximate log overhead of one record. */
 const recordOverheadBytes = 64
 const expiriesPerResetStep = 500
 
-/** Whether changes may become part of the previous batch, by the rules of `Log.extend` or `Log.join`. */
+/** Whether changes may be merged into the previous batch: never (`alone`), or as `Log.extend` or `Log.join` allows. */
 export type Joining = 'alone' | 'extend' | 'join'
 
 export interface WritePathOptions {
@@ -71,7 +72,7 @@ export class WritePath {
   readonly transactions: Transactions
   readonly expirer: Expirer
   readonly uncommitted: Uncommitted
-  /** Both are set only in cache mode, on a leader. */
+  /** `cache` and `evictor` are set only in cache mode, and only on a leader. */
   cache: Cache | undefined
   evictor: Evictor | undefined
   keysExpired = 0
@@ -100,10 +101,11 @@ export class WritePath {
     this.expirer = new Expirer(this.#expiries, this.clock, (limit) => this.#expire(limit))
   }
 
-  /** Loads what a leader keeps in memory, and starts the timers that write. */
+  /** Loads the state that a leader keeps in memory, and starts the timers for key expiry and leases. */
   start(): void {
     if (this.engine.replication !== undefined) this.clock.reset()
-    // A new leader does not know which keys the end of its log has changed.
+    // A new leader does not know which keys its uncommitted batches changed, so all reads must wait for those to
+    // commit.
     this.uncommitted.holdReads()
     this.#hasCollections ||= this.#findCollections()
     this.#expiries.reload()
@@ -112,7 +114,7 @@ export class WritePath {
     this.expirer.start()
   }
 
-  /** Stops the timers that write. */
+  /** Stops the background writers: lease timers, expiry and eviction. */
   stop(): void {
     this.leases.stop()
     this.expirer.stop()
@@ -129,7 +131,7 @@ export class WritePath {
     try {
       this.#skew.save((change) => this.appendHousekeeping([change]))
     } catch (error) {
-      // A full or read-only store skips the record. Keys then expire late, never early.
+      // A full or read-only store cannot record the skew. Keys may then expire late, but never early.
       if (!(error instanceof OrbitError)) throw error
     }
   }
@@ -176,16 +178,16 @@ export class WritePath {
   // ---- appending
 
   /**
-   * Appends before it returns, so the caller may reuse its bytes, and resolves to the revision once acknowledged.
-   * `expected` is the revision that the first change's key must have. Not `async`: the extra promises would be a good
-   * part of a put's cost.
+   * Writes a batch, and resolves to its revision once it has committed. The batch is appended before this returns, so
+   * the caller may reuse its buffers. If `expected` is given, the first change's key must be at that revision. Not
+   * declared `async`, because the extra promises would be a significant part of a put's cost.
    */
   commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number> {
     this.assertOpen()
     const durability = this.durabilityOf(options)
     if (expected !== undefined) {
       const conflict = conflictAt(this.engine, changes[0], expected, this.now())
-      // The state that caused the conflict may still be rolled back.
+      // The write that caused the conflict may still be rolled back, so report the conflict only after it commits.
       if (conflict !== undefined) return this.settle(options).then(() => Promise.reject(conflict))
     }
     if (changes.length === 0) return Promise.resolve(this.engine.publishedRevision)
@@ -195,7 +197,10 @@ export class WritePath {
     })
   }
 
-  /** Appends user data and returns its revision. Only servers pass `joining`, and only they may overwrite a collection. */
+  /**
+   * Appends user data and returns its revision. Passing `joining` identifies the caller as a server, and only a server
+   * may overwrite the key of a Redis collection.
+   */
   append(changes: readonly Change[], now: number = this.now(), joining?: Joining): number {
     this.assertWritable()
     const firstExpiry = this.#validate(changes, now, joining !== undefined)
@@ -212,23 +217,26 @@ export class WritePath {
     return revision
   }
 
-  /** See `Owner.endBatch`. */
+  /** Closes the current batch, so that later writes get a new revision. */
   endBatch(): void {
     this.#isBatchOver = true
   }
 
-  /** Appends a batch that changes no user data. It takes no revision, and so cannot move the time of the last one. */
+  /**
+   * Appends a batch that changes no user data. It creates no revision, so it reuses the timestamp of the previous
+   * batch.
+   */
   appendHousekeeping(changes: readonly Change[]): void {
     this.assertOpen()
     this.#appendBatch(changes, this.engine.appendedTime, 'housekeeping')
   }
 
-  /** See `ShardOwner.resetTime`. */
+  /** Resets the store's time to the wall clock. See `ShardOwner.resetTime`. */
   resetTime(): boolean {
     const { engine, committer, history } = this.#options
     this.assertWritable()
     if (committer.failure !== undefined) throw committer.failure
-    // A key that was seen to expire must be deleted first, or it would reappear.
+    // Delete expired keys first. Otherwise they would reappear when the time goes back.
     const now = this.now()
     if (this.#expire(expiriesPerResetStep) === 'done' && (this.#expiries.next() ?? Infinity) <= now) return false
     const revision = engine.appendedRevision + 1
@@ -274,7 +282,10 @@ export class WritePath {
     this.#options.space.recordWrite(bytes)
   }
 
-  /** Returns the earliest expiry among the changes. */
+  /**
+   * Checks key sizes and leases, and that only servers overwrite Redis collections. Returns the earliest expiry time
+   * among the changes, or infinity if there is none.
+   */
   #validate(changes: readonly Change[], now: number, isServer: boolean): number {
     let firstExpiry = Number.POSITIVE_INFINITY
     for (let i = 0; i < changes.length; i++) {
@@ -291,7 +302,10 @@ export class WritePath {
     return firstExpiry
   }
 
-  /** Overwriting a collection's key would orphan its elements. */
+  /**
+   * Throws if the change's key holds a live Redis collection. Overwriting or deleting that key would orphan the
+   * elements.
+   */
   #assertNoCollection({ keyspace, key, keyStart, keyEnd }: Change, now: number): void {
     const record = this.engine.get(keyspace, key, keyStart, keyEnd, latest)
     if (record === undefined || record.tag === 0 || (record.expiresAt !== 0 && record.expiresAt <= now)) return
@@ -306,7 +320,10 @@ export class WritePath {
     return this.keyspaces.complete(this.#expiries.complete(changes, now), now)
   }
 
-  /** Removes keys that are due. A timer calls this, so a refusal is a result and not an exception. */
+  /**
+   * Deletes up to `limit` expired keys. A timer calls this, so a refused write is reported in the result instead of
+   * thrown.
+   */
   #expire(limit: number): Expired {
     const now = this.now()
     try {
@@ -347,7 +364,7 @@ export class WritePath {
 
   // ---- acknowledging
 
-  /** Resolves once everything appended so far is acknowledged. */
+  /** Resolves once everything appended so far has committed. */
   settle(options: WriteOptions = {}): Promise<void> {
     const durability = this.durabilityOf(options)
     return new Promise((resolve, reject) => {
@@ -360,7 +377,9 @@ export class WritePath {
     this.#settle(this.#options.config.durability, done, false)
   }
 
-  /** As `settle`, and delays the writer while compaction, eviction or a watch is behind. */
+  /**
+   * Like `settle`, but with a callback, which is delayed while compaction, eviction or a watch's consumer is behind.
+   */
   settleWrite(durability: Durability, done: Done): void {
     const settled: Done = (error) => {
       if (error !== undefined || !this.#mustWait) done(error)
@@ -369,7 +388,10 @@ export class WritePath {
     this.#settle(durability, settled, false)
   }
 
-  /** A server's clients all wait together, so it is delayed only when compaction is far behind. */
+  /**
+   * Like `settleWrite`, for a server's replies. A delay would hold up all of the server's clients, so it is applied
+   * only when compaction is far behind or the disk is nearly full.
+   */
   settleReplies(done: Done, durability: Durability | undefined, level: AckLevel | undefined): void {
     const { compactor, space, config } = this.#options
     const settled: Done = (error) => {
@@ -381,7 +403,10 @@ export class WritePath {
     this.#settle(durability ?? config.durability, settled, true, level)
   }
 
-  /** Ends the batch first. The waiter may use the newest revision, so later writes must not join it during the sync. */
+  /**
+   * Closes the current batch, then waits for it to commit. The waiter may rely on the newest revision, so later writes
+   * must not be merged into that revision during the sync.
+   */
   #settle(durability: Durability, done: Done, now: boolean, level?: AckLevel): void {
     this.endBatch()
     this.gate.settle(durability, done, now, level)

@@ -1,4 +1,4 @@
-/** `orbitkv/actors/testing`: actors in memory, on a clock that moves only when the test says so. */
+/** `orbitkv/actors/testing`: runs actors on an in-memory store, with a simulated clock that the test advances. */
 
 import '../node-version.ts'
 
@@ -10,16 +10,19 @@ import { open } from '../open.ts'
 
 export interface TestActorsOptions extends Partial<ActorsConfig> {
   readonly actors: readonly ActorType[]
-  /** Default: the start of 2024, UTC. */
+  /** The initial time of the simulated clock. Default: the start of 2024, UTC. */
   readonly now?: Date
 }
 
 export interface TestActors extends Actors, AsyncDisposable {
   /** Dead letters and failures of background work, oldest first. */
   readonly errors: readonly unknown[]
-  /** What `ctx.now()` returns. */
+  /** The simulated time in Unix milliseconds, which actors see as `ctx.now()`. */
   now(): number
-  /** Moves time on. Every reminder and retry that falls due runs at its own time, and all messages are delivered. */
+  /**
+   * Advances the simulated clock. Every reminder and retry that falls due runs at its scheduled time, and all messages
+   * are delivered.
+   */
   advance(ms: number): Promise<void>
   /** Waits until no call, message or due reminder is left, without moving time. */
   settle(): Promise<void>
@@ -28,7 +31,10 @@ export interface TestActors extends Actors, AsyncDisposable {
 
 /** How often the runtime checks its deadlines and idle actors. */
 const tickMs = 100
-/** The first part of an `advance` runs tick by tick, so that closed connections time out. The rest jumps between reminders. */
+/**
+ * `advance` covers this much time in steps of `tickMs`, so that closed connections time out. After that it jumps from
+ * one reminder to the next.
+ */
 const tickedMs = 5 * second
 /** The limit on `settle`, in real time. */
 const settleMsMax = 30 * second
@@ -45,7 +51,7 @@ export async function testActors(given: TestActorsOptions): Promise<TestActors> 
 
   async function settle(): Promise<void> {
     const deadlineMs = realClock.monotonic() + settleMsMax
-    // Twice, since a commit can trigger further work.
+    // The runtime must be idle twice in a row, since a commit can trigger further work.
     for (let turns = 0, idleTurns = 0; idleTurns < 2; turns++) {
       await actors.store.flush()
       await clock.advanceAwaiting(0)

@@ -1,4 +1,4 @@
-/** The cache by itself: clearing one of several keyspaces, and the deprecated names of its methods. */
+/** Unit tests of `Cache`: clearing one of several keyspaces, and the deprecated names of its methods. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -1,14 +1,14 @@
 /**
- * Cache accounting: tracks the size of each key and whether it is evictable, and chooses the next victim. It does no I/O:
- * the store reports every read and write, and evictor.ts deletes the victims.
+ * Cache accounting: tracks the size of each key and whether it is evictable, and chooses the next key to evict (the
+ * victim). It does no I/O: the store reports every read and write, and evictor.ts deletes the victims.
  *
- * Clearing one of several keyspaces increments its generation (`#generations`), which makes its entries stale immediately. They
- * are swept incrementally.
+ * Clearing one of several keyspaces increments that keyspace's generation number (`#generations`), which makes all of
+ * its entries stale at once. `sweep` then removes them incrementally.
  *
  * Invariants, once the existing keys have been counted:
  * 1. Every key in a counted keyspace whose newest record is a put has an entry, and `bytes` is their total size.
  * 2. The policy holds exactly the evictable entries. Keys with a lease are never evictable, because a client keeps them
- *    alive. Neither are tagged keys, unless `composites` describes them.
+ *    alive. Neither are keys with a type tag (Redis collections), unless `composites` describes them.
  */
 
 import { assert } from '@orbitkv/base'
@@ -44,11 +44,11 @@ export interface CacheOptions {
   readonly randomUint32: RandomUint32
   /** The current time, in Unix milliseconds. */
   readonly now: number
-  /** Counters to continue from. They are updated in place. */
+  /** The hit, miss and eviction counters, which may come from an earlier cache. They are updated in place. */
   readonly totals: CacheTotals
 }
 
-/** An entry's size is stored in 32 bits. */
+/** Caps the size that `Composites.extraBytes` adds to an entry, because an entry's size is stored in 32 bits. */
 const extraBytesMax = 4_000_000_000
 
 /** Reads are reported to the policy in batches of this size. */
@@ -56,7 +56,10 @@ const pendingReadsMax = 64
 
 /** The maximum number of stale entries that one search for a victim removes. */
 const sweptPerSearchMax = 1000
-/** The highest generation of a keyspace. Clearing it again sweeps all entries synchronously. */
+/**
+ * The highest generation number of a keyspace. If a keyspace is cleared at this generation, its entries are removed
+ * synchronously and the number restarts at 0.
+ */
 const generationMax = 127
 
 /** The fields that decide whether a key is evictable. */
@@ -107,7 +110,8 @@ export class Cache {
   /** The bucket where the next sweep starts. */
   #sweepBucket = 0
 
-  // Subclasses of `EngineStore` reach these through its protected `cache`.
+  // The aliases below keep the released method names, which subclasses of `EngineStore` can call through its protected
+  // `cache` field.
   /** @deprecated Use `recordRead`. */
   readonly noteRead = this.recordRead
   /** @deprecated Use `assertCapacityFor`. */
@@ -224,7 +228,10 @@ export class Cache {
     throw storeErrors.cache_full({ needBytes: this.#putBytesOf(changes), heldBytes, bytesMax: this.#bytesMax })
   }
 
-  /** Whether a batch would fit after evicting all other evictable keys. Space freed by its range deletes is not credited. */
+  /**
+   * Whether a batch would fit after evicting all other evictable keys. Ignores any space that the batch's range deletes
+   * would free.
+   */
   hasCapacityFor(changes: readonly Change[]): boolean {
     const putBytes = this.#putBytesOf(changes)
     if (putBytes === 0 || this.#bytes + putBytes <= this.#bytesMax) return true
@@ -286,8 +293,8 @@ export class Cache {
   }
 
   /**
-   * Returns the delete for the next victim, which the caller must pass to `recordWrite`. Returns undefined if nothing is
-   * evictable, or if only stale entries were found so far.
+   * Chooses the next key to evict and returns a delete for it, which the caller must pass to `recordWrite`. Returns
+   * undefined if nothing is evictable, or if the search stopped after removing `sweptPerSearchMax` stale entries.
    */
   nextEviction(): Change | undefined {
     this.#flushReads()
@@ -434,8 +441,8 @@ export class Cache {
   }
 
   /**
-   * Forgets all keys of a keyspace. If no other keyspace has entries, the table is replaced; otherwise they are left to
-   * `sweep`.
+   * Forgets all keys of a keyspace. If no other keyspace has entries, the whole hash table is replaced. Otherwise the
+   * keyspace's entries become stale, and `sweep` removes them later.
    */
   #clear(keyspace: Keyspace): void {
     const count = this.#counts[keyspace]

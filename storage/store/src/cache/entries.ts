@@ -24,14 +24,17 @@ const cellAt = 5
 const keyBytesAt = 6
 export const markAt = 7
 
-/** Keys are shorter than 64 KiB, and the cache's keyspace numbers are below 2^15. */
+/**
+ * Packs the keyspace and the key length into one word. Keys are shorter than 64 KiB, and the cache's keyspace numbers
+ * are below 2^15.
+ */
 const keyspaceShift = 16
 
 /** Entries and buckets come in blocks of 1 MiB and 128 KiB. */
 const blockShift = 15
 const perBlock: number = 1 << blockShift
 const blockMask: number = perBlock - 1
-/** A power of two. */
+/** Must be a power of two. */
 const initialBuckets = 64
 
 export class Entries {
@@ -188,7 +191,9 @@ export class Entries {
 
   // ---- buckets
 
-  /** Buckets that were split or created in this round use one more bit of the hash. */
+  /**
+   * The bucket for a hash. Buckets that were split or created in this round of linear hashing use one more bit of it.
+   */
   #bucketOf(hash: number): number {
     const bucket = hash & (2 * this.#round - 1)
     return bucket < this.#bucketCount ? bucket : bucket - this.#round

@@ -19,7 +19,7 @@ import { cachedBytes } from './types.ts'
 
 const entries = 1000
 
-/** A cache far over its limit, and an engine that records appended batches. */
+/** Creates an evictor over a cache that is far above its limit, with a fake engine that records appended batches. */
 function setUp(extend: (change: Change) => boolean): {
   clock: SimulatedClock
   evictor: Evictor

@@ -1,11 +1,13 @@
 /**
- * Keeps a store within its cache limit. It counts the existing keys after opening, and deletes the cache's victims whenever
- * the limit is exceeded, in the batch of the write that exceeded it if the engine allows.
+ * Keeps a store within its cache limit. It counts the existing keys after the store opens. Whenever the limit is
+ * exceeded, it deletes the keys that `Cache` chooses. If the engine allows, the deletes join the batch of the write
+ * that exceeded the limit.
  *
  * Invariants:
- * 1. One call deletes a bounded number of keys. The rest are deleted in later turns, while writers wait.
+ * 1. One call deletes a bounded number of keys. The rest are deleted in later event loop turns, while writers wait.
  * 2. Expired keys are deleted before any live key is evicted.
- * 3. An eviction is an ordinary write with the same durability, and a rewritten key is judged by its current state.
+ * 3. An eviction is an ordinary write with the same durability. Whether an overwritten key can be evicted depends on
+ *    its current state.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -21,9 +23,11 @@ const evictionsPerCall = 64
 const retryMs = 1000
 /** A keyspace with at most this many keys is cleared key by key, which is cheaper than sweeping the whole cache. */
 const fewKeysMax = 1000
-/** Buckets swept for stale entries per slice, which takes less than a millisecond. */
+/**
+ * The number of hash buckets that one background step sweeps for stale entries. A step takes less than a millisecond.
+ */
 const bucketsPerSweep = 1000
-/** The pause between slices while no writer is waiting. */
+/** The pause between background steps of eviction or sweeping, while no writer is waiting. */
 const sliceGapMs = 1
 
 export interface EvictorOptions {
@@ -33,7 +37,7 @@ export interface EvictorOptions {
   readonly now: () => number
   /** Deletes up to `limit` expired keys. Returns whether more remain. */
   readonly expire: (now: number, limit: number) => boolean
-  /** Adds the changes that expiry and indexes require to a batch. */
+  /** Returns `changes` plus the updates that they require in the expiry index and in secondary indexes. */
   readonly complete: (changes: readonly Change[], now: number) => readonly Change[]
   /** Called after changes are appended. */
   readonly appended: (changes: readonly Change[]) => void
@@ -152,7 +156,8 @@ export class Evictor {
         const { keyspace: rangeKeyspace, key, keyStart, keyEnd, value, valueStart, valueEnd } = change
         const gte = key.subarray(keyStart, keyEnd)
         const lt = valueStart === valueEnd ? undefined : value.subarray(valueStart, valueEnd)
-        // The engine does not have this batch's puts yet, so check them separately. There are few.
+        // The range may cover keys that were put earlier in this batch. The engine does not have those yet, so check
+        // them here. There are few of them.
         for (const { kind, keyspace, key, keyStart, keyEnd } of expanded.slice()) {
           const own = key.subarray(keyStart, keyEnd)
           const isIn = compareKeys(own, gte) >= 0
@@ -193,7 +198,8 @@ export class Evictor {
       const changes = complete([change, ...companions], now)
       if (companions.length === 0) this.#append(changes, now)
       else {
-        // Use a separate batch, so that a crash cannot separate the delete from its companion changes.
+        // Evicting a collection takes further changes (`Composites.evictWith`). Write them and the delete as one new
+        // batch, so that a crash cannot separate them.
         engine.append({ changes, revision: engine.appendedRevision + 1, time: now })
         appended(changes)
       }
@@ -214,7 +220,9 @@ export class Evictor {
     this.#settle()
   }
 
-  /** Runs one commit at a time. Deletes that arrive meanwhile share the next one. */
+  /**
+   * Commits the appended deletes. Only one commit runs at a time, and deletes that arrive meanwhile share the next one.
+   */
   #settle(): void {
     this.#mustSettle = this.#isSettling
     if (this.#isSettling) return
@@ -231,15 +239,17 @@ export class Evictor {
   }
 
   /**
-   * Appends to the newest batch if possible. The key's delete goes first: if a crash separates the changes, a live key must
-   * keep its expiry entry, whereas an orphaned entry is dropped when it comes due.
+   * Appends the changes of one eviction, adding them to the newest batch if possible. The key's delete goes before the
+   * index updates, in case a crash separates them: a live key must never lose its expiry index entry, whereas an
+   * orphaned entry is dropped when it comes due.
    */
   #append(completed: readonly Change[], now: number): void {
     const { engine, appended } = this.#options
     const changes = completed.toReversed()
     let extended = 0
     while (extended < changes.length && engine.extend(changes[extended], now)) extended++
-    // The changes after the key's delete are invisible to users, so they get no revision or timestamp of their own.
+    // If the key's delete joined the newest batch, only index updates remain. Users cannot see those, so they get no
+    // revision or timestamp of their own.
     const isHousekeeping = extended > 0
     const revision = engine.appendedRevision + (isHousekeeping ? 0 : 1)
     const time = isHousekeeping ? engine.appendedTime : now

@@ -17,7 +17,7 @@ const usesPerEntry = 10
 const wordsHalvedPerUse = 64
 /** Blocks added per access while growing, far more than one new entry needs. */
 const blocksAddedPerUse = 4
-/** A power of two. */
+/** Must be a power of two. */
 const initialBlocks = 32
 /** Entries per block of 128 counters: 16 counters each, as in Caffeine. */
 const entriesPerBlock = 8
@@ -78,7 +78,10 @@ export class FrequencySketch {
     return least
   }
 
-  /** The first word of a key's block. Blocks that were split or created in this round use one more bit of the hash. */
+  /**
+   * The index of the first word of a key's block. Blocks that were split or created in this round of linear hashing use
+   * one more bit of the hash.
+   */
   #blockOf(hash: number): number {
     const block = hash & (2 * this.#round - 1)
     return (block < this.#blocks ? block : block - this.#round) * wordsPerBlock
@@ -120,7 +123,10 @@ function spread(hash: number): number {
   return mixed ^ (mixed >>> 16)
 }
 
-/** Each row uses five bits: two select one of its four words, and three select one of the word's eight counters. */
+/**
+ * The word within a block that holds a key's counter for one row. Each row uses five bits of `counters`: two select one
+ * of the row's four words, and three select one of that word's eight counters (`shiftAt`).
+ */
 function wordAt(counters: number, row: number): number {
   return row * wordsPerRow + ((counters >>> (5 * row)) & (wordsPerRow - 1))
 }

@@ -65,7 +65,6 @@ export class KeyCells {
     return key
   }
 
-  /** Frees a key's cells. */
   free(first: number, keyBytes: number): void {
     if (keyBytes === 0) return
     let last = first

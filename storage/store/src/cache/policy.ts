@@ -2,7 +2,10 @@
 
 import type { EntryNumber } from './entries.ts'
 
-/** A policy holds exactly the evictable entries, and gives each a non-zero mark. */
+/**
+ * An eviction policy. It holds exactly the evictable entries, and sets the mark word (`markAt`) of each to a non-zero
+ * value.
+ */
 export interface Policy {
   /** Adds an entry that was just written. `expiresAt` is 0 if it never expires. */
   add(entry: EntryNumber, expiresAt: number): void
@@ -10,7 +13,6 @@ export interface Policy {
   used(entry: EntryNumber): void
   /** Records an overwrite of an entry, with its new size and expiry. */
   rewritten(entry: EntryNumber, bytes: number, expiresAt: number): void
-  /** Removes an entry. */
   remove(entry: EntryNumber): void
   /** The entry to evict next, without removing it, or `none` if the policy is empty. */
   victim(): EntryNumber

@@ -139,7 +139,6 @@ export class WindowTinyLfu implements Policy {
     this.#listOf(mark).addNewest(entry)
   }
 
-  /** Removes an entry from its list. */
   #unlink(entry: EntryNumber): void {
     if (entry === this.#candidate) this.#candidate = this.#entries.word(entry, newerAt)
     this.#listOf(this.#entries.word(entry, markAt)).remove(entry)

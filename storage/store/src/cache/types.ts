@@ -16,17 +16,23 @@ export type CacheKeys = (typeof cacheKeys)[number]
 
 /** Cache settings that can change while the store is open. */
 export interface CacheSettings {
-  /** 0 turns cache mode off. */
+  /** The size limit of the cache, in bytes. 0 turns cache mode off. */
   readonly bytesMax: number
   readonly policy: CachePolicy
   readonly keys: CacheKeys
   /** The keyspaces, numbered below 256, whose keys are counted and evicted. Default: the default keyspace. */
   readonly keyspaces?: readonly Keyspace[]
-  /** Without it, records with a tag count as their own bytes and are never evicted. */
+  /**
+   * Tells the cache how to size and evict records with a type tag, such as Redis collections. If omitted, such a record
+   * counts only its own bytes and is never evicted.
+   */
   readonly composites?: Composites
 }
 
-/** Describes tagged records that own more data elsewhere in the store, such as the headers of Redis collections. */
+/**
+ * Describes records with a type tag that own more data elsewhere in the store. For example, the header of a Redis
+ * collection owns the collection's elements.
+ */
 export interface Composites {
   /** The size of the additional data that a record with this value owns. */
   extraBytes(keyspace: Keyspace, bytes: Uint8Array, valueStart: number, valueBytes: number): number
@@ -34,7 +40,7 @@ export interface Composites {
   evictWith(record: RecordView): readonly Change[]
 }
 
-/** Counted since the store was opened. */
+/** Cache counters, accumulated since the store was opened. */
 export interface CacheTotals {
   hits: number
   misses: number
@@ -51,7 +57,7 @@ export interface CacheStats {
   /** The part of `bytes` that can be evicted. */
   readonly evictableBytes: number
   readonly entries: number
-  /** Reads of the current state that found the key; `misses` counts the others. */
+  /** The number of reads of the current state that found their key. `misses` counts those that did not. */
   readonly hits: number
   readonly misses: number
   /** From 0 to 1; 0 before the first read. */
@@ -73,5 +79,5 @@ export function cachedBytes(keyBytes: number, valueBytes: number): number {
   return keyBytes + valueBytes + overheadBytes
 }
 
-/** The tag of a delete that is an eviction. */
+/** The record tag that marks a delete as an eviction. */
 export const evictedTag = 255

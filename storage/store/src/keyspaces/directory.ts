@@ -20,7 +20,7 @@ export interface KeyspaceRecord {
 }
 
 export interface IndexRecord {
-  /** The keyspace of its entries. */
+  /** The id of the keyspace that holds this index's entries. */
   readonly id: Keyspace
   /** The keyspace that it indexes. */
   readonly of: Keyspace
@@ -36,11 +36,11 @@ export interface IndexRecord {
 
 export interface Directory {
   readonly keyspaces: readonly KeyspaceRecord[]
-  /** Excludes dropped indexes. */
+  /** The indexes that have not been dropped. */
   readonly indexes: readonly IndexRecord[]
   /** The lowest id that was never assigned. */
   readonly nextId: Keyspace
-  /** Set if a record is unreadable. A missing name may then belong to that record. */
+  /** The error, if a directory record could not be read. A keyspace that is not listed may then exist after all. */
   readonly damage?: unknown
 }
 

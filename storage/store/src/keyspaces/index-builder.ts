@@ -1,11 +1,11 @@
 /**
- * Builds indexes over existing data in the background, one slice at a time. keyspaces.ts starts it.
+ * Builds indexes over existing data in the background, one slice of keys at a time. keyspaces.ts starts it.
  *
- * A slice scans the next keys in order, and appends their missing entries and the new cursor as one batch, so after a crash
- * the build resumes from the last complete slice. Concurrent writes maintain their own entries on both sides of the cursor.
- * A slice changes no user data and takes no revision.
+ * Each slice scans the next keys in order, and appends their missing entries and the new cursor as one batch, so after
+ * a crash the build resumes from the last complete slice. Concurrent writes maintain their own entries on both sides of
+ * the cursor. A slice changes no user data and creates no revision.
  *
- * Invariant: an index is readable from the revision of its last slice, and only once that slice is published.
+ * Invariant: an index is readable from the revision of its last slice, and only once that slice has committed.
  */
 
 import { isError, OrbitError } from '@orbitkv/base'

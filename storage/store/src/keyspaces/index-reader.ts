@@ -24,9 +24,9 @@ export interface Found {
 
 /** A transaction's uncommitted writes, which have no stored index entries yet. */
 export interface OwnWrites {
-  /** The index entries for its puts, in the order of the requested range. */
+  /** The index entries for the transaction's puts, in the order of the requested range. */
   readonly entries: readonly Found[]
-  /** Whether it put or deleted a key, in which case stored entries for that key are ignored. */
+  /** Whether the transaction put or deleted this key. If so, stored index entries for the key are ignored. */
   wrote(key: Uint8Array): boolean
 }
 

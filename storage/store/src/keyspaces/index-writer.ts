@@ -49,7 +49,8 @@ export class IndexWriter {
     const { value, valueStart, valueEnd } = change
     const after = kind === 'put' ? { bytes: value, offset: valueStart, length: valueEnd - valueStart } : undefined
     for (const index of indexes) {
-      // Expiry cannot wait for the program to declare the index. The stale entry is ignored by readers.
+      // An expired key must be deleted even if the program has not declared this index, whose entry then cannot be
+      // computed. The entry stays behind, and readers ignore it.
       if (index.declared === undefined && change.expired) continue
       const old = before && this.#entryBefore(index, key, before)
       const next = after && index.entryOf(key, after.bytes, after.offset, after.length)
@@ -61,21 +62,24 @@ export class IndexWriter {
     this.changes.push(change)
   }
 
-  /** Adds the entry for an existing value, if it is missing. */
+  /** Adds the index entry for an existing key and value, unless the index already has it. Used by index builds. */
   addMissing(index: StoreIndex, key: Uint8Array, bytes: Uint8Array, offset: number, length: number): void {
     const entry = index.entryOf(key, bytes, offset, length)
     if (entry === undefined || this.#engine.get(index.record.id, entry, 0, entry.length, latest) !== undefined) return
     this.#addEntryChange(index, entry, key, true)
   }
 
-  /** Call it after adding all changes. Throws `store.not_unique` if two live keys would share a key in a unique index. */
+  /**
+   * Throws `store.not_unique` if two live primary keys would have the same index key in a unique index. Call it after
+   * adding all changes.
+   */
   assertUnique(): void {
     const keys = new Map<string, Uint8Array>()
     for (const { index, entry, key, isPut } of this.#entries.values()) {
       if (!isPut || !index.record.unique) continue
       const indexKey = indexKeyOf(entry, key)
       const name = nameOf(index.record.id, indexKey)
-      // Two entries in this batch with the same index key belong to different primary keys.
+      // Look for another primary key with the same index key, first in this batch and then among the stored entries.
       const other = keys.get(name) ?? this.#otherWith(index, indexKey, key)
       keys.set(name, key)
       if (other === undefined) continue

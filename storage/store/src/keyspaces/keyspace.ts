@@ -40,7 +40,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   readonly #keyspaces: Keyspaces
   readonly #host: KeyspaceHost
   readonly #keyspace: NamedKeyspace
-  /** The latest state, published or not, on which writes are based. */
+  /** The latest state, including uncommitted writes. Deletes and merges read this state. */
   readonly #newest: State
 
   constructor(keyspaces: Keyspaces, name: string, options: KeyspaceOptions<Key, Value, IndexName>) {
@@ -100,7 +100,8 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const record = this.#newestOf(change)
     const isLive = record !== undefined && !isExpired(this.#newest, record)
     if (record === undefined && (expected ?? 0) === 0) {
-      // The key may be missing because of an unpublished delete, which could still be rolled back.
+      // The key may be missing because of an uncommitted delete, which could still be rolled back, so wait for the
+      // commit.
       await this.#host.settle(options)
       return false
     }

@@ -1,9 +1,10 @@
 /**
- * The registry of a store's named keyspaces. The write path calls `complete` for each batch, which adds directory records
- * before a keyspace's first write, and index updates to every write.
+ * The registry of a store's named keyspaces. The write path passes each batch to `complete`, which adds the updates of
+ * secondary indexes and, on a keyspace's first write, its record in the keyspace directory (directory.ts).
  *
  * Invariants: a keyspace's id is written to the directory no later than in the batch of its first record, and no batch
- * changes an indexed keyspace without updating its indexes. An id assigned in memory becomes permanent only with a write.
+ * changes an indexed keyspace without updating its indexes. An id assigned in memory becomes permanent only with a
+ * write.
  */
 
 import { type Change, deleteRangeChange, type Keyspace, latest, published } from '@orbitkv/engine'
@@ -43,7 +44,7 @@ export type KeyspaceHost = Pick<
 export interface NamedKeyspace {
   record: KeyspaceRecord
   readonly indexes: StoreIndex[]
-  /** True until it is written to the directory. Until then it holds no data. */
+  /** True until the keyspace's directory record has been written. Until then, the keyspace holds no data. */
   isNew: boolean
   /** Pending directory changes, which are prepended to the next write. */
   unwritten: readonly Change[]
@@ -58,7 +59,10 @@ export interface KeyspaceInfo extends KeyspaceRecord {
 export interface KeyspaceDirectory {
   find(name: string): KeyspaceInfo | undefined
   all(): KeyspaceInfo[]
-  /** Assigns an id, which the keyspace's first write makes permanent. */
+  /**
+   * Returns the id of a keyspace, and assigns one if the name is new. The keyspace's first write makes a new id
+   * permanent.
+   */
   create(name: string, keyCodec: string): Keyspace
 }
 
@@ -69,7 +73,10 @@ export class Keyspaces implements KeyspaceDirectory {
   readonly #needsCompletion = new Map<Keyspace, NamedKeyspace>()
   readonly #builder: IndexBuilder
   #nextId: Keyspace = 0
-  /** The role-change count, log position and directory version at which a follower last checked the directory. */
+  /**
+   * What a follower saw when it last checked the directory: the count of role changes, the log position and the
+   * directory version.
+   */
   readonly #followed = { tenure: -1, position: 0, version: 0 }
   /** Keyspaces whose directory records are in the batch being appended. */
   #beingWritten: NamedKeyspace[] = []
@@ -82,8 +89,8 @@ export class Keyspaces implements KeyspaceDirectory {
   }
 
   /**
-   * Reloads the directory, then reapplies this program's declarations. Open handles stay valid. Ids that never reached the
-   * log, or were truncated from it, are reassigned.
+   * Reloads the directory from the engine, then reapplies the keyspaces and indexes that this program has declared.
+   * Open handles stay valid. Ids that never reached the log, or were truncated from it, are reassigned.
    */
   reload(): void {
     const { keyspaces, indexes, nextId, damage } = readDirectory(this.host.engine, this.#follows ? published : latest)
@@ -116,7 +123,10 @@ export class Keyspaces implements KeyspaceDirectory {
     for (const index of known) if (index.declared !== undefined) this.#declare(keyspace, index.declared, index)
   }
 
-  /** Called before each read. If another process or replica is the writer, it picks up directory changes. */
+  /**
+   * Throws if the store is closed. Called before each read, so it also picks up directory changes if another process or
+   * replica is the writer.
+   */
   assertReadable(): void {
     this.host.assertOpen()
     if (!this.#follows) return
@@ -242,7 +252,7 @@ export class Keyspaces implements KeyspaceDirectory {
   /** Adds directory records and index updates to a batch. If it throws, nothing has changed. */
   complete(changes: readonly Change[], now: number): readonly Change[] {
     if (this.#isMerging) throw storeErrors.inside_merge()
-    // Left over from a refused batch, whose records never reached the directory.
+    // If the previous batch was refused, its directory records were never written. Forget that they were in progress.
     if (this.#beingWritten.length > 0) this.#beingWritten = []
     if (this.#needsCompletion.size === 0 || !changes.some(({ keyspace }) => this.#needsCompletion.has(keyspace)))
       return changes

@@ -39,7 +39,7 @@ export function declaredIndex(
   return index
 }
 
-/** The store's current published state. */
+/** A `State` that always reads the store's newest committed data. */
 export function stateNow(state: Omit<State, 'at'>): State {
   return { at: published, now: () => state.now(), assertReadable: () => state.assertReadable() }
 }

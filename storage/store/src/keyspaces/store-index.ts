@@ -16,7 +16,7 @@ import { storeErrors } from '../errors.ts'
 import type { IndexRecord } from './directory.ts'
 import { shown } from './schema.ts'
 
-/** The parts of an index that only the program can supply, by declaring it. */
+/** The functions of an index. They are not stored, so they are known only once the program declares the index. */
 export interface Declared {
   /** Computes the index key of an encoded value. */
   readonly by: (key: Uint8Array, bytes: Uint8Array, offset: number, length: number) => TupleElement | undefined

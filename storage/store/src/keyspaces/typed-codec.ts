@@ -1,6 +1,6 @@
 /**
- * The rules of typed keyspaces that need no store: options, encoding, ranges and counters. The client applies the same ones,
- * so nothing here may import Node.
+ * The logic of typed keyspaces that does not need a store: option checks, encoding, ranges and counters. The client
+ * shares this code and also runs in browsers, so nothing here may import Node modules.
  */
 
 import { isPromise, messageOf } from '@orbitkv/base'
@@ -101,11 +101,11 @@ export function checkBounds({ gt, gte, lt, lte }: Omit<TypedRange<unknown>, 'pre
     throw argumentErrors.bad_range({ problem: 'lt and lte cannot both be given' })
 }
 
-/** Calls the function of a merge, which must be synchronous. */
+/** Calls the `change` function passed to `merge`, and throws if it returns a promise. */
 export function merged<Value>(change: (value: Value) => Value, value: Value): Value {
   const result = change(value)
   if (!isPromise(result)) return result
-  // Nobody awaits it, and a rejection must not end the process.
+  // Nothing awaits this promise, and an unhandled rejection would end the process.
   result.catch(() => {})
   throw argumentErrors.bad_argument({ name: 'change', expected: 'a synchronous function', found: 'an async function' })
 }

@@ -46,11 +46,11 @@ export interface IndexOptions<Key, Value> {
 export interface TypedEntry<Key, Value> {
   readonly key: Key
   readonly value: Value
-  /** The revision that wrote it. */
+  /** The revision that last wrote this key. */
   readonly revision: number
 }
 
-/** A key or, where keys are tuples, the first elements of one. */
+/** The type of a range prefix: a whole key or, for tuple keys, the first elements of one. */
 export type LeadingPart<Key> = Key extends readonly [...infer Rest, unknown] ? Key | LeadingPart<Rest> : Key
 
 interface Bounds<Bound, Part> {
@@ -74,7 +74,7 @@ export interface IndexRange extends Bounds<TupleElement, TupleElement> {}
 export interface KeyspaceReads<Key, Value> {
   /** The decoded value, or undefined if the key does not exist. Throws `store.bad_record` if it cannot be decoded. */
   get(key: Key): Value | undefined
-  /** The bytes of a value without copying them: see `Reader.view`. */
+  /** Passes the encoded value to `use` without copying it. See `Reader.view`. */
   view<Result>(key: Key, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined
   /** Like `get`, but reads from disk without blocking the event loop. */
   getAsync(key: Key): Promise<Value | undefined>
@@ -108,8 +108,8 @@ export interface IndexReads<Key, Value> {
 /** A secondary index of a store or a snapshot. */
 export interface IndexReader<Key, Value> extends IndexReads<Key, Value> {
   /**
-   * Resolves once the index is built. Fails with `store.not_unique` or `store.index_failed`, which name the key; calling it
-   * again resumes the build there.
+   * Resolves once the index is built. If a value cannot be indexed, it fails with `store.not_unique` or
+   * `store.index_failed`, and the error names the key. Calling it again resumes the build where it stopped.
    */
   ready(): Promise<void>
 }
@@ -150,7 +150,10 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   put(key: Key, value: Value, options?: KeyspacePutOptions): Promise<number>
   /** Resolves to whether the key existed. */
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
-  /** A new batch, or a typed view of `shared` from `store.batch()`, which commits together with it. */
+  /**
+   * Starts a new batch. If `shared` is given (from `store.batch()`), changes are added to that batch instead, and
+   * commit atomically with its other changes.
+   */
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
    * Atomically replaces the value with the result of `change`, and resolves to that result. Undefined stands for a missing
@@ -163,9 +166,11 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   ): Promise<Value | undefined>
   /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value>
-  /** Reads the keyspace as it was at a snapshot, for as long as that is open. */
+  /** Returns a reader of this keyspace as of a snapshot. The reader is valid until the snapshot is closed. */
   at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName>
-  /** Reads and writes the keyspace inside a transaction of its store, for as long as that runs. */
+  /**
+   * Returns a view that reads and writes this keyspace inside a transaction. It is valid until the transaction ends.
+   */
   in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
   /** Deletes an index. If it is declared again later, it is rebuilt. */
   dropIndex(name: string): Promise<void>

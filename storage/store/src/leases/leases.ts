@@ -1,14 +1,14 @@
 /**
  * Grants, renews and ends leases. Ending a lease deletes its keys.
  *
- * While the store is open, deadlines use the monotonic clock, so wall clock jumps do not affect them. A renewal usually only
- * moves the deadline in memory. The log holds an upper bound on the remaining time: the full time to live after a grant, and
- * less after a checkpoint, which is written when a lease goes unrenewed for a while and when the store closes. That time
- * counts down again from the next open.
+ * While the store is open, deadlines use the monotonic clock, so wall clock jumps do not affect them. A renewal usually
+ * only moves the deadline in memory. The log holds an upper bound on the remaining time. After a grant, that is the
+ * full time to live. A checkpoint lowers it, and is written when a lease goes unrenewed for a while and when the store
+ * closes. After a restart, the countdown resumes from the logged time.
  *
  * Invariants:
- * 1. The logged remaining time is at least what any acknowledged renewal promised, so a lease never ends early. It ends late
- *    by at most the checkpoint interval plus the time that the store was closed.
+ * 1. The logged remaining time is at least what any acknowledged renewal promised, so a lease never ends early. It ends
+ *    late by at most the checkpoint interval plus the time that the store was closed.
  * 2. A lease that has started to end cannot be renewed, and finishes ending after a restart.
  */
 
@@ -73,7 +73,7 @@ export class StoreLeases implements Leases {
   #timer: Timer | undefined
   #timerAtMs = Number.POSITIVE_INFINITY
   #stopped = false
-  /** Why the leases could not be loaded. */
+  /** The error that prevented loading the leases, if any. */
   #damage: unknown
 
   constructor(options: LeasesOptions) {
@@ -96,7 +96,10 @@ export class StoreLeases implements Leases {
     }
   }
 
-  /** A store with gaps in its log opens read-only, and queries about its leases fail. */
+  /**
+   * Reads the stored lease records. If the log is corrupt, it returns none and saves the error: the store then opens
+   * read-only, and queries about leases fail.
+   */
   #storedLeases(): Iterable<RecordView> {
     try {
       return this.#options.engine.range(leaseKeyspace, { at: latest })
@@ -152,7 +155,8 @@ export class StoreLeases implements Leases {
       const { ttlMs } = lease
       if (lease.loggedMs !== 0) void this.#writeFullTtl(lease)
       lease.endsAtMs = this.#options.clock.monotonic() + ttlMs
-      // A deposed leader must not promise time that its successor is already counting down.
+      // In a cluster, confirm leadership first. A deposed leader must not renew a lease that its successor is already
+      // counting down.
       if (!this.#options.gate.isLocal) return this.#options.settle().then(() => ttlMs)
       return lease.writing === undefined ? Promise.resolve(ttlMs) : lease.writing.then(() => ttlMs)
     } catch (error) {
@@ -234,7 +238,10 @@ export class StoreLeases implements Leases {
     return isLive ? lease : undefined
   }
 
-  /** Ids are random, so that a client holding the id of an ended lease does not reach a new one. */
+  /**
+   * Picks an unused lease id. Ids are random, so that a client holding the id of an ended lease does not reach a new
+   * one.
+   */
   #unusedId(): number {
     const { randomUint32 } = this.#options
     for (let tries = 0; tries < idTriesMax; tries++) {
@@ -308,7 +315,10 @@ export class StoreLeases implements Leases {
     return leasePut(id, { ttlMs, leftMs, isEnding })
   }
 
-  /** Returns false if the write is refused. That is safe: the log then only overstates the remaining time. */
+  /**
+   * Appends checkpoints of the leases' remaining time. Returns false if the write is refused, which is safe because the
+   * log then only overstates that time.
+   */
   #tryAppend(changes: readonly Change[]): boolean {
     try {
       this.#options.appendHousekeeping(changes)
@@ -332,7 +342,7 @@ export class StoreLeases implements Leases {
     this.#scheduleCheck(lease, this.#options.clock.monotonic() + retryMs)
   }
 
-  /** Ends a lease. Concurrent callers share one promise, which resolves once the deletes of its keys are published. */
+  /** Ends a lease. Concurrent callers share one promise, which resolves once the deletes of its keys have committed. */
   #end(lease: Lease, isExpiry: boolean): Promise<void> {
     lease.isEnding = true
     lease.ended ??= this.#removeAll(lease, isExpiry).catch((error: unknown) => {

@@ -18,7 +18,10 @@ export interface Leases {
    * is in use.
    */
   grant(ttl: number, options?: GrantOptions): Promise<number>
-  /** Restarts the time to live and resolves to it. Fails with `store.no_such_lease` if the lease has ended. */
+  /**
+   * Renews the lease, and resolves to its full time to live in milliseconds. Fails with `store.no_such_lease` if the
+   * lease has ended.
+   */
   keepAlive(id: number): Promise<number>
   /** Ends the lease and resolves once its keys are deleted. Fails with `store.no_such_lease`. */
   revoke(id: number): Promise<void>
@@ -26,7 +29,10 @@ export interface Leases {
   timeLeft(id: number): number | undefined
   /** The time to live that was granted, or undefined if the lease has ended. */
   ttl(id: number): number | undefined
-  /** The keys attached to the lease, in order. Default: those of the default keyspace. */
+  /**
+   * Lists the keys of one keyspace that are attached to the lease, in key order. Without `keyspace`, it uses the
+   * default keyspace.
+   */
   keys(id: number, keyspace?: Keyspace): Uint8Array[]
   /** The ids of all live leases, in ascending order. */
   ids(): number[]

@@ -3,11 +3,14 @@
 import type { State } from '@orbitkv/engine'
 import { isInternalKeyspace } from '../keyspaces.ts'
 
-/** The caller keeps the revision pinned. */
+/**
+ * Returns the SHA-256 of all records at revision `at`, except the store's own bookkeeping. The caller must keep that
+ * revision pinned.
+ */
 export async function contentHash(state: State, at: number): Promise<string> {
   const hash = process.getBuiltinModule('node:crypto').createHash('sha256')
   for (const keyspace of state.keyspaces()) {
-    // Internal keyspaces change without taking a revision.
+    // Skip internal keyspaces: they can change without a new revision.
     if (isInternalKeyspace(keyspace)) continue
     for await (const record of state.rangeAsync(keyspace, { at })) {
       const { bytes, keyStart, keyBytes, valueStart, valueBytes } = record

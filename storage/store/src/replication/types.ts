@@ -1,22 +1,29 @@
-/** What a replication protocol needs from a store, and what it supplies. See docs/decisions/replicated-store.md. */
+/** The interfaces between a store and a replication protocol. See docs/decisions/replicated-store.md. */
 
 import type { EncodedBatches, EpochStart, LogSnapshot } from '@orbitkv/engine'
 
-/** A standalone store is a leader. */
+/** A store's role in replication. A standalone store is always a leader. */
 export type Role = 'leader' | 'follower'
 
-/** How many replicas must have synced a write before it is acknowledged. A standalone store meets all three alike. */
+/**
+ * How many replicas must have synced a write before it is acknowledged. On a standalone store, the three levels are
+ * equivalent.
+ */
 export type AckLevel = 'one' | 'quorum' | 'all'
 
-/** Decides when a leader's batches commit. The policy ships, syncs and commits them through `store.log`. */
+/** Decides when a leader's batches commit. The policy uses `store.log` to replicate, sync and commit them. */
 export interface CommitPolicy {
   /**
-   * Calls `done` once the log up to `position` meets `level`, or with the reason why it will not. For `quorum` and `all`
-   * the policy first commits that position and confirms its epoch with a majority after this call began.
-   * Called for every reply, including those that appended nothing. Must not throw.
+   * Calls `done` once the log up to `position` is replicated to `level`, or calls it with an error if that cannot
+   * happen. For `quorum` and `all`, the policy must first commit that position, and have a majority confirm the
+   * leader's epoch after this call began. The store calls this for every reply, even if the request wrote nothing. Must
+   * not throw.
    */
   settle(position: number, level: AckLevel, done: (error?: Error) => void): void
-  /** Whether the leader holds a lease, which guarantees that no other leader has committed anything. Called after a read. */
+  /**
+   * Whether the leader holds a read lease, which guarantees that no newer leader has committed anything. The store
+   * checks this after a read, to decide whether the reply can be sent without contacting other replicas.
+   */
   hasLease?(): boolean
 }
 
@@ -30,9 +37,12 @@ export interface ReplicaLog {
    * truncated.
    */
   readonly committed: number
-  /** Whether the disk has less than a segment left for puts. A quota does not count. */
+  /** Whether the disk has less than one log segment of free space left for puts. A configured size quota is ignored. */
   readonly isDiskFull: boolean
-  /** The first position of each epoch above 0, ascending, uncommitted ones included. Survives compaction and snapshots. */
+  /**
+   * Lists the log position at which each epoch (leadership term) above 0 starts, in ascending order, including
+   * uncommitted epochs. The list survives compaction and snapshot transfer.
+   */
   epochs(): readonly EpochStart[]
   /**
    * Reads whole batches after a position, committed or not: at least one, and more up to `bytesMax`. Returns undefined at
@@ -40,8 +50,8 @@ export interface ReplicaLog {
    */
   read(after: number, bytesMax: number): EncodedBatches | undefined
   /**
-   * Follower only: appends what `read` returned on another replica, which must start at `head + 1`. Throws
-   * `engine.bad_batch`, `engine.stale_epoch` or `engine.full` with nothing changed.
+   * Follower only: appends batches that `read` returned on another replica. They must start at `head + 1`. If it throws
+   * (`engine.bad_batch`, `engine.stale_epoch` or `engine.full`), the log is unchanged.
    */
   append(bytes: Uint8Array): void
   /**
@@ -49,13 +59,19 @@ export interface ReplicaLog {
    * the callers that arrive meanwhile share the next sync.
    */
   sync(): Promise<number>
-  /** As `sync`, but blocks. Undefined if that would take long, a sync is running, or `syncOnLoop` is off. */
+  /**
+   * Like `sync`, but blocks the event loop. Returns undefined without syncing if the sync would take long, another sync
+   * is running, or `syncOnLoop` is off.
+   */
   trySync(): number | undefined
-  /** Publishes batches up to a position to readers and watches. */
+  /** Commits the batches up to `position`, which makes them visible to readers and watches. */
   commit(position: number): void
   /** Persists the commit position, so that recovery cannot mistake corruption before it for a torn tail. Call it periodically. */
   markCommitted(): void
-  /** Follower only: removes batches durably; await it before anything else. Throws `engine.published` for committed ones. */
+  /**
+   * Follower only: durably removes the batches after `position`. Await the result before using the log again. Throws
+   * `engine.published` if one of those batches is committed.
+   */
   truncateAfter(position: number): Promise<void>
   /** Streams the committed state. The log after it stays readable until the snapshot is released. */
   exportSnapshot(): Promise<LogSnapshot>
@@ -63,16 +79,20 @@ export interface ReplicaLog {
 
 export interface Replica {
   readonly role: Role
-  /** Throws `engine.not_supported` unless the store was opened with `replica: true`. */
+  /**
+   * The replicated log. Accessing it throws `engine.not_supported` unless the store was opened with `replica: true`.
+   */
   readonly log: ReplicaLog
   /**
-   * Starts an epoch: appends its first batch, which changes no user data, and accepts writes. Returns that batch's position.
-   * Without a policy the local disk commits. Throws `engine.stale_epoch` unless the epoch is above all in the log.
+   * Makes this store the leader of a new epoch, so that it accepts writes. Appends the epoch's first batch, which
+   * changes no user data, and returns its position. Without a policy, a write commits as soon as the local disk has it.
+   * Throws `engine.stale_epoch` unless `epoch` is higher than every epoch in the log.
    */
   lead(epoch: number, policy?: CommitPolicy): number
   /**
-   * Stops writing, expiring and evicting. Pending writes fail with `store.leadership_lost` and stay in the log, where the
-   * next leader commits or truncates them. Later writes fail with `store.not_leader`.
+   * Makes this store a follower, which stops writes, expiry and eviction. Pending writes fail with
+   * `store.leadership_lost` but stay in the log, where the next leader commits or truncates them. Later writes fail
+   * with `store.not_leader`.
    */
   follow(): void
   /** A digest of the keys, values and their metadata at a retained revision, independent of the layout on disk. */

@@ -1,4 +1,7 @@
-/** Conditional writes: a key must be at a given revision, or absent. Checked against the latest state, published or not. */
+/**
+ * Conditional writes: a key must be at a given revision, or absent. Conditions are checked against the latest state,
+ * including uncommitted writes.
+ */
 
 import type { OrbitError } from '@orbitkv/base'
 import { type Change, type Engine, latest } from '@orbitkv/engine'

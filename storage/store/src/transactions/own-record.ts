@@ -4,7 +4,7 @@ import { copyKey, copyValue, type Keyspace, type RecordView } from '@orbitkv/eng
 
 const noBytes = new Uint8Array(0)
 
-/** An uncommitted write has no revision yet. */
+/** A record in the transaction's own memory. For an uncommitted write, `revision` is 0. */
 export class OwnRecord implements RecordView {
   bytes: Uint8Array = noBytes
   keyStart = 0

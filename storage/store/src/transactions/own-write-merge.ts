@@ -13,7 +13,7 @@ export class OwnWriteMerge {
   readonly #accessed: ReadWriteSet
   readonly #keyspace: Keyspace
   readonly #direction: 1 | -1
-  /** The written entries within the range, in scan order. */
+  /** The transaction's writes within the range, as entry numbers in its `ReadWriteSet`, in scan order. */
   readonly #entries: readonly number[]
   #next = 0
 
@@ -25,8 +25,8 @@ export class OwnWriteMerge {
   }
 
   /**
-   * The transaction's next write that sorts before a stored record, or its next remaining one if `record` is undefined.
-   * Valid until the next call.
+   * Returns the transaction's next write if it comes before the stored `record` in the scan. Without a record, returns
+   * the next remaining write. The result is valid until the next call.
    */
   before(record: RecordView | undefined): OwnRecord | undefined {
     for (; this.#next < this.#entries.length; this.#next++) {
@@ -42,7 +42,10 @@ export class OwnWriteMerge {
     return undefined
   }
 
-  /** What the transaction sees for a stored record: the record, its own write, or nothing. Valid until the next call. */
+  /**
+   * Returns what the transaction sees in place of a stored record: the record itself, the transaction's put of that
+   * key, or undefined if it deleted the key. The result is valid until the next call.
+   */
   resolve(record: RecordView): RecordView | undefined {
     if (this.#accessed.writes === 0) return record
     const entry = this.#accessed.find(this.#keyspace, ...spanOf(record))

@@ -20,7 +20,7 @@ export class RangeRead {
   /** The open cursor, or undefined once the scan has ended. */
   #cursor: Iterator<RecordView> | undefined
 
-  /** If no cursor is passed, the caller must close its own. */
+  /** `close` also closes `cursor`. A caller that passes none must close its own cursor. */
   constructor(keyspace: Keyspace, range: Range, cursor?: Iterator<RecordView>) {
     this.#keyspace = keyspace
     this.#range = range
@@ -50,8 +50,8 @@ export class RangeRead {
   }
 
   /**
-   * If the range has changed since revision `base`, returns the id of the retry queue for that conflict (retries.ts).
-   * Otherwise returns -1.
+   * Checks whether the scanned range has changed since revision `base`. Returns -1 if it has not. Otherwise returns a
+   * key hash, which selects the queue in which the transaction waits to retry (retries.ts).
    */
   conflict(engine: Engine, base: number, now: number): number {
     if (!this.#reachedEnd && this.#records === 0) return -1

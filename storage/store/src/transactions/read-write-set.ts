@@ -68,7 +68,7 @@ export class ReadWriteSet {
   #sorted: number[] | undefined
   /** The reused record that `written` returns. */
   readonly #own = new OwnRecord()
-  /** Filled by `changes`, and reused. */
+  /** A pool of `Change` objects, and the array that `changes` returns. Both are reused between calls. */
   readonly #changes: Change[] = []
   readonly #batch: Change[] = []
 
@@ -231,7 +231,7 @@ export class ReadWriteSet {
     }
   }
 
-  /** Returns the first read entry for which `check` is false, or -1. */
+  /** Returns the first entry that the transaction read and for which `check` returns false, or -1 if there is none. */
   findInvalidRead(
     check: (keyspace: Keyspace, bytes: Uint8Array, start: number, end: number, wasPresent: boolean) => boolean,
   ): number {

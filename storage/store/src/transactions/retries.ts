@@ -7,14 +7,17 @@
 
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 
-/** The longest wait in a lane. The transaction ahead may never finish, or may be waiting for the one behind it. */
+/**
+ * The longest wait in a retry queue. The wait is limited because the transaction ahead may never finish, or may be
+ * waiting for the one behind it.
+ */
 const laneWaitMsMax = 100
 const turnsMax = 64
 
 export class Retries {
   readonly #clock: Clock
   readonly #randomUint32: RandomUint32
-  /** The tail of each lane in use. */
+  /** For each retry queue in use, a promise that resolves when its last transaction leaves. */
   readonly #lanes = new Map<number, Promise<void>>()
 
   constructor(clock: Clock, randomUint32: RandomUint32) {
@@ -22,7 +25,9 @@ export class Retries {
     this.#randomUint32 = randomUint32
   }
 
-  /** Waits for the caller's turn in a lane. Resolves to a function that leaves the lane. */
+  /**
+   * Joins the retry queue `lane` and waits for the transactions ahead. Resolves to a function that leaves the queue.
+   */
   async enter(lane: number): Promise<() => void> {
     const before = this.#lanes.get(lane)
     let open: () => void = () => {}
@@ -37,7 +42,9 @@ export class Retries {
     }
   }
 
-  /** Waits before an attempt. Attempts are numbered from 1. */
+  /**
+   * Yields for a random number of event loop turns before the third and later attempts. Attempts are numbered from 1.
+   */
   async backOff(attempt: number): Promise<void> {
     if (attempt < 3) return
     const most = Math.min(turnsMax, 2 ** (attempt - 2))

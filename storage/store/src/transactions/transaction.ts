@@ -33,11 +33,11 @@ export interface TransactionSource {
 
 export interface StoreTransactionOptions {
   readonly source: TransactionSource
-  /** Must be empty. */
+  /** The set that will record the attempt's reads and writes. It must be empty. */
   readonly accessed: ReadWriteSet
-  /** The published revision when the attempt starts. */
+  /** The newest committed revision when the attempt starts. */
   readonly base: number
-  /** The state to read: `base`, or `latest` if no other write can happen between its reads and its commit. */
+  /** The state to read: `base`, or `latest` if no other write can happen between the attempt's reads and its commit. */
   readonly at: At
   readonly now: number
   readonly readOnly: boolean
@@ -53,7 +53,7 @@ export class StoreTransaction implements Transaction {
   readonly #now: number
   readonly #readOnly: boolean
   #ranges: RangeRead[] | undefined
-  /** Whether it read a record with an expiry, in which case time alone can change a result. */
+  /** Whether the attempt read a record with an expiry. If so, the passing of time alone can invalidate its reads. */
   #sawExpiry = false
   #isEnded = false
   #conflictLane = -1
@@ -180,7 +180,7 @@ export class StoreTransaction implements Transaction {
 
   /** Like `find`, but reads from disk without blocking the event loop. The caller owns the record. */
   async findAsync(keyspace: Keyspace, key: Uint8Array): Promise<RecordView | undefined> {
-    // A transaction that reads the latest state must read before any other write can run.
+    // The latest state changes with every write, so read it synchronously, before another write can run.
     if (this.at === latest) {
       const record = this.find(keyspace, key, 0, key.length)
       return record === undefined ? undefined : copyRecord(record)
@@ -239,8 +239,8 @@ export class StoreTransaction implements Transaction {
 
   /** Like `records`, but reads from disk without blocking the event loop. The caller owns the records. */
   async *recordsAsync(keyspace: Keyspace, range: Range): AsyncGenerator<RecordView, void, void> {
-    // After an await, other writes can interleave. The transaction then continues at `base`, or has conflicted and will
-    // rerun.
+    // A scan of the latest state cannot span awaits, because other writes would interleave. Yield once first: by then
+    // `Transactions` has moved this attempt to revision `base`, or marked it as conflicting so that it runs again.
     if (this.at === latest) await undefined
     this.#assertReadable()
     const pinnedRange = { ...range, at: this.at }
@@ -388,9 +388,9 @@ export class StoreTransaction implements Transaction {
   }
 
   /**
-   * Validates the reads at time `now`. Returns the id of the retry queue (retries.ts) for one whose result has changed,
-   * or -1 if the transaction can be serialized at this moment. `unsound` skips some checks, for tests that must detect
-   * the anomalies.
+   * Checks whether the attempt's reads would still return the same results at time `now`. Returns -1 if so, and the
+   * transaction can commit. Otherwise returns the id of the retry queue (retries.ts) for a read that has changed.
+   * `unsound` skips some checks, so that tests can prove that they detect the anomalies.
    */
   validate(now: number, unsound?: 'keys' | 'ranges'): number {
     const { accessed, base } = this

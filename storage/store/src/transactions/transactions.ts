@@ -1,12 +1,13 @@
 /**
  * Runs serializable transactions. See docs/decisions/transactions.md.
  *
- * A synchronous function "runs alone": no other write can happen between its reads and its commit. It therefore reads the
- * latest state, published or not, and never conflicts. Its promise resolves once everything that it read is published.
+ * A synchronous function "runs alone": no other write can happen between its reads and its commit. It therefore reads
+ * the latest state, including uncommitted writes, and never conflicts. Its promise resolves once everything that it
+ * read has committed.
  *
- * An asynchronous function uses optimistic concurrency control. It reads the revision that was published when it started.
- * When it returns, its reads are validated (transaction.ts): if they are unchanged it commits immediately, and otherwise it
- * runs again. A transaction that wrote nothing needs no validation.
+ * An asynchronous function uses optimistic concurrency control. It reads the newest revision that was committed when it
+ * started. When it returns, its reads are validated (transaction.ts): if they are unchanged it commits immediately, and
+ * otherwise it runs again. A transaction that wrote nothing needs no validation.
  */
 
 import { assert } from '@orbitkv/base'
@@ -78,7 +79,7 @@ export class Transactions {
     return this.#attemptFetching(run, options)
   }
 
-  /** See `ShardOwner.writeWith`. */
+  /** Runs a synchronous transaction, and appends its writes and `changes` as one batch. See `ShardOwner.writeWith`. */
   appendWith(changes: readonly Change[], run: Run<unknown>): void {
     const tx = this.#begin(this.#check(run, {}), true)
     try {
@@ -86,7 +87,8 @@ export class Transactions {
       const result = run(tx)
       this.#runsAlone = false
       if (isThenable(result)) {
-        // Its later writes fail; the error below reports the cause.
+        // The promise will reject if the function uses the ended transaction. Ignore that: the error below names the
+        // cause.
         result.then(undefined, () => {})
         throw storeErrors.bad_argument({ name: 'the function', expected: 'synchronous', found: 'a promise' })
       }
@@ -98,8 +100,8 @@ export class Transactions {
   }
 
   /**
-   * A synchronous read of a value in cold storage throws before anything is written, so the attempt can be repeated
-   * after the fetch.
+   * Runs a transaction on a store with tiered storage. A synchronous read of a value in cold storage throws before
+   * anything is written, so this fetches the value and repeats the attempt.
    */
   async #attemptFetching<Result>(run: Run<Result>, options: TransactOptions): Promise<Result> {
     for (const values = new ColdValues(); ; ) {
@@ -180,8 +182,9 @@ export class Transactions {
   }
 
   /**
-   * Called when a function that was assumed to be synchronous returns a promise, after which other writes can interleave. It
-   * continues at its base revision if everything that it read is published, and must run again otherwise.
+   * Called when a function that was assumed to be synchronous returns a promise, after which other writes can
+   * interleave. The attempt continues at its base revision if everything that it has read is committed, and must run
+   * again otherwise.
    */
   #switchToAsync(tx: StoreTransaction): void {
     if (tx.at !== latest) return
@@ -190,7 +193,7 @@ export class Transactions {
     else tx.at = tx.base
   }
 
-  /** Commits any writes, and resolves once everything that the transaction read and wrote is published. */
+  /** Appends any writes, and resolves once everything that the transaction read and wrote has committed. */
   #finish<Result>(call: Call<Result>, tx: StoreTransaction, result: Result): Promise<Result> {
     const { isWriting } = tx
     const mustSettle = isWriting || this.#mustConfirm(tx, call)
@@ -206,12 +209,17 @@ export class Transactions {
     return mustSettle ? this.#settled(call.durability, result) : Promise.resolve(result)
   }
 
-  /** Whether a transaction's reads may be uncommitted, or stale because another replica has become leader. */
+  /**
+   * Whether the result must wait for a commit even if nothing was written: the transaction may have read uncommitted
+   * data, or stale data if another replica has become leader.
+   */
   #mustConfirm(tx: StoreTransaction, { readOnly }: Call<unknown>): boolean {
     return tx.at === latest || (!readOnly && !this.#options.gate.isLocal)
   }
 
-  /** Aborts after the function has thrown. Writes nothing, and rethrows once everything that it read is published. */
+  /**
+   * Aborts a transaction whose function threw. Writes nothing, and rethrows once everything that it read has committed.
+   */
   async #abort(tx: StoreTransaction, call: Call<unknown>, error: unknown): Promise<never> {
     this.#end(tx)
     if (this.#mustConfirm(tx, call)) await this.#settled(call.durability, undefined)
@@ -233,7 +241,7 @@ export class Transactions {
       for (let attempt = 2; 'conflictLane' in outcome; attempt++) {
         this.#conflicts++
         if (attempt > call.attempts) throw storeErrors.transaction_conflict({ attempts: call.attempts })
-        // The conflicting write is appended, but the next attempt sees it only once it is published.
+        // Wait for the conflicting write to commit. Until then, the next attempt would not see it.
         await this.#settled('none', undefined)
         if (outcome.conflictLane !== lane) {
           leave?.()

@@ -15,7 +15,7 @@ export interface Transaction
   range(options?: RangeOptions): ReturnType<Reader['range']>
   /** Like `range`, but reads from disk without blocking the event loop. */
   rangeAsync(options?: RangeOptions): ReturnType<Reader['rangeAsync']>
-  /** Key and value are copied before the call returns. */
+  /** Buffers a put until the transaction commits. The key and value are copied before the call returns. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void
   delete(key: Bytes): void
 }
@@ -25,13 +25,16 @@ export interface TransactOptions extends WriteOptions {
   readonly attempts?: number
   /** Forbids writes. A read-only transaction never conflicts and has no limit on what it reads. */
   readonly readOnly?: boolean
-  /** Once aborted, no further attempt begins. */
+  /** Cancels retries: once the signal is aborted, no further attempt begins. */
   readonly signal?: AbortSignal
 }
 
 /** Limits of a transaction. They bound the time for which validation blocks the event loop. */
 export const transactionLimits = {
-  /** The total size of the keys read, and of the keys and values written. They stay in memory until it ends. */
+  /**
+   * The maximum total size of the keys read, and of the keys and values written. All of them stay in memory until the
+   * transaction ends.
+   */
   bytesMax: 64 * 1024 * 1024,
   /** The number of keys read, including the entries of range scans. */
   readsMax: 250_000,

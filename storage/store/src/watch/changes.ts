@@ -52,10 +52,15 @@ export function removal(
   return { kind, key, value: undefined, revision, time, last: false, previous, lease }
 }
 
-/** Entries whose value is still to be fetched. It is a view of the record's bytes, which the fetch fills. */
+/**
+ * Maps a previous entry whose value is in cold storage to its record. The entry's `value` is a view of the record's
+ * buffer, which the fetch fills in.
+ */
 const coldRecords = new WeakMap<PreviousEntry, ColdRecord>()
 
-/** The value is valid only after `fetchPrevious`. */
+/**
+ * Converts a record into a previous entry. A value in cold storage is valid only once `fetchPrevious` has fetched it.
+ */
 export function toPrevious(record: RecordView): PreviousEntry {
   const { revision, createRevision, version, lease } = record
   const isCold = record instanceof ColdRecord
@@ -72,7 +77,10 @@ export function fetchPrevious(entry: PreviousEntry): Promise<unknown> | undefine
   return record?.fetch()
 }
 
-/** The previous entry for a record's key: from the same batch, whose events start at `earlier[first]`, or the prior revision. */
+/**
+ * Returns a key's entry as it was before `record`. If the same batch changed the key earlier, the entry comes from that
+ * batch's events, which start at `earlier[first]`. Otherwise it is read at the preceding revision.
+ */
 export function previousOf(
   engine: Engine,
   record: RecordView,

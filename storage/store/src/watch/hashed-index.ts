@@ -23,9 +23,12 @@ type Buckets<Watcher> = Map<number, Bucket<Watcher>[]>
 /** FNV-1a, in 32 bits. */
 const hashSeed = 0x811c9dc5 | 0
 const hashPrime = 0x01000193
-/** A power of two. With 10,000 prefixes, one key in thirteen is a false positive. */
+/**
+ * The size of the prefix filter (`#filter`), a power of two. With 10,000 prefixes, one key in thirteen is a false
+ * positive.
+ */
 const filterSlots = 131_072
-/** A count that reaches this saturates, and its filter bit stays set. */
+/** A slot's count saturates at this value, and its filter bit then stays set permanently. */
 const slotCountMax = 0xffff
 
 export class HashedIndex<Watcher extends HasInterval> {
@@ -67,7 +70,10 @@ export class HashedIndex<Watcher extends HasInterval> {
     if (kind === 'prefix') this.#count(start.length, hash, -1)
   }
 
-  /** Whether any watcher matches the key `bytes[start, end)`. Adds all matches to `into`, or without it stops at the first. */
+  /**
+   * Whether any watcher matches the key `bytes[start, end)`. If `into` is given, all matching watchers are added to it.
+   * Otherwise the search stops at the first match.
+   */
   match(bytes: Uint8Array, start: number, end: number, into?: Watcher[]): boolean {
     let isFound = false
     let hash = hashSeed

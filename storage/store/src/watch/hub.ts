@@ -1,9 +1,11 @@
 /**
- * Follows the log as batches are published, and dispatches each record to the live watchers that match it.
+ * Reads each batch from the log when it is published (becomes visible to readers), and dispatches its records to the
+ * matching live watchers. A watcher is live once it has caught up with the log.
  *
  * Invariants:
  * 1. Without live watchers, the hub does no work on the write path.
- * 2. A batch is dispatched synchronously when it is published, so a watcher misses none between catching up and going live.
+ * 2. A batch is dispatched synchronously when it is published, so a watcher misses none between catching up and going
+ *    live.
  * 3. A batch is skipped only if all of its changes are known to match no watcher.
  */
 
@@ -26,7 +28,10 @@ const bufferBytesMax = 1024 ** 3
 const progressMsMax = 24 * 3_600_000
 /** After more skipped batches than this, the hub seeks in the log instead of iterating past them. */
 const iteratedBatchesMax = 64
-/** While every batch matches a watcher, `onAppended` leaves up to this many in a row unchecked. */
+/**
+ * When batches keep matching watchers, checking them in `onAppended` saves nothing, so it stops checking for up to this
+ * many batches in a row.
+ */
 const uncheckedBatchesMax = 63
 
 export interface WatchHubOptions {
@@ -49,7 +54,10 @@ export class WatchHub implements WatcherHub {
   readonly #live = new WatcherIndex<StoreWatcher>()
   /** The log cursor, present while there are live watchers. No other code runs while it advances. */
   #changes: Iterator<CommittedBatch> | undefined
-  /** The cursor's position. `#passed` is the position up to which all batches were dispatched or skipped. */
+  /**
+   * `#followed` is the log position of the cursor. `#passed` is the position up to which every batch has been
+   * dispatched or skipped.
+   */
   #followed = 0
   #passed = 0
   /** Batches after `#passed` and up to this position match no live watcher, and need not be read. */
@@ -121,9 +129,10 @@ export class WatchHub implements WatcherHub {
   }
 
   /**
-   * Checks newly appended changes against the live watchers, so that batches without a match can be skipped. `isBatch` is
-   * false if they were added to the previous batch. Most changes match nothing, and checking their keys here is several
-   * times cheaper than reading them back from the log. A batch that is not reported here is always read.
+   * Checks newly appended changes against the live watchers, so that batches without a match need not be read from the
+   * log. Most changes match nothing, and checking their keys here is several times cheaper than reading them back.
+   * `isBatch` is false if the changes were added to the previous batch. A batch that is not reported here is always
+   * read.
    */
   onAppended(changes: readonly Change[], isBatch: boolean): void {
     if (this.#changes === undefined) return
@@ -146,7 +155,10 @@ export class WatchHub implements WatcherHub {
     if (isBatch) this.#unmatchedUpTo = Math.max(this.#unmatchedUpTo, position)
   }
 
-  /** The unpublished batches may be replaced by others, so none of them can be skipped. */
+  /**
+   * Forgets which uncommitted batches matched no watcher. Called when the store stops being leader, since the next
+   * leader may replace those batches.
+   */
   forgetUnpublished(): void {
     this.#unmatchedUpTo = this.#passed
   }
@@ -206,12 +218,12 @@ export class WatchHub implements WatcherHub {
       this.#followed = this.#passed = position
       this.#unmatchedUpTo = Math.max(this.#unmatchedUpTo, position)
     } catch (error) {
-      // The log can no longer be followed. Fail the watches, but not the published write.
+      // The log cannot be read any further. Fail the watches, but not the write that has just committed.
       this.end(error as Error)
     }
     if (this.#toNotify.length === 0 || this.#isNotifying) return
     this.#isNotifying = true
-    // Notify in a microtask: publishing is still in progress, and callbacks may write.
+    // Notify in a microtask, because the commit is still in progress and the callbacks may write to the store.
     void Promise.resolve().then(this.#notifyAll)
   }
 
@@ -230,7 +242,10 @@ export class WatchHub implements WatcherHub {
     this.#follow(this.#passed)
   }
 
-  /** Scheduled through a promise, at half the cost of `queueMicrotask`. With a busy watch, every put pays that cost. */
+  /**
+   * Notifies the watchers that have new events. It is scheduled through a promise, which costs half as much as
+   * `queueMicrotask`; with a busy watch, every put pays that cost.
+   */
   readonly #notifyAll = (): void => {
     this.#isNotifying = false
     const toNotify = this.#toNotify

@@ -55,7 +55,10 @@ export class IntervalIndex<Watcher extends HasInterval> {
     this.#root = remove(this.#root, watcher.interval.start, order)
   }
 
-  /** Whether any range contains the key `bytes[start, end)`. Adds all matches to `into`, or without it stops at the first. */
+  /**
+   * Whether any watched range contains the key `bytes[start, end)`. If `into` is given, all matching watchers are added
+   * to it. Otherwise the search stops at the first match.
+   */
   match(bytes: Uint8Array, start: number, end: number, into?: Watcher[]): boolean {
     return this.#root !== undefined && collect(this.#root, bytes, start, end, into)
   }

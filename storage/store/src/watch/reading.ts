@@ -31,7 +31,10 @@ interface RangeDelete {
   readonly after: number
 }
 
-/** Yields the matching changes in order. For a batch without any it yields the revision, so that the caller can pause there. */
+/**
+ * Yields the matching changes in order. For a batch with no match, it yields the batch's revision instead, so that the
+ * caller can pause there.
+ */
 export function* readChanges(reading: Reading): Generator<WatchChange | number, void> {
   for (const batch of reading.changes) {
     let held: PendingEvent | undefined
@@ -72,8 +75,8 @@ export function rangeOf(record: RecordView): { start: Uint8Array; end: Uint8Arra
 }
 
 /**
- * The events of a batch with range deletes. Each key in a range is deleted once, whether it existed before or the batch put
- * it.
+ * Yields the events of a batch that contains range deletes. Each key in a deleted range gets one delete event, whether
+ * it existed before the batch or was put earlier in it.
  */
 function* withDeletes(
   reading: Reading,

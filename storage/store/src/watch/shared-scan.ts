@@ -1,9 +1,10 @@
 /**
- * One log scan shared by all watchers that are catching up through changes to other keys. It only finds the next matching
- * revision for each watcher, which then reads from there by itself.
+ * One log scan, shared by all watchers that are catching up through a part of the log where nothing matches them. The
+ * scan only finds the next matching revision for each watcher, which then reads from there by itself.
  *
- * The scan starts at the watcher that is furthest behind, and the others join when it reaches them. Every fourth slice
- * serves the watcher that is furthest ahead, so that a short catch-up does not wait for a long one.
+ * The scan runs in short time slices. It starts at the watcher that is furthest behind, and the others join when it
+ * reaches them. Every fourth slice serves the watcher that is furthest ahead, so that a short catch-up does not wait
+ * for a long one.
  */
 
 import type { CommittedBatch, Engine } from '@orbitkv/engine'
@@ -14,11 +15,11 @@ import { WatcherIndex } from './watcher-index.ts'
 
 export interface ScanMember {
   readonly interval: KeyInterval
-  /** The first revision that it has not processed. */
+  /** The first revision that the watcher has not processed. */
   readonly nextRevision: number
-  /** Advances it to a revision, before which nothing matches. */
+  /** Advances the watcher to `revision`. None of the skipped changes match it. */
   skipTo(revision: number): void
-  /** Called when it leaves the scan, to continue from `nextRevision` by itself. */
+  /** Called when the watcher leaves the shared scan and must read the log by itself, from `nextRevision` on. */
   resumeReading(): void
 }
 
@@ -54,7 +55,8 @@ export class SharedScan {
     for (let slices = 1; this.#members.size > 0; slices++) {
       const choose = slices % slicesPerFrontSlice === 0 ? Math.max : Math.min
       this.#scanFrom([...this.#members].map(({ nextRevision }) => nextRevision).reduce((a, b) => choose(a, b)))
-      // A released watcher reads in the next turn, and can then rejoin before the next slice.
+      // Wait one event loop turn, so that a watcher that just left the scan can read its match and rejoin before the
+      // next slice.
       await this.#clock.turn()
       await this.#slice.next()
     }
@@ -75,7 +77,8 @@ export class SharedScan {
         next = batch.revision + 1
       }
     } catch {
-      // Each watcher that gets this far hits the error itself, and reports it.
+      // Ignore the error here. The watchers leave the scan below, and each one meets and reports it when it reads the
+      // log.
     }
     for (const member of [...this.#members]) {
       if (member.nextRevision < from || member.nextRevision > next) continue
@@ -84,7 +87,10 @@ export class SharedScan {
     }
   }
 
-  /** Releases the watchers that match a batch. Returns whether to stop after it. */
+  /**
+   * Removes the watchers that match a batch from the scan, so that they read it by themselves. Returns true if the
+   * slice should end after this batch, because a watcher left or the time is up.
+   */
   #match({ records, revision }: CommittedBatch, from: number): boolean {
     const matched = new Set<ScanMember>()
     let isOver = false

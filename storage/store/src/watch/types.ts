@@ -29,14 +29,16 @@ export interface PreviousEntry {
 }
 
 interface ChangeBase {
-  /** Watches may share the bytes of a change, so do not modify them. */
+  /** The key that changed. Several watches may share the bytes of a change, so do not modify them. */
   readonly key: Uint8Array
   readonly revision: number
-  /** When its batch was written, in Unix milliseconds. */
+  /** When the change was written, in Unix milliseconds. */
   readonly time: number
-  /** The key's lease, or the one whose end deleted it; 0 for none. */
+  /**
+   * For a put, the id of the key's lease. For a delete, the id of the lease whose end caused it. 0 if there is none.
+   */
   readonly lease: number
-  /** Whether this is the last change of its revision in this watch. */
+  /** Whether this is the last change that this watch reports for this revision. */
   readonly last: boolean
   /** The previous entry, if `previous` was requested and the key existed. */
   readonly previous: PreviousEntry | undefined
@@ -53,7 +55,10 @@ export interface WatchedPut extends ChangeBase {
   readonly tag: number
 }
 
-/** `expire`: the key's time to live or lease ended. `evict`: it was evicted from a full cache. */
+/**
+ * The removal of a key. `kind` is `expire` if its time to live or lease ran out, and `evict` if a full cache evicted
+ * it.
+ */
 export interface WatchedDelete extends ChangeBase {
   readonly kind: 'delete' | 'expire' | 'evict'
   readonly value: undefined
@@ -61,7 +66,7 @@ export interface WatchedDelete extends ChangeBase {
 
 export type WatchChange = WatchedPut | WatchedDelete
 
-/** All matching changes up to this revision have been delivered. */
+/** A progress event: all matching changes up to this revision have been delivered. */
 export interface WatchMark {
   readonly kind: 'progress'
   readonly revision: number
@@ -70,12 +75,15 @@ export interface WatchMark {
 export type WatchEvent = WatchChange | WatchMark
 
 /**
- * Delivers changes in order and without gaps, buffering them from the call of `watch` on. It ends on `close`, when a `for
- * await` loop exits, or when the store closes, after delivering what was published by then. It fails with its signal's
- * reason, `store.watch_slow`, `engine.compacted` or `engine.poisoned`.
+ * A stream of changes, in order and without gaps. Changes are buffered from the moment that `watch` is called. The
+ * stream ends on `close` or when a `for await` loop exits. It also ends when the store closes, after delivering the
+ * changes committed by then. It can fail with its signal's reason, `store.watch_slow`, `engine.compacted` or
+ * `engine.poisoned`.
  */
 export interface Watch<Event extends WatchEvent = WatchEvent> extends AsyncIterableIterator<Event>, AsyncDisposable {
-  /** Pass it as `from` to resume. The new watch misses nothing and repeats at most one batch. */
+  /**
+   * The revision to pass as `from` to resume this watch. The new watch misses nothing and repeats at most one batch.
+   */
   readonly resumeFrom: number
   close(): void
 }
@@ -83,8 +91,8 @@ export interface Watch<Event extends WatchEvent = WatchEvent> extends AsyncItera
 /** A watch without promises, for servers: see `Store.watcher`. */
 export interface Watcher {
   /**
-   * The next event, or undefined, in which case `ready` is called once there is one. If the watch has failed, it throws
-   * after the earlier events have been taken.
+   * Returns the next event. If there is none yet, returns undefined, and the `ready` callback is called when one
+   * arrives. If the watch has failed, it throws once the earlier events have been taken.
    */
   take(): WatchEvent | undefined
   /** Whether the watch has ended. */

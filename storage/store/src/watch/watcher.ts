@@ -1,9 +1,9 @@
 /**
  * One watch: its event buffer, and the two modes that fill it.
  *
- * A watcher first *reads* the log from its start revision, no faster than its consumer takes events. Once it has caught up
- * it is *live*: the hub delivers each batch as it is published. If a live watcher's buffer overflows, the watch fails with
- * the revision to resume from. Long stretches of the log without a match are left to the shared scan.
+ * A watcher first *reads* the log from its start revision, no faster than its consumer takes events. Once it has caught
+ * up it is *live*: `WatchHub` delivers each batch as it commits. If a live watcher's buffer overflows, the watch fails
+ * with the revision to resume from. To cross a long stretch of the log without a match, a watcher joins `SharedScan`.
  *
  * Invariant: every change from `from` on is buffered exactly once and in order, including across a change of mode.
  */
@@ -18,14 +18,14 @@ import { readChanges } from './reading.ts'
 import type { ScanMember, SharedScan } from './shared-scan.ts'
 import type { WatchChange, WatchEvent, Watcher } from './types.ts'
 
-/** Limits of one slice of reading: batches scanned, and buffered bytes at which it waits for the consumer. */
+/** One step of reading the log ends after this many batches, or once this many bytes are buffered for the consumer. */
 const sliceBatches = 1024
 const sliceBytes = 64 * 1024
 /** After this many consecutive records without a match, a watcher joins the shared scan. */
 const unmatchedRecordsMax = 512
 /**
- * The consumer gets to run whenever the buffer grows by this much. Events that survive garbage collections cost twice as
- * much.
+ * Writers yield to the consumer whenever the buffer has grown by this many bytes. This keeps events short-lived: those
+ * that survive garbage collections cost twice as much.
  */
 const turnBytes = 32 * 1024
 
@@ -35,9 +35,9 @@ export interface WatcherHub {
   readonly clock: Clock
   readonly history: History
   readonly scan: SharedScan
-  /** Starts delivering published batches to a watcher. */
+  /** Starts delivering each batch to the watcher as it commits. */
   goLive(watcher: StoreWatcher): void
-  /** Stops delivering, because the watcher reads the log by itself again. */
+  /** Stops delivering batches to the watcher, which goes back to reading the log by itself. */
   leaveLive(watcher: StoreWatcher): void
   /** Removes a watcher that has ended. */
   forget(watcher: StoreWatcher): void
@@ -55,7 +55,7 @@ export interface WatcherOptions {
 
 export class StoreWatcher implements Watcher, ScanMember {
   readonly interval: KeyInterval
-  /** Whether it is in the hub's list of watchers to notify. */
+  /** Whether this watcher is already in `WatchHub`'s list of watchers to notify. */
   isNotifyPending = false
   readonly #hub: WatcherHub
   readonly #options: WatcherOptions
@@ -74,13 +74,13 @@ export class StoreWatcher implements Watcher, ScanMember {
   #reading: Iterator<WatchChange | number> | undefined
   /** Records read since the last match. */
   readonly #unmatched = { records: 0 }
-  /** Whether it is waiting in the shared scan. */
+  /** Whether this watcher is waiting for `SharedScan` to find its next match. */
   #isInSharedScan = false
   #pin: Pin | undefined
   /** Whether `take` returned nothing, so that the consumer is waiting for `ready`. */
   #isAwaited = true
   #isReadQueued = false
-  /** The previous value of the next event is being fetched from cold storage. */
+  /** Whether the next event's previous value is being fetched from cold storage. */
   #isFetching = false
   #failure: Error | undefined
   #isEnded = false
@@ -192,7 +192,7 @@ export class StoreWatcher implements Watcher, ScanMember {
 
   // ---- live
 
-  /** Whether it has not seen this revision yet. */
+  /** Whether this watcher has yet to receive `revision`. */
   wants(revision: number): boolean {
     return revision >= this.#nextRevision
   }
@@ -226,7 +226,7 @@ export class StoreWatcher implements Watcher, ScanMember {
 
   /** Completes the batch being delivered. The consumer is notified later, by `notify`. */
   endBatch(): void {
-    // The watcher has switched to reading the log, starting with this batch.
+    // The watcher switched to reading the log during this batch, and will get the batch from there.
     if (this.#batchStart < 0) return
     const last = this.#queue.at(-1) as PendingEvent
     const { bufferBytes, progressMs } = this.#options
@@ -284,7 +284,6 @@ export class StoreWatcher implements Watcher, ScanMember {
     })
   }
 
-  /** Buffers a progress event. */
   #queueProgress(): void {
     this.#lastEventMs = this.#hub.clock.monotonic()
     const revision = Math.max(this.#hub.engine.publishedRevision, this.#options.from - 1)
