@@ -1,4 +1,4 @@
-/** The work and memory of an operation follow the live data, however much history is retained. */
+/** The work and memory of an operation depend on the amount of live data, not on how much history is retained. */
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
@@ -81,7 +81,7 @@ for (const size of [3000, 30_000]) {
     engine.publish(position)
     check(3)
 
-    // The first scan of an old snapshot sorts the deletes since; later ones reuse that.
+    // The first scan at an old revision sorts the keys deleted since then. Later scans reuse the result.
     assert.equal(first(engine, { at: 1 }), 0)
     assertCheap(() => first(engine, { at: 1, gt: keyOf(100) }), 101)
     assertCheap(() => append(engine, [deleteRangeChange(0, keyOf(0), keyOf(size + 2))]), position + 1)

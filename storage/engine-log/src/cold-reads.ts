@@ -1,10 +1,10 @@
 /**
  * Reads that never block the event loop on a page fault.
  *
- * A lookup reads log bytes to compare keys. Before each access it tries a non-blocking read (`readResident`). If that would
- * block, or the kernel cannot tell, an asynchronous read loads the page and the lookup restarts. The record is then copied
- * the same way. Records are immutable, so the copy matches what the lookup saw unless the log was truncated meanwhile, in
- * which case the lookup also restarts.
+ * A lookup reads log bytes to compare keys. Before each access it tries a non-blocking read (`readResident`). If that
+ * would block, or the kernel cannot tell, an asynchronous read loads the page and the lookup restarts. The record is
+ * then copied the same way. Records are immutable, so the copy matches what the lookup saw unless the log was truncated
+ * meanwhile, in which case the lookup also restarts.
  */
 
 import { align8 } from '@orbitkv/bytes'
@@ -13,7 +13,10 @@ import { checkRecord, type Log, LogRecord, recordBytesAt, recordHeaderBytes } fr
 import { type Clock, type Mapping, mapAlignmentBytes } from '@orbitkv/runtime'
 import type { VersionIndex } from './versions/version-index.ts'
 
-/** Each attempt loads one of the few pages that a lookup needs. Reaching this limit means that the state keeps changing. */
+/**
+ * Maximum restarts of one lookup. Each restart loads one of the few pages that the lookup needs, so the limit is
+ * reached only if the store keeps changing.
+ */
 const triesMax = 64
 const headBytes = 64
 /** Records that a range scan reads before yielding to the event loop, since resident reads never yield. */
@@ -57,7 +60,9 @@ export async function readCold(
   throw engineErrors.evicting({ tries: triesMax })
 }
 
-/** Whether a `get` of the key would wait for the disk. Makes no system call for a record in a segment image. */
+/**
+ * Whether a `get` of the key would wait for the disk. Makes no system call if the record's segment is held in memory.
+ */
 export function isCold(
   log: Log,
   index: VersionIndex,
@@ -119,7 +124,7 @@ export async function* rangeCold(
       const copy = found instanceof ColdPage ? undefined : await copyRecord(log, index, found)
       if (copy === undefined) {
         if (++tries === triesMax) throw engineErrors.evicting({ tries })
-        // An aborted cursor has lost its position, and so has one whose record was rolled back.
+        // Start a new cursor. This one lost its position when it hit a non-resident page or its record was rolled back.
         cursor.return?.()
         if (found instanceof ColdPage) await fetch(log, found, fetched)
         assertOpen()
@@ -139,7 +144,7 @@ export async function* rangeCold(
   }
 }
 
-/** The part of a range after `key`. The caller tracks the limit. */
+/** Returns the part of a range that follows `key` in scan order. The result has no limit, which the caller tracks. */
 function beyond({ gt, gte, lt, lte, reverse, at }: Range, key: Uint8Array): Range {
   const state = at === undefined ? {} : { at }
   if (reverse === true) {
@@ -194,8 +199,8 @@ function guarded(
 }
 
 /**
- * Bytes that a lookup reads of the record at the start of `bytes`: header and key, or all of it if it must be decompressed
- * or verified.
+ * Returns how many bytes a lookup reads from the record at the start of `bytes`: its header and key, or the whole
+ * record if it must be decompressed or verified.
  */
 function neededBytes(bytes: Uint8Array, words: Uint32Array, isVerified: boolean): number {
   const { isPacked, isBlock, valueStart, valueBytes } = recordHead.moveTo(bytes, words, 0)
@@ -218,8 +223,8 @@ function coldKey(log: Log, segment: number, offset: number): ColdPage | undefine
 }
 
 /**
- * Copies a record whose header and key are resident, though its value may not be. Returns undefined if the log was truncated
- * meanwhile, because other data may then occupy its location.
+ * Copies a record whose header and key are resident, though its value may not be. Returns undefined if the log was
+ * truncated meanwhile, because other data may then occupy its location.
  */
 async function copyRecord(log: Log, index: VersionIndex, record: LogRecord): Promise<LogRecord | undefined> {
   const { foundSegment, checksReads } = index.reader
@@ -235,7 +240,7 @@ async function copyRecord(log: Log, index: VersionIndex, record: LogRecord): Pro
   else if (file.readResident(copy, 0, bytes, start) !== bytes) await file.readAsync(copy, 0, bytes, start)
   if (log.cuts !== cuts) return undefined
   const copied = new LogRecord().moveTo(copy, new Uint32Array(copy.buffer), 0)
-  // Bytes read from the file are not the ones that were verified in memory.
+  // A copy read from the file must be verified again, because only the mapped bytes were verified before.
   if (checksReads || isFromFile) checkRecord(log, segment, start, copied)
   return copied
 }

@@ -34,7 +34,7 @@ export const logConfig = config(
   logRelations,
 )
 
-/** Below this limit, the empty index tables alone would exceed it. */
+/** The smallest allowed `indexBytesMax`. The empty index tables alone would exceed a lower limit. */
 const indexBytesMaxMin = 1 * MiB
 
 /** Checks the constraints between settings and returns a message for each violation. */

@@ -1,4 +1,6 @@
-/** The engine contract, on the log engine: small segments on a simulated disk, and the real disk. */
+/**
+ * Runs the shared engine contract tests on the log engine, with small segments, on a simulated disk and the real one.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,6 +1,6 @@
 /**
- * The log engine: combines the log (`BatchLog`), the state (state.ts) and their maintenance into one `Engine`. Opening and
- * recovery are in open.ts.
+ * The log engine: combines the write-ahead log (`BatchLog`), the indexes over it (state.ts) and background maintenance
+ * into one `Engine`. Opening and recovery are in open.ts.
  */
 
 import {
@@ -45,7 +45,7 @@ import { LogState, type LogStateOptions } from './state.ts'
 import { logStats, orderedStats } from './stats.ts'
 import { LogTiers } from './tiers/log-tiers.ts'
 
-/** How often the commit position is persisted, measured by the batches' timestamps. */
+/** How often a replica persists its commit position, measured by the batches' timestamps. */
 const commitMarkEveryMs = 100
 
 export interface LogEngineOptions extends LogStateOptions {
@@ -56,7 +56,7 @@ export interface LogEngineOptions extends LogStateOptions {
   readonly readOnly?: string | undefined
   readonly replica?: boolean | undefined
   readonly memory?: MemoryShare | undefined
-  /** Recovered batches above this position stay unpublished. Absent: all are published. */
+  /** Recovered batches above this position stay invisible to readers. If undefined, all batches become visible. */
   readonly committedPosition?: number | undefined
 }
 
@@ -73,7 +73,7 @@ export class LogEngine extends LogState implements Engine {
   readonly #maintenance: Maintenance
   /** Damage found by recovery. */
   #faults: readonly Fault[] = []
-  /** The first damage found since. */
+  /** The first damage found after the store was opened. */
   #laterFault: Fault | undefined
   #readOnly: string | undefined
   #commitMarkTime = 0
@@ -112,7 +112,10 @@ export class LogEngine extends LogState implements Engine {
 
   // ---- opening (open.ts)
 
-  /** Starts from a checkpoint or from the sorted segments, which hold only published batches. */
+  /**
+   * Sets the initial position and revision to those of the checkpoint or the sorted segments, before the log is
+   * replayed. Both hold only committed batches, so they count as published (visible to readers).
+   */
   recoverBase({ oldestRevision, base }: Pick<SegmentManifest, 'oldestRevision' | 'base'>): void {
     this.oldestRevision = oldestRevision
     this.appendedPosition = this.publishedPosition = base.position
@@ -123,7 +126,7 @@ export class LogEngine extends LogState implements Engine {
   /** Applies a batch found by recovery. */
   recover(segment: Segment, head: BatchHead): void {
     const { committedPosition = head.position } = this.#options
-    // The oldest retained revision was published, however stale the persisted commit position is.
+    // Batches up to the oldest retained revision must have committed, even if the persisted commit position is older.
     const isPublished = head.position <= committedPosition || this.appendedRevision < this.oldestRevision
     this.#batches.adopt(segment, head, isPublished)
   }
@@ -138,7 +141,7 @@ export class LogEngine extends LogState implements Engine {
     batches.isDamaged = faults.length > 0
     batches.durablePosition = this.appendedPosition
     if (this.#readOnly === undefined) batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
-    // The log may still hold history that was dropped before.
+    // Replay may have restored versions that were dropped before the restart, so drop them again.
     while (!this.retain(this.oldestRevision));
     this.#maintenance.start(opening, this.#readOnly !== undefined)
     this.#memory.start()
@@ -189,7 +192,8 @@ export class LogEngine extends LogState implements Engine {
   }
 
   async truncateAfter(position: number): Promise<void> {
-    // After a failed write or sync, the log is truncated only in memory, which a replica must not mistake for durable.
+    // After a failed write or sync, the log can be truncated only in memory. A replica needs a durable truncation, so
+    // it gets an error instead.
     if (this.replication !== undefined || this.#readOnly !== undefined) this.assertWritable()
     await this.#batches.truncateAfter(position)
     if (!this.closed) this.#batches.epoch = this.#lastEpoch
@@ -214,7 +218,7 @@ export class LogEngine extends LogState implements Engine {
     super.undoBatch(segment, head)
   }
 
-  /** The epoch history exists only in stores that were replicas. */
+  /** The newest leadership epoch recorded in the store, or 0 if the store was never a replica. */
   get #lastEpoch(): number {
     return readEpochs(this).at(-1)?.epoch ?? 0
   }
@@ -319,7 +323,7 @@ export class LogEngine extends LogState implements Engine {
         await this.#log.finish()
         this.#batches.durablePosition = this.appendedPosition
         if (this.replication !== undefined) this.#updateCommitMark()
-        // A checkpoint would publish a replica's uncommitted tail at the next opening.
+        // Skip the final checkpoint if a replica has uncommitted batches: the next open would make them visible.
         if (this.replication === undefined || this.publishedPosition === this.appendedPosition)
           await this.#maintenance.close()
       }

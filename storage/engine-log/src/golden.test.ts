@@ -1,7 +1,7 @@
 /**
- * Golden stores: fixtures/log-v1, fixtures/sorted-v1 (compacted) and fixtures/sorted-v2 (compressed). They must open with
- * their original contents, be reproduced byte for byte, and match the worked examples in the format pages. Only a new
- * format version may change the bytes, except compressed ones, which depend on the Node version.
+ * Golden stores: fixtures/log-v1, fixtures/sorted-v1 (compacted) and fixtures/sorted-v2 (compressed). They must open
+ * with their original contents, be reproduced byte for byte, and match the worked examples in the format pages. Only a
+ * new format version may change the bytes, except compressed ones, which depend on the Node version.
  *
  * `ORBIT_WRITE_GOLDEN=1` writes the fixtures. Use it once per format version.
  */
@@ -37,7 +37,7 @@ function open(disk: Disk, compression: 'none' | 'zstd' = 'none'): ReturnType<typ
   return openLogEngine('/store', { disk, clock, config: settings, randomUint32: () => random.uint32() })
 }
 
-/** Every kind of record, every optional part, more than one segment. */
+/** The batches of the golden log. They cover every kind of record and optional field, and span several segments. */
 const history: readonly (readonly Change[])[] = [
   [putChange(0, encodeText('a'), encodeText('1'))],
   [putChange(0, encodeText('a'), encodeText('2')), putChange(0, encodeText(''), encodeText('the empty key'))],
@@ -62,7 +62,7 @@ async function make(): Promise<MemoryDisk> {
   return disk
 }
 
-/** Contains retained deletes and versions, two sorted segments, and a log after them. */
+/** Builds a store with two sorted segments, which hold retained deletes and old versions, and a log after them. */
 async function makeSorted(): Promise<MemoryDisk> {
   const disk = new MemoryDisk()
   const engine = await open(disk)
@@ -88,7 +88,10 @@ async function makeSorted(): Promise<MemoryDisk> {
   return disk
 }
 
-/** A sorted segment with a block, an uncompressed record, and a record with every optional field. */
+/**
+ * Builds a store whose sorted segment has a compressed block, an uncompressed record, and a record with every optional
+ * field.
+ */
 async function makePacked(): Promise<MemoryDisk> {
   const disk = new MemoryDisk()
   const engine = await open(disk, 'zstd')
@@ -171,7 +174,7 @@ if (process.env.ORBIT_WRITE_GOLDEN === '1') {
   }
 }
 
-/** Compares the lines of a page's dump with a file. `cc` stands for a byte of a checksum. */
+/** Compares the hex dump in a page of docs/formats with a file's bytes. `cc` in the dump stands for a checksum byte. */
 function assertExample(page: string, bytes: Uint8Array, lineCount: number): void {
   const text = readFileSync(new URL(`../../../docs/formats/${page}`, import.meta.url), 'utf8')
   const lines = [...text.matchAll(/^([0-9a-f]{4}) {2}((?:[0-9a-f]{2} +){16})/gm)]

@@ -20,7 +20,8 @@ export class IndexingWriter implements RecordWriter {
   }
 
   admit(changes: readonly Change[]): void {
-    // A full index must not prevent an election: only a leader can delete keys.
+    // Epoch records bypass the index memory limit. Otherwise a full index would prevent the election of a leader, and
+    // only a leader can delete keys.
     if (changes[0]?.keyspace !== epochKeyspace) this.#cap.admit(changes)
   }
 
@@ -44,7 +45,7 @@ export class IndexingWriter implements RecordWriter {
     const lineage = this.#lineage
     const space = this.#index.space(change.keyspace)
     const found = this.#index.inherit(space, key, keyStart, keyEnd, revision, isPut, lineage)
-    // Each change of a key must get its own revision.
+    // The key was already changed at this revision. Its next change needs a revision of its own, in a new batch.
     if (lineage.previousRevision === revision) return undefined
     if (isPut && !found && !this.#cap.admitsOne()) return undefined
     const end = encodeRecord(segment, offset, change, revision, lineage)

@@ -27,9 +27,9 @@ import { findLeftovers } from './recovery/sorted-recovery.ts'
 export type OpenLogOptions = EngineOptions<LogConfig>
 
 /**
- * Opens the store in a directory, creating it if needed. Errors: `disk.not_a_directory`, `disk.read_only`, `disk.locked`,
- * `engine.newer_format`, `engine.not_a_store`. Corruption does not fail the open: the engine becomes read-only and reports
- * why.
+ * Opens the store in a directory, creating it if needed. Errors: `disk.not_a_directory`, `disk.read_only`,
+ * `disk.locked`, `engine.newer_format`, `engine.not_a_store`. Corruption does not fail the open: the engine becomes
+ * read-only and reports why.
  */
 export async function openLogEngine(path: string, options: OpenLogOptions): Promise<Engine & { validate(): void }> {
   const { disk, clock = realClock, randomUint32 = realRandomUint32 } = options
@@ -44,11 +44,13 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const directory = logDirectoryOf(path)
     await makeDurableDirectory(disk, directory)
     log = new Log({ disk, clock, directory, config, storeId, randomUint32 })
-    // No other process can read an in-memory store, so it needs no watermark publisher.
+    // The publisher tells readers in other processes how far the log is visible. An in-memory store has no such
+    // readers.
     if (disk.kind !== 'memory') log.publisher = new WatermarkPublisher({ disk, clock, path, log })
     const { replica = false, progress, memory } = options
     const committedPosition = readCommitMark(disk, directory)
-    // A local write would take a position that the leader has given to another batch.
+    // A replica's directory opens read-only outside its cluster: a local write would take a log position that the
+    // leader may have assigned to another batch.
     const readOnly =
       committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
     const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }

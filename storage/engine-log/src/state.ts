@@ -2,7 +2,8 @@
  * The state of the log engine: reads and retention over the multi-version index.
  *
  * The index points into the segments, so there is no second copy of the data. engine.ts extends this class with the
- * log: it moves the watermarks and reports the batches that it appends, publishes and truncates.
+ * log: it advances the appended and published positions, and tells this class about each batch that it appends,
+ * publishes (makes visible to readers) or truncates.
  */
 
 import { assert } from '@orbitkv/base'
@@ -45,7 +46,10 @@ import type { VersionReader } from './versions/version-reader.ts'
 const retiredPerCall = 1024
 /** Prefetching fewer keys than this gains nothing. */
 export const prefetchKeysMin = 8
-/** A probe is a system call. After this many without a cold page, `warm` probes only once per interval. */
+/**
+ * Checking whether a page is resident costs a system call. After `probedInFull` calls in a row without a non-resident
+ * page, `warm` checks only once per `probeInterval` calls.
+ */
 const probedInFull = 4096
 const probeInterval = 61
 
@@ -205,7 +209,9 @@ export abstract class LogState {
     checkIndexes(this.#log, this.index.parts)
   }
 
-  /** Damage that reads, `verify` or the scrub found since opening: the first fault of each file. */
+  /**
+   * The first fault in each file that a read, `verify` or the background scrub has found since the store was opened.
+   */
   get damage(): readonly Fault[] {
     return this.#log.segments.flatMap((segment) => segment?.damage ?? [])
   }
@@ -239,14 +245,14 @@ export abstract class LogState {
     }
   }
 
-  /** Records from this offset on are unpublished: only reads at `latest` see them. */
+  /** Hides the records from this location on, which have not committed yet. Only reads at `latest` see them. */
   hideFrom(segment: number, offset: number): void {
     this.#reader.allPublished = false
     this.#reader.publishedSegment = segment
     this.#reader.publishedOffset8 = offset >>> 3
   }
 
-  /** Every record is published. */
+  /** Makes every record visible to all reads. */
   showAll(): void {
     this.#reader.allPublished = true
   }

@@ -31,7 +31,7 @@ export function logStats(log: Log, index: VersionIndex, directory: BatchDirector
   }
 }
 
-/** Nodes sampled per call, which takes tens of microseconds. */
+/** Maximum index nodes that `orderedStats` samples. Sampling this many takes tens of microseconds. */
 const nodesSampled = 2048
 
 /**

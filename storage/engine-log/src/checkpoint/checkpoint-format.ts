@@ -2,11 +2,11 @@
  * Byte layout of checkpoint format v2. Spec: docs/formats/checkpoint-v2.md
  *
  * A header is followed by contiguous blocks up to the end of the file. Each block has a header and a payload of 32-bit
- * words; the concatenated payloads of all blocks of one kind form a sequence of items. Numbers are little-endian, and u64
- * means an integer below 2^53.
+ * words; the concatenated payloads of all blocks of one kind form a sequence of items. Numbers are little-endian, and
+ * u64 means an integer below 2^53.
  *
- * Every block checksum is a CRC-32C that starts from the file's random seed and covers the block's ordinal, so it detects
- * both a block from another file and a misplaced block.
+ * Every block checksum is a CRC-32C that starts from the file's random seed and covers the block's ordinal, so it
+ * detects both a block from another file and a misplaced block.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -43,7 +43,7 @@ export const checkpointHeader = layout('checkpoint header', checkpointHeaderByte
   tailBytes: u32(92),
   fileBytes: u64(96),
   blocks: u32(104),
-  /** Checksum of the last bytes before the tail (see `tailChecksum`). Ties the checkpoint to its log. */
+  /** Checksum of the last log bytes that the checkpoint covers (see `tailChecksum`). Ties the checkpoint to its log. */
   tailChecksum: u32(108),
   zeros: raw(112, 12),
   /** CRC-32C of bytes 0 to 124, from seed 0. */
@@ -95,10 +95,13 @@ export interface CheckpointHead {
   readonly tailChecksum: number
 }
 
-/** Enough to cover the last batches unless they are very large. Their positions and checksums identify the preceding log. */
+/**
+ * How many bytes `tailChecksum` covers. Unless batches are very large, this includes the last few, whose positions and
+ * checksums identify the log.
+ */
 const tailCheckedBytes = 64 * KiB
 
-/** Checksums the bytes just before the tail, the part of the log that the checkpoint does not cover. */
+/** Checksums the last log bytes that a checkpoint covers, which end at offset `tailBytes` of the segment in `bytes`. */
 export function tailChecksum(bytes: Uint8Array, tailBytes: number): number {
   return crc32c(0, bytes, Math.max(segmentHeaderBytes, tailBytes - tailCheckedBytes), tailBytes)
 }

@@ -1,6 +1,7 @@
 /**
- * Reads and validates a checkpoint file: the header first, then one block at a time. Any mismatch throws `UnusableCheckpoint` with the
- * reason, and the store then opens without the checkpoint. read-checkpoint.ts interprets the items.
+ * Reads and validates a checkpoint file: the header first, then one block at a time. Any mismatch throws
+ * `UnusableCheckpoint` with the reason, and the store then opens without the checkpoint. read-checkpoint.ts interprets
+ * the items.
  */
 
 import { crc32c, readUint64 } from '@orbitkv/bytes'

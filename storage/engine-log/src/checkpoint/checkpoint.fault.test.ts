@@ -18,7 +18,7 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 const path = '/store/shard-000/checkpoint'
 
-/** A clock on which every time slice has already ended. Turns and pauses are microtasks. */
+/** A clock that makes background work yield at every opportunity. Its waits resolve as microtasks. */
 function slicingClock(): Clock {
   let nowMs = 0
   const turn = (): Promise<void> => Promise.resolve()
@@ -40,7 +40,7 @@ function write(engine: Engine, random: Random, count: number): void {
   engine.publish(engine.appendedPosition)
 }
 
-/** The full contents of each retained state from a revision on. */
+/** Returns the store's full contents at every seventh revision from `oldest` on. */
 function stateOf(engine: Engine, oldest = engine.publishedRevision): unknown[] {
   const states: unknown[] = []
   for (let at = oldest; at <= engine.publishedRevision; at += 7) {
@@ -54,14 +54,14 @@ interface Store {
   readonly states: readonly unknown[]
 }
 
-/** Closes a store and returns its states from a revision on. */
+/** Closes a store and returns its contents at revisions from `oldest` on. */
 async function closed(engine: Engine, oldest: number): Promise<Store> {
   const states = stateOf(engine, oldest)
   await engine.close()
   return { oldest, states }
 }
 
-/** A closed store with a checkpoint, and the states from a revision on. */
+/** Creates and closes a store that has a checkpoint, and returns its contents at recent revisions. */
 async function closedStore(disk: SimulatedDisk): Promise<Store> {
   const random = new Random(5)
   const engine = await open(disk)

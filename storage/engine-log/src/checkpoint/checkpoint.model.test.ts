@@ -28,7 +28,7 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 const keyspaces = [0, 1, 7]
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 
-/** A clock on which every time slice has already ended. The test decides when the next turn happens. */
+/** A clock that makes background work yield at every opportunity. The test decides when that work resumes. */
 class SteppedClock {
   #monotonicMs = 0
   #waiting: (() => void)[] = []
@@ -51,7 +51,7 @@ class SteppedClock {
     for (let left = 12; left > 0; left--) await undefined
   }
 
-  /** From now on, turns resolve immediately. */
+  /** Stops holding background work back: every later wait resolves immediately. */
   async free(): Promise<void> {
     this.isFree = true
     await this.step()
@@ -263,7 +263,7 @@ class History {
 
   #retain(): void {
     const engine = this.#engine
-    // No versions may be dropped meanwhile, because the model would not follow.
+    // The engine drops no versions during a checkpoint, so it would diverge from the model.
     if (engine.stats().details.checkpointing) return
     const revision = this.#random.between(engine.oldestRevision, engine.publishedRevision)
     while (!engine.retain(revision));

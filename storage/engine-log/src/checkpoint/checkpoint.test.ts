@@ -1,6 +1,6 @@
 /**
- * Checkpoints of large indexes while keys of many shapes are added and deleted, checkpoint scheduling, and what opening
- * reads.
+ * Tests checkpoints of large indexes that change while they are written, checkpoint scheduling, and how much of the
+ * store is read on opening.
  */
 
 import assert from 'node:assert/strict'
@@ -17,7 +17,7 @@ type LogEngine = Engine & { validate(): void }
 
 const config = { segmentBytes: 256 * KiB, zeroAheadBytes: 64 * KiB, reserveBytes: 0 }
 
-/** A clock on which every time slice has already ended. Each turn runs a callback of the test. */
+/** A clock that makes background work yield at every opportunity, and calls `between` each time it does. */
 function slicingClock(between: () => void = () => {}): Clock {
   let nowMs = 0
   const turn = async (): Promise<void> => {
@@ -318,7 +318,7 @@ describe('checkpoints', () => {
     const random = new Random(1)
     const counted = (): number => engine.reclaimableBytes - Number(engine.stats().details.reclaimableBytes)
     for (let left = 110; left > 0; left--) overwrite(engine, random)
-    // This runs once the checkpoint has finished.
+    // `verify` waits for the running checkpoint to finish.
     await engine.verify()
     const checkpointBytes = Number(engine.stats().details.checkpointBytes)
     assert.ok(checkpointBytes > 0)

@@ -1,16 +1,16 @@
 /**
- * Schedules checkpoints and reports their stats. The caller (sorted/maintenance.ts) ensures that no record is relocated while one
- * is being written.
+ * Schedules checkpoints and reports their stats. The caller (sorted/maintenance.ts) ensures that no record is relocated
+ * while one is being written.
  *
- * A checkpoint is due once enough has been written to log and sorted segments to justify its size: checkpoints make up at
- * most a quarter of the store's writes. Large ones are also spaced out in time (see `spacing`). Closing the store writes one
- * if the next open would otherwise replay a lot. A checkpoint only speeds up opening, so a failed one is skipped until the
- * next is due.
+ * A checkpoint is due once enough has been written to log and sorted segments to justify its size: checkpoints make up
+ * at most a quarter of the store's writes. Large ones are also spaced out in time (see `spacing`). Closing the store
+ * writes one if the next open would otherwise replay a lot. A checkpoint only speeds up opening, so a failed one is
+ * skipped until the next is due.
  *
- * Compaction relocates records, which invalidates the previous checkpoint. A checkpoint in progress is therefore abandoned
- * for a compaction, and is due again afterwards. The exception is a store large enough to open slowly without one: there a
- * due checkpoint takes priority and garbage collection is deferred for a while, so that a valid checkpoint exists most of
- * the time even under continuous compaction.
+ * Compaction relocates records, which invalidates the previous checkpoint. A checkpoint in progress is therefore
+ * abandoned for a compaction, and is due again afterwards. The exception is a store large enough to open slowly without
+ * one: there a due checkpoint takes priority and garbage collection is deferred for a while, so that a valid checkpoint
+ * exists most of the time even under continuous compaction.
  */
 
 import { MiB, OrbitError } from '@orbitkv/base'
@@ -31,10 +31,10 @@ export interface CheckpointsOptions {
   readonly index: VersionIndex
   readonly directory: BatchDirectory
   readonly horizon: () => Horizon
-  /** The newest batch. */
+  /** Returns the position, revision and time of the newest batch. */
   readonly appended: () => LogBase
   readonly sync: () => Promise<unknown>
-  /** Seals the newest batch. */
+  /** Closes the newest batch to further changes. */
   readonly seal: () => void
   readonly isStopping: () => boolean
   /** Whether a caller is waiting for the current task to finish, in which case the task does not pause. */
@@ -63,19 +63,27 @@ const writtenPerByte = 3
 const overdueFactor = 4
 /** A store of this multiple of `checkpointBytes` takes half a minute or more to open without a checkpoint. */
 const largeStoreFactor = 8
-/** In such a store, garbage collection is deferred until the log after the checkpoint is this fraction of the store. */
+/**
+ * In a store that large, compaction is deferred until the log written since the checkpoint is this fraction of the
+ * store.
+ */
 const deferralShare = 1 / 32
-/** Fraction of an aged checkpoint's size that counts as garbage, since the next compaction removes the file. */
+/** Fraction of an outdated checkpoint's size that counts as garbage, since the next compaction removes the file. */
 const garbageShare = 1 / 3
-/** Pause between time slices. Running a slice on every turn would starve a busy event loop and delay replies. */
+/**
+ * Pause between time slices. Running a slice on every event loop iteration would starve other work and delay replies.
+ */
 const pauseMs = 1
 /**
- * Minimum interval after a checkpoint of at least `fromBytes`. Without it, a busy store would constantly write checkpoints
- * only for compaction to remove them. Does not apply once the store reaches `belowFactor` times `checkpointBytes`, where
- * opening without a checkpoint is too slow.
+ * After a checkpoint of at least `fromBytes`, the next one waits `ms`. Otherwise a busy store would constantly write
+ * checkpoints only for compaction to remove them. The wait does not apply once the store reaches `belowFactor` times
+ * `checkpointBytes`, where opening without a checkpoint is too slow.
  */
 const spacing = { ms: 15_000, fromBytes: 4 * MiB, belowFactor: 32 }
-/** Closing writes a checkpoint if the log to replay is at least this fraction of the checkpoint interval. */
+/**
+ * Closing the store writes a checkpoint if the log to replay is at least this fraction of `checkpointBytes`, or of the
+ * last checkpoint's size if that is larger.
+ */
 const closingShare = 1 / 4
 
 export class Checkpoints {
@@ -122,7 +130,9 @@ export class Checkpoints {
     this.#writtenBytes += bytes
   }
 
-  /** Deletes the last checkpoint before compaction invalidates it, which also frees space for the compaction's output. */
+  /**
+   * Deletes the last checkpoint before compaction invalidates it, which also frees space for the compaction's output.
+   */
   async forget(): Promise<void> {
     this.#replayBytes = this.#options.log.storedBytes
     if (!this.#isOnDisk) return
@@ -144,8 +154,8 @@ export class Checkpoints {
   }
 
   /**
-   * How many more bytes the log may grow before garbage is compacted, which keeps the last checkpoint valid until then. The
-   * disk needs space for them.
+   * How many more bytes may be written to the log before compaction runs. Deferring compaction keeps the last
+   * checkpoint valid, but the disk must have room for these bytes.
    */
   get deferralBytes(): number {
     if (!this.#isOnDisk || !this.#hasPriority) return 0
@@ -153,8 +163,9 @@ export class Checkpoints {
   }
 
   /**
-   * The checkpoint's contribution to the store's garbage. It makes compaction start earlier, so that the disk never holds
-   * both a checkpoint and the maximum garbage. Zero until `deferralShare` of the store has been written after the checkpoint.
+   * The checkpoint's contribution to the store's garbage. It makes compaction start earlier, so that the disk never
+   * holds both a checkpoint and the maximum garbage. Zero until `deferralShare` of the store has been written after the
+   * checkpoint.
    */
   get garbageBytes(): number {
     if (!this.#isOnDisk || this.#replayBytes < this.#options.log.storedBytes * deferralShare) return 0
@@ -166,8 +177,8 @@ export class Checkpoints {
   }
 
   /**
-   * Returns true once per due checkpoint; the caller must then call `create`. `isCoolingDown` means that the next compaction is
-   * likely to start soon.
+   * Returns true once per due checkpoint; the caller must then call `create`. `isCoolingDown` means that the next
+   * compaction is likely to start soon.
    */
   becomesDue(isCoolingDown: boolean): boolean {
     const { checkpointBytes } = this.#options.config
@@ -177,9 +188,9 @@ export class Checkpoints {
   }
 
   /**
-   * Writes a checkpoint in the background. Never rejects, because no caller awaits it: any failure (a full disk, a failed
-   * allocation, a violated invariant) is reported in the stats and the store continues without the checkpoint. Resolves to
-   * the minimum delay before the next one, in milliseconds.
+   * Writes a checkpoint in the background. Never rejects, because no caller awaits it: any failure (a full disk, a
+   * failed allocation, a violated invariant) is reported in the stats and the store continues without the checkpoint.
+   * Resolves to the minimum delay before the next one, in milliseconds.
    */
   async create(): Promise<number> {
     const before = this.#last
@@ -196,7 +207,10 @@ export class Checkpoints {
     return isLarge && log.storedBytes < spacing.belowFactor * config.checkpointBytes ? spacing.ms : 0
   }
 
-  /** Ends the delay returned by `create`. Bytes written during it can make a checkpoint due, but not overdue (see `overdueFactor`). */
+  /**
+   * Ends the delay returned by `create`. Bytes written during it can make a checkpoint due, but not overdue (see
+   * `overdueFactor`).
+   */
   resume(): void {
     this.#writtenBytes = Math.min(this.#writtenBytes, this.#dueBytes)
   }
@@ -217,7 +231,7 @@ export class Checkpoints {
     if (checkpointBytes === 0) return
     const replayBytesMin = Math.max(checkpointBytes, this.#last?.bytes ?? 0) * closingShare
     if (this.#replayBytes < replayBytesMin) return
-    // The store is closing, so the log can no longer be truncated.
+    // The store is closing, so the log can no longer be truncated and there is no need to wait for batches to commit.
     const settledPosition = (): number => Number.POSITIVE_INFINITY
     const pause = (): Promise<void> => this.#options.clock.turn()
     await this.#create({ ...this.#options, settledPosition, sync: async () => {}, isStopping: () => false, pause })

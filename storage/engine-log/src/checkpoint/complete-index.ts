@@ -7,8 +7,8 @@ import type { IndexParts } from '../versions/index-parts.ts'
 import { deadBit, newLink, type VersionLink, type Versions } from '../versions/versions.ts'
 
 /**
- * Inserts keys that left the ordered index while the checkpoint was written. `entries` holds (keyspace, segment, offset8)
- * triples.
+ * Inserts keys that left the ordered index while the checkpoint was written. `entries` holds (keyspace, segment,
+ * offset8) triples.
  */
 export function insertLateEntries({ index, records }: IndexParts, entries: readonly number[]): void {
   for (let at = 0; at < entries.length; at += 3) {
@@ -19,7 +19,10 @@ export function insertLateEntries({ index, records }: IndexParts, entries: reado
   }
 }
 
-/** Rebuilds the tombstones of a sparse point index: for each key that is not live, its last delete. */
+/**
+ * Rebuilds the tombstones when `pointIndex` is off, since the checkpoint then has no point index entries. Each key that
+ * is not live gets an entry for its last delete.
+ */
 export function restoreTombstones({ point, records, versions }: IndexParts): void {
   for (const link of deletes(versions)) {
     const segment = link.alias === 0 ? link.segment | deadBit : deadBit
@@ -30,7 +33,10 @@ export function restoreTombstones({ point, records, versions }: IndexParts): voi
   }
 }
 
-/** Version 1 kept deleted keys in the ordered indexes, and a recreated key's entry could still point to its delete. */
+/**
+ * Converts indexes loaded from a version 1 checkpoint. That format kept deleted keys in the ordered indexes, and a
+ * recreated key's entry could still point to its delete.
+ */
 export function upgradeVersion1({ index, point, records, versions }: IndexParts): void {
   for (const link of deletes(versions)) {
     const ordered = index.space(link.keyspace).index
@@ -42,7 +48,7 @@ export function upgradeVersion1({ index, point, records, versions }: IndexParts)
       if (ordered.segment < deadBit) continue
       const { bytes, keyStart, valueStart } = records.keyAt(ordered.segment, ordered.offset8)
       const isLive = point.find(id, bytes, keyStart, valueStart) && point.segment < deadBit
-      // Otherwise the record is damaged, and reading the entry will report that.
+      // If the key is not live, its record must be damaged. Keep the entry, so that reading it reports the damage.
       if (isLive) ordered.replace(point.segment, point.offset8)
       else ordered.replace(ordered.segment - deadBit, ordered.offset8)
     }

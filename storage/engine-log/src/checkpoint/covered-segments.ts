@@ -1,9 +1,10 @@
 /**
- * Opens the segments that a checkpoint covers, mapping them without reading their records. Checks each segment's header and
- * length, and the footer of a sorted segment. The segment in which the uncovered tail begins is read up to that point, since
- * recovery reads the rest anyway. This confirms that the checkpoint belongs to this log and where it ends.
+ * Opens the segments that a checkpoint covers, mapping them without reading their records. Checks each segment's header
+ * and length, and the footer of a sorted segment. The tail is the part of the log after the checkpoint. The segment in
+ * which it begins is read up to that point, since recovery reads the rest anyway. This confirms that the checkpoint
+ * belongs to this log and where it ends.
  *
- * Any mismatch makes the checkpoint `UnusableCheckpoint`. Recovery then reads the whole log and reports the actual problem.
+ * Any mismatch throws `UnusableCheckpoint`. Recovery then reads the whole log and reports the actual problem.
  */
 
 import { align8 } from '@orbitkv/bytes'
@@ -44,12 +45,15 @@ export interface CoveredOptions {
   /** The folder of the sorted segments. */
   readonly folder: string
   readonly covered: readonly CoveredSegment[]
-  /** The newest batch of the checkpoint, and where it ends. */
+  /** The position of the last batch that the checkpoint covers. `tail` is where that batch ends in the log. */
   readonly position: number
   readonly tail: { readonly segment: number; readonly bytes: number; readonly checksum: number }
 }
 
-/** Validates the files and opens all but the tail segment, whose covered bytes are returned as `tailImage`. */
+/**
+ * Validates the segments that a checkpoint covers and opens them, except the one in which the checkpoint ends. The
+ * covered bytes of that segment are returned as `tailImage`.
+ */
 export function openCovered(options: CoveredOptions): { opened: Segment[]; tailImage: Uint8Array } {
   const { disk, log, covered, tail } = options
   checkNumbers(options)
@@ -127,7 +131,7 @@ function openSegment(
 ): Segment {
   const size = file.size()
   if (size < end) throw new UnusableCheckpoint(`${file.path} has ${size} bytes, not ${end}`)
-  // The JavaScript disk emulates a mapping by copying the file, so an in-memory image costs no more.
+  // The JavaScript disk emulates a mapping by copying the file, so reading it into memory here costs no more.
   const isMapped = disk.kind !== 'javascript'
   const image = new Uint8Array(isMapped ? segmentHeaderBytes : align8(end))
   const segment = new Segment(header, file, image, end)

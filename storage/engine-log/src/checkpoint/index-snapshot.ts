@@ -1,12 +1,12 @@
 /**
  * A point-in-time view of the indexes, which a checkpoint reads incrementally while writes continue.
  *
- * The snapshot is taken at the end of a batch. A location written later is followed back along version links to the key's
- * newest record in the snapshot; a key with no such record did not exist.
+ * The snapshot is taken at the end of a batch. A location written later is followed back along version links
+ * (versions/versions.ts) to the key's newest record in the snapshot; a key with no such record did not exist.
  *
- * Invariants, until the checkpoint has read everything: no version link is dropped (`retain` waits), so deleted keys stay in
- * the point index and every version chain is complete; no record is relocated (compaction waits); and no record is rolled
- * back (the checkpoint stops if the log is truncated).
+ * Invariants, until the checkpoint has read everything: no version link is dropped (`retain` waits), so deleted keys
+ * stay in the point index and every version chain is complete; no record is relocated (compaction waits); and no record
+ * is rolled back (the checkpoint stops if the log is truncated).
  */
 
 import type { Log } from '@orbitkv/log'
@@ -27,7 +27,7 @@ export class IndexSnapshot {
   readonly #parts: IndexParts
   readonly #found: Location = { segment: 0, offset8: 0 }
 
-  /** Takes the snapshot. The newest batch must be sealed. */
+  /** Takes the snapshot. The newest batch must be closed to further changes. */
   constructor(log: Log, parts: IndexParts) {
     const { number, end } = log.active
     this.tailSegment = number
@@ -61,7 +61,7 @@ export class IndexSnapshot {
     return found
   }
 
-  /** As `locate`, for keys that were live in the snapshot. */
+  /** Like `locate`, but also returns undefined if the key's newest record in the snapshot is a delete. */
   readonly locateLive = (segmentWord: number, offset8: number): Readonly<Location> | undefined => {
     const found = this.locate(segmentWord, offset8)
     return found !== undefined && found.segment < deadBit ? found : undefined

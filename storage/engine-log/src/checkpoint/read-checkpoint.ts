@@ -1,6 +1,6 @@
 /**
- * Loads a checkpoint into new indexes when a store is opened. The engine adopts them only after the whole checkpoint has
- * been read and validated, so an unusable checkpoint costs nothing but time.
+ * Loads a checkpoint into new indexes when a store is opened. The engine adopts them only after the whole checkpoint
+ * has been read and validated, so an unusable checkpoint costs nothing but time.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -36,11 +36,13 @@ export interface LoadedCheckpoint {
   readonly base: LogBase
   /** Where replay starts. That segment is not open yet. */
   readonly tail: Tail
-  /** Bytes of batches and sorted records that need not be read. */
+  /** Total size of the segment data that the checkpoint covers, which recovery need not read. */
   readonly coveredBytes: number
 }
 
-/** Loads the checkpoint and adds the segments that it covers to the log, or returns the reason why it cannot be used. */
+/**
+ * Loads the checkpoint and adds the segments that it covers to the log, or returns the reason why it cannot be used.
+ */
 export function* readCheckpoint(
   options: ReadCheckpointOptions,
 ): Steps<LoadedCheckpoint | { readonly problem: string }> {
@@ -63,8 +65,8 @@ export function* readCheckpoint(
 }
 
 /**
- * Durably removes a checkpoint that was not used. This must happen before the log is appended to, or the checkpoint might
- * later appear to match it.
+ * Durably removes a checkpoint that was not used. This must happen before the log is appended to, or the checkpoint
+ * might later appear to match it.
  */
 export async function removeCheckpoint(disk: Disk, folder: string): Promise<void> {
   const path = checkpointPath(folder)
@@ -79,7 +81,10 @@ class CheckpointLoader {
   readonly #index: VersionIndex
   readonly #directory = new BatchDirectory()
   readonly #covered: CoveredSegment[] = []
-  /** Maps the alias numbers in the checkpoint to the newly assigned ones. */
+  /**
+   * Maps the checkpoint's aliases (numbers for keys in range deletes, see versions/aliases.ts) to the newly assigned
+   * ones.
+   */
   readonly #aliases = new Map<number, number>()
   readonly #aliasOf = (before: number): number => {
     const alias = this.#aliases.get(before)
@@ -136,7 +141,7 @@ class CheckpointLoader {
     const { log } = this.#options
     const { parts } = this.#index
     const { tailSegment, tailBytes } = this.#reader.head
-    // Keys in the tail segment are read from this copy until recovery opens the file.
+    // Recovery has not yet opened the segment in which the checkpoint ends, so its keys are read from this copy.
     log.bytesOf[tailSegment] = tailImage
     log.wordsOf[tailSegment] = new Uint32Array(tailImage.buffer)
     parts.superseded.addLive(tailSegment, tailBytes - parts.superseded.deadBytes(tailSegment))
@@ -250,7 +255,8 @@ class CheckpointLoader {
     link.revision = reader.next64()
     const alias = reader.next()
     if ((link.olderSegment & segmentMask) === 0 && link.olderOffset8 !== 0) {
-      // A range delete whose version link was dropped precedes every retained revision, so treat it as no record.
+      // The older version is a range delete. If the checkpoint has no link for it, it is older than every retained
+      // revision, so treat it as no record.
       const older = this.#aliases.get(link.olderOffset8)
       link.olderSegment = older === undefined ? 0 : link.olderSegment
       link.olderOffset8 = older ?? 0

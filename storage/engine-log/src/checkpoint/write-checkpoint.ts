@@ -1,9 +1,9 @@
 /**
- * Writes a checkpoint while the store keeps running. A point-in-time view of the indexes (index-snapshot.ts) is written in time
- * slices to a temporary file, which then replaces the current checkpoint. Spec: docs/formats/checkpoint-v2.md
+ * Writes a checkpoint while the store keeps running. A point-in-time view of the indexes (index-snapshot.ts) is written
+ * in time slices to a temporary file, which then replaces the current checkpoint. Spec: docs/formats/checkpoint-v2.md
  *
- * Invariant: the file is renamed only after the log is durable and published up to the checkpoint's position, so neither
- * power loss nor truncation can roll back what it contains.
+ * Invariant: the file is renamed only after the log is durable and committed up to the checkpoint's position, so
+ * neither power loss nor truncation can roll back what it contains.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -32,7 +32,7 @@ export interface WriteCheckpointOptions {
   readonly folder: string
   readonly storeId: string
   readonly number: number
-  /** The newest batch, which is sealed. */
+  /** The newest batch, which must be closed to further changes. */
   readonly appended: LogBase
   readonly oldestRevision: number
   /** Syncs everything appended to the log so far. */
@@ -50,18 +50,23 @@ class Stopped extends Error {}
 
 /** Approximate number of hash table entries written per step, a fraction of a time slice. */
 const entriesPerStep = 2048
-/** Fraction of `sliceMs` per slice. Slices are short because incoming requests wait for them to end. */
+/**
+ * A checkpoint's time slices last this fraction of `sliceMs`. They are short because incoming requests wait for them.
+ */
 const sliceShare = 1 / 4
-/** Entries per item. A block holds several items. */
+/** Hash table entries per item of the file (checkpoint-format.ts). A block holds several items. */
 const entriesPerItem = 4096
 const marksPerItem = 16_384
 const itemsPerCheck = 256
-/** Maximum turns to wait for publication. If it is waiting on replicas, give up and leave it to the next checkpoint. */
+/**
+ * Maximum event loop iterations to wait for the checkpoint's last batch to commit. If it takes longer, as when replicas
+ * are slow, the checkpoint is abandoned.
+ */
 const settleTurnsMax = 1000
 
 /**
- * Returns the new checkpoint, or undefined if it was stopped, the log was truncated or its position was not published in
- * time.
+ * Writes a checkpoint and returns its header and size. Returns undefined if it was stopped, the log was truncated or
+ * poisoned, or its last batch did not commit in time.
  */
 export async function writeCheckpoint(
   options: WriteCheckpointOptions,
@@ -149,7 +154,10 @@ class CheckpointTask {
     }
   }
 
-  /** Must be called immediately after the constructor. */
+  /**
+   * Writes every section to the temporary file. Must be called immediately after the constructor, before the indexes
+   * change.
+   */
   async write(): Promise<void> {
     this.#writeSmall()
     await this.#slice()
@@ -221,7 +229,10 @@ class CheckpointTask {
     flush()
   }
 
-  /** Writes the leaves that exist now: writers may keep appending new ones. */
+  /**
+   * Writes a keyspace's ordered index, leaf by leaf. It stops at the key that is last now, because concurrent writes
+   * could otherwise keep adding leaves forever.
+   */
   async #writeLeaves({ id, index }: KeyspaceIndex): Promise<void> {
     const writer = this.#writer
     const leaf = new LeafCopy()
@@ -257,7 +268,7 @@ class CheckpointTask {
       versions.load(number, link)
       if (!endsLiveKey(link)) continue
       const { olderSegment, olderOffset8 } = link
-      // Follow a key's versions only for its first delete since the snapshot.
+      // Skip a key that was created or recreated after the snapshot. Only a key's first delete since then matters.
       const isRecent = this.#snapshot.isAfter(olderSegment, olderOffset8)
       if (isRecent && records.keyAt(olderSegment, olderOffset8).createRevision > this.#head.revision) continue
       const entry = this.#snapshot.locateLive(olderSegment, olderOffset8)

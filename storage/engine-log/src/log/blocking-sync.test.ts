@@ -1,4 +1,4 @@
-/** `trySync` blocks only when little has been written. */
+/** `trySync` syncs on the event loop only when few bytes are waiting to be synced. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

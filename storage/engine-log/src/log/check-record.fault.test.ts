@@ -1,4 +1,7 @@
-/** With default checksum settings, a damaged record is an error on every read path: never wrong, older or absent. */
+/**
+ * With default checksum settings, every way of reading a damaged record fails. None returns a wrong value, an older
+ * version or "not found".
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -52,7 +55,7 @@ for (const settings of [{}, { pointIndex: false }, { checkpointBytes: 0 }]) {
     const text = 'account1balance=1000'
     for (let byte = -recordHeaderBytes - lineageBytes; byte < text.length; byte++) {
       const disk = await filled(update, settings)
-      // In the last byte of the key, this bit makes it equal to its neighbour.
+      // In the key's last byte, flipping this bit turns `account1` into `account3`, which also exists.
       disk.flipBit(path, offsetOf(disk, text) + byte, 1)
       const engine = await open(disk, settings)
       assert.equal(engine.stats().details.openedFromCheckpoint, hasCheckpoint)

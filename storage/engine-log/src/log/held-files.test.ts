@@ -1,4 +1,4 @@
-/** Pins on files that outlive their engine. @orbitkv/backup tests how backups use them. */
+/** Tests holds on a store's files (`holdFiles`) that outlive the engine. @orbitkv/backup tests how backups use them. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -1,6 +1,6 @@
 /**
- * Tracks which segments are being read, and forwards range scans to read-ahead (read-ahead.ts). About one read in 512 is
- * sampled, at random intervals so that no access pattern is missed. Other reads cost one decrement.
+ * Tracks which segments are being read, and forwards range scans to read-ahead (read-ahead.ts). About one read in 512
+ * is sampled, at random intervals so that no access pattern is missed. Other reads cost one decrement.
  *
  * A segment's heat is its sample count, which decays by half every `halfLifeSteps` calls of `cool`.
  */

@@ -1,6 +1,7 @@
 /**
- * Keeps history out of private memory: a sealed segment with little live data releases its in-memory image and is read
- * through its file. Everything but the newest put of a key counts as dead here, even if it is retained.
+ * Frees the in-memory copy (image) of a sealed segment that has little live data, so that old versions do not take up
+ * process memory. The segment is then read through a file mapping. Only the newest put of a key counts as live here,
+ * even if older versions are retained.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -25,7 +26,7 @@ export class ImageTrimmer {
 
   start(): void {
     const log = this.#log
-    // A compaction's output is not in the log yet, and has no dead bytes.
+    // A segment that a compaction is still writing is not in `log.segments` yet, and counts as having no dead bytes.
     log.deadBytesOf = (number) => (log.segments[number]?.end ?? 0) - this.#superseded.liveBytes(number)
     log.images.onKeep = () => this.#schedule()
   }
@@ -49,7 +50,7 @@ export class ImageTrimmer {
       })
       if (keepsAny) this.#schedule()
     } catch (error) {
-      // A file that cannot be mapped keeps its image until the next segment is sealed.
+      // If the file cannot be mapped, keep its in-memory copy and try again when the next segment is sealed.
       if (!(error instanceof OrbitError)) throw error
     }
   }

@@ -4,16 +4,19 @@
  * Only new keys are rejected. Overwrites, deletes and batches that add no more keys than they delete always succeed:
  * retention and compaction reclaim their memory, and without them a full index could never shrink.
  *
- * Invariant: new keys never take the index over the limit. Each check assumes the worst case, including the next growth step
- * of every table, and then allows a number of changes without another check. Keys that replace deleted ones may exceed the
- * limit by an eighth while the holes left by the deletes are compacted.
+ * Invariant: new keys never take the index over the limit. Each check assumes the worst case, including the next growth
+ * step of every table, and then allows a number of changes without another check. Keys that replace deleted ones may
+ * exceed the limit by an eighth while the holes left by the deletes are compacted.
  */
 
 import { type Change, engineErrors } from '@orbitkv/engine'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { IndexUsage } from './index-usage.ts'
 
-/** Changes allowed between checks. The largest that fits is used, so checks are rare far below the limit and exact near it. */
+/**
+ * Candidates for the number of changes allowed before the next check. The largest that fits under the limit is used, so
+ * checks are rare far below the limit and exact near it.
+ */
 const allowances = [65_536, 4096, 256, 16]
 
 export class IndexCap {
@@ -24,7 +27,7 @@ export class IndexCap {
   /** Changes allowed before the next check. */
   #allowed: number
 
-  /** `other` is other memory that also counts towards the limit. */
+  /** `other` reports memory outside the index that also counts towards the limit. */
   constructor(bytesMax: number, index: VersionIndex, other: { readonly bytes: number }) {
     this.#bytesMax = bytesMax
     this.#usage = new IndexUsage(index.parts)

@@ -29,8 +29,9 @@ export class IndexUsage {
   }
 
   /**
-   * The part of `bytes` freed by deleted keys, which new keys reuse first. Empty chunks serve any keyspace, holes only their
-   * own. Without `keyspace`, returns the maximum over all keyspaces.
+   * The part of `bytes` freed by deleted keys, which new keys reuse first. Any keyspace can reuse an empty chunk, but a
+   * hole in a chunk can be reused only by the keyspace that owns it. Without `keyspace`, returns the maximum over all
+   * keyspaces.
    */
   reusableBytes(keyspace?: number): number {
     let holesBytes = 0

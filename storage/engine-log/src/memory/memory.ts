@@ -1,6 +1,6 @@
 /**
- * The log engine's memory management outside the index: how large buffers are allocated, which segment pages stay resident,
- * and the related stats.
+ * The log engine's memory management outside the index: how large buffers are allocated, which segment pages stay
+ * resident, and the related stats.
  */
 
 import { largeBufferPlacement, placeLargeBuffers } from '@orbitkv/bytes'
@@ -22,7 +22,10 @@ export interface MemoryOptions {
   readonly memory?: MemoryShare | undefined
 }
 
-/** Fraction of the store's memory budget for the index. Whatever the index leaves goes to images of sealed segments. */
+/**
+ * Fraction of the store's memory budget that the index shares with in-memory copies of sealed segments. The copies get
+ * whatever the index does not use.
+ */
 const indexAndImagesFraction = 5 / 8
 
 /** Refresh interval of the huge page statistic, which is slow to obtain. */
@@ -30,7 +33,7 @@ const hugePageRefreshMs = 60_000
 
 const withoutAddon = 'not without the native addon'
 
-/** Applies the store's placement settings to all large buffers of the process. Call before allocating any. */
+/** Applies the store's huge page and NUMA settings to all large buffers of the process. Call before allocating any. */
 export function configureBuffers({ hugePages, numaNode }: LogConfig): void {
   placeLargeBuffers({ hugePages, numaNode: numaNode < 0 ? undefined : numaNode })
 }
@@ -51,7 +54,8 @@ export class Memory {
   }
 
   start(): void {
-    // Under a limit, residency.ts decides which pages are mapped.
+    // Prefault mapped segments only if there is no `residentBytesMax`. With one, residency.ts decides which pages stay
+    // in memory.
     this.#options.log.prefaults = this.#options.config.residentBytesMax === 0
     this.#trimmer.start()
     this.#residency.start()

@@ -1,7 +1,7 @@
 /**
- * Reads sealed segments into memory on open (the `prefault` setting), so that first reads do not wait for the disk. Loads
- * the newest first, since they are read most, up to `residentBytesMax`. The reads are asynchronous; a read error fails the
- * open with a coded error.
+ * Reads sealed segments into memory on open (the `prefault` setting), so that first reads do not wait for the disk.
+ * Loads the newest first, since they are read most, up to `residentBytesMax`. The reads are asynchronous; a read error
+ * fails the open with a coded error.
  */
 
 import { MiB } from '@orbitkv/base'

@@ -3,8 +3,8 @@
  * records, as compaction leaves them, would fault in one page at a time (60 MiB/s instead of 390).
  *
  * A scan reports its upcoming locations in groups. If they ascend within one segment, the following bytes are requested
- * ahead of the scan. The request is skipped if their first pages are resident, because it costs as much as reading a hundred
- * records. Only the most recent scan is tracked.
+ * ahead of the scan. The request is skipped if their first pages are resident, because it costs as much as reading a
+ * hundred records. Only the most recent scan is tracked.
  */
 
 import { KiB } from '@orbitkv/base'

@@ -14,7 +14,7 @@ import { Residency } from './residency.ts'
 
 const segmentBytes = 16 * MiB
 
-/** A segment whose mapping keeps track of its pages by the MiB; the first `resident` bytes are in memory. */
+/** Creates a fake segment that tracks which 1 MiB parts are resident. Initially the first `resident` bytes are. */
 function makeSegment(number: number, resident: number, said: string[]) {
   const pages: boolean[] = Array.from({ length: segmentBytes / MiB }, (_, page) => page < resident / MiB)
   const part = (start: number, length: number): boolean[] => pages.slice(start / MiB, (start + length) / MiB)

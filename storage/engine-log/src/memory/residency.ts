@@ -1,13 +1,13 @@
 /**
  * Keeps the resident pages of mapped segments within `residentBytesMax`.
  *
- * At most once a second, a round measures how much of each mapping is resident. Over the budget, it evicts the least-read
- * segments, so that the kernel does not evict hot pages instead. Well under the budget, it reads ahead hot segments that are
- * not fully resident. Without a budget it does nothing and leaves paging to the kernel.
+ * At most once a second, a round measures how much of each mapping is resident. Over the budget, it evicts the
+ * least-read segments, so that the kernel does not evict hot pages instead. Well under the budget, it reads ahead hot
+ * segments that are not fully resident. Without a budget it does nothing and leaves paging to the kernel.
  *
- * Invariants: work runs in 1 MiB steps, blocks the event loop for about `sliceMs` at most, and takes at most a tenth of the
- * loop's time, so a round over many segments can exceed a second. Eviction never changes what a reader sees: clean pages are
- * reloaded from the file, and pages modified by stray writes are kept.
+ * Invariants: work runs in 1 MiB steps, blocks the event loop for about `sliceMs` at most, and takes at most a tenth of
+ * the loop's time, so a round over many segments can exceed a second. Eviction never changes what a reader sees: clean
+ * pages are reloaded from the file, and pages modified by stray writes are kept.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -27,7 +27,7 @@ const everyMs = 1000
 const stepBytes = 1 * MiB
 /** Bytes whose residency is queried per step. */
 const measureBytes = 16 * MiB
-/** Idle time between work slices, in slices. */
+/** The pause after each time slice, as a multiple of `sliceMs`. */
 const idleSlices = 9
 /** Maximum read-ahead per round, which keeps rounds short and leaves disk bandwidth for other work. */
 const aheadBytesMax = 64 * MiB
@@ -49,7 +49,7 @@ export class Residency {
   #isStopped = false
   #running: Promise<void> | undefined
   #sliceEndMs = 0
-  /** Ends the wait between two slices. */
+  /** Ends the pause between two time slices early. */
   #wake: (() => void) | undefined
   #mappedBytes = 0
   #residentBytes = 0
@@ -101,7 +101,7 @@ export class Residency {
       await this.round()
       if (!this.#isStopped) this.#schedule()
     } catch (error) {
-      // Residency control stops; reads are unaffected.
+      // No further round is scheduled, so the budget is no longer enforced. Reads are unaffected.
       this.#problem = error instanceof Error ? error.message : String(error)
     }
     this.#running = undefined
@@ -156,7 +156,7 @@ export class Residency {
         mapping.advise('page-out', start, length),
       )
       if (!isEvicted || !this.#isMapped(target)) continue
-      // Otherwise pages that are cached but not mapped would stay in memory.
+      // Drop the file from the page cache too. Otherwise pages that are cached but not mapped would stay in memory.
       await segment.file.dropCached(0, mapping.bytes.length)
       const left = await this.#residentIn(target)
       if (left === undefined) continue
@@ -165,7 +165,7 @@ export class Residency {
     }
   }
 
-  /** Reads hot segments ahead as far as they fit. */
+  /** Loads the most-read segments into memory, stopping before the resident bytes would exceed `until`. */
   async #readAhead(hottest: readonly Mapped[], until: number): Promise<void> {
     let left = Math.min(aheadBytesMax, until - this.#residentBytes)
     for (const target of hottest) {

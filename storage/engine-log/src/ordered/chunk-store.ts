@@ -1,8 +1,9 @@
 /**
- * Allocates memory chunks to a store's ordered indexes and takes back emptied ones, so that keyspaces reuse each other's
- * memory. Chunks are carved from larger buffers, which can use huge pages.
+ * Allocates memory chunks to a store's ordered indexes and takes back emptied ones, so that keyspaces reuse each
+ * other's memory. Chunks are carved from larger buffers, which can use huge pages.
  *
- * Invariant: adjacent free ranges of a buffer are always merged, so freed small chunks can satisfy a request of any size.
+ * Invariant: adjacent free ranges of a buffer are always merged, so freed small chunks can satisfy a request of any
+ * size.
  */
 
 import { KiB, MiB } from '@orbitkv/base'
@@ -16,18 +17,18 @@ const prefaultBytes = 2 * MiB
 
 export class ChunkStore {
   /**
-   * Whether memory is short. Nodes then shrink early as they lose entries, which slows deletes and leaves fewer gaps for
-   * inserts.
+   * Whether the index is near its memory limit. Nodes then shrink sooner as they lose entries, which saves memory but
+   * slows deletes and leaves fewer gaps for inserts.
    */
   isShort = false
   readonly #spare: Int32Array[] = []
   #spareWords = 0
   #lentWords = 0
-  /** The current buffer, untouched from `#arenaUsed` on. */
+  /** The buffer that new chunks are carved from. It is unused from `#arenaUsed` on. */
   #arena = new ArrayBuffer(0)
   #arenaUsed = 0
 
-  /** Bytes in returned chunks. */
+  /** Total size of the chunks that were given back and await reuse. */
   get spareBytes(): number {
     return this.#spareWords * 4
   }

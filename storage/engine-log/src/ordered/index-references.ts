@@ -3,8 +3,8 @@
  * compaction repointed an entry to. Overwrites do not update the entry, so under frequent overwrites most records are
  * never referenced, and compaction can drop them without looking up their keys.
  *
- * Invariant: `mayContain` has no false negatives. It has false positives, because one bit covers 64 bytes and bits are not
- * cleared until the segment is removed.
+ * Invariant: `mayContain` has no false negatives. It has false positives, because one bit covers 64 bytes and bits are
+ * not cleared until the segment is removed.
  */
 
 import { segmentMask } from '../versions/versions.ts'
@@ -13,7 +13,10 @@ import { segmentMask } from '../versions/versions.ts'
 const unitShift = 3
 
 export class IndexReferences {
-  /** Bitmaps by segment number. A pre-existing segment has none, and any of its records may be referenced. */
+  /**
+   * Bitmaps by segment number. A segment that `begin` was not called for has none, and any of its records may be
+   * referenced.
+   */
   readonly #bits: (Uint32Array | undefined)[] = []
   #bytes = 0
 

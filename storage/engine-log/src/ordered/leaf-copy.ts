@@ -1,6 +1,6 @@
 /**
- * A copy of one ordered index leaf's entries, as a checkpoint saves and restores them. It omits the leaf's layout, which is
- * rebuilt on load.
+ * A copy of one ordered index leaf's entries, as a checkpoint saves and restores them. It omits the leaf's layout,
+ * which is rebuilt on load.
  */
 
 /** Words per entry: the high and low half of the head (8 key bytes after the prefix), then the location. */
@@ -11,7 +11,7 @@ export const leafEntriesMax = 1024
 export class LeafCopy {
   /** The leaf's slot count, so that the restored leaf has the same capacity. */
   slots = 0
-  /** The common prefix of the leaf's keys. Heads hold the bytes after it. */
+  /** The common prefix of the leaf's keys. Each entry stores the 8 key bytes that follow it. */
   prefix: Uint8Array = new Uint8Array(0)
   count = 0
   readonly words: Uint32Array = new Uint32Array(leafEntriesMax * leafEntryWords)

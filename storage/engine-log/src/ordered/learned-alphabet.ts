@@ -1,6 +1,7 @@
 /**
- * Interprets key heads (see learned-search.ts) as digits in an alphabet. Hexadecimal or decimal text is not linear in its
- * raw bytes, because the alphabet has gaps, but it is linear in the number that it spells.
+ * Interprets key heads (the 8 bytes of a key after its node's prefix) as digits in an alphabet, so that a linear model
+ * can fit them. Hexadecimal or decimal text is not linear in its raw bytes, because the alphabet has gaps, but it is
+ * linear in the number that it spells.
  *
  * An alphabet is the ordered set of bytes that occur in a node's heads, and a byte's digit is its rank in that set. The
  * nodes of an index share a few alphabets.
@@ -9,7 +10,7 @@
 import { assert } from '@orbitkv/base'
 
 const alphabetsMax = 12
-/** Eight digits in this base are exact in a double. */
+/** Maximum size of an alphabet. An eight-digit number in this base is still exact in a double. */
 const lettersMax = 64
 const flipTop = 0x80000000 | 0
 const setWords = 256 / 32
@@ -25,7 +26,7 @@ export class Alphabets {
   readonly #sets: Int32Array[] = []
   readonly #used = new Int32Array(setWords)
 
-  /** The numeric value of a head whose bytes are digits of `alphabet`. */
+  /** Reads the 8 key bytes in (high, low) as digits of `alphabet`, and returns the number that they spell. */
   valueOf(alphabet: number, high: number, low: number): number {
     const { digits } = this
     const table = alphabet << 8
@@ -44,7 +45,10 @@ export class Alphabets {
     return upper * this.halves[alphabet] + lower
   }
 
-  /** Finds or creates an alphabet for heads [from, to). Returns -1 if they use too many distinct bytes. */
+  /**
+   * Finds or creates an alphabet that covers the 8-byte key heads at indexes [from, to). Returns -1 if they are not
+   * text, if they use too many distinct bytes, or if no more alphabets can be created.
+   */
   alphabetFor(high: Int32Array, low: Int32Array, from: number, to: number): number {
     if (!isText(high, low, from, to)) return -1
     const used = this.#used.fill(0)

@@ -1,7 +1,8 @@
 /**
  * Checks the invariants of a learned index and computes statistics on its shape.
  *
- * 1. Heads are non-decreasing within a node, and each matches its key or separator after the node's prefix.
+ * 1. Each entry's head equals the 8 bytes of its key or separator that follow the node's prefix. Heads are
+ *    non-decreasing within a node.
  * 2. Keys ascend strictly within and across linked leaves, and lie between the enclosing separators.
  * 3. All keys of a leaf start with its prefix, as do all separators of a branch except the first, which is empty.
  * 4. Only the root may be an empty leaf. All leaves are at the same depth. Subtree counts are exact.
@@ -44,7 +45,10 @@ export interface TreeShape {
   readonly plainNodes: number
   /** Empty slots in leaves. */
   readonly gaps: number
-  /** Mean prediction error of the leaf models, as the bit length of the distance between an entry's predicted and actual slot. */
+  /**
+   * Mean prediction error of the leaf models, as the bit length of the distance between an entry's predicted and actual
+   * slot.
+   */
   readonly errorBitsMean: number
   /** The largest prediction error, in slots, among leaves that use their model. */
   readonly errorSlotsMax: number

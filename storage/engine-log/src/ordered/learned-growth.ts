@@ -1,13 +1,14 @@
 /**
  * Growth policy of the learned index: when to rebuild, enlarge or split a node, and where.
  *
- * A full node is refitted. If the new model finds entries in few steps, the node grows slightly, up to a size that keeps
- * inserts short. If the model is poor or many heads are equal, the node must stay small, and splits at the widest distance
- * between adjacent entries so that each part is closer to linear or shares a longer prefix.
+ * A full node is refitted. If the new model finds entries in few steps, the node grows slightly, up to a size that
+ * keeps inserts short. If the model is poor or many heads (the 8 key bytes after the node's prefix) are equal, the node
+ * must stay small, and splits at the widest distance between adjacent entries so that each part is closer to linear or
+ * shares a longer prefix.
  *
- * A split needs a free slot only in the parent, so full branches on the path are grown first, one per call. A large group of
- * entries with equal heads gets its own leaf. A leaf with sequential inserts in its middle splits at the insertion point or
- * concentrates its gaps there (learned-runs.ts).
+ * A split needs a free slot only in the parent, so full branches on the path are grown first, one per call. A large
+ * group of entries with equal heads gets its own leaf. A leaf with sequential inserts in its middle splits at the
+ * insertion point or concentrates its gaps there (learned-runs.ts).
  */
 
 import { assert } from '@orbitkv/base'
@@ -62,13 +63,13 @@ const {
   slotWords,
 } = nodeLayout
 
-/** Slightly under 1024, so that power-of-two chunks hold a whole number of blocks with little waste. */
+/** Maximum slots of a leaf. Slightly under 1024, so that power-of-two chunks hold whole leaves with little waste. */
 const leafSlotsMax = 1008
 /** Maximum slots of a leaf with a poor model, which keeps its binary search within a few cache lines. */
 const leafSlotsPoor = 96
-/** A branch may be larger: saving a level is worth more steps within the node. */
+/** Maximum slots of a branch with a poor model. It is higher because saving a tree level is worth a longer search. */
 const branchSlotsPoor = 512
-/** Average shifts per slot, since the node was laid out, after which its model is refitted. */
+/** A node's model is refitted once inserts have shifted this many entries per slot since the node was laid out. */
 const workPerSlot = 4
 /** A leaf whose searches average more steps than this gets a new model before it grows, instead of a scaled one. */
 const stepsStretched = 1.6
@@ -76,13 +77,16 @@ const stepsStretched = 1.6
 const densitySplit = 0.7
 /** The split density for a node whose entries arrive in order. */
 const densityFollowed = 0.9
-/** This many sequential inserts count as a run. A key that is predicted this many slots past the run starts a new one. */
+/**
+ * After this many appends, a leaf counts as receiving a run of in-order keys. A key whose predicted slot is this many
+ * slots past the end of the run starts a new run.
+ */
 const runSlotsMin = 64
 /** A node prefers to split between two adjacent keys that are more than this many times the mean distance apart. */
 const wideDistance = 16
 /**
- * If one in this many adjacent keys have the same 8 bytes after the node's prefix, the prefix is lengthened; at one in
- * `tiesPoor`, the node splits.
+ * A tie is a pair of adjacent keys with the same 8 bytes after the node's prefix. If more than 1/`tiesTightened` of a
+ * node's keys tie, its prefix is lengthened. If more than 1/`tiesPoor` still do, its model counts as poor.
  */
 const tiesTightened = 8
 const tiesPoor = 4
@@ -92,7 +96,7 @@ const tiesPoor = 4
  */
 const tiesSeparated = 12
 
-/** A key to insert whose search found no room for it. Its record is already in the log. */
+/** A key that cannot be inserted until its leaf has grown or split. Its record is already in the log. */
 export interface PendingInsert {
   readonly leaf: number
   /** The insertion point: all smaller entries of the leaf precede this slot. */
@@ -154,7 +158,10 @@ export class Growth {
     } else this.#growLeaf(leaf, key, start, end, side)
   }
 
-  /** Splits a leaf at a sequential insertion point. The entries after it move to a new leaf, freeing their slots for the run. */
+  /**
+   * Splits a leaf at a sequential insertion point. The entries after it move to a new leaf, freeing their slots for the
+   * run.
+   */
   #splitAtRun(leaf: number, insertSlot: number, added: Uint8Array): void {
     const tree = this.#tree
     const slots = tree.word(leaf, nodeSlots)
@@ -228,7 +235,8 @@ export class Growth {
     const follows = (shape === 'gaps-after' && side > 0) || (shape === 'gaps-before' && side < 0)
     const slots = tree.word(leaf, nodeSlots)
     const largest = tree.word(leaf, nodeKind) === kindPlain ? leafSlotsPoor : leafSlotsMax
-    // In-order keys continue in a new leaf, leaving the old one full.
+    // A leaf that counts as full below its entry limit has shifted too many entries. Otherwise, in-order keys that fill
+    // a leaf of maximum size continue in a new leaf, leaving the old one full.
     const hasShiftedTooMuch = tree.word(leaf, nodeCount) < tree.word(leaf, nodeLimit)
     if (hasShiftedTooMuch && !follows && slots > leafSlotsPoor) this.#splitAtInsert(leaf)
     else if (follows && slots >= largest) this.#splitAtEdge(leaf, key, start, end, side, slotsMin)
@@ -317,7 +325,10 @@ export class Growth {
     else this.#split(node, this.#splitPoint(node, isPoor, shape), isPoor ? slots : tree.word(node, nodeSlots), shape)
   }
 
-  /** Whether many, but not all, entries of a leaf share one head. In their own leaf, a longer prefix would distinguish them. */
+  /**
+   * Whether many, but not all, entries of a leaf have the same 8 bytes after its prefix. In a leaf of their own, a
+   * longer prefix would distinguish them.
+   */
   #isCrowded(from: number, to: number, ties: number): boolean {
     if (ties < tiesSeparated) return false
     const most = this.#layout.longestTie(from, to)
@@ -406,7 +417,10 @@ export class Growth {
     return this.#tree.strings.keep(above, 0, shared + 1)
   }
 
-  /** Adds an empty leaf of at least `newSlotsMin` slots next to `leaf`, for a key that precedes or follows all of its entries. */
+  /**
+   * Adds an empty leaf of at least `newSlotsMin` slots next to `leaf`, for a key that precedes or follows all of its
+   * entries.
+   */
   #splitAtEdge(leaf: number, key: Uint8Array, start: number, end: number, side: number, newSlotsMin: number): void {
     const tree = this.#tree
     const layout = this.#layout
@@ -468,7 +482,9 @@ export class Growth {
     return this.#layout.keyAt(words[at + slotA], words[at + slotB])
   }
 
-  /** Resets the gaps after a leaf's last entry, whose stale heads may exceed the new separator. */
+  /**
+   * Resets the gaps after a leaf's last entry, because the stale key bytes in them may sort above the new separator.
+   */
   #resetTrailingGaps(leaf: number): void {
     const tree = this.#tree
     const words = tree.wordsOf(leaf)
@@ -478,7 +494,10 @@ export class Growth {
     fillTrailingGaps(words, base + firstGap * slotWords, base + slots * slotWords)
   }
 
-  /** Inserts `right` after `left` in their parent on the search path. `entries` is the number of entries moved from `left`. */
+  /**
+   * Inserts `right` after `left` in their parent on the search path. `entries` is the number of entries moved from
+   * `left`.
+   */
   #addChild(level: number, left: number, right: number, separator: number, entries: number): void {
     const tree = this.#tree
     const { strings } = tree

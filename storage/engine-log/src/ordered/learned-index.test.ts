@@ -10,7 +10,9 @@ import { compareBytes, encodeText } from '@orbitkv/bytes'
 import type { KeySource } from './key-source.ts'
 import { LearnedIndex } from './learned-index.ts'
 
-/** Records are contiguous as in a log, 128 bytes each. The index uses their distance to detect recently written keys. */
+/**
+ * Records are contiguous as in a log, 128 bytes each. The index uses their distance to detect recently written keys.
+ */
 const recordBytes8 = 16
 
 /** A record's segment is derived from its offset, so that a mismatched pair is detected. */
@@ -24,7 +26,7 @@ class MemoryKeys implements KeySource {
   /** Comparisons so far. */
   compares = 0
 
-  /** Returns the offset of a new record of a key. */
+  /** Adds a record for a key and returns its offset. */
   add(key: Uint8Array): number {
     const offset8 = this.#next
     this.#keys.set(offset8, key)
@@ -172,7 +174,9 @@ function number8(value: number): Uint8Array {
   return bytes
 }
 
-/** Generators of worst-case keys for a tree of 8-byte heads after a shared prefix. */
+/**
+ * Generators of keys that are hard for the index, which stores only a shared prefix and the next 8 bytes of each key.
+ */
 const kinds: Readonly<Record<string, (random: Random) => Uint8Array>> = {
   'random keys': (random) => random.bytes(random.between(0, 12)),
   'numbers of 8 bytes': (random) => number8(random.below(20_000)),

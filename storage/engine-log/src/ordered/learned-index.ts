@@ -1,14 +1,14 @@
 /**
- * The ordered index of one keyspace: an adaptive tree of linear models over gapped arrays that maps each key to the location
- * of one of its records. Based on J. Ding et al., "ALEX: An Updatable Adaptive Learned Index", SIGMOD 2020, extended to keys
- * of any length.
+ * The ordered index of one keyspace: an adaptive tree of linear models over gapped arrays that maps each key to the
+ * location of one of its records. Based on J. Ding et al., "ALEX: An Updatable Adaptive Learned Index", SIGMOD 2020,
+ * extended to keys of any length.
  *
  * The index stores no full keys. A node stores its keys' common prefix and the next 8 bytes of each key (the head), and
  * reads the key from the log (`KeySource`) when heads are equal.
  *
- * See learned-tree.ts (descent), learned-search.ts (search within a node), learned-layout.ts (models), learned-growth.ts,
- * learned-stretch.ts, learned-runs.ts and learned-shrink.ts (resizing, splits and frees), learned-pool.ts (memory) and
- * learned-check.ts (invariants).
+ * See learned-tree.ts (descent), learned-search.ts (search within a node), learned-layout.ts (models),
+ * learned-growth.ts, learned-stretch.ts, learned-runs.ts and learned-shrink.ts (resizing, splits and frees),
+ * learned-pool.ts (memory) and learned-check.ts (invariants).
  *
  * `find` sets the current position. `insert`, `replace` and `remove` act on that position and may only follow a `find`.
  */
@@ -64,8 +64,8 @@ export class LearnedIndex {
   #slot = 0
   #near = 0
 
-  // Finger search: the leaf of the last descent and a head range known to belong to it. Keys in that range skip the
-  // descent.
+  // Finger search: the leaf of the last descent, and a range of key heads (here the first 8 key bytes) known to belong
+  // to it. Keys in that range skip the descent.
   #finger = noNode
   #fingerHigh = 0
   #fingerLow = 0
@@ -165,7 +165,7 @@ export class LearnedIndex {
     return prefixBytes === 0 ? false : this.#notFound(key, start, end)
   }
 
-  /** Whether a key falls within the finger leaf's head range, so that the saved path is still valid. */
+  /** Whether a key is known to belong to the cached leaf (`#finger`), so that the last descent's path can be reused. */
   #isNearFinger(key: Uint8Array, start: number, end: number): boolean {
     if (this.#finger === noNode) return false
     const tree = this.#tree
@@ -182,7 +182,9 @@ export class LearnedIndex {
     return leaf
   }
 
-  /** Sets the finger to a leaf that two consecutive finds reached. In-order keys will probably continue there. */
+  /**
+   * Caches a leaf that two consecutive finds reached as `#finger`, since in-order keys will probably continue there.
+   */
   #pointAt(leaf: number): void {
     const tree = this.#tree
     if (tree.word(leaf, nodePrefixBytes) !== 0 || tree.word(leaf, nodeCount) === 0) return
@@ -206,7 +208,9 @@ export class LearnedIndex {
     this.#fingerEndLow = tree.wordsOf(parent)[end + 1]
   }
 
-  /** Ends a failed find. If the key does not share the leaf's prefix, moves the position to the proper end of the leaf. */
+  /**
+   * Ends a failed find. If the key does not share the leaf's prefix, moves the position to the proper end of the leaf.
+   */
   #notFound(key: Uint8Array, start: number, end: number): false {
     const order = this.#tree.prefixOrder(this.#leaf, key, start, end)
     if (order !== 0) {
@@ -216,7 +220,9 @@ export class LearnedIndex {
     return false
   }
 
-  /** Continues `find` from slot `first` among entries whose head equals the key's, comparing full keys. */
+  /**
+   * Continues `find` from slot `first`, comparing full keys, among the entries whose 8 stored key bytes match the key.
+   */
   #findAmongTies(first: number, key: Uint8Array, start: number, end: number): boolean {
     const tree = this.#tree
     const leaf = this.#leaf
@@ -302,7 +308,9 @@ export class LearnedIndex {
 
   // ---- rank and select
 
-  /** Counts the keys below `key[start, end)`, including the key itself if `past`. Moves the position, as `find` does. */
+  /**
+   * Counts the keys below `key[start, end)`, including the key itself if `past`. Moves the position, as `find` does.
+   */
   rank(key: Uint8Array, start: number, end: number, past = false): number {
     const found = this.find(key, start, end)
     return this.placeRank + (found && past ? 1 : 0)
@@ -377,7 +385,7 @@ export class LearnedIndex {
     return node
   }
 
-  /** Slots of a leaf; some of them are gaps. */
+  /** The number of slots in a leaf, including gaps. */
   leafSlots(leaf: number): number {
     return this.#tree.word(leaf, nodeSlots)
   }
@@ -442,8 +450,8 @@ export class LearnedIndex {
   }
 
   /**
-   * Copies up to `count` entries of a leaf and returns how many. Scans forward over slots [from, to), or backward over [to,
-   * from) if `to` is smaller.
+   * Copies up to `count` entries of a leaf and returns how many. Scans forward over slots [from, to), or backward over
+   * [to, from) if `to` is smaller.
    */
   entriesBetween(leaf: number, from: number, to: number, count: number, into: LeafEntries): number {
     const words = this.#tree.wordsOf(leaf)
@@ -475,8 +483,9 @@ export class LearnedIndex {
   // ---- checkpoints: leaf by leaf in key order
 
   /**
-   * Copies the entries at or above `from` out of the leaf that covers that key. `locate` maps each entry's location to the
-   * one to save, or to undefined to skip the entry. Returns the lower bound of the next leaf, or undefined after the last.
+   * Copies the entries at or above `from` out of the leaf that covers that key. `locate` maps each entry's location to
+   * the one to save, or to undefined to skip the entry. Returns the lower bound of the next leaf, or undefined after
+   * the last.
    */
   copyLeaf(
     from: Uint8Array,

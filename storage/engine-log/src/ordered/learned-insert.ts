@@ -1,9 +1,10 @@
 /**
- * Frees a slot for a new key in a leaf of the learned index. This is the hot path of every insert, so it works on the arrays
- * directly, without calls. Branches, where inserts are rare, use `LearnedTree.enter`. Used only by learned-index.ts.
+ * Frees a slot for a new key in a leaf of the learned index. This is the hot path of every insert, so it works on the
+ * arrays directly, without calls. Branches, where inserts are rare, use `LearnedTree.insert`. Used only by
+ * learned-index.ts.
  *
- * Preconditions: the leaf has a gap, heads before `insertSlot` are at most the key's head, and heads from `insertSlot` on are at least
- * it.
+ * Each slot stores a head: the 8 key bytes after the leaf's prefix. Preconditions: the leaf has a gap, no head before
+ * `insertSlot` is above the new key's head, and no head from `insertSlot` on is below it.
  */
 
 import { nodeLayout } from './learned-words.ts'
@@ -25,15 +26,15 @@ const {
 /** Maximum run of gaps that an entry may skip to reach its predicted slot. */
 const nearWords = 16 * slotWords
 /**
- * If the nearest gap is farther than this, adjacent gaps (up to `movedGapWords`) move with it: one long move instead of
- * several.
+ * If the nearest gap is farther away than this, the gaps next to it (up to `movedGapWords`) are moved to the insertion
+ * point with it, so that later inserts there need no long move.
  */
 const nearGapWords = 8 * slotWords
 const movedGapWords = 32 * slotWords
 
 /**
- * Frees a slot before the first entry at or after slot `insertSlot`, as close to slot `near` as the gaps allow, and returns the
- * index of its first word. Also counts inserts at either end of the leaf.
+ * Frees a slot before the first entry at or after slot `insertSlot`, as close to slot `near` as the gaps allow, and
+ * returns the index of its first word. Also counts inserts at either end of the leaf.
  */
 export function openLeafSlot(
   words: Int32Array,
@@ -64,7 +65,7 @@ export function openLeafSlot(
   // The prediction is too far off to be useful, so keep the key next to its neighbours.
   if (nearAt > insertAt + nearWords || nearAt < slotAt - nearWords) return slotAt
   if (nearAt < slotAt) {
-    // The skipped gaps now follow the new entry, so they take its head.
+    // The skipped gaps now follow the new entry. Copy its key bytes into them, so that the slots stay sorted.
     while (slotAt > nearAt && words[slotAt - slotWords + slotA] === 0) slotAt -= slotWords
     for (let gap = slotAt + slotWords; gap < insertAt; gap += slotWords) {
       words[gap] = high

@@ -1,9 +1,11 @@
 /**
- * Lays out a node of the learned index: gathers its entries, fits a line to their heads, and puts each entry in its
- * predicted slot or the next free one. The distances from the predicted slots give the node's search cost immediately.
+ * Lays out a node of the learned index: gathers its entries, fits a line to their heads (the 8 key bytes after the
+ * node's prefix), and puts each entry in its predicted slot or the next free one. The distances from the predicted
+ * slots give the node's search cost immediately.
  *
- * The fit is least squares over each head's distance from the first, which keeps enough precision for heads that differ only
- * in their low bits. Model-based placement follows J. Ding et al., "ALEX: An Updatable Adaptive Learned Index", SIGMOD 2020.
+ * The fit is least squares over each head's distance from the first, which keeps enough precision for heads that differ
+ * only in their low bits. Model-based placement follows J. Ding et al., "ALEX: An Updatable Adaptive Learned Index",
+ * SIGMOD 2020.
  */
 
 import { assert } from '@orbitkv/base'
@@ -52,24 +54,32 @@ export const slotsMin = 16
 /** Fraction of a node's slots in use right after layout. `densityFull` is the fraction at which it counts as full. */
 export const densityInitial = 0.6
 const densityFull = 0.8
-/** Above this average number of steps from prediction to entry, binary search of a small node is just as fast. */
+/**
+ * A model is poor if searches average more steps than this from the predicted slot to the entry. A binary search of a
+ * small node is then just as fast.
+ */
 const stepsPoor = 2.6
 const stepsPoorInOrder = 4.5
 
-/** Minimum number of entries from which to infer an alphabet. */
+/** Minimum number of entries for trying a model that reads keys as text digits (learned-alphabet.ts). */
 const alphabetEntriesMin = 48
 
 /** Where a node's gaps go: between the entries, or all after or before them for keys that arrive in order. */
 export type Shape = 'spread' | 'spread-with-end' | 'gaps-after' | 'gaps-before'
 
-/** With the shape 'spread-with-end', the entries are spread over this fraction of the slots. The rest are trailing gaps. */
+/**
+ * With the shape 'spread-with-end', the entries are spread over this fraction of the slots. The rest are trailing gaps.
+ */
 const shareBeforeEnd = 0.75
 
 export function isSpread(shape: Shape): boolean {
   return shape === 'spread' || shape === 'spread-with-end'
 }
 
-/** Average steps above which a node is searched without its model. Higher for in-order keys, which are rarely searched for. */
+/**
+ * Average steps above which a node is searched without its model. Higher for in-order keys, which are rarely searched
+ * for.
+ */
 export function stepsMaxFor(shape: Shape): number {
   return isSpread(shape) ? stepsPoor : stepsPoorInOrder
 }
@@ -97,7 +107,7 @@ export class Layout {
   readonly below: Int32Array = scratch.below
   readonly #slotOf = scratch.slotOf
   readonly #distance = scratch.distance
-  // The last fit.
+  // The result of the last `#fit`.
   #slope = 0
   #intercept = 0
   #steps = 0
@@ -144,15 +154,18 @@ export class Layout {
   }
 
   /**
-   * Fits entries [from, to) to a node of `slots` slots. Returns the average number of search steps from the prediction to an
-   * entry.
+   * Fits entries [from, to) to a node of `slots` slots. Returns the average number of search steps from the prediction
+   * to an entry.
    */
   fit(isBranch: boolean, from: number, to: number, slots: number, shape: Shape): number {
     this.#fit(isBranch, from, to, slots, shape)
     return to === from ? 0 : this.#steps / (to - from)
   }
 
-  /** Counts adjacent pairs in [from, to) with equal heads, which only their full keys distinguish. */
+  /**
+   * Counts the adjacent entries in [from, to) that have the same head (8 stored key bytes), so that only their full
+   * keys distinguish them.
+   */
   countTies(from: number, to: number): number {
     const { high, low } = this
     let ties = 0
@@ -172,7 +185,7 @@ export class Layout {
     return most
   }
 
-  /** The entry nearest the middle whose head differs from the previous entry's. */
+  /** Returns the split point nearest the middle that does not separate two entries with the same head. */
   headBoundary(): number {
     const { high, low, count } = this
     const middle = count >>> 1
@@ -185,7 +198,10 @@ export class Layout {
     return at
   }
 
-  /** The split point with the widest distance between adjacent heads that leaves each side at least a quarter of the entries. */
+  /**
+   * The split point with the widest distance between adjacent heads that leaves each side at least a quarter of the
+   * entries.
+   */
   widestSplit(): { at: number; distance: number } {
     const { high, low, count } = this
     const from = Math.max(1, count >>> 2)
@@ -227,7 +243,10 @@ export class Layout {
     this.#write(node, from, to)
   }
 
-  /** Spreads the entries of a leaf without a model over more slots. Returns false if more than `tiesMax` have equal heads. */
+  /**
+   * Spreads the entries of a leaf without a model over more slots. Returns false if more than `tiesMax` have equal
+   * heads.
+   */
   layOutEvenly(leaf: number, slots: number, tiesMax: number): boolean {
     this.gather(leaf)
     if (this.countTies(0, this.count) > tiesMax) return false
@@ -272,7 +291,7 @@ export class Layout {
   /** Fits a line to the heads, read as numbers or else as digits of an alphabet, and assigns each entry a slot. */
   #fit(isBranch: boolean, from: number, to: number, slots: number, shape: Shape): void {
     assert(to - from <= slots, 'the entries fit in the slots')
-    // A branch's first child has a sentinel head, so the fit excludes it.
+    // A branch's first child has no separator, only a sentinel value, so the fit excludes it.
     const first = isBranch ? from + 1 : from
     const fitted = to - first
     const { high, low } = this
@@ -361,8 +380,8 @@ export class Layout {
   }
 
   /**
-   * Extends the node's prefix as far as the gathered entries [from, to) allow and recomputes their heads, which reads every
-   * key. Returns false if the prefix is already that long.
+   * Extends the node's prefix as far as the gathered entries [from, to) allow and recomputes their heads, which reads
+   * every key. Returns false if the prefix is already that long.
    */
   extendPrefix(node: number, from: number, to: number): boolean {
     const tree = this.#tree
@@ -437,7 +456,10 @@ export function beginNode({ header }: LearnedPool, node: number, count: number, 
   header[at + nodeInitialCount] = count
 }
 
-/** Turns slots into trailing gaps with the highest head, so that an appended key finds its slot immediately. */
+/**
+ * Turns the slots in words [from, to) into gaps that sort above every key, so that an appended key finds its slot
+ * immediately.
+ */
 export function fillTrailingGaps(words: Int32Array, from: number, to: number): void {
   for (let at = from; at < to; at += slotWords) {
     words[at] = highestWord

@@ -1,21 +1,22 @@
 /**
- * Memory for the learned index: a table of node headers, and blocks of slots in large chunks. All of it is typed arrays, so
- * the garbage collector has no object graph to trace.
+ * Memory for the learned index: a table of node headers, and blocks of slots in large chunks. All of it is typed
+ * arrays, so the garbage collector has no object graph to trace.
  *
- * A header takes two cache lines, and a search needs only the first, so the headers for a million keys stay in the CPU cache
- * even though the slots do not. Header words:
+ * A header takes two cache lines, and a search needs only the first, so the headers for a million keys stay in the CPU
+ * cache even though the slots do not. Header words:
  *
  *   0-1 slope | 2-3 intercept (doubles) | 4 baseHigh | 5 baseLow | 6 chunk | 7 base | 8 slots | 9 prefixBytes | 10 prefix
- *   11 kind | 12 count | 13 limit | 14 work | 15 appended | 16 prepended | 17 laid | 18 next | 19 previous | 20 level
- *   21 steps | 22 errorMax | 23 blockWords
+ *   11 kind | 12 count | 13 limit | 14 work | 15 appended | 16 prepended | 17 initialCount | 18 next | 19 previous
+ *   20 level | 21 steps | 22 errorMax | 23 blockWords
  *
- * A block is a 16-word header (its node, its size in words, zeros) followed by slots of 4 words: the high and low half of the
- * head, a and b. In a leaf, (a, b) is a record's location; in a branch, the child and its separator. a = 0 marks a gap.
- * A branch's slots are followed by one word per slot: the number of entries under that child.
+ * A block is a 16-word header (its node, its size in words, zeros) followed by slots of 4 words: the high and low half
+ * of the head (the 8 key bytes after the node's prefix), a and b. In a leaf, (a, b) is a record's location; in a
+ * branch, the child and its separator. a = 0 marks a gap. A branch's slots are followed by one word per slot: the
+ * number of entries under that child.
  *
- * Nodes vary in size and grow in small steps, which keeps them dense but leaves holes. These are compacted incrementally:
- * each allocation moves a few blocks out of the emptiest chunk until it can be freed. Any allocation can therefore move any
- * block, so callers must reload `chunk` and `base` from the node's header afterwards.
+ * Nodes vary in size and grow in small steps, which keeps them dense but leaves holes. These are compacted
+ * incrementally: each allocation moves a few blocks out of the emptiest chunk until it can be freed. Any allocation can
+ * therefore move any block, so callers must reload `chunk` and `base` from the node's header afterwards.
  */
 
 import { assert, KiB, MiB } from '@orbitkv/base'
@@ -31,7 +32,10 @@ const blockHeadWords = 16
 const chunkBytesMax = 4 * MiB
 /** Target number of chunks per index, so that the chunk being evacuated is a small part of the whole. */
 const chunksWanted = 40
-/** Compaction starts when 1/`holeRatioStart` of the words are holes, and keeps them below 1/`holeRatioMax`. */
+/**
+ * Blocks start being moved to close holes when 1/`holeRatioStart` of the words are holes, which keeps the holes below
+ * 1/`holeRatioMax`.
+ */
 const holeRatioStart = 12
 const holeRatioMax = 8
 /** Bytes per entry in the sparsest leaf, including its share of the branches above. */
@@ -80,8 +84,8 @@ export class LearnedPool {
   }
 
   /**
-   * Upper bound on the memory that `entries` more entries need beyond `entryBytesMax` each: node splits, doubling a nearly
-   * full header table, and the duplicate blocks of a chunk being evacuated.
+   * Upper bound on the memory that `entries` more entries need beyond `entryBytesMax` each: node splits, doubling a
+   * nearly full header table, and the duplicate blocks of a chunk being evacuated.
    */
   stepBytesMax(entries: number): number {
     const isTight = (this.#nodes + splitNodesMax + entries / 8) << headerShift > this.header.length

@@ -1,9 +1,9 @@
 /**
  * Handles a run: sequential inserts in the middle of a leaf, as produced by a client that loads keys block by block.
  *
- * Evenly spread gaps do not help there. The leaf instead keeps all its free slots at the insertion point, and the entries
- * after it move to another leaf unchanged, with their model. Nothing is refitted and an insert moves almost nothing, so the
- * worst case matches a B+tree. Used only by learned-growth.ts.
+ * Evenly spread gaps do not help there. The leaf instead keeps all its free slots at the insertion point, and the
+ * entries after it move to another leaf unchanged, with their model. Nothing is refitted and an insert moves almost
+ * nothing, so the worst case matches a B+tree. Used only by learned-growth.ts.
  */
 
 import { beginNode, fillTrailingGaps, type Shape } from './learned-layout.ts'
@@ -33,18 +33,18 @@ const {
 export const runLeafSlots = 192
 /** Records within this distance in the log, in 8-byte units, count as written close together in time. */
 const recentDistance = 1024
-/** Entries examined on each side of the key. This many in total must be recent. */
+/** Entries examined on each side of the key. To count as a run, this many of them in total must be recently written. */
 const neighbours = 6
 /**
- * A run leaves unused slots behind when its keys stop arriving. Runs therefore get no special handling while the index uses
- * more than this many bytes per entry. `entriesFree` is an allowance for small indexes.
+ * A run leaves unused slots behind when its keys stop arriving. Runs therefore get no special handling while the index
+ * uses more than this many bytes per entry. `entriesFree` is an allowance for small indexes.
  */
 const entryBytesMax = 48
 const entriesFree = 1024
 
 /**
- * Whether the key of the last search is being inserted next to many recently written keys. Returns false if a neighbour has
- * the same head, because the leaf needs a longer prefix first.
+ * Whether the key of the last search is being inserted next to many recently written keys. Returns false if a neighbour
+ * has the same 8 bytes after the leaf's prefix, because the leaf needs a longer prefix first.
  */
 export function isAtRun(
   tree: LearnedTree,
@@ -96,8 +96,8 @@ export function openRun(tree: LearnedTree, leaf: number, insertSlot: number): vo
 }
 
 /**
- * Moves the `count` entries from slot `first` on to the empty leaf `right`, which gets `slots` slots. Both leaves keep the
- * existing model, and their free slots follow their entries.
+ * Moves the `count` entries from slot `first` on to the empty leaf `right`, which gets `slots` slots. Both leaves keep
+ * the existing model, and their free slots follow their entries.
  */
 export function moveTail(
   tree: LearnedTree,

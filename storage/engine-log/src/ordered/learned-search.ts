@@ -2,8 +2,8 @@
  * Searches one node of the learned index: predicts a slot with the model, then finds the exact bound near it.
  *
  * A head is the 8 bytes of a key that follow its node's prefix, zero-padded and stored as two words with the top bit
- * flipped, so that signed order equals byte order. Heads are non-decreasing across a node's slots. A gap holds an arbitrary
- * head that preserves this order.
+ * flipped, so that signed order equals byte order. Heads are non-decreasing across a node's slots. A gap holds an
+ * arbitrary head that preserves this order.
  */
 
 import type { LearnedPool } from './learned-pool.ts'
@@ -38,7 +38,7 @@ export function headWord(key: Uint8Array, at: number, end: number): number {
   return word ^ flipTop
 }
 
-/** The distance of a head from the model's base head. Exact for nearby heads. */
+/** The difference between two 8-byte key heads, read as numbers. It is exact if they are close. */
 export function headDistance(high: number, low: number, baseHigh: number, baseLow: number): number {
   return (high - baseHigh) * 2 ** 32 + (low - baseLow)
 }

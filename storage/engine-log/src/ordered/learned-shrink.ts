@@ -1,6 +1,7 @@
 /**
  * Shrinks the learned index. A sparse node is rebuilt with fewer slots. Nodes are freed when empty and never merged,
- * following T. Johnson, D. Shasha, "B-trees with inserts and deletes: why free-at-empty is better than merge-at-half", 1993.
+ * following T. Johnson, D. Shasha, "B-trees with inserts and deletes: why free-at-empty is better than merge-at-half",
+ * 1993.
  */
 
 import { assert } from '@orbitkv/base'
@@ -24,8 +25,8 @@ const {
 } = nodeLayout
 
 /**
- * The density at which a node shrinks. The next two constants are the threshold and the target density when memory is
- * short.
+ * A node shrinks when this fraction of its slots or less is in use. Near the index memory limit, it shrinks at
+ * `densitySparseShort` instead, and is rebuilt at `densityInitialShort`.
  */
 const densitySparse = 0.25
 const densitySparseShort = 0.6

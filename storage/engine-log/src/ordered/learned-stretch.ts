@@ -1,6 +1,7 @@
 /**
- * Enlarges a leaf of the learned index without refitting it, by scaling its model and its entries' positions to more slots.
- * This is cheaper than a full layout (learned-layout.ts), and as good while new keys follow the same distribution.
+ * Enlarges a leaf of the learned index without refitting it, by scaling its model and its entries' positions to more
+ * slots. This is cheaper than a full layout (learned-layout.ts), and as good while new keys follow the same
+ * distribution.
  */
 
 import { beginNode, fillTrailingGaps } from './learned-layout.ts'
@@ -56,7 +57,9 @@ export class Stretch {
     return steps
   }
 
-  /** Moves the `rightCount` entries from slot `middle` on to an empty leaf of the same size, and stretches both parts. */
+  /**
+   * Moves the `rightCount` entries from slot `middle` on to an empty leaf of the same size, and stretches both parts.
+   */
   divide(leaf: number, right: number, middle: number, rightCount: number): void {
     const tree = this.#tree
     const slots = tree.word(leaf, nodeSlots)
@@ -67,8 +70,8 @@ export class Stretch {
   }
 
   /**
-   * Copies the `count` entries of a slot range into `node`, along with the scaled model of their source `leaf`. Returns the
-   * average number of search steps.
+   * Copies the `count` entries of a slot range into `node`, along with the scaled model of their source `leaf`. Returns
+   * the average number of search steps.
    */
   #copyStretched(node: number, leaf: number, old: SlotRange, count: number, slots: number): number {
     const { words: source, from, to } = old
@@ -128,7 +131,9 @@ export class Stretch {
     return steps / count
   }
 
-  /** Spreads the entries in a leaf's first `to` slots over all its slots, working backward. Later slots are overwritten. */
+  /**
+   * Spreads the entries in a leaf's first `to` slots over all its slots, working backward. Later slots are overwritten.
+   */
   #stretchInPlace(leaf: number, to: number, count: number): void {
     const { pool } = this.#tree
     const { header, models, chunks } = pool

@@ -1,9 +1,9 @@
 /**
- * Stores the ordered index's own byte strings: separators between children and node prefixes. They are copies, so records
- * can be relocated or dropped, and they live in byte arrays, so the garbage collector has nothing to trace.
+ * Stores the ordered index's own byte strings: separators between children and node prefixes. They are copies, so
+ * records can be relocated or dropped, and they live in byte arrays, so the garbage collector has nothing to trace.
  *
- * An id encodes a chunk and an offset in 8-byte units; id 0 is the empty string. A string is a two-byte length followed by
- * its bytes. Allocations are rounded up to a size class, and each class has a free list.
+ * An id encodes a chunk and an offset in 8-byte units; id 0 is the empty string. A string is a two-byte length followed
+ * by its bytes. Allocations are rounded up to a size class, and each class has a free list.
  */
 
 import { KiB } from '@orbitkv/base'

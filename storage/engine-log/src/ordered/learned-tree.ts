@@ -1,9 +1,10 @@
 /**
  * The tree of the learned index: its nodes, the descent to a leaf, and insertion into a node that has room.
  *
- * Every node is a gapped array with a linear model. Child i of a branch holds the keys from separator i (inclusive) up to
- * the next separator. The first child's separator is the empty string with the lowest head. All other separators or keys in
- * a node start with the node's prefix. Used only by learned-index.ts and the files that grow and check the tree.
+ * Every node is a gapped array with a linear model. Child i of a branch holds the keys from separator i (inclusive) up
+ * to the next separator. The first child's separator is the empty string. All other separators or keys in a node start
+ * with the node's prefix, and a slot stores the 8 bytes after that prefix (the head). Used only by learned-index.ts and
+ * the files that grow and check the tree.
  */
 
 import type { ChunkStore } from './chunk-store.ts'
@@ -70,14 +71,17 @@ export class LearnedTree {
     return this.pool.chunks[this.word(node, nodeChunk)]
   }
 
-  /** The search key's head after a prefix of `headPrefix` bytes. `headPrefix` is -1 until a key has been read. */
+  /**
+   * The search key's head: its 8 bytes after a prefix of `headPrefix` bytes. `headPrefix` is -1 until a key has been
+   * read.
+   */
   high = 0
   low = 0
   headPrefix = -1
 
   /**
-   * Number of leading key bytes known to be shared by all keys in the current node's range, because the separators on both
-   * sides start with them.
+   * Number of leading key bytes known to be shared by all keys in the current node's range, because the separators on
+   * both sides start with them.
    */
   known = 0
 
@@ -142,13 +146,16 @@ export class LearnedTree {
       return slot
     }
     this.known = 0
-    // The heads are equal, so the comparison can skip the prefix and the head.
+    // The key matches the separator's prefix and its next 8 bytes (the head), so the comparison can skip those.
     const known = prefixBytes + headBytes
     if (this.strings.compare(words[base + slot * slotWords + slotB], key, start, end, known) <= 0) return slot
     return this.#childAmongTies(words, base, slot, known, key, start, end)
   }
 
-  /** Continues `childFor` before slot `above`, whose separator has the key's head but is greater than the key. */
+  /**
+   * Continues `childFor` by comparing full separators. The separator in slot `above` has the same head (8 stored bytes)
+   * as the key but is greater, so the child is in an earlier slot.
+   */
   #childAmongTies(
     words: Int32Array,
     base: number,
@@ -226,8 +233,8 @@ export class LearnedTree {
   }
 
   /**
-   * Returns 0 if a key starts with the node's prefix; otherwise negative or positive as it sorts before or after all the
-   * node's keys. Skips the first `known` bytes.
+   * Returns 0 if a key starts with the node's prefix; otherwise negative or positive as it sorts before or after all
+   * the node's keys. Skips the first `known` bytes.
    */
   prefixOrder(node: number, key: Uint8Array, start: number, end: number): number {
     const prefix = this.word(node, nodePrefix)
@@ -244,8 +251,9 @@ export class LearnedTree {
   }
 
   /**
-   * Inserts an entry before the first one at or after slot `insertSlot`, as close to slot `near` as the gaps allow. The node must
-   * have a gap, heads before `insertSlot` must be at most the new head, and the rest at least it.
+   * Inserts an entry before the first one at or after slot `insertSlot`, as close to slot `near` as the gaps allow. The
+   * node must have a gap, and the new key bytes (high, low) must keep the slots sorted at `insertSlot`. Returns the
+   * slot used.
    */
   insert(node: number, insertSlot: number, near: number, high: number, low: number, a: number, b: number): number {
     const words = this.wordsOf(node)
@@ -279,7 +287,7 @@ export class LearnedTree {
     // The prediction is too far off to be useful, so keep the key next to its neighbours.
     if (near > insertSlot + nearMax || near < slot - nearMax) return slot
     if (near < slot) {
-      // The skipped gaps now follow the new entry, so they take its head.
+      // The skipped gaps now follow the new entry. Copy its key bytes into them, so that the slots stay sorted.
       while (slot > near && slot > 0 && isGap(words, base, slot - 1)) slot--
       for (let gap = slot + 1; gap < insertSlot; gap++) setHead(words, base + gap * slotWords, high, low)
     } else {
@@ -319,7 +327,9 @@ export class LearnedTree {
     return this.word(branch, nodeBase) + this.word(branch, nodeSlots) * slotWords + slot
   }
 
-  /** A copy of the separator after the leaf of the last descent, its exclusive upper bound. Undefined for the last leaf. */
+  /**
+   * A copy of the separator after the leaf of the last descent, its exclusive upper bound. Undefined for the last leaf.
+   */
   separatorAfter(): Uint8Array | undefined {
     const { strings } = this
     for (let level = 1; level <= this.height; level++) {

@@ -1,8 +1,9 @@
 /**
  * Word offsets and constants for the arrays of the learned index. learned-pool.ts shows the layout.
  *
- * They form one object that each file destructures into local constants (`const { slotWords } = nodeLayout`), which V8 folds
- * into the code. A named import is loaded and checked on every use, which cost 10 to 20% of each search and insert.
+ * They form one object that each file destructures into local constants (`const { slotWords } = nodeLayout`), which V8
+ * folds into the code. A named import is loaded and checked on every use, which cost 10 to 20% of each search and
+ * insert.
  */
 
 export const nodeLayout = {
@@ -16,10 +17,13 @@ export const nodeLayout = {
   nodeSlots: 8,
   nodePrefixBytes: 9,
   nodePrefix: 10,
-  /** How the model interprets a head: as a number, not at all, or as digits of an alphabet (learned-alphabet.ts). */
+  /**
+   * The kind of the node's model, which determines how it turns key bytes into a number: `kindNumber`, `kindPlain` (no
+   * model) or `kindAlphabet + n`.
+   */
   nodeKind: 11,
   nodeCount: 12,
-  /** The count at which the node is full. */
+  /** The number of entries at which the node is full. */
   nodeLimit: 13,
   /** Slots that inserts have shifted since the node was laid out. */
   nodeWork: 14,
@@ -30,7 +34,7 @@ export const nodeLayout = {
   nodeInitialCount: 17,
   nodeNext: 18,
   nodePrevious: 19,
-  /** 0 for a leaf. */
+  /** Height above the leaves; 0 for a leaf. */
   nodeLevel: 20,
   /** The sum of the bit lengths of the entries' prediction errors, and the largest error. */
   nodeSteps: 21,
@@ -42,12 +46,16 @@ export const nodeLayout = {
   headerShift: 5,
   modelShift: 4,
 
-  // A slot is two words of head followed by words a and b.
+  // A slot is two words of key bytes (the head: the 8 bytes after the node's prefix), then words a and b. In a leaf, a
+  // and b are a record's segment and offset. In a branch, they are the child node and its separator.
   slotWords: 4,
   slotA: 2,
   slotB: 3,
 
-  /** Model kinds: linear over heads as numbers; none (binary search); and `kindAlphabet + n` for alphabet n. */
+  /**
+   * Model kinds. `kindNumber` reads the 8 key bytes as an integer. `kindPlain` has no model and uses binary search.
+   * `kindAlphabet + n` reads the bytes as digits of alphabet n (learned-alphabet.ts).
+   */
   kindNumber: 0,
   kindPlain: 1,
   kindAlphabet: 2,
@@ -58,7 +66,7 @@ export const nodeLayout = {
   noString: 0,
 
   headBytes: 8,
-  /** The halves of the lowest and the highest head. */
+  /** The lowest and highest values of a word of key bytes. Such words are stored signed, with the top bit flipped. */
   lowestWord: 0x80000000 | 0,
   highestWord: 0x7fffffff,
 }

@@ -1,6 +1,6 @@
 /**
- * Scans, counts and offsets at every kind of state agree with a map per revision, through deletes, truncation, retention,
- * compaction, checkpoints taken during writes, and reopening.
+ * Model test of scans, counts and offsets at current and older revisions, against one map per revision. It runs through
+ * deletes, truncation, retention, compaction, checkpoints taken during writes, and reopening.
  */
 
 import assert from 'node:assert/strict'
@@ -25,7 +25,9 @@ const names = Array.from({ length: 800 }, (_, i) => `queue:${i >>> 7}:job:${Stri
 const keyOf = (i: number): Uint8Array => encodeText(names[i] ?? 'z')
 const show = (record: RecordView): string => `${decodeText(copyKey(record))}@${record.revision}`
 
-/** Changes `state`, which holds the revision of each key or 0, and returns the same changes for the engine. */
+/**
+ * Applies random changes to `state`, which holds each key's revision (0 if absent), and returns them for the engine.
+ */
 function someChanges(random: Random, state: number[], revision: number, count: number): Change[] {
   if (random.chance(12) && revision > 1) {
     const from = random.below(names.length)
@@ -41,7 +43,7 @@ function someChanges(random: Random, state: number[], revision: number, count: n
   })
 }
 
-/** A random range and what it returns from a state. */
+/** Returns a random range and the result expected from scanning it in `state`. */
 function someQuery(random: Random, state: readonly number[]) {
   const [low, high] = [random.below(400), 300 + random.below(500)]
   const [from, lowBound] = random.pick([

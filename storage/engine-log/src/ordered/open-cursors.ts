@@ -1,10 +1,10 @@
 /**
- * Tracks open cursors. Each holds a position and possibly a view of a segment, and must be notified before those records are
- * removed.
+ * Tracks open cursors. Each holds a position and possibly a view of a segment, and must be notified before those
+ * records are removed.
  *
  * Callers that need only the first record never close their cursor (`range()[Symbol.iterator]().next()`). Cursors are
- * therefore held strongly only until records are removed or there are many, and then by weak references, so that abandoned
- * ones can be garbage collected.
+ * therefore held strongly only until records are removed or there are many, and then by weak references, so that
+ * abandoned ones can be garbage collected.
  */
 
 export interface OpenCursor {

@@ -1,8 +1,10 @@
 /**
- * Count and select by rank in the ordered index: O(log n) at the latest state.
+ * Counts the keys in a range, and skips a range's offset, by rank in the ordered index. Both take O(log n) at the
+ * latest revision.
  *
- * At an older state the count is the latest one, plus the keys deleted since, minus the keys created since. Creating a key
- * leaves no version link, so those changes are read from the log, unless scanning the range is cheaper.
+ * At an older revision, the count is the latest count plus the keys deleted since, minus the keys created since.
+ * Creating a key leaves no entry in the version history (versions/versions.ts), so those changes are read from the log,
+ * unless scanning the range is cheaper.
  */
 
 import { type At, published, type Range } from '@orbitkv/engine'
@@ -13,7 +15,7 @@ import { endsLiveKey, newLink, replacesLiveKey } from '../versions/versions.ts'
 import { contains } from './bounds.ts'
 import { RangeCursor } from './range-cursor.ts'
 
-/** The batches that a state does not see, in order; undefined for the latest state. */
+/** Returns the batches that a read at `at` does not see, in log order, or undefined if it sees them all. */
 export type UnseenBatches = (at: At) => Iterable<{ segment: Segment; head: BatchHead }> | undefined
 
 /** Stepping over this many records is cheaper than computing ranks. */
@@ -86,7 +88,10 @@ export class RangeCount {
     return index.placeRank + (found && isPast ? 1 : 0)
   }
 
-  /** Keys created minus keys deleted in a range since a state; undefined if that takes more than `stepsMax` records. */
+  /**
+   * Returns the number of keys created minus the number deleted in a range since `at`. Returns undefined if that would
+   * take reading more than `stepsMax` records, or if `stepsMax` is so small that a scan is cheaper.
+   */
   #growthSince(space: KeyspaceIndex, range: Range, at: At, stepsMax: number): number | undefined {
     const batches = this.#unseen(at)
     if (batches === undefined) return 0
@@ -105,7 +110,7 @@ export class RangeCount {
       for (let offset = head.offset + batchHeaderBytes; offset < end; offset += record.recordBytes) {
         records.read(segment.number, offset >>> 3, record)
         let creates = record.isPut && record.keyspace === space.id
-        // Links are in log order, so those of this record come next.
+        // Version links are in log order, so any that this record created come next.
         for (; number < versions.nextNumber; number++) {
           versions.load(number, link)
           if (link.segment !== segment.number || link.offset8 !== offset >>> 3) break

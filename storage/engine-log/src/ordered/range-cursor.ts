@@ -1,11 +1,12 @@
 /**
- * Iterates over a range of one keyspace in key order, forward or backward, resolving each key at the requested state.
+ * Iterates over a range of one keyspace in key order, forward or backward, returning each key's version at the
+ * requested revision.
  *
  * The bounds are positions in the index, so a step compares no keys. If the index has changed since the last step, the
  * cursor seeks its last key and its bounds again, so it never repeats or skips a key that existed throughout.
  *
- * The index holds only live keys. At an older state the cursor stops at each key deleted since (deleted-keys.ts), looks that
- * key up, and seeks again.
+ * The index holds only live keys. At an older revision the cursor stops at each key deleted since (deleted-keys.ts),
+ * looks that key up, and seeks again.
  */
 
 import { type At, published, type Range } from '@orbitkv/engine'
@@ -15,7 +16,10 @@ import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
 import { contains, isEmpty } from './bounds.ts'
 import type { LeafEntries, LearnedIndex } from './learned-index.ts'
 
-/** Entries are copied from the index in groups. Without a size hint the first group is small, since most ranges are short. */
+/**
+ * Entries are copied from the index in groups. Without a size hint the first group is small, since most ranges are
+ * short.
+ */
 const firstEntries = 8
 const entriesMax = 24
 /** Entry buffers of closed cursors, kept for reuse. */
@@ -48,11 +52,15 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   #wanted: number
   /** Whether the whole next group will probably be read, which makes its records worth prefetching. */
   #prefetches: boolean
-  /** The last entry visited, used to seek again. `#lastSegment` is 0 if there is none or if `#lastKey` holds its key. */
+  /**
+   * The last entry visited, used to seek again. `#lastSegment` is 0 if there is none or if `#lastKey` holds its key.
+   */
   #lastKey: Uint8Array | undefined
   #lastSegment = 0
   #lastOffset8 = 0
-  /** The deleted key at which the cursor stops next. */
+  /**
+   * The next key in scan order that has been deleted since the revision being read, and so is missing from the index.
+   */
   #deletedKey: Uint8Array | undefined
   isOpen = false
 
@@ -107,7 +115,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     return this.return()
   }
 
-  /** Counts a visible record; false while the offset is being skipped. */
+  /** Counts a visible record against the range's offset or limit. Returns false if the offset skips it. */
   #accept(): boolean {
     if (this.#toSkip > 0) {
       this.#toSkip--
@@ -124,7 +132,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     return this.#versions.reader.get(this.#space.id, key, 0, key.length, this.#at, this.#record) !== undefined
   }
 
-  /** The next key of the range that may have been deleted since the cursor's state. */
+  /** The next key of the range that may have been deleted since the revision being read. */
   #nextDeleted(): Uint8Array | undefined {
     if (this.#space.tombstones === 0) return undefined
     const { reader, deletedKeys, parts } = this.#versions
@@ -148,7 +156,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     return { value: undefined, done: true }
   }
 
-  /** Called before the records of `segment`, or of any segment, are removed. */
+  /** Drops the cursor's references to the records of `segment`, or of all segments, before they are removed. */
   leave(segment?: number): void {
     // Discard the copied entries. The index has their new locations.
     this.#next = this.#taken
@@ -193,7 +201,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     return false
   }
 
-  /** The slot at which the range leaves the leaf. */
+  /** The slot at which the scan of the current leaf ends. */
   #leafEnd(): number {
     const isLast = this.#leaf === this.#stopLeaf
     if (this.#isReverse) return isLast ? Math.min(this.#stopSlot, this.#slot) : 0

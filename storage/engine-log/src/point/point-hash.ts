@@ -1,7 +1,7 @@
 /**
- * The point index's hash of (keyspace, key): the 32-bit mixing of A. Appleby's MurmurHash3, four bytes per step, with random
- * parameters in place of its constants. Clients therefore cannot choose keys that collide or crowd one part of the table.
- * The parameters are persisted only in checkpoints, with the entries that depend on them.
+ * The point index's hash of (keyspace, key): the 32-bit mixing of A. Appleby's MurmurHash3, four bytes per step, with
+ * random parameters in place of its constants. Clients therefore cannot choose keys that collide or crowd one part of
+ * the table. The parameters are persisted only in checkpoints, with the entries that depend on them.
  */
 
 export class PointHash {

@@ -1,5 +1,6 @@
 /**
- * Compares the point index with a Map: all kinds of location, hash collisions, memory during growth, and segment removal.
+ * Compares the point index with a Map: all kinds of location, hash collisions, memory during growth, and segment
+ * removal.
  */
 
 import assert from 'node:assert/strict'
@@ -14,7 +15,10 @@ interface Entry {
   readonly key: Uint8Array
 }
 
-/** Random locations in segments of up to 1 GiB, including deletes and aliases. */
+/**
+ * `offset8Of` and `segmentOf` spread record ids over segments of up to 1 GiB. Some ids become deletes, and some become
+ * keys in range deletes.
+ */
 function offset8Of(id: number): number {
   return id + (id % 8) * 2 ** 24
 }
@@ -24,7 +28,7 @@ function segmentOf(id: number): number {
   return (1 + ((id * 7919) % 1000)) | (id % 5 === 0 ? deadBit : 0)
 }
 
-/** An index and its reference model. A location's number is its index in `entries`. A removed key must not be read again. */
+/** An index and its reference model. A record's id is its index in `entries`. A removed key must not be read again. */
 class Pair implements PointKeys {
   readonly #random = new Random(1)
   readonly index = new PointIndex(this, () => this.#random.uint32())
@@ -96,7 +100,10 @@ function nameOf(keyspace: number, key: Uint8Array): string {
   return `${keyspace}:${Buffer.from(key).toString('hex')}`
 }
 
-/** A 4-byte key is hashed as one block and mixing is a bijection, so a keyspace can be chosen to cancel any block. */
+/**
+ * Returns a keyspace in which the 4-byte key `otherBlock` has the same hash as `block` in keyspace 0. One exists
+ * because the hash XORs the keyspace with the mixed key.
+ */
 function collidingKeyspace(block: number, otherBlock: number): number {
   return (mixedBlock(block) ^ mixedBlock(otherBlock)) >>> 0
 }
@@ -189,7 +196,7 @@ describe('point index', () => {
       const pair = new Pair()
       const someKey = (): [number, Uint8Array] => {
         const key = random.bytes(random.below(4)).map((byte) => byte & 31)
-        // One in three has the hash of a key of zeros.
+        // One key in three is made to collide with the all-zero key.
         if (key.length === 0 || !random.chance(3)) return [random.below(3), key]
         const block = random.below(100)
         return [collidingKeyspace(0, block), block4(block)]
@@ -269,7 +276,7 @@ describe('point index', () => {
   })
 })
 
-/** A log in which the key of the record at an offset is the offset. */
+/** A fake log in which each record's key is its own offset. */
 const numbers: PointKeys = {
   equalsAt: (_segment, offset8, _keyspace, key) => new DataView(key.buffer).getUint32(0, true) === offset8,
 }

@@ -4,8 +4,9 @@
  *
  * It consists of 16 tables (point-table.ts) that double at staggered times and incrementally, so no insert is slow, and
  * memory stays at 13 to 15 bytes per key beyond a few thousand keys. A slot holds part of the hash of (keyspace, key)
- * (point-hash.ts) and a 40-bit location: a log window (point-windows.ts) and an offset in it, or an alias. A match is
- * confirmed by comparing the key in the log (`PointKeys`).
+ * (point-hash.ts) and a 40-bit location: a 64 MiB window of the log (point-windows.ts) and an offset in it, or a number
+ * that stands for one key's deletion by a range delete (versions/aliases.ts). A match is confirmed by comparing the key
+ * in the log (`PointKeys`).
  *
  * Invariant: it holds exactly the keys of the ordered indexes plus the tombstones (check-indexes.ts).
  */
@@ -24,7 +25,10 @@ export interface PointKeys {
 const tableBits = 32 - hashBits
 export const tableCount: number = 1 << tableBits
 
-/** The kind of a slot's location, stored between the tag and the location's high bits. */
+/**
+ * Each slot has two bits for the kind of its entry (put, delete, or key in a range delete). They lie between the hash
+ * bits (the tag) and the location's high bits.
+ */
 const kindShift = tagShift - 2
 const put = 1 << kindShift
 const dead = 2 << kindShift
@@ -32,11 +36,13 @@ const alias = 3 << kindShift
 const highMask = (1 << kindShift) - 1
 /** Slots prefetched beyond the home slot: half a cache line, which few probes exceed. */
 const slotsAhead = 4
-/** Bits of a window's number in the low word of a location. */
+/** How many bits of a window number (point-windows.ts) fit in the low word of a location, above the offset. */
 const windowLowBits = 32 - windowShift
 
 export class PointIndex {
-  /** Whether the table holds only tombstones, and live keys are looked up in the ordered index (sparse-point-index.ts). */
+  /**
+   * Whether the table holds only tombstones, and live keys are looked up in the ordered index (sparse-point-index.ts).
+   */
   readonly isSparse: boolean = false
   readonly #keys: PointKeys
   #hashes: PointHash
@@ -89,7 +95,9 @@ export class PointIndex {
     this.#windows.admit(segment, capacityBytes)
   }
 
-  /** Releases a removed segment's windows. No entry may still point into it. */
+  /**
+   * Frees the address space that `admit` reserved for a removed segment. No entry may still point into that segment.
+   */
   release(segment: number): void {
     this.#windows.release(segment)
   }
@@ -168,8 +176,8 @@ export class PointIndex {
 
   /**
    * Prefetches the slots of keys that will be looked up soon (versions/prefetch.ts) and reports their probable record
-   * locations. On entry, `locations[2i]` is the hash of key `i`. On return, words 2i and 2i + 1 hold the location from a slot
-   * with a matching tag, or word 2i is `deadBit`.
+   * locations. On entry, `locations[2i]` is the hash of key `i`. On return, words 2i and 2i + 1 hold the location from
+   * a slot with a matching tag, or word 2i is `deadBit`.
    */
   bringIn(locations: Uint32Array, count: number): void {
     this.bringInSlots(locations, count)
@@ -268,8 +276,8 @@ export class PointIndex {
   }
 
   /**
-   * Visits a table's entries with hashes in [from, to), in descending order. `locate` maps each entry's location to the one
-   * to report, or to undefined to skip the entry.
+   * Visits a table's entries with hashes in [from, to), in descending order. `locate` maps each entry's location to the
+   * one to report, or to undefined to skip the entry.
    */
   forEachDown(
     table: number,
@@ -299,7 +307,9 @@ export class PointIndex {
     })
   }
 
-  /** Prepares an empty index for a checkpoint's hash and per-table entry counts. The windows must already be restored. */
+  /**
+   * Prepares an empty index for a checkpoint's hash and per-table entry counts. The windows must already be restored.
+   */
   begin(hash: PointHash, used: readonly number[]): void {
     assert(this.#size === 0, 'only an empty index is restored')
     this.#hashes = hash

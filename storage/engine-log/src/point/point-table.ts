@@ -1,25 +1,27 @@
 /**
  * One table of the point index: maps 28-bit hashes to 40-bit locations, in 8-byte slots.
  *
- * This is linear probing with the slots ordered by hash. An entry's home slot is its hash scaled to the slot count. If that
- * slot is taken, the entry goes to a lower one, below all entries with a greater hash. A search therefore ends at the first
- * smaller hash or empty slot, entries stay close to home even in a full table, and growing is one pass over both tables.
+ * This is linear probing with the slots ordered by hash. An entry's home slot is its hash scaled to the slot count. If
+ * that slot is taken, the entry goes to a lower one, below all entries with a greater hash. A search therefore ends at
+ * the first smaller hash or empty slot, entries stay close to home even in a full table, and growing is one pass over
+ * both tables.
  *
- * A slot is two words: the low 32 bits of the location, and the tagged word. That holds 22 bits of the hash (the tag), 2 bits
- * of kind (never 0, so a tagged word of 0 marks an empty slot) and the high 8 bits of the location. The other 6 hash bits
- * follow from the slot number: entries are less than `reach` from home, and 22 bits are unambiguous within that distance.
+ * A slot is two words: the low 32 bits of the location, and the tagged word. That holds 22 bits of the hash (the tag),
+ * 2 bits of kind (never 0, so a tagged word of 0 marks an empty slot) and the high 8 bits of the location. The other 6
+ * hash bits follow from the slot number: entries are less than `reach` from home, and 22 bits are unambiguous within
+ * that distance.
  *
  * Invariants:
  * 1. Hashes ascend with the slots. No slot between an entry and its home is empty. Slot 0 is always empty.
  * 2. Every entry is less than `reach` slots from home. The table grows rather than violate this.
- * 3. While a table grows, hashes from `boundary` on are in `current` and the rest in `former`; each insert migrates a few.
- *    Migrated slots of `former` keep their contents, so that probes from above can pass over them.
+ * 3. While a table grows, hashes from `boundary` on are in `current` and the rest in `former`; each insert migrates a
+ *    few. Migrated slots of `former` keep their contents, so that probes from above can pass over them.
  */
 
 import { assert } from '@orbitkv/base'
 import { largeBuffer } from '@orbitkv/bytes'
 
-/** The other 4 bits of a key's hash choose the table. */
+/** Bits of a key's 32-bit hash that are used within a table. The other 4 bits choose the table. */
 export const hashBits = 28
 const tagBits = 22
 const tagMask = (1 << tagBits) - 1
@@ -27,13 +29,16 @@ const tagMask = (1 << tagBits) - 1
 export const tagShift: number = 32 - tagBits
 export const belowTag: number = (1 << tagShift) - 1
 
-/** Hashes are compared by their tags, which is correct while they are less than half the tag range apart. */
+/**
+ * The hash range is divided into this many sections, and an entry stays within one section's length of its home slot.
+ * Nearby hashes are then less than half the tag range apart, so comparing their tags gives the right order.
+ */
 const sections = 2 ** (hashBits - tagBits + 1)
 const countMin = 4 * sections
 const loadMax = 0.85
 /**
- * Growth factor. The tables grow at staggered times, so it does not set peak memory; a smaller one would move entries more
- * often.
+ * Growth factor. The tables grow at staggered times, so it does not set peak memory; a smaller one would move entries
+ * more often.
  */
 const growth = 2
 /** A table with fewer slots grows in one step. */
@@ -54,8 +59,8 @@ export class Slots {
   /** A count of 0 allocates one empty slot, which ends every search. */
   constructor(count: number) {
     this.count = count
-    // Two less than the stored hash bits can distinguish: one because a search looks one slot further, and one for
-    // rounding.
+    // The reach is two slots less than the distance that tags can distinguish: one slot because a search looks one slot
+    // further, and one for rounding.
     this.reach = Math.max(0, Math.floor(count / sections) - 2)
     this.scale = count / 2 ** hashBits
     this.step = 2 ** hashBits / count
@@ -72,7 +77,10 @@ export class Slots {
     return least + (((this.words[2 * slot + 1] >>> tagShift) - least) & tagMask)
   }
 
-  /** The slot at which to insert a hash: below all entries with an equal or greater hash. 0 if that is too far from home. */
+  /**
+   * The slot at which to insert a hash: below all entries with an equal or greater hash. 0 if that is too far from
+   * home.
+   */
   slotFor(hash: number): number {
     const { words, reach } = this
     const tag = hash << tagShift
@@ -85,8 +93,8 @@ export class Slots {
   }
 
   /**
-   * Inserts an entry at its slot, shifting the entries there down by one. Returns false and changes nothing if any entry
-   * would end up too far from home. `low` holds the bits below the tag.
+   * Inserts an entry at its slot, shifting the entries there down by one. Returns false and changes nothing if any
+   * entry would end up too far from home. `low` holds the bits below the tag.
    */
   putAt(slot: number, hash: number, low: number, location: number): boolean {
     const { words, reach } = this
@@ -94,7 +102,7 @@ export class Slots {
     if (home - slot >= reach) return false
     let free = slot
     while (words[2 * free + 1] !== 0) free--
-    // No shifted entry is farther from its home than the free slot is from the new entry's home.
+    // `home - free` bounds the distance of every shifted entry from its home, so the slower check is rarely needed.
     if (home - free >= reach && !this.#canMoveDown(free, slot)) return false
     if (slot - free < movedByLoopMax) {
       for (let at = 2 * free; at < 2 * slot; at++) words[at] = words[at + 2]
@@ -108,7 +116,8 @@ export class Slots {
 
   /** Whether all entries in (free, last] can move down one slot and stay within reach of their homes. */
   #canMoveDown(free: number, last: number): boolean {
-    // Homes ascend, so the distance from home grows by at most one per lower slot, and sampling bounds the rest.
+    // Checking every `stride`-th entry is enough: homes ascend with the slots, so the distance from home grows by at
+    // most one per lower slot.
     const stride = 1 + (this.reach >>> 2)
     for (let slot = last; slot > free; slot -= stride) {
       if (this.homeOf(this.hashAt(slot)) - slot + stride >= this.reach) return false
@@ -128,14 +137,20 @@ export class Slots {
     words[2 * slot + 1] = 0
   }
 
-  /** The lowest occupied slot, given that no entry's hash is below `hash`. One past the last slot if the table is empty. */
+  /**
+   * Returns the `lowest` argument for `putBelow`, given that no entry's hash is below `hash`: the lowest occupied slot,
+   * or the slot just above the home of `hash` if that home is empty.
+   */
   lowestFrom(hash: number): number {
     let slot = Math.min(this.homeOf(hash), this.last)
     while (slot >= 0 && this.words[2 * slot + 1] !== 0) slot--
     return slot + 1
   }
 
-  /** Inserts an entry below all others, given the lowest occupied slot. Returns its slot, or 0 if that is too far from home. */
+  /**
+   * Inserts an entry below all others, given the lowest occupied slot. Returns its slot, or 0 if that is too far from
+   * home.
+   */
   putBelow(lowest: number, hash: number, low: number, location: number): number {
     const home = this.homeOf(hash)
     const slot = home < lowest ? home : lowest - 1
@@ -159,13 +174,16 @@ export class PointTable {
   /** All entries of `former` above this slot have been moved. */
   #unmoved = 0
   #used = 0
-  /** The number of sizes that the table has had. */
+  /** How many sizes the table has gone through, which determines its next size. */
   #sizes = 0
-  /** The slot of the last `restore`. */
+  /** The slot that the last `restore` filled. */
   #lowest = 0
   readonly #stagger: number
 
-  /** `stagger`, in [0, 1), offsets this table's sizes by a fraction of a growth step, so that tables grow at different times. */
+  /**
+   * `stagger`, in [0, 1), offsets this table's sizes by a fraction of a growth step, so that tables grow at different
+   * times.
+   */
   constructor(stagger: number) {
     this.#stagger = stagger
   }
@@ -211,8 +229,8 @@ export class PointTable {
   }
 
   /**
-   * Visits the entries with hashes in [from, to) in descending order. A hash range stays valid across calls, unlike slot
-   * numbers, which inserts and removes shift.
+   * Visits the entries with hashes in [from, to) in descending order. A hash range stays valid across calls, unlike
+   * slot numbers, which inserts and removes shift.
    */
   forEachDown(from: number, to: number, visit: (hash: number, tagged: number, low: number) => void): void {
     if (to > this.boundary) visitDown(this.current, Math.max(from, this.boundary), to, visit)
@@ -247,7 +265,7 @@ export class PointTable {
     }
     this.former = current
     this.current = new Slots(this.#nextCount())
-    // A shift, not `**`: that yields a double, and V8 would store the field as one.
+    // Use a shift, because `**` yields a double and V8 would then store this field as a double.
     this.boundary = 1 << hashBits
     this.#unmoved = current.last
   }
@@ -339,7 +357,10 @@ function visitDown(
   }
 }
 
-/** Inserts the entries of `from` up to slot `last` below those in `into`. Returns the lowest slot, or 0 if one does not fit. */
+/**
+ * Copies the entries of `from`, up to slot `last`, below the entries already in `into`. Returns the lowest occupied
+ * slot of `into`, or 0 if an entry does not fit.
+ */
 function takeAll(into: Slots, lowest: number, from: Slots, last: number): number {
   const { words } = from
   for (let slot = last; slot > 0 && lowest > 0; slot--) {

@@ -1,9 +1,10 @@
 /**
- * Compact addresses for log locations. The point index has 40 bits per location, but segment numbers grow without bound.
+ * Compact addresses for log locations. The point index has 40 bits per location, but segment numbers grow without
+ * bound.
  *
- * A window is a 64 MiB part of a segment. Windows are numbered densely and reused when their segment is removed, so 2^17 of
- * them address 8 TiB of log. `admit` reserves a segment's windows before it is appended to, so running out fails before
- * anything has changed.
+ * A window is a 64 MiB part of a segment. Windows are numbered densely and reused when their segment is removed, so
+ * 2^17 of them address 8 TiB of log. `admit` reserves a segment's windows before it is appended to, so running out
+ * fails before anything has changed.
  */
 
 import { engineErrors } from '@orbitkv/engine'

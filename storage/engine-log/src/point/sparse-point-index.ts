@@ -62,7 +62,9 @@ export class SparsePointIndex extends PointIndex {
 
   override bringInSlots(): void {}
 
-  /** Prefetches nothing: locating a record is most of the work. */
+  /**
+   * Prefetches nothing, because finding a record's location takes a tree descent, which is most of the lookup's work.
+   */
   override bringIn(locations: Uint32Array, count: number): void {
     for (let i = 0; i < count; i++) locations[2 * i] = deadBit
   }

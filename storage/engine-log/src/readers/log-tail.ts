@@ -1,9 +1,9 @@
 /**
- * Tails a log that another process writes, applying each batch up to the published watermark.
+ * Tails a log that another process writes, applying each batch that the writer has published (made visible to readers).
  *
- * It trusts only positions: a batch is applied if it is complete, valid and next in sequence. Any concurrent change, such as
- * a segment removed by compaction or truncated and rewritten, therefore shows up as a missing batch, and the caller reloads
- * the store.
+ * It trusts only positions: a batch is applied if it is complete, valid and next in sequence. Any concurrent change,
+ * such as a segment removed by compaction or truncated and rewritten, therefore shows up as a missing batch, and the
+ * caller reloads the store.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -35,7 +35,7 @@ export interface LogTailOptions {
 export interface TailEnd {
   readonly position: number
   readonly segment: number
-  /** Published length of that segment. */
+  /** How many bytes of that segment the writer has made visible to readers. */
   readonly bytes: number
   /** Maximum length of that segment. */
   readonly capacity: number
@@ -45,7 +45,7 @@ export class LogTail {
   readonly #options: LogTailOptions
   readonly #head = newBatchHead()
   position: number
-  /** How much of the newest segment has been read. These bytes are published, so they cannot change. */
+  /** How much of the newest segment has been read. The writer has committed these bytes, so they cannot change. */
   #read = { segment: 0, bytes: 0 }
 
   constructor(options: LogTailOptions) {
@@ -65,8 +65,8 @@ export class LogTail {
 
   /**
    * Applies the complete but unpublished batches left by a dead writer, which the next writer will recover too. Calls
-   * `isWriterGone` after reading the bytes, because a new writer may have written them meanwhile. Returns false if the store must
-   * be reloaded.
+   * `isWriterGone` after reading the bytes, because a new writer may have written them meanwhile. Returns false if the
+   * store must be reloaded.
    */
   finish(isWriterGone: () => boolean): boolean {
     for (;;) {
@@ -81,7 +81,7 @@ export class LogTail {
     }
   }
 
-  /** Returns false if the bytes up to `end` cannot be read. */
+  /** Reads a segment's new bytes and applies its batches up to `end`. Returns false if those bytes cannot be read. */
   #applyFrom(segment: Segment, end: TailEnd): boolean {
     if (segment.number > end.segment) return false
     const isLast = segment.number === end.segment
@@ -109,7 +109,10 @@ export class LogTail {
     }
   }
 
-  /** Advances to the next segment, up to number `last`, whose size may reach `capacity`. Returns false if there is none. */
+  /**
+   * Opens the segment after `current`, unless its number is above `last`. Returns false if there is none. `capacity` is
+   * the size to which segment `last` may still grow.
+   */
   #next(current: Segment | undefined, last: number, capacity: number): boolean {
     const { disk, log } = this.#options
     const numbers = disk.list(log.directory).map((name) => segmentNumberOf(name) ?? 0)
@@ -133,7 +136,9 @@ export class LogTail {
     return true
   }
 
-  /** Opens a file as a segment with no batches applied yet. Returns undefined if the file does not belong to this log. */
+  /**
+   * Opens a file as a segment with no batches applied yet. Returns undefined if the file does not belong to this log.
+   */
   #openSegment(file: DiskFile, number: number, capacity: number): Segment | undefined {
     const { log, storeId } = this.#options
     const image = log.images.take(align8(Math.max(file.size(), capacity, segmentHeaderBytes)))

@@ -1,9 +1,10 @@
 /**
  * A read-only engine over the files of a store that another process or thread may be writing.
  *
- * Invariant: a read sees every write acknowledged as published before its event-loop task began, and the state does not
- * change until that task ends. The first read of each task therefore checks the writer's watermark (published-watermark.ts),
- * which is shared memory where files can be mapped, and applies any new batches. A timer does the same, to keep the backlog
+ * Invariant: a read sees every write that the writer acknowledged and made visible before the read's event-loop task
+ * began, and the state does not change until that task ends. The first read of each task therefore checks the writer's
+ * watermark, which says how far the log is visible (published-watermark.ts in @orbitkv/log), and applies any new
+ * batches. Where files can be mapped, the watermark is in shared memory. A timer does the same, to keep the backlog
  * small.
  */
 
@@ -31,9 +32,14 @@ import { isWriterAlive, loadInSlices, loadState, type ReaderOptions, type Reader
 
 /** Polling interval for new batches, which bounds the backlog. */
 const followMs = 25
-/** Interval for checking that the writer is alive, that this reader is registered, and how much disk space it pins. */
+/**
+ * How often the reader checks that the writer is alive, that it is registered with the writer, and how much disk space
+ * its open files pin.
+ */
 const livenessCheckMs = 1000
-/** The store is reloaded once the deleted files held open here exceed both one segment and this fraction of the store. */
+/**
+ * The store is reloaded once the deleted files held open here exceed both one segment and this fraction of the store.
+ */
 const heldShareMax = 1 / 4
 /** Minimum time between reloads, as a multiple of the last load's duration. */
 const reloadIntervalFactor = 20
@@ -53,7 +59,10 @@ export class ReadOnlyEngine implements Engine {
     follows: true,
   }
   tiering: Tiering = noTiering
-  /** Passed to each state's engine, so that closing a replaced state does not stop tiering. */
+  /**
+   * Forwards to `tiering` but ignores `stop`. Each loaded `ReaderState` gets this wrapper, so that closing an old state
+   * after a reload does not stop tiering.
+   */
   readonly #sharedTiering: Tiering = {
     read: (pointer) => this.tiering.read(pointer),
     fetch: (pointer) => this.tiering.fetch(pointer),
@@ -67,7 +76,7 @@ export class ReadOnlyEngine implements Engine {
   #loadMs: number
   /** Checksum of the last watermark applied. */
   #followed: number | undefined
-  /** Whether new batches have been applied during the current task. */
+  /** Whether the current event-loop task has already checked for new batches. */
   #isFresh = false
   readonly #endTask = (): void => {
     this.#isFresh = false
@@ -91,7 +100,7 @@ export class ReadOnlyEngine implements Engine {
 
   // ---- following
 
-  /** The current state's engine, brought up to the published watermark. */
+  /** The engine to read from, after applying every batch that the writer has made visible. */
   get #current(): LogEngine {
     if (!this.#isFresh) this.#refresh()
     if (this.tiering !== noTiering) this.#state.engine.tiering = this.#sharedTiering
@@ -122,7 +131,10 @@ export class ReadOnlyEngine implements Engine {
     queueMicrotask(this.#onFollowed)
   }
 
-  /** Reloads the store. The old state keeps serving if that is not possible: while a writer is opening it, or it is damaged. */
+  /**
+   * Reloads the store. The old state keeps serving while a writer is still opening the store. Reloads of a damaged
+   * store are rate limited.
+   */
   #reload(): void {
     const startedMs = this.#options.clock.monotonic()
     if (this.#state.faults.length > 0 && !this.#mayLoad(startedMs)) return
@@ -140,7 +152,7 @@ export class ReadOnlyEngine implements Engine {
     this.#loads++
     this.#state.retire()
     this.#state = state
-    // The new state may be behind the old one.
+    // The new state may be behind the old one, so make the next read catch up.
     this.#followed = undefined
     this.#isFresh = false
   }
@@ -183,7 +195,10 @@ export class ReadOnlyEngine implements Engine {
     this.#registration ??= registerReader(this.#options)
   }
 
-  /** A killed writer may have written batches that it never published. Apply them, since the next writer will recover them. */
+  /**
+   * If the writer has died, applies the complete batches that it wrote but never made visible, since the next writer
+   * will recover them too.
+   */
   #drainIfWriterGone(): void {
     const { watermark } = this.#options
     const writer = watermark.read()?.writer
@@ -198,7 +213,7 @@ export class ReadOnlyEngine implements Engine {
   /** Reloads from the live files if too many deleted ones are held open. */
   #releaseDeletedFiles(now: number): void {
     const watermark = this.#options.watermark.read()
-    // Reloading only frees disk space for the writer, so skip it if there is none.
+    // The only purpose is to free disk space for the writer. Skip it if the writer is gone or has not compacted.
     if (
       watermark === undefined ||
       watermark.writer === this.#state.drainedWriter ||
@@ -223,7 +238,8 @@ export class ReadOnlyEngine implements Engine {
         state = await loadInSlices(this.#options, shouldContinue)
         const watermark = this.#options.watermark.read()
         if (watermark !== undefined) state?.follow(watermark)
-        // If the writer died meanwhile, the old state may have applied batches that were never published.
+        // Keep the old state if it is further ahead. That happens if the writer died meanwhile and the old state
+        // applied its remaining batches.
         const isCurrent = state !== undefined && state.engine.publishedPosition >= before.engine.publishedPosition
         if (shouldContinue()) this.#replaceState(isCurrent ? state : undefined, startedMs)
       } finally {
@@ -334,7 +350,7 @@ export class ReadOnlyEngine implements Engine {
     return this.#current.placeAt(revision)
   }
 
-  /** Affects only this reader's history. The writer decides what the store retains. */
+  /** Drops old versions from this reader's indexes only. The writer decides what the store retains. */
   retain(revision: number): boolean {
     return this.#state.engine.retain(revision)
   }
@@ -358,7 +374,7 @@ export class ReadOnlyEngine implements Engine {
     return { ...stats, details: { ...stats.details, timesRead: this.#loads, isKnownToWriter } }
   }
 
-  /** See LogEngine. For tests. */
+  /** Checks the invariants of the indexes and throws on a violation. For tests. */
   validate(): void {
     this.#current.validate()
   }
@@ -391,7 +407,10 @@ export class ReadOnlyEngine implements Engine {
     throw this.#writeError()
   }
 
-  /** Everything readable is already written, and as durable as the writer made it. */
+  /**
+   * Does nothing but return the current position: everything that a reader sees is already written, and is as durable
+   * as the writer made it.
+   */
   write(): number {
     return this.#current.publishedPosition
   }

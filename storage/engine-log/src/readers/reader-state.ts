@@ -1,6 +1,6 @@
 /**
- * A reader's view of a store: its own indexes, built from the writer's files and kept current from the log. It keeps its
- * files open, so segments that the writer's compaction removes stay readable for its lifetime.
+ * A reader's view of a store: its own indexes, built from the writer's files and kept current from the log. It keeps
+ * its files open, so segments that the writer's compaction removes stay readable for its lifetime.
  */
 
 import type { Fault } from '@orbitkv/engine'
@@ -42,12 +42,15 @@ export interface ReaderOptions {
 /** The reason reported for rejected writes. */
 const reason = 'it was opened with readOnly'
 /**
- * Maximum load attempts. Compaction or a newly started writer can remove files during a load, but not this many times in a
- * row.
+ * Maximum load attempts. Compaction or a newly started writer can remove files during a load, but not this many times
+ * in a row.
  */
 const triesMax = 20
 
-/** Loads the store's published state. Returns undefined while a writer is opening it, since its final state is not known yet. */
+/**
+ * Loads the store up to the last batch that the writer has made visible. Returns undefined while a writer is opening
+ * the store, since the outcome of its recovery is not known yet.
+ */
 export function loadState(options: ReaderOptions): ReaderState | undefined {
   for (let tries = 1; ; tries++) {
     const hasWriter = isWriterAlive(options)
@@ -62,8 +65,8 @@ export function loadState(options: ReaderOptions): ReaderState | undefined {
       if (isSettled()) throw error
       continue
     }
-    // Without a writer every complete batch counts, unless a writer started meanwhile and may have written some of
-    // them.
+    // With no writer running, every complete batch was loaded. That is wrong if a writer started meanwhile, because
+    // some of those batches may be its uncommitted ones.
     const isConsistent =
       hasWriter || (options.watermark.read()?.writer === watermark?.writer && !isWriterAlive(options))
     if (isConsistent && (state.faults.length === 0 || isSettled())) {
@@ -78,8 +81,8 @@ export function loadState(options: ReaderOptions): ReaderState | undefined {
 const batchesPerCheck = 8
 
 /**
- * Like `loadState`, but in time slices while the previous state keeps serving. Returns undefined if the store is damaged,
- * its files change too quickly, or `shouldContinue` returns false.
+ * Like `loadState`, but in time slices while the previous state keeps serving. Returns undefined if the store is
+ * damaged, its files change too quickly, or `shouldContinue` returns false.
  */
 export async function loadInSlices(
   options: ReaderOptions,
@@ -102,7 +105,10 @@ export async function loadInSlices(
   return state
 }
 
-/** Returns false if the published position can no longer be reached through the log. */
+/**
+ * Applies batches, a few per step, until the state has caught up with the writer. Returns false if the batches that it
+ * needs are no longer in the log.
+ */
 function* catchUp(state: ReaderState, watermark: WatermarkReader): Steps<boolean> {
   for (;;) {
     const end = watermark.read()
@@ -146,7 +152,7 @@ export class ReaderState {
     this.#tail = new LogTail({ disk, log, storeId, position: engine.appendedPosition, take })
   }
 
-  /** Loads everything up to the watermark `watermark`, or the whole log if there is none. */
+  /** Loads the store up to the position in the writer's `watermark`, or the whole log if that is undefined. */
   static *load(options: ReaderOptions, watermark: PublishedWatermark | undefined): Steps<ReaderState> {
     const state = yield* ReaderState.#load(options, watermark?.position ?? Number.POSITIVE_INFINITY, watermark)
     state.start()
@@ -199,7 +205,10 @@ export class ReaderState {
     this.engine.start(this.#loaded, this.#loaded.opening())
   }
 
-  /** Applies newly published batches. Returns false if the log no longer reaches them and the store must be reloaded. */
+  /**
+   * Applies the batches that the writer has made visible since the last call. Returns false if they cannot be found in
+   * the log, in which case the store must be reloaded.
+   */
   follow(watermark: PublishedWatermark): boolean {
     return this.#tail.follow(watermark)
   }
@@ -235,8 +244,8 @@ export class ReaderState {
   }
 
   /**
-   * Called when a newer state replaces this one. Reads in progress continue, and memory is freed with the last reference to
-   * it.
+   * Closes this state, which a newer one has replaced, once the reads in progress have ended. Its memory is freed when
+   * it is garbage collected.
    */
   retire(): void {
     this.#isRetired = true

@@ -1,6 +1,7 @@
 /**
  * Model test of two readers: one stays open through truncations, compactions and writer restarts, and one opens
- * occasionally. After each step both must see what the writer has published, in every state that both retain.
+ * occasionally. After each step both must see the writer's committed data, at every revision that reader and writer
+ * both retain.
  */
 
 import assert from 'node:assert/strict'
@@ -33,7 +34,7 @@ function compare(reader: Engine, writer: Engine): void {
   const oldest = Math.max(reader.oldestRevision, writer.oldestRevision)
   const middle = Math.floor((oldest + writer.publishedRevision) / 2)
   for (const at of [oldest, middle]) {
-    // An unpublished internal batch may share the newest revision, and the writer sees it at that revision.
+    // Skip the newest revision: an uncommitted housekeeping batch may share it, and only the writer sees that batch.
     if (at < writer.publishedRevision) assert.deepEqual(contentsAt(reader, at), contentsAt(writer, at))
   }
 }

@@ -32,7 +32,7 @@ function commit(engine: Engine, ...changes: Change[]): void {
   engine.publish(engine.appendedPosition)
 }
 
-/** Runs in a separate event loop task, as another process would. */
+/** Reads a key after yielding, so that the reader checks for new writes first. */
 async function read(engine: Engine, key: string): Promise<string | undefined> {
   await undefined
   const bytes = encodeText(key)
@@ -40,7 +40,7 @@ async function read(engine: Engine, key: string): Promise<string | undefined> {
   return record === undefined ? undefined : decodeText(copyValue(record))
 }
 
-/** Many keys, over several segments. */
+/** Writes 100 keys, enough to fill several segments. */
 function fill(engine: Engine, value: string): void {
   for (let i = 0; i < 100; i++) commit(engine, put(`key ${i}`, value.repeat(500)))
 }
@@ -369,7 +369,9 @@ describe('readers', () => {
     await writer.close()
     const reader = await openReader(disk)
     const line = new WatermarkWriter(disk, '/store')
-    /** Another writer has opened and closed, leaving only an incorrect watermark. */
+    /**
+     * Forces a reload, by simulating another writer that opened and closed and left a position that is not in the log.
+     */
     const readAgain = (writers: number): void => {
       const place = { position: 1000, generation: 0, segment: 100, bytes: 8 * KiB, capacity: 16 * KiB }
       line.write({ writer: line.previousWriter + writers, updateMode: updateMode.immediate, ...place })

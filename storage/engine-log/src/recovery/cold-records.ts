@@ -1,6 +1,7 @@
 /**
  * Prefetches records during replay after a checkpoint. The records that the log overwrites are mostly not resident, and
- * touching them one by one would take a page fault each, so their pages are requested together. Affects only the page cache.
+ * touching them one by one would take a page fault each, so their pages are requested together. Affects only the page
+ * cache.
  */
 
 import type { Log } from '@orbitkv/log'

@@ -282,7 +282,7 @@ describe('damage', () => {
     const file = disk.open(name, 'create')
     file.write(bytes, 0, bytes.length, 0)
     file.close()
-    // It may have replaced the newest segment.
+    // The file may have replaced the newest segment, so no key is guaranteed to be readable.
     await assertNamed(disk, name, 0)
   })
 

@@ -78,7 +78,7 @@ for (const { seed, compression } of runs) {
       for (let i = 0; i < 5; i++) assert.equal(check(file, bytes, random), undefined)
       if (file.kind === 'sorted') continue
       const words = new Uint32Array(bytes.buffer)
-      // After the header and the first batch.
+      // Start the check after the segment header and the first batch.
       const from = 64 + words[(64 + 8) >>> 2]
       assert.equal(check(file, bytes, random, from), undefined)
     }

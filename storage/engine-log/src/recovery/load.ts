@@ -1,6 +1,6 @@
 /**
- * Loads a store's files into an engine that is not started yet: the checkpoint, or else the sorted segments, and then the
- * rest of the log. Changes nothing on disk, so writers (open.ts) and readers (readers/) share it.
+ * Loads a store's files into an engine that is not started yet: the checkpoint, or else the sorted segments, and then
+ * the rest of the log. Changes nothing on disk, so writers (open.ts) and readers (readers/) share it.
  */
 
 import type { Fault } from '@orbitkv/engine'
@@ -39,7 +39,9 @@ export interface LoadOptions extends Pick<LogEngineOptions, 'replica' | 'committ
   readonly lock: DiskLock
   /** Reports loading progress. */
   readonly progress?: ((bytesDone: number, bytesTotal: number) => void) | undefined
-  /** Set for a reader: why it is read-only, and the last position that it may see. */
+  /**
+   * Set when opening read-only beside a writer: the reason to give for rejected writes, and the last position to load.
+   */
   readonly reader?: { readonly reason: string; readonly positionMax: number } | undefined
 }
 
@@ -51,11 +53,11 @@ export interface Loaded {
   readonly cut: LogAddress | undefined
   readonly orphans: readonly string[]
   readonly isFromCheckpoint: boolean
-  /** Call only after the log has been started. */
+  /** Describes how the store was opened, for checkpoint scheduling. Call it only after the log has been started. */
   readonly opening: () => Opening
 }
 
-/** Indexing more keys in one step would delay a cluster node's heartbeats. */
+/** New keys that a replica indexes in one step of recovery. More would delay its node's heartbeats. */
 const replicaKeysPerStep = 2 ** 14
 
 export function* loadEngine(options: LoadOptions): Steps<Loaded> {

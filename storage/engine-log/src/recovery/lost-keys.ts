@@ -1,9 +1,10 @@
 /**
- * Determines which keys the damaged regions (gaps) found by recovery may have held. Without this, a read would return the
- * version before the damage, or report the key as absent.
+ * Determines which keys the damaged regions (gaps) found by recovery may have held. Without this, a read would return
+ * the version before the damage, or report the key as absent.
  *
- * A gap is attributed to specific keys only if every record in it can be identified: it matches its checksum, at most after
- * one byte is corrected. This only identifies the key; no value is ever reconstructed. Any other gap may have held any key.
+ * A gap is attributed to specific keys only if every record in it can be identified: it matches its checksum, at most
+ * after one byte is corrected. This only identifies the key; no value is ever reconstructed. Any other gap may have
+ * held any key.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -33,14 +34,17 @@ import {
 import type { Disk } from '@orbitkv/runtime'
 import { contains } from '../ordered/bounds.ts'
 
-/** Checksum work spent on trying other lengths for damaged records, per store. */
+/** Limit per store on the bytes checksummed while searching for the correct length fields of damaged records. */
 const searchBytesMax = 512 * MiB
 /** The fixed cost of one attempt, in bytes of checksum work. */
 const attemptBytes = 512
-/** Single bits first: they are the most likely damage. */
+/** The XOR masks to try on a damaged byte. Single bits come first, since they are the most likely damage. */
 const masks = [...new Set([1, 2, 4, 8, 16, 32, 64, 128, ...Array.from({ length: 255 }, (_, i) => 255 - i)])]
 const checksumBytes = 4
-/** The lengths and flags that follow the checksum decide which bytes it covers. */
+/**
+ * Offset at which a record's length and flag fields end. They determine which bytes the checksum covers, so damage to
+ * them must be found by trial.
+ */
 const lengthsEnd = 11
 const crc32cPolynomial = 0x82f63b78
 
@@ -57,7 +61,7 @@ interface DamagedFile {
 }
 
 export class LostKeys {
-  /** By keyspace, then by key as a Latin-1 string. */
+  /** The lost records that were identified, by keyspace and then by key as a Latin-1 string. */
   readonly #keys = new Map<Keyspace, Map<string, Loss[]>>()
   readonly #ranges: (Loss & { readonly keyspace: Keyspace; readonly range: Range })[] = []
   readonly #anyKey: Loss[] = []
@@ -77,9 +81,12 @@ export class LostKeys {
     }
   }
 
-  /** Throws `engine.corrupt` if a read may have missed a newer version than the one it found (0 for none). */
+  /**
+   * Throws `engine.corrupt` if the damage may hide a newer version of a key than the one that a read found.
+   * `foundRevision` is 0 if the read found none.
+   */
   assertNotLost(keyspace: Keyspace, key: Uint8Array, { at, foundRevision }: { at: At; foundRevision: number }): void {
-    // Internal batches share their revision with the batch before.
+    // An equal revision counts too, because a housekeeping batch has the same revision as the batch before it.
     const isMissed = (loss: Loss): boolean => loss.revisionMax >= foundRevision && isSeen(loss, at)
     refuse(this.#anyKey.find(isMissed))
     refuse(this.#keys.get(keyspace)?.get(nameOf(key))?.find(isMissed))
@@ -91,7 +98,10 @@ export class LostKeys {
     )
   }
 
-  /** Throws `engine.corrupt` unless the keys of a range are known. `lookUp` reads one key, through `assertNotLost`. */
+  /**
+   * Throws `engine.corrupt` if the damage may affect the result of a range read. `lookUp` is called for each lost key
+   * in the range, and must read it through `assertNotLost`.
+   */
   assertRangeComplete(keyspace: Keyspace, range: Range, lookUp: (key: Uint8Array, at: At) => unknown): void {
     const { at = published } = range
     refuse(this.#anyKey.find((loss) => isSeen(loss, at)))
@@ -102,12 +112,15 @@ export class LostKeys {
     }
   }
 
-  /** The keyspaces of the identified keys. */
+  /** The keyspaces that are known to have lost a key. */
   keyspaces(): Iterable<Keyspace> {
     return this.#keys.keys()
   }
 
-  /** Adds the records of a gap. False unless that accounts for all of it. */
+  /**
+   * Identifies the records in a damaged byte range and marks their keys as lost. Returns true only if the whole range
+   * was identified.
+   */
   #identify(file: DamagedFile, { fault, end, positions }: Gap): boolean {
     const { bytes, words } = file
     const isLog = fault.file.endsWith('.log')
@@ -127,7 +140,8 @@ export class LostKeys {
       } else return false
     }
     if (end !== Number.POSITIVE_INFINITY) return at === end && at > start && batches === (batchesMissing ?? batches)
-    // The zeros may be the segment's unused end, or may have replaced the last batch's remaining records.
+    // The damage has no known end, and the scan stopped at zeros. They may be the segment's unused space or may have
+    // replaced records of the last batch, so check against the lengths in the batch headers.
     return batches === batchesMissing && at === endOfBatches(file, start, batches)
   }
 
@@ -172,8 +186,9 @@ function refuse(loss: Loss | undefined): void {
 }
 
 /**
- * Makes a record match its checksum by changing at most one byte, if that can be done. A CRC is linear: the difference of the two
- * checksums is the damage, shifted through the register once for each byte up to the end. Shifting it back finds that byte.
+ * Makes a record match its checksum by changing at most one byte, if that can be done. A CRC is linear: the difference
+ * of the two checksums is the damage, shifted through the register once for each byte up to the end. Shifting it back
+ * finds that byte.
  */
 function correctByte({ bytes, words, start, valueStart, valueBytes }: LogRecord, seed: number): boolean {
   const end = valueStart + valueBytes

@@ -1,9 +1,9 @@
 /**
- * Buffers the new keys found during replay and inserts them into the ordered indexes in bulk, with neighbours together. In
- * log order, each insert would take a cache miss on a different leaf.
+ * Buffers the new keys found during replay and inserts them into the ordered indexes in bulk, with neighbours together.
+ * In log order, each insert would take a cache miss on a different leaf.
  *
- * The ordered indexes lack these keys until `flush` is called, so call it before using them. The sort is approximate, by the
- * 4 bytes after the common prefix, and affects only speed.
+ * The ordered indexes lack these keys until `flush` is called, so call it before using them. The sort is approximate,
+ * by the 4 bytes after the common prefix, and affects only speed.
  */
 
 import { LocationList } from '../sorted/location-list.ts'
@@ -11,7 +11,9 @@ import { prefetchKeysMax } from '../versions/prefetch.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { deadBit } from '../versions/versions.ts'
 
-/** A key's index and its 32-bit sort prefix must together be exact in a double. */
+/**
+ * Maximum keys buffered. A key's index in the buffer and its 32-bit sort prefix must together fit exactly in a double.
+ */
 const keysMax = 2 ** 20
 
 export class NewKeys {

@@ -34,7 +34,9 @@ interface SortedSalvaged {
   readonly recordsKept: number
 }
 
-/** Salvages the records of every segment in the manifest. Each segment keeps its number, and therefore its precedence. */
+/**
+ * Salvages the records of every segment in the manifest. Each segment keeps its number, and therefore its precedence.
+ */
 export async function salvageSorted(
   parts: Salvage,
   directory: string,
@@ -74,7 +76,7 @@ async function salvageSegment(
     lost.push({ file: path, offset: 0, bytes: entry.bytes, records: entry.records })
     return undefined
   }
-  // A damaged header may still hold the right seed. The record checksums will show.
+  // A damaged header may still hold the right seed. If it does not, the record checksums will fail.
   const seed = words[segmentHeader.seed / 4]
   if (size !== entry.bytes) fault(Math.min(size, entry.bytes), `it has ${size} bytes, not ${entry.bytes}`)
   const footer = readFooter(bytes, words, seed, size)
@@ -90,7 +92,8 @@ async function salvageSegment(
   }
   if (faults.length === faultsBefore) {
     if (target !== undefined) await copyFile(disk, path, bytes, size, targetPath(target, entry.number))
-    // Revisions lost with other files will be reassigned, so `madeRevision` no longer holds.
+    // Reset `madeRevision` (the oldest retained revision when the segment was written). Revisions lost with other files
+    // will be assigned again, so it may no longer be true.
     return { ...entry, madeRevision: 0 }
   }
   // Compressed records are re-encoded, because their blocks move. Each surviving block precedes its records.
@@ -105,7 +108,10 @@ async function salvageSegment(
   )
 }
 
-/** Scans a segment and reports each damaged range with the keys around it. Returns a function that visits the valid records. */
+/**
+ * Scans a segment and reports each damaged range with the keys around it. Returns a function that visits the valid
+ * records.
+ */
 function recordsOf(
   image: { bytes: Uint8Array; words: Uint32Array; seed: number },
   end: number,

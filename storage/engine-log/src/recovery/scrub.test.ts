@@ -1,4 +1,7 @@
-/** The scrub: its schedule, read rate, fault reports and yielding to other tasks. */
+/**
+ * Tests the scrub (background verification of files): its schedule, read rate, fault reports and yielding to other
+ * tasks.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

@@ -1,8 +1,8 @@
 /**
  * Recovers the sorted segments listed in the segment manifest. This runs before log recovery, since the log is newer.
  *
- * A sorted segment is durable before the manifest lists it, so anything missing or invalid in one is corruption, never a
- * torn write. The damage is reported and every valid record is kept. Unlisted files are leftovers from a crash.
+ * A sorted segment is durable before the manifest lists it, so anything missing or invalid in one is corruption, never
+ * a torn write. The damage is reported and every valid record is kept. Unlisted files are leftovers from a crash.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -52,7 +52,7 @@ interface Location {
   readonly start: number
 }
 
-/** Reads every sorted segment; returns what is damaged. */
+/** Reads and indexes every sorted segment, and returns the damage that it found. */
 export function* recoverSorted(options: RecoverSortedOptions): Steps<Damage> {
   const { log, replay } = options
   const damage: Damage = { faults: [], gaps: [] }
@@ -78,9 +78,9 @@ function* recoverSegment(
   const { number } = entry
   const file = `${directory}/${segmentFileName(number, 'sorted')}`
   const fault = (offset: number, problem: string): void => void faults.push({ file, offset, problem })
-  /** Records a gap from the last fault up to `end`. */
+  /** Records the bytes from the last fault up to `end` as lost. */
   const lostUpTo = (end: number): void => {
-    // A segment without a footer, found without the manifest, has no known revision range.
+    // If both the manifest and the segment's footer were lost, the segment's revision range is unknown.
     const revisionMax = entry.records === 0 ? Number.POSITIVE_INFINITY : entry.maxRevision
     gaps.push({ fault: faults.at(-1)!, end, revisionMin: entry.minRevision, revisionMax })
   }
@@ -121,7 +121,7 @@ function* recoverSegment(
     fault(0, `it has ${records} records, not ${entry.records}`)
     lostUpTo(Number.POSITIVE_INFINITY)
   }
-  // Missing bytes cannot be mapped, so a truncated file is served from its in-memory image.
+  // Missing bytes cannot be mapped, so a truncated file is served from its copy in memory.
   if (segment.file.size() >= segment.end) log.seal(segment)
 }
 
@@ -160,7 +160,7 @@ function readSegment(
 
 /**
  * Returns leftover files: sorted segments missing from the manifest, log segments before its start, and an unfinished
- * checkpoint. An unlisted sorted segment that belongs elsewhere is added to `faults` instead.
+ * checkpoint. An unlisted sorted segment with the header of another segment or store is added to `faults` instead.
  */
 export function findLeftovers(
   { disk, log, storeId, directory }: Pick<RecoverSortedOptions, 'disk' | 'log' | 'storeId' | 'directory'>,
@@ -189,8 +189,8 @@ export function findLeftovers(
 }
 
 /**
- * Whether an unlisted file has the valid header of another segment or store. A crash cannot cause that, so it must not be
- * removed.
+ * Whether an unlisted file has the valid header of another segment or store. A crash cannot cause that, so it must not
+ * be removed.
  */
 function isForeign(disk: Disk, path: string, number: number, storeId: string): boolean {
   const file = disk.open(path, 'read')

@@ -1,7 +1,7 @@
 /**
- * Indexes the records of sorted segments when a store is opened: first all puts, in any segment order, then all deletes.
- * Precedence follows revision and segment number, never file order (sorted-segment.ts), so a retained delete overrides an
- * older put wherever the two are stored.
+ * Indexes the records of sorted segments when a store is opened: first all puts, in any segment order, then all
+ * deletes. Precedence follows revision and segment number, never file order (sorted-segment.ts in @orbitkv/log), so a
+ * retained delete overrides an older put wherever the two are stored.
  */
 
 import { keyAfter } from '@orbitkv/bytes'
@@ -62,7 +62,8 @@ export class SortedReplay {
     for (let from: Uint8Array = first; ; ) {
       const key = this.#keyFrom(space, from, end)
       if (key === undefined) return
-      // Only its own batch shares its revision, and puts later in that batch survive it, so a range delete loses ties.
+      // Segment 0 makes a put with the same revision survive. Such a put is in the range delete's own batch, where
+      // later puts must be kept.
       this.#deleteOlder(space, key, record.revision, 0)
       from = keyAfter(key)
     }
@@ -77,7 +78,9 @@ export class SortedReplay {
     return this.#index.records.keyCopy(segment, offset8)
   }
 
-  /** Removes the key if its newest record precedes the delete: a lower revision, or the same one in an earlier segment. */
+  /**
+   * Removes the key if its newest record precedes the delete: a lower revision, or the same one in an earlier segment.
+   */
   #deleteOlder(space: KeyspaceIndex, key: Uint8Array, revision: number, segment: number): void {
     const point = this.#point
     point.find(space.id, key, 0, key.length)

@@ -1,11 +1,14 @@
-/** Seeding a cluster: a snapshot of a standalone directory, which stays standalone. */
+/** Exports a standalone store as a snapshot from which a cluster can be seeded. The store itself stays standalone. */
 
 import { assert } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import { exportSnapshot } from '@orbitkv/log'
 import { type OpenLogOptions, openLogEngine } from '../open.ts'
 
-/** Yields chunks for `installSnapshot`. Fails with `disk.locked` if the store is open, `engine.read_only` if it is damaged. */
+/**
+ * Yields chunks for `installSnapshot`. Fails with `disk.locked` if the store is open, `engine.read_only` if it is
+ * damaged.
+ */
 export async function* exportStore(
   path: string,
   options: Pick<OpenLogOptions, 'disk' | 'clock' | 'config' | 'randomUint32'>,

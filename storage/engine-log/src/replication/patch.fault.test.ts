@@ -91,7 +91,10 @@ test('a flipped bit is repaired in any field, padding or header, and in the zero
   await expectIntact('/a', 'after all flips')
 })
 
-/** Position 17 is the last of epoch 1, and its copy comes from a peer that does not know that it has committed. */
+/**
+ * Sets up a repair of position 17, the last batch of epoch 1, from a peer that does not know that the batch has
+ * committed.
+ */
 async function endOfEpoch() {
   const { disk, expectIntact } = await twoReplicas()
   const [{ path, seed, start, end }] = survey(disk, '/a').runs

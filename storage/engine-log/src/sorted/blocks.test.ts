@@ -1,4 +1,6 @@
-/** Compressed blocks: records read back unchanged, incompressible ones are stored as they are, and the cache is bounded. */
+/**
+ * Compressed blocks: records read back unchanged, incompressible ones are stored as they are, and the cache is bounded.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -38,7 +40,7 @@ function entriesOf(engine: Engine): Entry[] {
   return Array.from(engine.range(0, {}), (record) => [decodeText(copyKey(record)), copyValue(record)] as const)
 }
 
-/** Values of text, as long as `valueBytes`. */
+/** Returns `count` entries with compressible text values of `valueBytes` each. */
 function texts(count: number, valueBytes: number): Entry[] {
   return Array.from({ length: count }, (_, i) => {
     const key = `user:${String(i).padStart(6, '0')}`

@@ -1,12 +1,12 @@
 /**
  * Chooses the inputs of the next compaction.
  *
- * Segments with the largest fraction of dead bytes go first (garbage-order.ts). Log segments can be compacted only oldest
- * first, and only once they precede every retained state.
+ * Segments with the largest fraction of dead bytes go first (garbage-order.ts). Log segments can be compacted only
+ * oldest first, and only once they hold nothing newer than the oldest retained revision.
  *
- * Rewriting a sorted segment does not always remove its deletes: they are kept while another segment may hold the records
- * that they delete (compaction.ts). Once deletes accumulate, all such segments are rewritten in turn, after which the
- * deletes can be dropped.
+ * Rewriting a sorted segment does not always remove its deletes: they are kept while another segment may hold the
+ * records that they delete (compaction.ts). Once deletes accumulate, all such segments are rewritten in turn, after
+ * which the deletes can be dropped.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -16,34 +16,37 @@ import { deadShareOf, rankByGarbage } from './garbage-order.ts'
 import type { Relocation } from './relocation.ts'
 
 /**
- * A compaction reads at most this fraction of the store, within the bounds below. Its live data is on disk twice until the
- * inputs are removed, and sorting its keys takes memory.
+ * A compaction reads at most this fraction of the store, within the bounds below. Its live data is on disk twice until
+ * the inputs are removed, and sorting its keys takes memory.
  */
 const inputShareMax = 1 / 32
 const inputBytesMin = 64 * MiB
-/** With small segments, the lower bound is this many segments instead. */
+/** The lower bound is the size of this many segments instead, if that is less than `inputBytesMin`. */
 const inputSegmentsMin = 8
 const inputBytesCap = 256 * MiB
 /**
- * Inputs this many times larger than their live data may exceed the size limit by the same factor, because every compaction
- * costs its syncs and a file however little it writes.
+ * If the inputs are at least this many times larger than their live data, the size limit is multiplied by this factor.
+ * Every compaction costs several syncs and a new file, however little it writes.
  */
 const sparseFactor = 3
 /**
- * A sorted segment with a smaller dead fraction is skipped. This must be below the store's compaction trigger, or compaction
- * would never end.
+ * A sorted segment with a smaller dead fraction is skipped. This must be below the store's compaction trigger, or
+ * compaction would never end.
  */
 const deadShareMin = 0.15
 /** A compaction that frees less than this fraction of its inputs is not worthwhile. */
 const gainShareMin = 0.1
-/** Overrides `gainShareMin` once garbage reaches this fraction of the store. */
+/** Once garbage reaches this fraction of the store, a compaction runs even if it frees less than `gainShareMin`. */
 const coldShareMin = 0.2
 /** Replaces `coldShareMin` while disk space is short. */
 const coldShareMinWhenShort = 0.04
 /** Segments are rewritten to purge deletes once the deletes make up this fraction of the affected segments. */
 const deletesShareMin = 0.2
 
-/** The compaction horizon: the oldest retained revision and the published position. */
+/**
+ * Limits what compaction may rewrite: nothing newer than the oldest retained revision, and nothing after the last
+ * position visible to readers.
+ */
 export interface Horizon {
   readonly revision: number
   readonly position: number
@@ -62,7 +65,7 @@ export function candidates(log: Log, horizon: Horizon): Segment[] {
   return found
 }
 
-/** Whether all records of a log segment are published and no newer than the oldest retained revision. */
+/** Whether all records of a log segment are visible to readers and no newer than the oldest retained revision. */
 export function isBeforeHorizon({ lastBatch }: Segment, { revision, position }: Horizon): boolean {
   return lastBatch.revision <= revision && lastBatch.position <= position
 }
@@ -91,8 +94,9 @@ interface PurgeRound {
 }
 
 /**
- * Selects the segments with deletes or dead records, except those written at the current horizon, where a rewrite gains
- * nothing.
+ * Selects the sorted segments to rewrite so that their deletes can be dropped: those with deletes or dead records.
+ * Segments written since the oldest retained revision last advanced are excluded, since a rewrite gains nothing. The
+ * result is empty unless deletes make up `deletesShareMin` of the selected segments.
  */
 function purgeRoundOf(log: Log, relocation: Relocation, { revision }: Horizon): PurgeRound {
   const segments = new Set<Segment>()
@@ -129,8 +133,8 @@ export interface SpaceLimits {
 }
 
 /**
- * Picks the inputs of a compaction. Their live data is on disk twice until they are removed, so scope 'garbage' takes only
- * as many as `freeBytes` allows, and throws `engine.full` if none fits.
+ * Picks the inputs of a compaction. Their live data is on disk twice until they are removed, so scope 'garbage' takes
+ * only as many as `freeBytes` allows, and throws `engine.full` if none fits.
  */
 export function pickInputs(
   log: Log,
@@ -145,8 +149,8 @@ export function pickInputs(
   const bytesMin = Math.min(inputBytesMin, inputSegmentsMin * segmentBytes)
   const inputBytesMax = Math.min(inputBytesCap, Math.max(bytesMin, storeBytes * inputShareMax))
   const round = purgeRoundOf(log, relocation, horizon)
-  // Ties go to the oldest. Segments that are rewritten to drop tombstones all tie, unless one has more garbage of its
-  // own.
+  // Sort oldest first, so that the oldest segment wins a tie in the ranking below. The segments that are rewritten to
+  // drop tombstones all get the same rank, unless one has more garbage of its own.
   found.sort((a, b) => a.madeRevision - b.madeRevision)
   const measured = found.map((segment) => {
     const { end } = segment
@@ -182,7 +186,8 @@ export function pickInputs(
   }
   if (inputs.length === 0 && lacksSpace) throw engineErrors.full({ path: log.directory })
   if (garbageBytes >= bytes * gainShareMin) return inputs
-  // The oldest log segments are mostly live, and the garbage follows them. Rewrite them once to reach it.
+  // These inputs would free little. But log segments must be compacted oldest first, so mostly live ones can block the
+  // garbage in newer ones. Compact them anyway if the store as a whole has enough garbage.
   return reclaimableBytes(log, relocation, horizon) >= storeBytes * (isShort ? coldShareMinWhenShort : coldShareMin)
     ? inputs
     : []

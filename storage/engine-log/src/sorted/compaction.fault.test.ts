@@ -1,6 +1,6 @@
 /**
- * Faults during compaction: power loss, a full disk, failed writes, syncs and reads, and bit flips. No durable record may
- * be lost, no deleted key may reappear, and the store must open without repair.
+ * Faults during compaction: power loss, a full disk, failed writes, syncs and reads, and bit flips. No durable record
+ * may be lost, no deleted key may reappear, and the store must open without repair.
  */
 
 import assert from 'node:assert/strict'
@@ -27,7 +27,10 @@ type LogEngine = Engine & { validate(): void }
 const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0 }
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 
-/** A clock on which every time slice has already ended. Turns are microtasks, and the power may be cut at any of them. */
+/**
+ * A clock that makes compaction yield at every opportunity. Its waits are microtasks, and the power may be cut at any
+ * of them.
+ */
 function slicingClock(): Clock {
   let nowMs = 0
   return { ...realClock, monotonic: () => (nowMs += 1000), turn: () => Promise.resolve() }
@@ -87,7 +90,10 @@ function retain(engine: Engine, model: ReferenceModel, random: Random): void {
   model.retain(revision)
 }
 
-/** Runs compactions of one history, each with a power cut at a random point. Throws if durable data is lost. */
+/**
+ * Runs a random workload with compactions, and cuts the power at a random point of each. Throws if durable data is
+ * lost.
+ */
 async function cutPower(seed: number): Promise<void> {
   const random = new Random(seed)
   const disk = new SimulatedDisk({ seed })

@@ -1,11 +1,11 @@
 /**
- * Model test of compaction. Every time slice ends immediately, and random operations run between slices: writes, deletes,
- * truncations, retention, reads of every retained state, and steps of open scans. After each step the engine must match
- * the reference model.
+ * Model test of compaction. Every time slice ends immediately, and random operations run between slices: writes,
+ * deletes, truncations, retention, reads of every retained state, and steps of open scans. After each step the engine
+ * must match the reference model.
  *
  * A truncation aborts a compaction, so most would not get far. Half of the histories are therefore "calm": no
- * truncations, few operations between slices, and reopened without a checkpoint, so that recovery relies on the segments
- * alone.
+ * truncations, few operations between slices, and reopened without a checkpoint, so that recovery relies on the
+ * segments alone.
  */
 
 import assert from 'node:assert/strict'
@@ -34,7 +34,7 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 const keyspaces = [0, 1, 7]
 const steps = 120
 
-/** A clock on which every time slice has already ended. Each turn runs a callback of the test. */
+/** A clock that makes compaction yield at every opportunity, and calls `between` each time it does. */
 class SlicingClock implements Clock {
   readonly #clock = new SimulatedClock()
   #monotonicMs = 0
@@ -184,7 +184,7 @@ class History {
 
   #beginRange(): void {
     const { engine, model } = this
-    // An internal batch, which takes no revision, may still change what the newest revision shows.
+    // Avoid the newest revision: a housekeeping batch takes no revision of its own, so it may still change that one.
     if (engine.oldestRevision === engine.publishedRevision) return
     const at = this.#random.between(engine.oldestRevision, engine.publishedRevision - 1)
     const keyspace = this.#random.pick(keyspaces)

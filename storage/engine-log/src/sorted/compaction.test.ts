@@ -66,7 +66,7 @@ async function reopened(disk: SimulatedDisk, engine: Engine): Promise<LogEngine>
 
 describe('compaction', () => {
   test('takes more segments at once if they are mostly garbage', async () => {
-    /** The number of segments that one compaction removes, for a given fraction of live records. */
+    /** The number of segments that one compaction removes, when one in `oneOf` records is live. */
     const taken = async (oneOf: number): Promise<number> => {
       const disk = new SimulatedDisk()
       const engine = await open(disk)
@@ -90,7 +90,7 @@ describe('compaction', () => {
     commit(engine, put('filler', '.'.repeat(20_000)))
     await engine.sync()
     engine.retain(kept)
-    // The records of `kept` are now old versions, and their segment is compacted.
+    // These writes turn the records at revision `kept` into old versions, which the compaction must keep.
     commit(engine, put('k', 'three'))
     commit(engine, deleteChange(0, encodeText('gone')))
     commit(engine, deleteRangeChange(0, encodeText('r'), encodeText('s')))

@@ -1,27 +1,28 @@
 /**
- * Online compaction: rewrites a set of input segments into sorted segments that hold only the records still needed, while
- * reads and writes continue. Spec: docs/formats/sorted-v1.md
+ * Online compaction: rewrites a set of input segments into sorted segments that hold only the records still needed,
+ * while reads and writes continue. Spec: docs/formats/sorted-v1.md
  *
- *   check   Read every input byte from disk and verify it. Collect the deletes to keep and, in a partial compaction, the
- *           records of all keys, both newest and superseded.
- *   write   Copy the needed records to new segments in key order. A partial compaction sorts the collected records; a full
- *           one scans the ordered indexes.
+ *   check   Read every input byte from disk and verify it. Collect the deletes to keep and, in a partial compaction,
+ *           the records of all keys, both newest and superseded.
+ *   write   Copy the needed records to new segments in key order. A partial compaction sorts the collected records; a
+ *           full one scans the ordered indexes.
  *   commit  Sync the new segments, then replace the inputs with them in the segment manifest.
  *   move    Redirect the indexes and version links.
  *   drop    Release the inputs.
  *
  * Invariants:
- * 1. The inputs hold no record above the oldest retained revision. Log inputs are the oldest log segments, so the remaining
- *    log has no gap.
- * 2. A put is kept if it is the newest of its key or a version link references it. Keys are overwritten concurrently, so the
- *    links are scanned both before and after the keys. When the records were collected instead, one link scan afterwards is
- *    enough, since a record overwritten later is already queued. A log truncation aborts the compaction, because it could
- *    revive a record that no scan saw.
+ * 1. The inputs hold no record above the oldest retained revision. Log inputs are the oldest log segments, so the
+ *    remaining log has no gap.
+ * 2. A put is kept if it is the newest of its key or a version link (versions/versions.ts) references it. Keys are
+ *    overwritten concurrently, so the links are scanned both before and after the keys. When the records were collected
+ *    instead, one link scan afterwards is enough, since a record overwritten later is already queued. A log truncation
+ *    aborts the compaction, because it could revive a record that no scan saw.
  * 3. A delete is kept if a sorted segment outside the inputs may hold an older record of its key, which recovery would
- *    otherwise resurrect. That is impossible if the segment has no dead records, or was written when the delete already
- *    preceded every retained state.
- * 4. A failure or crash before the commit leaves the store unchanged; after it, files missing from the manifest are removed.
- *    If the commit itself fails, either manifest may be on disk, so the files of both are kept and the log is poisoned.
+ *    otherwise resurrect. That is impossible if the segment has no dead records, or was written when the delete was
+ *    already older than the oldest retained revision.
+ * 4. A failure or crash before the commit leaves the store unchanged; after it, files missing from the manifest are
+ *    removed. If the commit itself fails, either manifest may be on disk, so the files of both are kept and the log is
+ *    poisoned.
  * 5. No step blocks the event loop for longer than a time slice.
  */
 
@@ -60,7 +61,10 @@ export interface CompactionOptions {
   readonly storeId: string
   /** The folder of the sorted segments. */
   readonly directory: string
-  /** How to obtain key order: by sorting the inputs' records, or by scanning the index, which is faster for most of the store. */
+  /**
+   * How to obtain key order: by sorting the inputs' records, or by scanning the index, which is faster for most of the
+   * store.
+   */
   readonly order: 'records' | 'keys'
   /** The oldest retained revision. Versions visible only before it have already left the indexes. */
   readonly oldestRevision: number
@@ -70,7 +74,7 @@ export interface CompactionOptions {
   readonly sync: () => Promise<unknown>
   /** Moves values to or from cold storage as they are copied. */
   readonly mover?: ValueMover | undefined
-  /** Awaited between slices. */
+  /** Awaited between time slices, to let the event loop run. */
   readonly pause: () => Promise<void>
   /** Polled at each time slice. Returning true abandons the compaction and leaves no trace. */
   readonly isStopping: () => boolean
@@ -87,7 +91,7 @@ export interface Compacted {
   readonly files: readonly string[]
 }
 
-/** Rewrites the inputs. */
+/** Compacts `inputs` into new sorted segments. If it is stopped before it commits, the result is empty. */
 export async function compactSegments(options: CompactionOptions, inputs: readonly Segment[]): Promise<Compacted> {
   const compaction = new Compaction(options, inputs)
   try {
@@ -125,11 +129,17 @@ class Compaction {
   readonly #options: CompactionOptions
   readonly #inputs: readonly Segment[]
   readonly #inputSet: SegmentSet
-  /** The segments whose index entries a key scan examines: the inputs and all sorted segments. */
+  /**
+   * A scan of the ordered index examines only the entries that point into these segments: the inputs and all sorted
+   * segments.
+   */
   readonly #scannedSet: SegmentSet
   /** Deletes below this revision are dropped: no sorted segment outside the inputs still holds what they deleted. */
   readonly #deletesFrom: number
-  /** Records to merge into the output: deletes to keep, and older puts tagged with the version link that references them. */
+  /**
+   * Records to merge into the output: deletes to keep, and older puts tagged with the version link that references
+   * them.
+   */
   readonly #extras = new LocationList()
   /** The key order of `#extras`, and how far it has been written. */
   #order: KeyOrder
@@ -143,7 +153,7 @@ class Compaction {
   readonly #moved = new LocationList()
   readonly #outputs: { segment: Segment; entry: SortedEntry; firstMoved: number }[] = []
   #writer: SortedWriter | undefined
-  /** The last copy failed because a transfer to or from cold storage must finish first. */
+  /** Whether the last `#copy` returned false because a transfer to or from cold storage must finish first. */
   #isMoverBusy = false
   #isCommitting = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
@@ -186,7 +196,8 @@ class Compaction {
         visit: (record, offset) => {
           if (this.#options.order === 'records') this.#list(record, segment.number, offset >>> 3)
           if (record.isPut || record.revision < this.#deletesFrom) return
-          // The oldest retained state sees a newer put, which already overrides whatever this deleted.
+          // Drop the delete if the key exists again at the oldest retained revision: that newer put already overrides
+          // whatever was deleted.
           if (record.kind === 'delete' && this.#isSeenByOldest(record)) return
           this.#extras.push(segment.number, offset >>> 3, noLink)
         },
@@ -269,7 +280,10 @@ class Compaction {
     return (this.#copied[segment][offset8 >>> 5] & (1 << (offset8 & 31))) !== 0
   }
 
-  /** Copies a keyspace's records from the inputs. Scans the keys in time slices and copies each slice's records immediately. */
+  /**
+   * Copies a keyspace's records from the inputs. Scans the keys in time slices and copies each slice's records
+   * immediately.
+   */
   async #writeSpace(space: KeyspaceIndex): Promise<void> {
     const { relocation } = this.#options.index
     const found = new LocationList()
@@ -298,7 +312,7 @@ class Compaction {
    */
   async #writeExtrasBefore(keyspace: number, locations?: LocationList, slot = 0): Promise<void> {
     const extras = this.#extras
-    // Re-read after each wait, because a segment may have released its image meanwhile.
+    // Re-read the record after each wait, because its segment may have released its in-memory copy meanwhile.
     const next = (): LogRecord | undefined =>
       locations && this.#at(this.#record, locations.segment(slot), locations.offset8(slot))
     let record = next()
@@ -362,7 +376,9 @@ class Compaction {
     this.touched = sum
   }
 
-  /** Copies a record. Returns false if the output is full, or if a transfer to or from cold storage must finish first. */
+  /**
+   * Copies a record. Returns false if the output is full, or if a transfer to or from cold storage must finish first.
+   */
   #copy(locations: LocationList, index: number): boolean {
     const segment = locations.segment(index)
     const offset8 = locations.offset8(index)
@@ -431,8 +447,8 @@ class Compaction {
   async commit(): Promise<void> {
     const { disk, log, storeId, directory } = this.#options
     this.#throwIfStopped()
-    // Versions dropped meanwhile were not copied. Read this revision before the sync, so that the manifest names a
-    // durable state.
+    // The manifest needs the current oldest revision, because versions dropped during the compaction were not copied.
+    // Read it before the sync, so that the revision is durable.
     const oldestRevision = this.#options.oldestNow()
     // The records that supersede the uncopied ones must be durable before those are removed.
     await this.#options.sync()
@@ -444,7 +460,7 @@ class Compaction {
       generation: contents.generation + 1,
       oldestRevision,
       logStart: last === undefined ? contents.logStart : log.logAfter(last.number).number,
-      // After recovery, a segment emptied by truncation does not know the batch that preceded it.
+      // Skip empty segments: after recovery, a segment emptied by truncation has no valid `lastBatch`.
       base: inputLogs.findLast(({ end }) => end > segmentHeaderBytes)?.lastBatch ?? contents.base,
       sorted: [
         ...contents.sorted.filter(({ number }) => this.#inputSet[number] !== 1),
@@ -485,7 +501,8 @@ class Compaction {
       let prefetchedTo = at
       for (let i = 0; i < entry.records; i++) {
         if (i % copiesPerCheck === 0 && !this.#hasTimeLeft()) {
-          // Cursors hold old locations, and an overwrite marks only a record's current location as superseded.
+          // Make open cursors forget their cached locations. An overwrite during the pause marks only the record's new
+          // location as superseded, so a cursor with the old location would miss it.
           index.cursors.leave()
           await this.#slice(false)
         }
@@ -495,8 +512,8 @@ class Compaction {
         at = record.start + record.recordBytes
         if (!record.isPut) continue
         const moved = firstMoved + i
-        // After a truncation, link numbers may have been reused, and keys may point to previously replaced records
-        // again.
+        // Ignore the saved version link if the log was truncated meanwhile: its number may have been reused, and the
+        // record may be the newest of its key again.
         const linkTag = log.cuts === this.#cutsBefore ? this.#moved.tag(moved) : noLink
         const { number } = segment
         index.relocation.move(

@@ -106,7 +106,7 @@ describe('compaction and deletes', () => {
     await engine.sync()
     while (!engine.retain(engine.publishedRevision));
     await engine.compact('all')
-    // All of these are at the revision that remains the oldest.
+    // The deletes below all share one revision, which stays the oldest retained one.
     commit(engine, put('b', ''))
     const revision = engine.publishedRevision
     for (let i = 0; i < 5000; i++) {

@@ -1,6 +1,6 @@
 /**
- * Ranks segments for compaction, largest dead fraction first: the greedy policy of M. Rosenblum, J. Ousterhout, "The design
- * and implementation of a log-structured file system", 1992.
+ * Ranks segments for compaction, largest dead fraction first: the greedy policy of M. Rosenblum, J. Ousterhout, "The
+ * design and implementation of a log-structured file system", 1992.
  *
  * Log segments can be removed only oldest first. A log segment is therefore grouped with the preceding ones that have a
  * smaller dead fraction, since they must be compacted with it.

@@ -1,14 +1,14 @@
 /**
- * An incremental, stable sort that pauses whenever the caller's time slice ends, so sorting a million items never blocks the
- * event loop.
+ * An incremental, stable sort that pauses whenever the caller's time slice ends, so sorting a million items never
+ * blocks the event loop.
  *
- * Each item has a two-word sort prefix, its head. The first word is radix sorted. Runs with equal first words are then merge
- * sorted by the second word and finally by the caller's comparison.
+ * Each item has a two-word sort prefix, its head. The first word is radix sorted. Runs with equal first words are then
+ * merge sorted by the second word and finally by the caller's comparison.
  */
 
 import { freeBuffer } from '@orbitkv/bytes'
 
-/** Compares two items with equal heads: negative where the first comes first. */
+/** Compares two items whose sort prefixes are equal. Returns a negative number if `first` sorts before `second`. */
 export type CompareItems = (first: number, second: number) => number
 
 /** An entry is three words: the high and low halves of the head, and the item's number. */
@@ -191,8 +191,8 @@ export class HeadSort {
 }
 
 /**
- * Allocates without zeroing, which would block for milliseconds at half a million items. Every word is written before it is
- * read.
+ * Allocates without zeroing, which would block for milliseconds at half a million items. Every word is written before
+ * it is read.
  */
 function unzeroed(words: number): Uint32Array<ArrayBuffer> {
   return new Uint32Array(Buffer.allocUnsafeSlow(4 * words).buffer)

@@ -37,7 +37,7 @@ export class KeyOrder {
     return this.#locations.length
   }
 
-  /** The list index of the record at a sorted index. */
+  /** Returns the index in the location list of the record that has position `index` in sorted order. */
   at(index: number): number {
     return this.#sort.item(index)
   }
@@ -95,7 +95,7 @@ function wordAt(record: LogRecord, index: number): number {
   return word >>> 0
 }
 
-/** By keyspace, key and revision. */
+/** Compares two records by keyspace, then key, then revision. */
 export function compareRecords(a: LogRecord, b: LogRecord): number {
   if (a.keyspace !== b.keyspace) return a.keyspace - b.keyspace
   const { bytes, keyStart, keyBytes } = b

@@ -1,6 +1,6 @@
 /**
- * A growable list of record locations, each with a caller-defined tag, stored in typed arrays. It grows in chunks, because
- * copying millions of entries to a larger array would block the event loop.
+ * A growable list of record locations, each with a caller-defined tag, stored in typed arrays. It grows in chunks,
+ * because copying millions of entries to a larger array would block the event loop.
  */
 
 import { freeBuffer } from '@orbitkv/bytes'

@@ -1,6 +1,7 @@
 /**
- * Schedules the background maintenance that reads or rewrites whole files: compaction, checkpoints, scrub and verification.
- * Tasks run one at a time, so that none removes a file that another is using. `stop` abandons the running task.
+ * Schedules the background maintenance that reads or rewrites whole files: compaction, checkpoints, scrub and
+ * verification. Tasks run one at a time, so that none removes a file that another is using. `stop` abandons the running
+ * task.
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
@@ -23,19 +24,25 @@ import type { VersionIndex } from '../versions/version-index.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
 import { type Horizon, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
 
-/** File descriptors that a compaction needs besides its outputs: the manifest, its directory, and a spare for concurrent work. */
+/**
+ * File descriptors that a compaction needs besides its outputs: the manifest, its directory, and a spare for concurrent
+ * work.
+ */
 const otherFiles = 3
 
 /**
- * Delay after a compaction before a checkpoint may start, unless checkpoints have priority. Under steady overwrites the next
- * compaction would invalidate it.
+ * Delay after a compaction before a checkpoint may start, unless checkpoints have priority. Under steady overwrites the
+ * next compaction would invalidate it.
  */
 const cooldownMs = 5000
-/** Compaction is deferred for a checkpoint only if the free space is this multiple of what will be written meanwhile. */
+/**
+ * Compaction is deferred for a checkpoint only if the free space is this multiple of what will be written meanwhile.
+ */
 const freeSpaceFactor = 4
 /**
- * Cap on the checkpoint's contribution to garbage. Compaction starts at 24% garbage and rewrites sorted segments from 15%,
- * so a checkpoint may account only for the difference.
+ * The checkpoint file counts as garbage, but only up to this fraction of the garbage in segments. The store starts
+ * compaction at 24% garbage, and a sorted segment is worth rewriting from 15%, so the checkpoint may add at most the
+ * difference.
  */
 const checkpointShareMax = 0.6
 
@@ -50,12 +57,12 @@ export interface MaintenanceOptions {
   readonly index: VersionIndex
   readonly directory: BatchDirectory
   readonly horizon: () => Horizon
-  /** Drops a bounded number of versions that precede the oldest retained state. Returns false if more remain. */
+  /** Drops a bounded number of versions that no retained revision needs. Returns false if more remain. */
   readonly retain: () => boolean
   readonly sync: () => Promise<number>
-  /** Seals the newest batch. */
+  /** Closes the newest batch to further changes. */
   readonly seal: () => void
-  /** The newest batch. */
+  /** Returns the position, revision and time of the newest batch. */
   readonly appended: () => LogBase
 }
 
@@ -133,7 +140,7 @@ export class Maintenance {
     return deadBytes > freeBytes
   }
 
-  /** Accounts for a sealed batch of `bytes`. */
+  /** Called when a batch of `bytes` is complete. Starts a checkpoint if one is now due. */
   wroteLog(bytes: number): void {
     this.#checkpoints.wroteLog(bytes)
     this.#checkpointIfDue()
@@ -167,8 +174,8 @@ export class Maintenance {
         // On a disk that others have filled, the garbage may all be in the active segment.
         await this.sealActive()
       }
-      // Do this last: retention may have advanced during the waits above, and no input record may still have a
-      // version link.
+      // Drop expired versions only now, because retention may have advanced during the waits above. The version history
+      // must no longer list any write in the input segments.
       while (!retain()) await clock.turn()
       if (scope === 'garbage' && this.#defersForCheckpoint()) return 0
       const inputs = this.#pick(scope)
@@ -178,7 +185,8 @@ export class Maintenance {
         pause,
         isStopping: () => this.#isStopping,
       })
-      // The log is compacted oldest first, so a pass may have moved only live data on its way to the garbage.
+      // The log is compacted oldest first, so a pass may have moved only live data on its way to the garbage. If disk
+      // space is short, run another pass at once.
       const movedOnlyLiveData = freedBytes === 0 && files.length > 0 && inputs.some(({ kind }) => kind === 'log')
       return scope === 'garbage' && movedOnlyLiveData && this.#isShortOfSpace ? compactTask() : freedBytes
     }
@@ -194,7 +202,8 @@ export class Maintenance {
       while (!retain()) await clock.turn()
       const inputs = pick()
       if (inputs.length === 0 || this.#isStopping) return
-      // A compaction that has committed must finish, so a pause that throws only asks it to stop.
+      // If `pause` throws, ask the compaction to stop and rethrow afterwards, because a compaction that has committed
+      // must run to its end.
       const failures: unknown[] = []
       await this.#compactInputs(inputs, {
         order: 'records',
@@ -284,7 +293,7 @@ export class Maintenance {
     try {
       return this.#pick(scope).length > 0
     } catch (error) {
-      // The compaction reports the error itself when it runs.
+      // The compaction will hit the same error when it runs, and report it then.
       if (error instanceof OrbitError) return false
       throw error
     }
@@ -343,8 +352,8 @@ export class Maintenance {
   }
 
   /**
-   * Runs a task exclusively. While it waits, `requestStop` is called to make a running task yield if that task does so only on
-   * request.
+   * Runs a task once no other task is running. While waiting, it asks a running scrub to stop and calls `requestStop`,
+   * through which the caller can ask a running checkpoint to stop too.
    */
   async exclusive<Result>(run: () => Promise<Result>, requestStop = () => {}): Promise<Result> {
     while (this.#running !== undefined) {

@@ -1,14 +1,16 @@
 /**
  * The index operations that compaction uses to relocate records while the store keeps serving.
  *
- * The work runs in time slices, with reads and writes in between. A record may be overwritten after it was copied and before
- * it is moved, so each step rechecks the current state.
+ * The work runs in time slices, with reads and writes in between. A record may be overwritten after it was copied and
+ * before it is moved, so each step rechecks the current state.
  *
- * Invariant: before the input segments are removed, no index entry, version link or alias points into them.
+ * Invariant: before the input segments are removed, no index entry, version link (versions/versions.ts) or range-delete
+ * alias (versions/aliases.ts) points into them.
  * - The point index and the version links reference newest records, and older ones visible to a retained state. `move`
  *   redirects them.
  * - The ordered index may reference any superseded record of a key. `sweep` updates those entries and `move` the rest.
- * - A delete that precedes every retained state is equivalent to no record, so `gatherOlder` ends version chains there.
+ * - A delete that every retained revision already sees is equivalent to no record, so `gatherOlder` ends version chains
+ *   there.
  */
 
 import { assert } from '@orbitkv/base'
@@ -26,9 +28,12 @@ type PushOlder = (segment: number, offset8: number, linkTag: number) => void
 
 /** Tag for `move`: no version link is known to reference the record. */
 export const noLink = 0
-/** Tag for a record that is not copied. */
+/** Tag for a superseded record that compaction does not copy, but passes to `leave`. */
 export const notCopied: number = 2 ** 32 - 1
-/** Version link numbers are unbounded. Modulo this value they fit a tag and are still unique among the retained links. */
+/**
+ * A tag holds a version link's number modulo this value. That fits in 32 bits and is still unique among the retained
+ * links.
+ */
 const linkTagsMax = 2 ** 32 - 2
 
 /** Entries or version links between clock checks. */
@@ -53,11 +58,11 @@ export class Relocation {
   }
 
   /**
-   * Scans a keyspace in key order from `from` (or from the start), reporting each newest record that lies in an input and
-   * updating stale entries. Returns the key to resume from when the time slice ends, or undefined when done.
+   * Scans a keyspace in key order from `from` (or from the start), reporting each newest record that lies in an input
+   * and updating stale entries. Returns the key to resume from when the time slice ends, or undefined when done.
    *
-   * `scanned` holds the inputs and all sorted segments. An entry that points elsewhere is skipped: the inputs are the oldest
-   * part of the log, so that key's newest record cannot be in one.
+   * `scanned` holds the inputs and all sorted segments. An entry that points elsewhere is skipped: the inputs are the
+   * oldest part of the log, so that key's newest record cannot be in one.
    */
   sweep(
     space: KeyspaceIndex,
@@ -93,7 +98,7 @@ export class Relocation {
     return undefined
   }
 
-  /** Prefetches for, then processes, the entries collected in one step. */
+  /** Processes the entries that one step of `sweep` collected, after prefetching the keys of the superseded ones. */
   #sweepEntries(space: KeyspaceIndex, count: number, inputs: SegmentSet, push: Push): void {
     const { index, superseded } = this.#parts
     const entries = this.#entries
@@ -154,8 +159,9 @@ export class Relocation {
   }
 
   /**
-   * Scans the version links from number `from`, reporting older puts that lie in an input and ending version chains at older
-   * deletes there. Returns the number to resume from, or -1 when done.
+   * Finds the old versions that compaction must copy. Scans the version links from number `from`, and calls `push` for
+   * each older put that lies in an input. A link to an older delete in an input is cleared instead. Returns the number
+   * to resume from, or -1 when done.
    */
   gatherOlder(from: number, inputs: SegmentSet, push: PushOlder, hasTimeLeft: () => boolean): number {
     const { versions, aliases } = this.#parts
@@ -182,7 +188,10 @@ export class Relocation {
     this.#parts.superseded.addLive(segment, bytes)
   }
 
-  /** Redirects every reference to a record's old location to the copy `record`. `linkTag` is the tag that it was found with. */
+  /**
+   * Redirects every reference to a record's old location to the copy `record`. `linkTag` is the tag that `gatherOlder`
+   * reported for the record, or `noLink`.
+   */
   move(
     record: LogRecord,
     oldSegment: number,

@@ -1,6 +1,7 @@
 /**
- * Tiering for the log engine. Only sorted segments move, so old log segments are compacted first, and values go to cold
- * storage and back by compaction too. A segment is as old as its newest record.
+ * Moves the log engine's old data to slower storage tiers. Only sorted segments can move, so old log segments are
+ * compacted first. Values are sent to cold storage, and brought back, by compacting their segment. A segment's age is
+ * that of its newest record.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -82,14 +83,17 @@ export class LogTiers implements EngineTiers {
     return new Set([...(await this.#objectsBySegment(pause)).values()].flatMap((objects) => [...objects]))
   }
 
-  /** The cold objects referenced by each segment that exists when the promise resolves. None is being compacted then. */
+  /**
+   * Returns the objects in cold storage that each sorted segment refers to. It repeats until the result covers the
+   * segments that exist at a moment when no compaction is running.
+   */
   async #objectsBySegment(pause: Pause): Promise<Map<Segment, ReadonlySet<string>>> {
     const { maintenance, assertWritable } = this.#options
     for (;;) {
       const segments = await maintenance.exclusive(async () =>
         this.#sorted().filter(({ mayHaveColdValues }) => mayHaveColdValues),
       )
-      // A damaged or poisoned store may have pointers that it cannot see.
+      // Fail if the store is damaged or a write has failed: it may hold pointers to cold storage that this scan misses.
       assertWritable()
       const unknown = segments.filter((segment) => !this.#objects.has(segment))
       if (unknown.length === 0) return new Map(segments.map((segment) => [segment, this.#objects.get(segment)!]))
@@ -107,7 +111,7 @@ export class LogTiers implements EngineTiers {
     )
   }
 
-  /** Compacts the log up to the cutoff, as far as no retained state needs it. */
+  /** Compacts the log segments that hold nothing newer than the cutoff or the oldest retained revision. */
   async #rewriteLog(cutoff: Cutoff, mover: ValueMover | undefined, pause: Pause): Promise<void> {
     const { log, maintenance, horizon, assertWritable } = this.#options
     assertWritable()
@@ -128,7 +132,10 @@ export class LogTiers implements EngineTiers {
     await maintenance.rewrite(() => (isInput() ? [segment] : []), mover, pause)
   }
 
-  /** Visits every record with its stored value, unless the segment is gone. Throws `engine.corrupt`. */
+  /**
+   * Visits every record of a segment, decompressed, without fetching values from cold storage. Does nothing if the
+   * segment has been removed. Throws `engine.corrupt` on damage.
+   */
   #scan(segment: Segment, pause: Pause, visit: (record: LogRecord) => unknown): Promise<void> {
     const { log, maintenance } = this.#options
     const blocks = new Blocks({ bytesMax: 1 * MiB })

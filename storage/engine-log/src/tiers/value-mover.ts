@@ -5,9 +5,12 @@ import { type ColdReader, type ColdWriter, encodePointer, pointerOf } from '@orb
 import { LogRecord, recordFlag } from '@orbitkv/log'
 
 export interface ValueMover {
-  /** The record to write instead, valid until the next call. Undefined if `prepare` must be awaited first. */
+  /**
+   * Returns the record to write in place of `record`, valid until the next call. Returns undefined if `prepare` must be
+   * awaited first.
+   */
   move(record: LogRecord): LogRecord | undefined
-  /** Does the remote work that is due. It is also awaited before the compaction commits. */
+  /** Performs the pending upload or download. It is also awaited before the compaction commits. */
   prepare(): Promise<void>
 }
 

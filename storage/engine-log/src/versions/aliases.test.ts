@@ -1,4 +1,7 @@
-/** An alias keeps its two locations until it is removed, and its number is then reused. */
+/**
+ * Tests `Aliases`, which numbers the keys deleted by range deletes. An alias keeps its two locations until it is
+ * removed, and its number is then reused.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

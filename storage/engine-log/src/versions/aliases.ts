@@ -1,9 +1,9 @@
 /**
- * An alias is a number that stands for the deletion of one key by a delete-range record. That one record covers many keys,
- * but the point index and the version links need a distinct location per key.
+ * An alias is a number that stands for the deletion of one key by a delete-range record. That one record covers many
+ * keys, but the point index and the version links (versions.ts) need a distinct location per key.
  *
- * An alias is five words: the location of the delete-range record, the location of the deleted record (which holds the key),
- * and the number of its version link. A free alias has segment 0, and its second word links to the next free one.
+ * An alias is five words: the location of the delete-range record, the location of the deleted record (which holds the
+ * key), and the number of its version link. A free alias has segment 0, and its second word links to the next free one.
  */
 
 import { assert } from '@orbitkv/base'
@@ -39,7 +39,7 @@ export class Aliases {
     return alias
   }
 
-  /** The low 32 bits of the number of its version link. */
+  /** Returns the low 32 bits of the number of the alias's version link. */
   link(alias: number): number {
     return this.#words[alias * aliasWords + 4]
   }

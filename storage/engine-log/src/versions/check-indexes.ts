@@ -6,7 +6,7 @@ import type { IndexParts } from './index-parts.ts'
 import type { KeyspaceIndex } from './version-index.ts'
 import { deadBit, segmentMask } from './versions.ts'
 
-/** Throws on a violation. */
+/** Checks that the ordered indexes and the point index agree, and throws an AssertionError if they do not. */
 export function checkIndexes(log: Log, parts: IndexParts): void {
   const { index, point } = parts
   let entries = 0
@@ -22,7 +22,7 @@ export function checkIndexes(log: Log, parts: IndexParts): void {
   assert(entries === point.size, 'the point index has the live keys and the tombstones')
 }
 
-/** Checks the loaded entry of a keyspace. */
+/** Checks the entry at the current position of a keyspace's ordered index. */
 function checkEntry(log: Log, { records, point, superseded, references }: IndexParts, space: KeyspaceIndex): void {
   const { segment, offset8 } = space.index
   const inSegment = segment & segmentMask

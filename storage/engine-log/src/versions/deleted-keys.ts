@@ -1,9 +1,10 @@
 /**
- * The keys deleted since an older state, in key order. The ordered index holds only live keys, so a scan of an older state
- * merges these in (range-cursor.ts).
+ * Lists the keys deleted since an older revision, in key order. The ordered index holds only live keys, so a scan at an
+ * older revision merges these in (range-cursor.ts).
  *
- * Writes pay nothing for this. A set is built from the version links when a scan first needs it, extended by later scans,
- * and shared by nearby states. Its entries are link numbers, so compaction can move records without updating it.
+ * Writes pay nothing for this. A set of deleted keys is built from the version links (versions.ts) when a scan first
+ * needs it. Later scans extend it, and scans at nearby revisions share it. Its entries are link numbers, so compaction
+ * can move records without updating it.
  */
 
 import { compareBytes } from '@orbitkv/bytes'
@@ -16,7 +17,10 @@ import { deadBit, endsLiveKey, newLink, type Versions } from './versions.ts'
 
 /** Sets cached per store. The one that is cheapest to rebuild is evicted. */
 const setsMax = 16
-/** A set serves a later state if it starts at most this many links too early, or as many as that state needs. */
+/**
+ * A scan may reuse a set that starts at an earlier version link than it needs. The surplus may be this many links, or
+ * as many links as the scan itself needs if that is more.
+ */
 const surplusLinks = 256
 
 interface Sources {
@@ -36,7 +40,10 @@ export class DeletedKeys {
     return this.#sets.reduce((sum, set) => sum + set.bytes, 0)
   }
 
-  /** A set with every key of a keyspace that was deleted by link `first` or a later one. Valid until the next write. */
+  /**
+   * Returns a set that includes every key of a keyspace deleted by version link number `first` or a later one. The set
+   * is valid until the next write.
+   */
   since(keyspace: Keyspace, first: number): DeletedKeySet {
     const earliest = first - Math.max(surplusLinks, this.#sources.versions.nextNumber - first)
     let set = this.#sets.findLast((set) => set.keyspace === keyspace && set.from >= earliest && set.from <= first)
@@ -61,7 +68,11 @@ export class DeletedKeys {
   }
 }
 
-/** The keys of one keyspace deleted by links `[from, to)`. Each entry's location is segment 1, offset = newest link - `from`. */
+/**
+ * The keys of one keyspace that were deleted by the version links numbered `[from, to)`. They are kept in a
+ * `LearnedIndex`, whose entries hold a link instead of a log location: the segment is always 1, and the offset is the
+ * number of the key's newest deleting link minus `from`.
+ */
 export class DeletedKeySet implements KeySource {
   readonly keyspace: Keyspace
   readonly from: number
@@ -103,8 +114,8 @@ export class DeletedKeySet implements KeySource {
   }
 
   /**
-   * A copy of the next key from a bound on (undefined: from the start) that link `first` or a later one deleted. To bound
-   * its work it may return a key that was deleted earlier.
+   * Returns a copy of the next key from `bound` (or from the start, if undefined) that was deleted by version link
+   * `first` or a later one. To limit its work, it may return a key that was deleted earlier.
    */
   next(bound: Uint8Array | undefined, isInclusive: boolean, isReverse: boolean, first: number): Uint8Array | undefined {
     const ordered = this.#ordered

@@ -18,7 +18,10 @@ export class History {
     this.#parts = parts
   }
 
-  /** Drops up to `countMax` versions and tombstones that no state from `revision` on needs. True when none is left. */
+  /**
+   * Drops up to `countMax` old versions and tombstones that no read at `revision` or later needs. Returns true if there
+   * are no more to drop.
+   */
   retire(revision: number, countMax: number): boolean {
     const { index, versions, samples } = this.#parts
     const link = this.#link
@@ -46,7 +49,10 @@ export class History {
     if (olderIsAlias) aliases.remove(link.olderOffset8)
   }
 
-  /** If a link's delete is still the newest version of its key, finds it in the point index and returns a record with the key. */
+  /**
+   * Looks up the tombstone of the delete that a version link describes. If that delete is still the key's newest
+   * version, positions the point index at it and returns a record that contains the key.
+   */
   findTombstone({ keyspace, segment, offset8, alias }: VersionLink): LogRecord | undefined {
     const { records, point } = this.#parts
     const entrySegment = alias === 0 ? segment | deadBit : deadBit
@@ -56,7 +62,7 @@ export class History {
     return point.findAt(keyspace, bytes, keyStart, valueStart, entrySegment, entryOffset8) ? record : undefined
   }
 
-  /** Undoes the newest record of the log, which must be unpublished. */
+  /** Undoes the newest record of the log, which must not be visible to readers yet. */
   undo(record: LogRecord, segment: number): void {
     const { index, records, point, versions, samples, aliases } = this.#parts
     const space = index.space(record.keyspace)
@@ -84,7 +90,10 @@ export class History {
     }
   }
 
-  /** Makes an older location (0, 0 for none) the newest of the key that the point index has just found. */
+  /**
+   * Reverts the key that the point index has just found to its older record at (segment, offset8). Location (0, 0)
+   * means that there is no older record.
+   */
   #revert(space: KeyspaceIndex, { bytes, keyStart, valueStart }: LogRecord, segment: number, offset8: number): void {
     const { point, aliases, superseded } = this.#parts
     const ordered = space.index
@@ -109,7 +118,10 @@ export class History {
     return this.linkOf(segment, offset8) !== -1
   }
 
-  /** The number of the version link of a record, or of an alias (segment 0); -1 if it has none. */
+  /**
+   * Returns the number of a record's version link, or -1 if it has none. With segment 0, `offset8` is an alias: one
+   * key's deletion by a range delete (aliases.ts).
+   */
   linkOf(segment: number, offset8: number): number {
     const { versions, aliases } = this.#parts
     return segment === 0 ? versions.widen(aliases.link(offset8)) : versions.numberOf(segment, offset8, 0)

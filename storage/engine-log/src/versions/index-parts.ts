@@ -15,7 +15,7 @@ export interface KeyspaceIndex {
   readonly id: Keyspace
   /** The live keys. */
   readonly index: LearnedIndex
-  /** Deleted keys that the point index still holds. */
+  /** The number of deleted keys that the point index still holds. */
   tombstones: number
 }
 

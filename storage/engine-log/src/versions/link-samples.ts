@@ -1,9 +1,11 @@
 /**
- * A sample of the version links, by key: the upper level of a skip list over each key's versions. A read of an old state
- * finds the nearest sampled link by binary search, and follows about `linksPerSample` links from there.
+ * Speeds up reads of old versions by indexing a sample of the version links (versions.ts) by key, like the upper level
+ * of a skip list. A read at an old revision finds the nearest sampled link by binary search, and follows about
+ * `linksPerSample` links from there.
  *
- * The link's number decides whether it is sampled, so that no pattern of writes escapes. Entries are link numbers, which
- * compaction does not change. Links loaded from a checkpoint are sampled by the first read that needs them.
+ * A hash of the link's number decides whether it is sampled, so every pattern of writes is sampled evenly. Entries are
+ * link numbers, which compaction does not change. Links loaded from a checkpoint are sampled by the first read that
+ * needs them.
  */
 
 import { compareBytes, crc32c } from '@orbitkv/bytes'
@@ -19,12 +21,14 @@ const sampleBytes = 96
 export class LinkSamples {
   readonly #versions: Versions
   readonly #records: Records
-  /** Ascending link numbers by the hash of their key. Up to half of a list may be retired. */
+  /**
+   * Maps a key's hash to the ascending numbers of its sampled links. Up to half of a list may be links already dropped.
+   */
   readonly #byHash = new Map<number, number[]>()
   /** The hash of each retained sample from `#head` on, oldest first. */
   readonly #hashes: number[] = []
   #head = 0
-  /** The first link that has not been considered. */
+  /** The number of the first link that has not been considered for sampling yet. */
   #next = 0
   readonly #link = newLink()
   readonly #record = new LogRecord()
@@ -43,7 +47,7 @@ export class LinkSamples {
     if (this.#next === this.#versions.nextNumber - 1) this.#consider(this.#next++)
   }
 
-  /** Called after the oldest link was retired. */
+  /** Called after retention has dropped the oldest link. */
   shifted(): void {
     const number = this.#versions.firstNumber - 1
     if (number === this.#next) this.#next++
@@ -71,7 +75,7 @@ export class LinkSamples {
       const { bytes, keyStart, valueStart } = this.#keyOf(number)
       const isOwn = compareBytes(bytes, keyStart, valueStart, key, 0, key.length) === 0
       if (!isOwn || this.#link.keyspace !== keyspace) continue
-      // Damage may have turned this key into another valid one.
+      // Verify the record, because corruption may have turned another key into this one.
       this.#records.readDeleted(this.#link)
       return number
     }
@@ -120,7 +124,10 @@ export class LinkSamples {
   }
 }
 
-/** Mixes the bits first: keys that are written in rotation have link numbers at a fixed distance. */
+/**
+ * Whether a link belongs to the sample. The number is hashed first: keys that are written in rotation have link numbers
+ * at a fixed distance, so a plain modulus could miss some keys entirely.
+ */
 function isSampled(number: number): boolean {
   let bits = Math.imul(number ^ (number >>> 16), 0x85ebca6b)
   bits = Math.imul(bits ^ (bits >>> 13), 0xc2b2ae35)

@@ -1,6 +1,7 @@
 /**
- * Prefetches what upcoming lookups need: point index slots, records and their superseded bits. Each pass is a short loop of
- * independent loads, so the CPU overlaps their cache misses; sequential lookups would wait for each in turn.
+ * Prefetches what upcoming lookups need: point index slots, records, and their bits in the `Superseded` bitmap. Each
+ * pass is a short loop of independent loads, so the CPU overlaps their cache misses; sequential lookups would wait for
+ * each in turn.
  *
  * Prefetching affects only speed. A `locations` array holds (segment, offset8) pairs.
  */
@@ -21,7 +22,10 @@ export class Prefetch {
   readonly #wordsOf: readonly Uint32Array[]
   readonly #record = new LogRecord()
   #locations = new Uint32Array(2 * prefetchKeysMax)
-  /** Called with record locations before they are touched. Used during recovery, when they may not be resident. */
+  /**
+   * Called with the locations of records that are about to be prefetched. Recovery uses it to request their pages from
+   * disk.
+   */
   beforeRecords: ((locations: Uint32Array, count: number) => void) | undefined
   /** Sink for the reads of `records`, so that the compiler does not eliminate them. */
   touched = 0
@@ -53,8 +57,8 @@ export class Prefetch {
   }
 
   /**
-   * Prefetches the keys of up to `prefetchKeysMax` consecutive records of one keyspace, from offset `start`. Returns the
-   * offset of the next record. Pass `slotsOnly` if the keys' previous records will not be read.
+   * Prefetches the keys of up to `prefetchKeysMax` consecutive records of one keyspace, from offset `start`. Returns
+   * the offset of the next record. Pass `slotsOnly` if the keys' previous records will not be read.
    */
   following(
     { bytes, words }: Pick<Segment, 'bytes' | 'words'>,
@@ -79,7 +83,10 @@ export class Prefetch {
     return at
   }
 
-  /** Prefetches the keys of the records at `locations`: at most `prefetchKeysMax`, and none for a range delete. */
+  /**
+   * Prefetches the keys of the records at `locations`: at most `prefetchKeysMax` records, none of which may be a range
+   * delete.
+   */
   keysAt(locations: Uint32Array, count: number): void {
     this.records(locations, count)
     const record = this.#record
@@ -100,8 +107,8 @@ export class Prefetch {
   }
 
   /**
-   * Prefetches the first three cache lines of each record, enough for 100 bytes; the hardware prefetcher does the rest. The
-   * first pass touches one line per record: nearly every record is on a different page, so the page walks overlap.
+   * Prefetches the first three cache lines of each record, enough for 100 bytes; the hardware prefetcher does the rest.
+   * The first pass touches one line per record: nearly every record is on a different page, so the page walks overlap.
    */
   records(locations: Uint32Array, count: number): void {
     const wordsOf = this.#wordsOf

@@ -1,8 +1,8 @@
 /**
  * Access to the record at an index location. The indexes store no keys and read them through this class.
  *
- * Reads verify a record before they depend on it. Writes and recovery do not, because they cannot fail halfway through a
- * batch; they tolerate a damaged key instead, and the next read of it reports the damage.
+ * Reads verify a record before they depend on it. Writes and recovery do not, because they cannot fail halfway through
+ * a batch; they tolerate a damaged key instead, and the next read of it reports the damage.
  */
 
 import { compareBytes } from '@orbitkv/bytes'
@@ -24,13 +24,21 @@ export class Records implements KeySource, PointKeys {
   #expectedSegment = 0
   #expectedOffset8 = 0
 
-  /** Called before a record is touched. May throw, to keep a cold page from blocking the event loop (cold-reads.ts). */
+  /**
+   * Called before a record is read. It may throw to avoid a page fault that would block the event loop (cold-reads.ts).
+   */
   guard: ((segment: number, offset8: number) => void) | undefined
   /** Whether key comparisons verify the record. */
   verifiesKeys = false
-  /** Set by a comparison that may have failed because the stored key is damaged. */
+  /**
+   * Set when a key comparison may have found a difference. The stored key could be damaged, so a lookup that misses is
+   * then repeated with verification.
+   */
   mismatched = false
-  /** `equalsAt` loads the verified bit early, so that its cache miss overlaps with the record's. */
+  /**
+   * Sink for a prefetch: `equalsAt` loads the record's "already verified" bit early, so that this cache miss overlaps
+   * with that of the record.
+   */
   touched = false
 
   constructor(log: Log, aliases: Aliases) {
@@ -40,7 +48,7 @@ export class Records implements KeySource, PointKeys {
     this.#aliases = aliases
   }
 
-  /** Throws `engine.corrupt` if the record is damaged. `number` is a plain segment number. */
+  /** Throws `engine.corrupt` if the record is damaged. `number` is a segment number without `deadBit`. */
   verify(number: number, offset8: number): void {
     if (this.guard !== undefined) this.guard(number, offset8)
     const segment = this.#segments[number] as Segment
@@ -53,18 +61,21 @@ export class Records implements KeySource, PointKeys {
     return segment.isVerified(offset8) || isIntact(segment, offset8)
   }
 
-  /** Moves `into` to a verified record. */
+  /** Verifies the record at a location and returns `into`, pointed at that record. */
   read(segment: number, offset8: number, into: LogRecord = this.#keyRecord): LogRecord {
     this.verify(segment, offset8)
     return into.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], offset8 << 3)
   }
 
-  /** A verified record with the key that a version link deleted. */
+  /** Verifies and returns a record that contains the key deleted by a version link (versions.ts). */
   readDeleted(link: VersionLink): LogRecord {
     return link.alias === 0 ? this.read(link.segment, link.offset8) : this.read(link.olderSegment, link.olderOffset8)
   }
 
-  /** `ordered.find` for a read. A damaged key on the search path throws instead of misdirecting the search. */
+  /**
+   * Runs `ordered.find` and verifies each record that it compares, so that a damaged key throws instead of misdirecting
+   * the search.
+   */
   seek(ordered: LearnedIndex, key: Uint8Array): boolean {
     this.verifiesKeys = true
     try {
@@ -75,8 +86,8 @@ export class Records implements KeySource, PointKeys {
   }
 
   /**
-   * Whether an entry's key sorts strictly between its neighbours' keys. If a live key does, it can be trusted even if
-   * the rest of the record is damaged. Leaves the index at that entry.
+   * Whether an entry's key sorts strictly between its neighbours' keys. If so, the key can be trusted even if the rest
+   * of the record is damaged. Leaves the index at that entry.
    */
   isInOrder(ordered: LearnedIndex, leaf: number, slot: number): boolean {
     ordered.load(leaf, slot)
@@ -88,7 +99,10 @@ export class Records implements KeySource, PointKeys {
     return isAfterPrevious && isBeforeNext
   }
 
-  /** `ordered.find` for a key whose entry probably has the given location, which saves reading that record. */
+  /**
+   * Runs `ordered.find` for a key that is known to be stored at (segment, offset8). If the key's entry points there,
+   * the record need not be read.
+   */
   findExpected(
     ordered: LearnedIndex,
     key: Uint8Array,
@@ -139,7 +153,10 @@ export class Records implements KeySource, PointKeys {
     return true
   }
 
-  /** A record that holds the key of a location. The location may stand for a key in a range delete (aliases.ts). */
+  /**
+   * Returns a record that contains the key of an index entry, without verifying it. If the entry stands for one key of
+   * a range delete (aliases.ts), returns the record that was deleted.
+   */
   keyAt(entrySegment: number, entryOffset8: number, into: LogRecord = this.#keyRecord): LogRecord {
     let segment = entrySegment & segmentMask
     let offset8 = entryOffset8

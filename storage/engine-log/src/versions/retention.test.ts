@@ -1,4 +1,4 @@
-/** Dropping old states during an open scan or before a truncation. */
+/** Tests dropping old revisions while a scan is open, or just before the log is truncated. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -35,7 +35,7 @@ describe('retention', () => {
     test(`a scan${reverse ? ' in reverse' : ''} continues if the delete at its position is dropped from history`, async () => {
       const engine = await openEngine()
       commit(engine, put('a'), put('b'), put('c'), put('d'))
-      // The delete is unpublished, so the scan still sees the keys.
+      // The delete is not visible to readers yet, so the scan still sees the keys.
       append(engine, deleteRangeChange(0, new Uint8Array(0)))
       const seen: string[] = []
       for (const record of engine.range(0, { reverse })) {

@@ -1,4 +1,7 @@
-/** Superseded marks have no false negatives, and false positives only within the same 64 bytes. */
+/**
+ * The bitmap of superseded records has no false negatives, and has false positives only within 64 bytes of a marked
+ * record.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

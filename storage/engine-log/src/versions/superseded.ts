@@ -1,7 +1,7 @@
 /**
- * Tracks which log records are no longer the newest of their key, with one bit (mark) per 64 bytes of a segment. A clear bit
- * means that all records starting there are the newest; a set bit means that one of them may not be. The bitmap is 512 times
- * smaller than the log, so it stays in cache where reading the record would miss.
+ * Tracks which log records are no longer the newest of their key, with one bit (mark) per 64 bytes of a segment. A
+ * clear bit means that all records starting there are the newest; a set bit means that one of them may not be. The
+ * bitmap is 512 times smaller than the log, so it stays in cache where reading the record would miss.
  */
 
 /** Converts an offset in 8-byte units to a bit index. */
@@ -16,7 +16,10 @@ export class Superseded {
   readonly #deadBytes: number[] = []
   /** By segment number: whether a set bit may also cover a record that is still the newest. */
   readonly #isInexact: boolean[] = []
-  /** By segment number: bytes of puts that are the newest of their key. An estimate, for releasing images. */
+  /**
+   * By segment number: bytes of puts that are the newest of their key. This is an estimate, used to decide when to
+   * release a segment's in-memory copy.
+   */
   readonly #liveBytes: number[] = []
   #bytes = 0
 
@@ -42,7 +45,9 @@ export class Superseded {
     return recordBytes >= unitBytes && this.#isInexact[segment] !== true
   }
 
-  /** Records that a marked record in the segment is the newest of its key again. */
+  /**
+   * Notes that a rollback made a marked record the newest of its key again, so the segment's bits are no longer exact.
+   */
   revive(segment: number): void {
     this.#isInexact[segment] = true
   }
@@ -59,7 +64,9 @@ export class Superseded {
     return this.#deadBytes[segment] ?? 0
   }
 
-  /** Marks a record as superseded. `capacityBytes` is the segment's capacity, which may have grown since the last call. */
+  /**
+   * Marks a record as superseded. `capacityBytes` is the segment's capacity, which may have grown since the last call.
+   */
   add(segment: number, offset8: number, recordBytes: number, capacityBytes: number): void {
     this.#deadBytes[segment] = this.deadBytes(segment) + recordBytes
     if (recordBytes < unitBytes) this.#isInexact[segment] = true
@@ -69,13 +76,13 @@ export class Superseded {
     bits[bit >>> 5] = bits[bit >>> 5] | (1 << (bit & 31))
   }
 
-  /** Counts a delete in the log as dead: nothing superseded it, but only recovery still needs it. */
+  /** Counts a delete record as garbage. No newer record superseded it, but only recovery still needs it. */
   countDelete(segment: { readonly number: number; deletesBytes: number }, recordBytes: number): void {
     this.#deadBytes[segment.number] = this.deadBytes(segment.number) + recordBytes
     segment.deletesBytes += recordBytes
   }
 
-  /** The marks of a segment, if it has any. */
+  /** Returns a segment's bitmap, or undefined if none of its records is superseded. */
   marksOf(segment: number): Readonly<Uint32Array> | undefined {
     return this.#bits[segment]
   }
@@ -85,7 +92,10 @@ export class Superseded {
     this.#deadBytes[segment] = deadBytes
   }
 
-  /** Restores bitmap words at index `from`, of `count` in total. The writes that set them may since have been lost. */
+  /**
+   * Restores part of a segment's bitmap from a checkpoint: `marks` starts at word `from` of `count` words. The bits
+   * count as inexact, because the writes that set them may since have been lost.
+   */
   restoreMarks(segment: number, count: number, from: number, marks: Uint32Array): void {
     this.#isInexact[segment] = true
     const bits = this.#bits[segment] ?? this.#enlarge(segment, (count - 1) << 11)

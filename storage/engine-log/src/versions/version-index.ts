@@ -1,14 +1,15 @@
 /**
- * The multi-version index: its parts, and how a write updates them. Reads are in version-reader.ts, retention and undo in
- * history.ts. Design: docs/decisions/versions.md
+ * The multi-version index: its parts, and how a write updates them. Reads are in version-reader.ts, retention and undo
+ * in history.ts. Design: docs/decisions/versions.md
  *
- * A location is a segment number and an offset in 8-byte units; `deadBit` in the segment word marks a delete. In segment 0
- * the offset is an alias, which stands for the delete of one key by a delete-range record (aliases.ts).
+ * A location is a segment number and an offset in 8-byte units; `deadBit` in the segment word marks a delete. In
+ * segment 0 the offset is an alias, which stands for the delete of one key by a delete-range record (aliases.ts).
  *
  * Invariants:
- * 1. The point index has the location of each key's newest record, including deletes that are still retained (tombstones).
- * 2. A keyspace's ordered index has exactly its live keys. An entry points to the newest record or to an older put that is
- *    marked superseded, so an overwrite does not touch the tree.
+ * 1. The point index has the location of each key's newest record, including deletes that are still retained
+ *    (tombstones).
+ * 2. A keyspace's ordered index has exactly its live keys. An entry points to the newest record or to an older put that
+ *    is marked superseded, so an overwrite does not touch the tree.
  * 3. Version links lead from a key's newest record to each retained one before it.
  */
 
@@ -136,8 +137,8 @@ export class VersionIndex {
   }
 
   /**
-   * Looks up a key before a change is appended, and fills `into` with the metadata that the new record inherits. Returns
-   * true if the key has an entry. `setNewest` must be the next call for this keyspace.
+   * Looks up a key before a change is appended, and fills `into` with the metadata that the new record inherits.
+   * Returns true if the key has an entry. `setNewest` must be the next call for this keyspace.
    */
   inherit(
     space: KeyspaceIndex,
@@ -165,7 +166,10 @@ export class VersionIndex {
 
   #admitted = 0
 
-  /** Reserves the point index's windows for a segment, before a batch in that segment changes anything. */
+  /**
+   * Reserves address space for a segment in the point index (point-windows.ts). This can fail, so it runs before a
+   * batch in that segment changes anything.
+   */
   #admit(segment: number): void {
     if (segment === this.#admitted) return
     this.#point.admit(segment, this.#log.bytesOf[segment].length)
@@ -173,8 +177,8 @@ export class VersionIndex {
   }
 
   /**
-   * After `inherit` of a key whose newest record is in the open batch, overwrites that record's value in place. Returns
-   * false and changes nothing if the value's length or the record's metadata differs.
+   * Overwrites a record's value in place. Call it after `inherit`, for a key whose newest record is in the batch being
+   * built. Returns false and changes nothing if the value's length or the record's metadata differs.
    */
   rewrite({ value, valueStart, valueEnd, tag, expiresAt, lease }: Change): boolean {
     const { segment, offset8 } = this.#point
@@ -305,7 +309,9 @@ export class VersionIndex {
     const isNewest = point.segment === segment && point.offset8 === offset8
     if (!records.findExpected(ordered, bytes, keyStart, valueStart, segment, offset8)) return false
     if (ordered.segment !== segment || ordered.offset8 !== offset8) return false
-    // Damage may have turned this key into another valid one.
+    // Corruption may have turned this entry's key into another existing key, which must not be deleted. Accept the key
+    // only if the point index points to this same record, the record passes its checksum, or the key sorts between its
+    // neighbours.
     return (
       isNewest || records.isIntact(segment, offset8) || records.isInOrder(ordered, ordered.placeLeaf, ordered.placeSlot)
     )

@@ -1,6 +1,6 @@
 /**
- * Visibility: which version of a key a read sees, at a revision, at the published watermark or at the latest state.
- * Every record that a result depends on is verified first.
+ * Finds the version of a key that a read sees. A read is at a given revision, at `published` (all committed writes) or
+ * at `latest` (uncommitted writes too). Every record that a result depends on is verified first.
  */
 
 import { type At, type Keyspace, latest, published } from '@orbitkv/engine'
@@ -30,10 +30,14 @@ export class VersionReader {
   readonly #accesses: Accesses
   readonly #record = new LogRecord()
   #lostKeys: LostKeys | undefined
-  /** One flag for the uncommon cases: compression, `checksums: 'always'` and lost keys. */
+  /**
+   * Whether reads need `#finishRead`: for compressed records, for `checksums: 'always'`, or for keys lost to damage.
+   */
   #hasSlowPath = false
 
-  /** Unless `allPublished`, records from this location on are unpublished. */
+  /**
+   * Unless `allPublished`, the records from (`publishedSegment`, `publishedOffset8`) on are not visible to readers yet.
+   */
   allPublished = true
   publishedSegment = 0
   publishedOffset8 = 0
@@ -42,7 +46,7 @@ export class VersionReader {
 
   /** The segment of the record that `resolve` last returned. */
   foundSegment = 0
-  /** The result of `newest`. */
+  /** The location that the last call of `newest` found. */
   newestSegment = 0
   newestOffset8 = 0
   /** Sink for the load in `#touchValue`, so that the compiler does not eliminate it. */
@@ -67,13 +71,13 @@ export class VersionReader {
     this.checksReads = this.#hasSlowPath = true
   }
 
-  /** Makes reads of these lost keys fail instead of returning an older version. */
+  /** Makes reads of keys that were lost to damage fail instead of returning an older version. */
   refuse(lostKeys: LostKeys): void {
     this.#lostKeys = lostKeys
     this.#hasSlowPath = true
   }
 
-  /** The version of a key that a state sees. */
+  /** Returns the version of a key that a read at `at` sees, or undefined if the key does not exist there. */
   get(
     keyspace: Keyspace,
     key: Uint8Array,
@@ -111,7 +115,10 @@ export class VersionReader {
     if (word < words.length) this.touched = words[word] | 0
   }
 
-  /** Finds the newest record for the loaded entry of an ordered index, and updates the entry. */
+  /**
+   * Finds the newest record of the key whose ordered index entry was just loaded, and stores its location in
+   * `newestSegment` and `newestOffset8`. If the entry pointed to an older record, it is updated.
+   */
   newest(space: KeyspaceIndex, leaf: number, slot: number): void {
     const { segment, offset8 } = space.index
     this.newestSegment = segment
@@ -143,7 +150,10 @@ export class VersionReader {
     return record.revision
   }
 
-  /** Moves `into` from a key's newest location to the version that a state sees; undefined for none or a delete. */
+  /**
+   * Walks back from a key's newest record to the version that a read at `at` sees, and returns `into` pointed at it.
+   * Returns undefined if there is no such version or it is a delete.
+   */
   resolve(entrySegment: number, entryOffset8: number, at: At, into: LogRecord): LogRecord | undefined {
     let segment = entrySegment
     let offset8 = entryOffset8
@@ -173,8 +183,8 @@ export class VersionReader {
   }
 
   /**
-   * Skips ahead in the versions of the key at a location: finds its oldest sampled version link that is newer than the
-   * state being read, and loads that link's older location.
+   * Skips over many versions of the key at a location: finds the key's oldest sampled version link that is newer than
+   * `at`, and loads that link's older location. Returns false if there is no such link.
    */
   #skipVersions(segment: number, offset8: number, at: At, record: LogRecord): boolean {
     const isAlias = (segment & segmentMask) === 0
@@ -202,12 +212,15 @@ export class VersionReader {
       this.allPublished ||
       segment < this.publishedSegment ||
       (segment === this.publishedSegment && offset8 < this.publishedOffset8) ||
-      // Compaction copies only published records, into segments with higher numbers.
+      // A sorted segment may have a higher number, but compaction copies only published records into it.
       this.#log.segment(segment).kind === 'sorted'
     )
   }
 
-  /** The number of the first version link that is newer than a state; `versions.nextNumber` if there is none. */
+  /**
+   * Returns the number of the first version link whose write a read at `at` does not see, or `versions.nextNumber` if
+   * it sees them all.
+   */
   firstUnseenLink(at: At): number {
     const versions = this.#versions
     if (at >= 0) return versions.firstAfterRevision(at)

@@ -147,7 +147,7 @@ describe('version links', () => {
     assert.equal(versions.holds(2, 8, 201), false)
     assert.equal(versions.holds(2, 8, 0), false)
     assert.equal(versions.holds(2, 16, 1), false)
-    // Shift some of them, as retention does.
+    // Drop the oldest links, as retention does.
     for (let i = 0; i < 50; i++) versions.shift()
     assert.equal(versions.holds(1, 8, 0), false)
     assert.equal(versions.holds(2, 8, 49), false)

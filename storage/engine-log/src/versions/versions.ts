@@ -6,8 +6,10 @@
  * binary search, retention removes from the head and truncation from the tail.
  *
  * A link is eight words: keyspace | newer segment, with `deadBit` for a delete | newer offset8 | older segment with its
- * `deadBit` | older offset8 | revision (two words) | alias. Both older words are 0 if there is no older record, and the
- * older segment is 0 if it is an alias. `alias` is set if the newer record is a range delete.
+ * `deadBit` | older offset8 | revision (two words) | alias. Both older words are 0 if there is no older record. An
+ * alias is a number that stands for one key's deletion by a range delete (aliases.ts). If the newer record is a range
+ * delete, the last word holds its alias. If the older record is a range delete, the older segment number is 0 and the
+ * older offset8 holds its alias.
  */
 
 import { assert } from '@orbitkv/base'
@@ -23,12 +25,17 @@ export interface VersionLink {
   segment: number
   offset8: number
   isDelete: boolean
-  /** Location of the superseded record, with its `deadBit`. (0, 0) if there was none; (0, alias) for an alias. */
+  /**
+   * Location of the superseded record, with its `deadBit`. It is (0, 0) if there was none. If the superseded version is
+   * a range delete, the segment number is 0 and `olderOffset8` identifies this key's deletion in `Aliases`.
+   */
   olderSegment: number
   olderOffset8: number
   /** The older record is invisible from this revision on. */
   revision: number
-  /** For a range delete, this key's alias; otherwise 0. */
+  /**
+   * If the newer record is a range delete, the number that identifies this key's deletion in `Aliases`; otherwise 0.
+   */
   alias: number
 }
 
@@ -50,7 +57,7 @@ export function replacesLiveKey({ olderSegment }: VersionLink): boolean {
   return olderSegment !== 0 && olderSegment < deadBit
 }
 
-/** Whether a link removed its key from the ordered index. */
+/** Whether a link describes the delete of a key that existed, which removed the key from the ordered index. */
 export function endsLiveKey(link: VersionLink): boolean {
   return link.isDelete && replacesLiveKey(link)
 }
@@ -68,7 +75,7 @@ export class Versions {
   #shifted = 0
   #spare: Uint32Array | undefined
 
-  /** The result of the last `find`. */
+  /** The older location that the last `find` or `loadOlder` loaded. */
   olderSegment = 0
   olderOffset8 = 0
 
@@ -97,7 +104,10 @@ export class Versions {
     this.#tail++
   }
 
-  /** If the record at (segment, offset8) superseded another, loads that one's location and returns true. Not for aliases. */
+  /**
+   * Finds the record that the one at (segment, offset8) superseded, and loads its location into `olderSegment` and
+   * `olderOffset8`. Returns false if there is none. Do not use it for a range delete, which has one link per key.
+   */
   find(segment: number, offset8: number): boolean {
     const index = this.#firstAt(segment, offset8)
     if (!this.#isAt(index, segment, offset8)) return false
@@ -108,7 +118,9 @@ export class Versions {
     return this.olderSegment !== 0 || this.olderOffset8 !== 0
   }
 
-  /** Whether a record's link is still retained. `alias` selects among the links of a range delete, and is otherwise 0. */
+  /**
+   * Whether a record's link is still retained. `alias` selects among the links of a range delete, and is otherwise 0.
+   */
   holds(segment: number, offset8: number, alias: number): boolean {
     return this.numberOf(segment, offset8, alias) !== -1
   }
@@ -122,7 +134,7 @@ export class Versions {
     return this.#shifted + this.count
   }
 
-  /** The number of the retained link with these low 32 bits; -1 if there is none. */
+  /** Expands the low 32 bits of a link number to the full number. Returns -1 if that link is no longer retained. */
   widen(low: number): number {
     const distance = (low - this.#shifted) >>> 0
     return distance < this.count ? this.#shifted + distance : -1
@@ -151,7 +163,10 @@ export class Versions {
     assert(isLoaded, 'the version link is retained')
   }
 
-  /** A view of the raw words of 1 to `most` links, starting at `number`. Valid until the next change. */
+  /**
+   * Returns a view of the raw words of up to `most` links (at least one), starting at link `number`. The view is valid
+   * until the next change.
+   */
   wordsFrom(number: number, most: number): Uint32Array {
     const at = this.#wordOf(number)
     return this.#chunkOf(number).subarray(at, at + most * linkWords)
@@ -165,7 +180,7 @@ export class Versions {
     this.olderOffset8 = chunk[at + 4]
   }
 
-  /** A link's alias, or 0 if it has none. */
+  /** Returns a link's `alias` field, which is 0 unless its newer record is a range delete. */
   aliasOf(number: number): number {
     return this.#chunkOf(number)[this.#wordOf(number) + 7]
   }
