@@ -14,8 +14,9 @@
  * - If the launcher dies for any reason, the channel closes and the child stops as on SIGTERM, so it is never orphaned.
  * - The launcher exits with the child's exit code or signal.
  *
- * npx starts the launcher through a shell. A signal sent only to npx kills that shell and never arrives here, so a change
- * of parent counts as SIGTERM; otherwise a server would be left running. src/main.ts does the same if there is no child.
+ * npx starts the launcher through a shell. A signal sent only to npx kills that shell and never arrives here, so a
+ * change of parent counts as SIGTERM; otherwise a server would be left running. src/main.ts does the same if there is
+ * no child.
  */
 
 import { spawn } from 'node:child_process'
@@ -25,7 +26,7 @@ import { dirname, join } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 
 const nodeOldest = [22, 18]
-// The "configuration" code of src/cli/exit-codes.ts, used for an unsuitable installation.
+// The exit code for an unsuitable installation. It equals the "configuration" code in src/cli/exit-codes.ts.
 const exitConfiguration = 3
 // SIGHUP is not handled here or in the child, so `nohup orbit serve` works. Without nohup, the launcher exits and the
 // IPC channel closes.
@@ -86,7 +87,7 @@ function runChild(node, args) {
   }
   if (process.env.npm_lifecycle_event === 'npx') {
     const parent = process.ppid
-    // Closing the pipe is what tells the child that its launcher has died.
+    // If the parent exits, close the IPC channel. The child treats that as the death of its launcher, and stops.
     setInterval(() => process.ppid !== parent && child.connected && child.disconnect(), parentCheckMs).unref()
   }
   child.on('error', (error) => {

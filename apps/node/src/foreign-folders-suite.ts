@@ -34,7 +34,7 @@ export function someEntries(count: number, seed: number): Entries {
   return entries
 }
 
-/** Returns the open database; the caller closes it. */
+/** Writes the entries to a LevelDB database and returns it open. The caller closes it. */
 export async function fillLevel(path: string, entries: Entries): Promise<ClassicLevel<Buffer, Buffer>> {
   const level = new ClassicLevel<Buffer, Buffer>(path, { keyEncoding: 'buffer', valueEncoding: 'buffer' })
   await level.open()
@@ -49,7 +49,7 @@ export async function fillLevel(path: string, entries: Entries): Promise<Classic
 
 export const asBytes = { keyEncoding: 'binary', encoding: 'binary' } as const
 
-/** `name` selects a named database instead of the main one. */
+/** Writes the entries to an LMDB environment: to the database `name` if given, otherwise to the main one. */
 export async function fillLmdb(path: string, entries: Entries, name?: string): Promise<void> {
   const root = openLmdb<Buffer, Buffer>({ path, noSubdir: false, ...asBytes })
   const database = name === undefined ? root : root.openDB<Buffer, Buffer>(name, asBytes)

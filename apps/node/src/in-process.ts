@@ -20,7 +20,7 @@ export interface InProcessOptions {
   readonly env?: Readonly<Record<string, string>>
   /** Receives everything written to standard error. `interrupt` simulates Ctrl-C. */
   readonly told?: (text: string, interrupt: () => void) => void
-  /** Interrupts the command before it starts. */
+  /** If true, the command is interrupted before it starts. */
   readonly isInterrupted?: boolean
 }
 
@@ -104,7 +104,9 @@ export function startInProcess(argv: readonly string[], options: InProcessOption
   }
 }
 
-/** Runs a command with --json, asserts that it succeeds, and returns its document after checking it against the schema. */
+/**
+ * Runs a command with --json, asserts that it succeeds, and returns its document after checking it against the schema.
+ */
 export async function jsonInProcess<Document>(
   argv: readonly string[],
   fields: Fields,

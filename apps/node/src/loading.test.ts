@@ -1,4 +1,6 @@
-/** The modules that every command loads at startup. They must stay few: loading takes half the time of a short command. */
+/**
+ * The modules that every command loads at startup. They must stay few: loading takes half the time of a short command.
+ */
 
 import assert from 'node:assert/strict'
 import { registerHooks } from 'node:module'

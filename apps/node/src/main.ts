@@ -1,6 +1,6 @@
 /**
- * The entry point of `orbit`, started by bin/orbit.js. It passes the process's streams, environment and signals to run.ts
- * and exits with its code. No other file in this package touches the process's streams or signal handlers.
+ * The entry point of `orbit`, started by bin/orbit.js. It passes the process's streams, environment and signals to
+ * run.ts and exits with its code. No other file in this package touches the process's streams or signal handlers.
  */
 
 import { realClock } from '@orbitkv/runtime'
@@ -41,7 +41,7 @@ const code = await runOrbit(process.argv.slice(2), {
 // Exit explicitly, so that handles left open by a command (such as a half-read pipe) cannot keep the process alive.
 process.exit(code)
 
-/** Opened only by a command that reads it. */
+/** Yields standard input, opening it only when a command starts to read. */
 async function* standardInput(): AsyncGenerator<Uint8Array> {
   yield* process.stdin
 }

@@ -1,14 +1,17 @@
 /**
- * Hides the secrets that URLs can carry, in any text that is printed or logged. User names are hidden along with passwords,
- * because `redis://SECRET@host` is a common way to write a password and parses as a user name.
+ * Hides the secrets that URLs can carry, in any text that is printed or logged. User names are hidden along with
+ * passwords, because `redis://SECRET@host` is a common way to write a password and parses as a user name.
  */
 
-/** A password may contain slashes, so it extends to the last `@` of the word. */
+/** Matches the password in a URL. A password may contain slashes, so the match extends to the last `@` of the word. */
 const password = /\b[a-z][a-z0-9+.-]*:\/\/[^\s:/@]*(:[^\s]*@)/gi
 const userInfo = /:\/\/([^\s/?#]+@)/g
 const secretParameter =
   /([?&;][\w.-]*(?:password|passwd|secret|token|signature|sig|credential|access_?key\w*)=)[^\s&;"']+/gi
-/** The scheme may be missing or mistyped, and the password may have spaces. */
+/**
+ * Matches `user:password@` at the start of a value, even if the scheme is missing or mistyped or the password has
+ * spaces.
+ */
 const leadingUserInfo = /^([a-z][a-z0-9+.-]*:?\/+)?[^:/@]*:(?!\/).*@/is
 
 /** Masks secrets in a message, including user information that is repeated outside its URL. */
@@ -17,12 +20,12 @@ export function withoutSecrets(text: string): string {
   return maskAll(maskAll(text, password, ':***@'), userInfo, '***@').replace(secretParameter, '$1***')
 }
 
-/** For the whole value of a setting or flag, which need not be a URL. */
+/** Masks secrets in the whole value of a setting or flag, which need not be a URL. */
 export function valueWithoutSecrets(value: string): string {
   return withoutSecrets(value.replace(leadingUserInfo, '$1***@'))
 }
 
-/** For a value that is meant to be a server's URL, however malformed: masks everything between the scheme and the last `@`. */
+/** Masks everything between the scheme and the last `@` of a server URL, however malformed the URL is. */
 export function urlWithoutSecrets(url: string): string {
   return withoutSecrets(url.replace(/^([a-z][a-z0-9+.-]*(?::\/+|\/\/))?.*@/is, '$1***@'))
 }

@@ -10,7 +10,7 @@ export interface Styles {
   bad(text: string): string
 }
 
-/** `stylesFor` has already checked that the stream supports colours. */
+/** Node's own check of the stream is skipped, because `stylesFor` has already decided whether to use colours. */
 const styled = (format: Parameters<typeof styleText>[0]) => (text: string) =>
   styleText(format, text, { validateStream: false })
 

@@ -55,7 +55,8 @@ export function exactText(bytes: Uint8Array): string | undefined {
   }
 }
 
-// Control characters (including C1, which terminals interpret), line separators, bidirectional controls and backslash.
+// Matches what must be escaped: control characters (including C1, which terminals interpret), line separators,
+// bidirectional controls and the backslash.
 const unsafe = /[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069\\]/gu
 const named: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t', '\\': '\\\\' }
 

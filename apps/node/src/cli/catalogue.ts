@@ -149,7 +149,10 @@ const stats: Command = {
   exits: ['store', 'network'],
 }
 
-/** `verify` ignores ORBIT_URL, so a script that sets it for other commands still checks its directory. */
+/**
+ * The --url flag without its environment variable. `verify` ignores ORBIT_URL, so that it still checks the local
+ * directory in a script that sets the variable for other commands.
+ */
 const { env: _env, ...serverFlag } = urlFlag
 
 const verify: Command = {

@@ -1,4 +1,6 @@
-/** The credentials that a command uses for a server's HTTP API. They come from the environment, never from arguments. */
+/**
+ * The credentials that a command uses for a server's HTTP API. They come from the environment, never from arguments.
+ */
 
 import type { ConnectOptions } from 'orbitkv/client'
 import { readPem } from '../config/pem.ts'

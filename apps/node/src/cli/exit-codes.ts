@@ -1,6 +1,6 @@
 /**
- * The exit codes of `orbit` and the errors that map to them. The program, its help and docs/operating/command-line.md all
- * use this table. A code never changes its meaning.
+ * The exit codes of `orbit` and the errors that map to them. The program, its help and docs/operating/command-line.md
+ * all use this table. A code never changes its meaning.
  */
 
 export interface ExitCode {

@@ -3,8 +3,8 @@
  * `signal`. The second stops the process immediately.
  *
  * The launcher (bin/orbit.js) forwards its signals as IPC messages. Ctrl-C on a terminal reaches both processes, so for
- * each signal the larger of the two counts is used, not their sum. A closed IPC channel means that the launcher died, and
- * counts as SIGTERM. SIGHUP is not handled, since a handler would defeat `nohup`.
+ * each signal the larger of the two counts is used, not their sum. A closed IPC channel means that the launcher died,
+ * and counts as SIGTERM. SIGHUP is not handled, since a handler would defeat `nohup`.
  */
 
 import type { OrbitError } from '@orbitkv/base'

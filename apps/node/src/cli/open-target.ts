@@ -54,7 +54,8 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   const open = async (shard: number): Promise<FolderTarget> => {
     const location = stores.find((store) => store.shard === shard)
     const store = await openFolder(context, purpose, location)
-    // With no server to resolve them, prepared transactions would be partly visible or later overwrite new writes.
+    // A prepared transaction is a cross-shard commit that only a running server can finish. Without one, its writes
+    // could be partly visible, or could later overwrite this command's writes.
     if (store.owner.count(preparedKeyspace) > 0 && (purpose !== 'read' || !isLocked(path))) {
       await store.close()
       throw cliErrors.open_transactions({ path })
@@ -64,7 +65,10 @@ async function openTarget(context: Context, purpose: Purpose): Promise<Target> {
   return new ShardedTarget({ path, slots: sharded.slots, valueBytesMax, open })
 }
 
-/** Runs `use` on each store of a directory in turn. A sharded one stays locked throughout unless it is only read. */
+/**
+ * Runs `use` on each store of a directory in turn. Unless `purpose` is `read`, a sharded directory stays locked
+ * throughout.
+ */
 export async function eachStore<Result>(
   context: Pick<Context, 'args' | 'config'>,
   { path, stores, sharded }: DataDirectory,
@@ -148,7 +152,9 @@ function storePath(config: Context['config'], { directory }: Pick<StoreLocation,
   return directory === '' ? root : `${root}/${directory}`
 }
 
-/** Suggests --url only for commands that support it. */
+/**
+ * Builds the error for a directory that another process has locked. It suggests --url only if the command supports it.
+ */
 export function folderInUse(path: string, { command }: Arguments, cause: unknown): Error {
   const hasUrl = command.flags.some(({ name }) => name === 'url')
   const wayOut = hasUrl

@@ -7,7 +7,7 @@ import type { Arguments } from './args/parse.ts'
 
 const bounds = ['gt', 'gte', 'lt', 'lte'] as const
 
-/** Errors: `cli.flags_conflict` for a prefix with bounds, or two bounds at the same end. */
+/** Parses the range flags. Throws `cli.flags_conflict` for a prefix with bounds, or two bounds at the same end. */
 export function rangeOf(args: Arguments, encoding: Encoding): ScanRange {
   const given = bounds.filter((name) => args.text(name) !== undefined)
   const conflict =

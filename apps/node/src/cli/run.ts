@@ -1,6 +1,6 @@
 /**
- * Runs one command line: finds the command, parses its arguments, loads the configuration and runs it. Any error becomes
- * one line on standard error and an exit code. Called by main.ts; all process state comes from `Host`.
+ * Runs one command line: finds the command, parses its arguments, loads the configuration and runs it. Any error
+ * becomes one line on standard error and an exit code. Called by main.ts; all process state comes from `Host`.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -29,7 +29,7 @@ export interface Host {
   readonly interrupts: Interrupts
 }
 
-/** Resolves to the exit code; never rejects. */
+/** Runs a command line and resolves to its exit code. Never rejects. */
 export async function runOrbit(argv: readonly string[], host: Host): Promise<number> {
   const json = argv.includes('--json')
   try {
@@ -79,7 +79,8 @@ async function runCommand(command: Command, args: Arguments, host: Host, json: b
   const { interrupts } = host
   const work = run({ ...host, args, config, json, progress: json ? silentNotes : host.notes })
   if (command.drains === true) return work
-  // Commands without a graceful stop are abandoned on interrupt. Acknowledged writes are already in the store.
+  // If the command cannot stop gracefully, stop waiting for it on interrupt. Its acknowledged writes are already
+  // stored.
   const stopped = new Promise<never>((_, reject) => {
     const stop = () => reject(stoppedError(interrupts, 'the command did not finish'))
     interrupts.signal.addEventListener('abort', stop, { once: true })

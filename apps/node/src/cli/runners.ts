@@ -1,4 +1,6 @@
-/** Maps commands to their implementations. They are loaded lazily, so that `orbit help` does not load a storage engine. */
+/**
+ * Maps commands to their implementations. They are loaded lazily, so that `orbit help` does not load a storage engine.
+ */
 
 import type { RunCommand } from './context.ts'
 

@@ -32,7 +32,7 @@ export interface Schema {
 const text = (means: string): Field => ({ type: 'text', means })
 const number = (means: string): Field => ({ type: 'number', means })
 const boolean = (means: string): Field => ({ type: 'boolean', means })
-/** A string if the bytes are UTF-8, otherwise {"base64": "…"}. */
+/** A field that holds bytes: a string if they are valid UTF-8, otherwise {"base64": "…"}. */
 const bytes = (means: string): Field => ({ type: 'bytes', means })
 const object = (means: string, fields?: Fields): Field => ({
   type: 'object',
@@ -45,7 +45,7 @@ const nullable = (field: Field): Field => ({ ...field, nullable: true })
 
 const listenerFields = { host: text('Address.'), port: number('Port.'), url: text('Base URL.') }
 
-/** A sharded directory, or one with an etcd store, holds several stores. */
+/** The field for per-store results. A sharded directory, or one with an etcd store, holds several stores. */
 const perStore = optional({
   type: 'any',
   means: 'With several stores: a list of the same fields for each. The top level then has totals and the first store.',

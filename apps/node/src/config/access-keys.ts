@@ -1,4 +1,6 @@
-/** Configuration keys for access control: passwords, users and TLS. `redis.requirepass` is a secret and is never shown. */
+/**
+ * Configuration keys for access control: passwords, users and TLS. `redis.requirepass` is a secret and is never shown.
+ */
 
 import { choice, count, flag, text } from '@orbitkv/base'
 import { isLoopback } from '@orbitkv/redis/config'

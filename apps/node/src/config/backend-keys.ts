@@ -61,8 +61,8 @@ export function backendSettings(valueOf: ValueOf): Record<string, unknown> {
 const originRanks = ['default', 'file', 'environment', 'flag']
 
 /**
- * Commands read the directory from `persistence.mmap.data_dir`. The selected backend's own `data_dir` is copied there,
- * unless it was set by a source with lower precedence.
+ * Copies the selected backend's `data_dir` to `persistence.mmap.data_dir`, where all commands look for the directory.
+ * The latter is kept if it comes from a source with higher precedence, such as a flag.
  */
 export function applyBackendDirectory<
   Value extends { readonly value: unknown; readonly origin: { readonly kind: string } },

@@ -184,8 +184,8 @@ export function clusterFaults(valueOf: ValueOf): { path: string; fault: string }
 }
 
 /**
- * With several workers, each needs a peer port and a Redis port. The Redis ports follow the peer ports unless
- * `server.worker_port` is set.
+ * Checks that the workers' port ranges are valid and include no other configured port. With several workers, each needs
+ * a peer port and a Redis port. The Redis ports follow the peer ports unless `server.worker_port` is set.
  */
 function workerPortFaults(valueOf: ValueOf): { path: string; fault: string }[] {
   const workers = valueOf('server.workers')

@@ -1,4 +1,6 @@
-/** Reads a small TOML or JSON document, such as a configuration or a plan, in UTF-8 or UTF-16 and with any line endings. */
+/**
+ * Reads a small TOML or JSON document, such as a configuration or a plan, in UTF-8 or UTF-16 and with any line endings.
+ */
 
 import { closeSync, openSync, readSync } from 'node:fs'
 import { formatBytes, MiB } from '@orbitkv/base'
@@ -16,7 +18,7 @@ export interface Document {
   readonly value: unknown
 }
 
-/** The caller turns these into its own error codes. */
+/** Error constructors that the caller supplies, so that failures have the caller's own error codes. */
 export interface DocumentErrors {
   unreadable(reason: string, cause?: unknown): Error
   syntax(where: { problem: string; line?: number; column?: number }, cause?: unknown): Error
@@ -65,13 +67,16 @@ function parse(text: string, language: 'TOML' | 'JSON', errors: DocumentErrors):
   } catch (error) {
     if (error instanceof SyntaxError) throw errors.syntax({ problem: error.message }, error)
     if (!(error instanceof TomlError)) throw error
-    // The rest of the message is an excerpt of the file.
+    // Keep only the first line of the message. The rest is an excerpt of the file.
     const problem = error.message.split('\n', 1)[0].replace('Invalid TOML document: ', '')
     throw errors.syntax({ problem, line: error.line, column: error.column }, error)
   }
 }
 
-/** These limits keep the recursion and the spelling suggestions of the callers cheap. */
+/**
+ * Describes the first size limit that the document exceeds, if any. The limits bound the work of callers, which recurse
+ * into the document and compute spelling suggestions for its names.
+ */
 function exceededLimit(root: unknown): string | undefined {
   const queue = [{ value: root, depth: 0 }]
   for (const { value, depth } of queue) {

@@ -4,7 +4,7 @@ import { assert, type Setting } from '@orbitkv/base'
 
 const form = /^(?:(?<host>[^:\s[\]]+|\[[0-9a-fA-F:.]+\])?:)?(?<port>\d{1,5})$/
 
-/** A port without a host means loopback. */
+/** Creates a HOST:PORT setting. A port without a host means loopback. */
 export function endpointSetting(fallback: string, why: string): Setting<string> {
   return {
     kind: 'text',

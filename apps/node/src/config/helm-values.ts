@@ -6,7 +6,7 @@ import { headline, type InputFault, type Plan } from '@orbitkv/planner'
 const shardsMax = 1024
 const replicationFactorMax = 7
 const workersMax = 256
-/** Lets the cluster double in size with every worker still leading a shard. */
+/** With two shards per worker, the cluster can double in size and every worker can still lead a shard. */
 const shardsPerWorker = 2
 const chartBackends: Readonly<Record<string, string>> = {
   mmap: 'mmap',
@@ -15,7 +15,9 @@ const chartBackends: Readonly<Record<string, string>> = {
   btree: 'btree',
 }
 
-/** A machine gets one pod, with a worker for each core that the workload needs. */
+/**
+ * Builds the Helm values for a plan. Each machine gets one pod, with a worker for each core that the workload needs.
+ */
 export function helmValues(plan: Plan): { yaml: string } | { fault: InputFault } {
   const figure = (id: string): number => plan.values.get(id) as number
   const refuse = (field: string, value: unknown, fault: string) => ({ fault: { field, value, origin: 'plan', fault } })

@@ -3,16 +3,18 @@
 import { type Setting, snakeCase } from '@orbitkv/base'
 
 export interface ConfigKey<Path extends string = string, Value = unknown> {
-  /** `persistence.mmap.data_dir` is `data_dir` in the section `[persistence.mmap]`. */
+  /**
+   * The key's dotted path. For example, `persistence.mmap.data_dir` is `data_dir` in the section `[persistence.mmap]`.
+   */
   readonly path: Path
   /** The environment variable: `ORBIT_` followed by the path in upper snake case. */
   readonly env: string
   /** Shorter variables with the same meaning. */
   readonly aliases: readonly string[]
   readonly setting: Setting<Value>
-  /** Its value is never shown. */
+  /** If true, the key's value is never shown. */
   readonly isSecret: boolean
-  /** Set if the key is accepted but has no effect; gives the reason. */
+  /** If set, the key is accepted but has no effect, and this text explains why. */
   readonly later?: string
 }
 

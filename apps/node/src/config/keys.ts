@@ -189,12 +189,18 @@ export const configKeys: readonly ConfigKey[] = allKeys
 
 type AnyKey = (typeof allKeys)[number]
 
-/** Every key's path. A table whose paths have widened to `string` makes this `never`, so that it cannot disable the checks. */
+/**
+ * The union of all key paths. If a key table's paths were ever inferred as plain `string`, every misspelt path would
+ * compile. This type then becomes `never`, so that the mistake is a compile error.
+ */
 export type ConfigPath = string extends AnyKey['path'] ? never : AnyKey['path']
 
 export type ConfigValues = { readonly [Key in AnyKey as Key['path']]: Key['setting']['default'] }
 
-/** Accepts the type `string`, but not a string literal type. */
+/**
+ * A path that is computed at run time. It accepts the type `string` but no string literal, so a misspelt literal is
+ * still a compile error.
+ */
 export type ComputedPath<Path extends string> = Path & (string extends Path ? unknown : never)
 
 /** Looks up a value. A literal path is checked by the compiler; a computed one yields `unknown`. */
@@ -237,7 +243,7 @@ export function relationFaults(valueOf: ValueOf): { path: string; fault: string 
   ]) {
     const pathOf = pathsIn(section, elsewhere)
     for (const { field, fault } of table.read(settingsOf(section, table.settings, valueOf, elsewhere)).faults) {
-      // These messages begin with the name of the offending setting.
+      // The package's message may begin with the setting's name. Remove it, since the path is reported separately.
       const rest = fault.startsWith(`${field} `) ? fault.slice(field.length + 1) : fault
       faults.push({ path: pathOf(field), fault: renameSettings(rest, table.settings, pathOf) })
     }
@@ -252,7 +258,7 @@ export function relationFaults(valueOf: ValueOf): { path: string; fault: string 
   return faults
 }
 
-/** `[store]` and `[persistence.mmap]` as options of `open`, except for the directory and the durability. */
+/** Converts `[store]` and `[persistence.mmap]` to options of `open`, except for the directory and the durability. */
 export function storeSettings(valueOf: ValueOf): Record<string, unknown> {
   return {
     ...settingsOf('store', openConfig.settings, valueOf, storeElsewhere),

@@ -98,7 +98,7 @@ test('unknown keys and sections get a suggestion, even in the wrong section', ()
     faults('[weather]\nx = 1\n')[0],
     /orbit\.toml:1: weather: unknown section; `orbit config show` lists all keys/,
   )
-  // Words that all keys of a section share must not make two keys look similar.
+  // Suggestions ignore the section name, which would make any two keys of a section look similar.
   const [size, none] = faults('[persistence.mmap]\nsegment_size = 1\nweather = 1\n')
   assert.match(size, /segment_size: unknown key; did you mean store\.segment_bytes\?/)
   assert.match(none, /weather: unknown key; `orbit config show` lists all keys/)

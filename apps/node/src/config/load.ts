@@ -66,10 +66,10 @@ export class Configuration {
     this.values = values
   }
 
-  /** The typed value of a key. */
+  /** Returns the value of a key, with the type that the key declares. */
   readonly get = ((path: string) => this.effective(path).value) as ValueOf
 
-  /** For programs outside this package; `get` is typed. */
+  /** Returns a string value by an unchecked path. This is for external programs; code in this package uses `get`. */
   text(path: string): string {
     const value = this.get(path)
     assert(typeof value === 'string', `${path} is text`)
@@ -104,8 +104,8 @@ export interface ConfigInput {
 }
 
 /**
- * Throws only if the file cannot be read or parsed (`cli.no_config_file`, `cli.config_syntax`). Other errors are in
- * `faults`.
+ * Loads and validates the configuration. Throws only if the file cannot be read or parsed (`cli.no_config_file`,
+ * `cli.config_syntax`). Other errors are returned in `faults`.
  */
 export function loadConfig({ env, folder, args }: ConfigInput): Configuration {
   const reading = new Reading()
@@ -144,7 +144,7 @@ class Reading {
 
   fault(fault: ConfigFault): void {
     const key = this.#keys.get(fault.key)
-    // An unknown name may be a mistyped secret.
+    // Hide the value of an unknown key too, since it may be a secret under a mistyped name.
     const isShown = key !== undefined && !key.isSecret && !isTable(fault.value)
     const value = typeof fault.value === 'string' ? valueWithoutSecrets(fault.value) : fault.value
     const shown = Array.isArray(value) ? value.map((part) => valueWithoutSecrets(String(part))) : value
@@ -182,7 +182,8 @@ class Reading {
 
   #noteOn({ key, value, origin }: EffectiveValue): ConfigNote | undefined {
     if (origin.kind === 'default') return undefined
-    // Ignore default values, because a file from `orbit config show` sets every key.
+    // Do not report a key as unused if it has its default value, because a file from `orbit config show` sets every
+    // key.
     const unused = value === key.setting.default ? undefined : unusedReason(key.path, this.#valueOf)
     const reason = key.later ?? unused
     return reason === undefined ? undefined : { key: key.path, origin, note: `has no effect: ${reason}` }
@@ -197,7 +198,7 @@ interface ConfigFile {
   readonly table: Readonly<Record<string, unknown>>
 }
 
-/** A file that was named explicitly must exist. The default file is optional. */
+/** Reads the configuration file. A file that was named explicitly must exist, but the default file is optional. */
 function readFile(named: string | undefined, folder: string): ConfigFile | undefined {
   const path = named ?? defaultConfigFile
   const absolute = resolve(folder, path)
@@ -242,8 +243,8 @@ function nearestSection(path: string): string | undefined {
 }
 
 /**
- * Compares only the last component, since a shared section name would make any two keys look alike. Keys of the same
- * section are preferred.
+ * Suggests the known key closest to a misspelt one, preferring keys of the same section. Only the last path component
+ * is compared, since a shared section name would make any two keys look alike.
  */
 function nearestKey(path: string): string | undefined {
   const { section, name } = splitPath(path)

@@ -63,7 +63,10 @@ function compression(): Setting<string> {
   return { ...known, parse: (raw) => known.parse(typeof raw === 'string' ? capitalized(raw) : raw) }
 }
 
-/** A TOML table, or the strategy's name alone. The value is text such as `Leveled, size_ratio 10`. */
+/**
+ * The compaction strategy setting. It accepts a TOML table or just the strategy's name, and yields text such as
+ * `Leveled, size_ratio 10`.
+ */
 function compactionStrategy(): Setting<string> {
   const expected = {
     fault: 'must be { type = "Leveled", size_ratio = 10.0 } or { type = "Universal", ratio_threshold = 4.0 }',

@@ -1,4 +1,7 @@
-/** The `[monitoring.alerts]` section. thresholds.ts exports its values to the Prometheus rules. */
+/**
+ * The `[monitoring.alerts]` section. server/monitoring/thresholds.ts exports its values as a metric, which the
+ * Prometheus alert rules read.
+ */
 
 import { count, day, duration, minute, type Setting, second } from '@orbitkv/base'
 import { configKey } from './key.ts'

@@ -27,7 +27,10 @@ type Table = Readonly<Record<string, unknown>>
 const archiveKeys = ['clickhouse', 'database', 'table', 'user', 'password_file', 'hold', 'parquet', 'interval']
 const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
 
-/** Throws `orders.bad_config`. Invalid rules disable only their own instrument, unless no instrument has valid rules. */
+/**
+ * Reads and validates the orders file. Throws `orders.bad_config` if it is invalid. An instrument with invalid rules is
+ * only disabled, unless no instrument has valid rules.
+ */
 export function readOrdersFile(path: string): OrdersFile {
   try {
     return interpret(parse(readFileSync(path, 'utf8').replace(/^\uFEFF/, '')))

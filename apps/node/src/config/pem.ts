@@ -3,7 +3,7 @@
 import { readFileSync } from 'node:fs'
 import { cliErrors } from '../errors.ts'
 
-/** Errors: `cli.tls_file`. */
+/** Reads a PEM file. Throws `cli.tls_file` if it is unreadable. */
 export function readPem(path: string): string {
   try {
     return readFileSync(path, 'utf8')

@@ -36,7 +36,7 @@ export function readJsonFile(path: string, folder: string): unknown {
   return readValue(path, folder, 'JSON')
 }
 
-/** Lets `plan init` reject an existing file before it asks any questions. */
+/** Throws `cli.plan_exists` if the file exists. `orbit plan init` checks this before it asks any questions. */
 export function mustBeNew(path: string, folder: string): void {
   if (existsSync(resolve(folder, path))) throw cliErrors.plan_exists({ file: path })
 }

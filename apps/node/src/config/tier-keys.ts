@@ -57,7 +57,7 @@ export function tierFaults(valueOf: ValueOf): { path: string; fault: string }[] 
   return []
 }
 
-/** Undefined if no tier is configured. */
+/** Builds the `tiering` option. Returns undefined if neither a warm directory nor a cold bucket is configured. */
 export function tierOptions(valueOf: ValueOf, s3: Record<string, unknown>): TierOptions | undefined {
   const bucket = valueOf('data_tiering.cold_bucket')
   const warmDirectory = valueOf('data_tiering.warm_directory')

@@ -53,7 +53,7 @@ const rules: readonly Rule[] = [
   },
 ]
 
-/** Undefined if no rule finds the key unused. */
+/** Returns why the key has no effect in this configuration, or undefined if no rule applies. */
 export function unusedReason(path: string, valueOf: ValueOf): string | undefined {
   return rules.find(({ keys, isUnused }) => keys.test(path) && isUnused(valueOf))?.reason
 }

@@ -1,4 +1,7 @@
-/** A node keeps its files in DATA/cluster, beside any standalone store that seeded it. Spec: docs/formats/cluster-v1.md */
+/**
+ * The data directory of a cluster node. The node keeps its files in DATA/cluster, beside any standalone store that
+ * provided the cluster's initial data. Spec: docs/formats/cluster-v1.md
+ */
 
 import { realDisk } from '@orbitkv/runtime'
 import { nodeErrors } from './cluster-errors.ts'
@@ -11,7 +14,10 @@ export function isClusterNode(dataDirectory: string): boolean {
   return realDisk().exists(`${clusterPath(dataDirectory)}/node.json`)
 }
 
-/** Without this check, a cluster node's directory would look empty, or show the data from before it seeded the cluster. */
+/**
+ * Throws if the directory belongs to a cluster node. Opened as a standalone store, it would look empty, or show the
+ * outdated data that the cluster was created from.
+ */
 export function assertNotClusterNode(dataDirectory: string): void {
   if (isClusterNode(dataDirectory)) throw nodeErrors.needs_coordinator({ path: dataDirectory })
 }

@@ -6,7 +6,7 @@ import { MemoryDisk } from '@orbitkv/runtime'
 import { open } from 'orbitkv'
 import { markShardsCreated, openShardFolder, shardPath } from './sharded.ts'
 
-/** A directory of two shards, of which only the first exists. */
+/** Creates a directory for two shards, of which only the first exists. */
 async function halfCreated({ hasWrites }: { hasWrites: boolean }) {
   const disk = new MemoryDisk()
   const start = async () => {

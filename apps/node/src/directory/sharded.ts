@@ -24,14 +24,14 @@ import { serverErrors } from './errors.ts'
 
 export interface ShardFolder {
   readonly shards: number
-  /** 32 hexadecimal digits. */
+  /** The directory's id, as 32 hexadecimal digits. */
   readonly nodeId: string
   /** Set only after restoring a cluster with split shards; otherwise slots are divided evenly. */
   readonly slots?: SlotMap | undefined
 }
 
 const formatVersion = 1
-/** Adds `slots`. */
+/** The format version of a file that has the `slots` field. */
 const splitFormatVersion = 2
 /** The temporary file that a crash during creation may leave behind. */
 const stagedName = stagedPathOf(shardsFileName)
@@ -42,12 +42,11 @@ const fileBytesMax = 64 * 1024
 
 export interface OpenShardFolderOptions {
   readonly workers: number
-  /** 0 means the existing count, or one shard per worker for a new directory. */
+  /** The requested shard count. 0 means the existing count, or one shard per worker for a new directory. */
   readonly shards: number
   readonly now: number
 }
 
-/** Whether the directory is sharded. */
 export function hasShards(disk: Disk, path: string): boolean {
   return disk.exists(`${path}/${shardsFileName}`)
 }
@@ -61,8 +60,8 @@ export function shardPath(path: string, shard: number): string {
 }
 
 /**
- * Locks the directory and reads `shards.json`, creating it in a new directory. The caller releases the lock. Errors: the
- * `cli.*` errors thrown in this file, `engine.not_a_store`, `engine.newer_format`, `disk.*`.
+ * Locks the directory and reads `shards.json`, creating it in a new directory. The caller releases the lock. Errors:
+ * the `cli.*` errors thrown in this file, `engine.not_a_store`, `engine.newer_format`, `disk.*`.
  */
 export async function openShardFolder(
   disk: Disk,
@@ -87,14 +86,19 @@ export async function openShardFolder(
   }
 }
 
-/** Writes the marker. After this, a missing shard means data loss and not an interrupted first start. */
+/**
+ * Writes the `shards.created` marker. After this, a missing shard means data loss and not an interrupted first start.
+ */
 export async function markShardsCreated(disk: Disk, path: string): Promise<void> {
   if (disk.exists(`${path}/${createdName}`)) return
   disk.open(`${path}/${createdName}`, 'create').close()
   await disk.syncDirectory(path)
 }
 
-/** Fails with `server.shard_missing` or `server.convert_interrupted`. A directory without the marker counts as created once any shard has a write. */
+/**
+ * Throws `server.shard_missing` or `server.convert_interrupted` if a shard's store is missing. A missing store is
+ * allowed only after an interrupted first start: there is no `shards.created` marker, and no shard has been written to.
+ */
 export async function assertNoShardLost(disk: Disk, path: string, shards: readonly number[]): Promise<void> {
   assertNoShardUnlisted(disk, path, shards)
   const paths = shards.map((shard) => shardPath(path, shard))
@@ -111,7 +115,10 @@ export async function assertNoShardLost(disk: Disk, path: string, shards: readon
   }
 }
 
-/** With too low a shard count, keys would be looked up in the wrong shards and appear to be missing. */
+/**
+ * Throws if the directory has a shard beyond those that `shards.json` lists. With too low a shard count, keys would be
+ * looked up in the wrong shards and appear to be missing.
+ */
 export function assertNoShardUnlisted(disk: Disk, path: string, shards: readonly number[]): void {
   const next = Math.max(...shards) + 1
   if (!hasStore(disk, shardPath(path, next))) return

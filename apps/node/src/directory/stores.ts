@@ -9,20 +9,23 @@ import { assertNoShardLost, assertNoShardUnlisted, hasShards, readShardsFile, sh
 
 export interface StoreLocation {
   readonly shard: number
-  /** Its name inside the data directory; empty for the directory itself. */
+  /** The store's subdirectory in the data directory; empty if the store is the data directory itself. */
   readonly directory: string
 }
 
 export interface DataDirectory {
   readonly path: string
-  /** The stores that hold keys come first. */
+  /** The stores for ordinary keys come first, followed by those of services such as etcd. */
   readonly stores: readonly StoreLocation[]
   readonly sharded?: { readonly nodeId: string; readonly slots: SlotMap }
 }
 
 const serviceStores: readonly StoreLocation[] = [{ shard: etcdShard, directory: etcdDirectory }]
 
-/** `isDamaged` accepts shards whose manifest is missing. Errors: `server.shard_missing`, `cli.bad_shards_file`. */
+/**
+ * Lists the stores in the configured data directory. With `isDamaged`, a shard whose manifest file is missing is listed
+ * instead of causing an error. Errors: `server.shard_missing`, `cli.bad_shards_file`.
+ */
 export async function readDirectory(config: Configuration, { isDamaged = false } = {}): Promise<DataDirectory> {
   if (config.get('persistence.backend') === 'memory') throw cliErrors.memory_backend()
   const disk = realDisk()

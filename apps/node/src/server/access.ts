@@ -8,7 +8,10 @@ import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
 import { usersFile } from './users-file.ts'
 
-/** The worker's one user registry. Use through `worker.shared`. */
+/**
+ * Creates the registry of users and their permissions. Get it with `worker.shared(accessRegistry)`, so that all
+ * components of a worker use the same one.
+ */
 export function accessRegistry({ config, logger, index }: WorkerContext): AccessRegistry {
   const registry = createAccessRegistry(accessOf(config))
   const auditPath = config.get('access.audit_file')

@@ -1,4 +1,7 @@
-/** Appends audit entries to a file as JSON lines. The file is opened for each line, so workers share it and rotation needs no signal. */
+/**
+ * Appends audit entries to a file as JSON lines. The file is opened for each line, so workers share it and rotation
+ * needs no signal.
+ */
 
 import { appendFileSync } from 'node:fs'
 import type { AuditEntry } from '@orbitkv/access'
@@ -6,7 +9,10 @@ import type { Log } from '@orbitkv/runtime'
 
 const ownerOnly = { mode: 0o600 }
 
-/** Throws if the file is not writable at startup. Later failures are logged, and requests continue. */
+/**
+ * Returns a function that appends one audit entry. Throws if the file is not writable at startup. Later write failures
+ * are logged, and do not fail requests.
+ */
 export function auditFile(path: string, log: Log): (entry: AuditEntry, nowMs: number) => void {
   appendFileSync(path, '', ownerOnly)
   let lost = 0

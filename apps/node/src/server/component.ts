@@ -1,8 +1,9 @@
 /**
- * The contract between the composition root and the features of a server. components/index.ts lists them.
+ * The interface between a server and its components, each of which implements one feature. components/index.ts lists
+ * them.
  *
- * Every worker runs every enabled component. Each phase ends on all workers before the next begins:
- * start, listen, joined, (serve), drain, stop.
+ * Every worker runs every enabled component. Each phase ends on all workers before the next begins: start, listen,
+ * joined, (serve), drain, stop.
  */
 
 import type { Transferable } from 'node:worker_threads'
@@ -21,8 +22,8 @@ export interface NodeOptions {
   readonly logger: Logger
   readonly env: Env
   /**
-   * Aborts a startup that is waiting, for example for the coordinator. A worker's signal also aborts if another worker fails
-   * to start.
+   * Aborts a startup that is waiting, for example for the coordinator. A worker's signal also aborts if another worker
+   * fails to start.
    */
   readonly signal?: AbortSignal
   /** Called while the log of an existing store is read. */
@@ -34,14 +35,14 @@ export interface Layout {
   /** `single`: the directory is one store. `cluster`: the coordinator assigns the shards. */
   readonly kind: 'single' | 'sharded' | 'cluster'
   readonly shardsByWorker: readonly (readonly number[])[]
-  /** 32 hexadecimal digits for a sharded directory, otherwise empty. */
+  /** The id of a sharded directory, as 32 hexadecimal digits. Empty for the other layouts. */
   readonly nodeId: string
 }
 
-/** A shard without slots that belongs to one service. */
+/** A shard that holds the data of one service, such as etcd, and owns no hash slots. */
 export interface ServiceShard {
   readonly id: number
-  /** Its name inside the data directory. */
+  /** The shard's subdirectory in the data directory. */
   readonly directory: string
   /** Overrides the configured store options, on every replica. */
   readonly options: OpenOptions
@@ -59,7 +60,7 @@ export interface WorkerContext extends NodeOptions {
    * way.
    */
   shared<Value>(create: (worker: WorkerContext) => Value): Value
-  /** Runs when the worker stops or fails to start, in reverse order of registration. */
+  /** Registers a function to run when the worker stops or fails to start. They run in reverse order of registration. */
   onStop(release: () => unknown): void
   /** The metrics of all components of this worker. */
   metrics(machine: MachineResources): Promise<Family[]>
@@ -72,7 +73,7 @@ export interface WorkerContext extends NodeOptions {
 export interface Listener extends Address {
   /** Listeners with a URL are announced at startup. */
   readonly url?: string
-  /** Published in the record of a cluster node. */
+  /** The URLs that a cluster node advertises to the other nodes for this listener. */
   readonly urls?: readonly string[]
 }
 
@@ -80,7 +81,10 @@ export interface Listener extends Address {
 export type Listeners = Readonly<Record<string, Listener>>
 
 export interface Component {
-  /** Worker 0 listens first; the others receive its listeners, so they can share a port that was chosen at random. */
+  /**
+   * Opens the component's listeners. Worker 0 listens first, and the other workers get its listeners in `first`, so
+   * that they can share a port that was chosen at random.
+   */
   listen?(first: Listeners | undefined): Promise<Listeners>
   /** Called once all workers are listening. */
   joined?(listenersByWorker: readonly Listeners[]): void | Promise<void>
@@ -92,7 +96,7 @@ export interface Component {
   connections?(): number
 }
 
-/** Memory and ports that the main thread hands to one worker's component. */
+/** The shared memory and message ports that the main thread passes to a component in one worker. */
 export interface WorkerShare<Data = unknown> {
   readonly data: Data
   readonly transfer?: readonly Transferable[]
@@ -101,7 +105,9 @@ export interface WorkerShare<Data = unknown> {
 /** The exports of a file in components/. */
 export interface ComponentModule {
   serviceShards?(config: Configuration): readonly ServiceShard[]
-  /** Runs once, in the main thread; returns one entry for each worker. */
+  /**
+   * Creates the resources that the workers share. It runs once, in the main thread, and returns one entry per worker.
+   */
   share?(workerCount: number): readonly WorkerShare[]
   start(worker: WorkerContext, data: unknown): Component | Promise<Component>
 }

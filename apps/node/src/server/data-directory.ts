@@ -20,7 +20,7 @@ export interface DataDirectory {
   release(): void
 }
 
-/** The store itself locks its directory. */
+/** The layout of an unsharded server. It takes no lock, because the store locks its own directory. */
 export const singleStore: DataDirectory = unlocked({ kind: 'single', shardsByWorker: [[0]], nodeId: '' })
 
 export async function openDataDirectory({ config, clock }: NodeOptions): Promise<DataDirectory> {
@@ -42,7 +42,10 @@ export async function openDataDirectory({ config, clock }: NodeOptions): Promise
   }
 }
 
-/** Throws `disk.locked` if the directory is in use, including by a standalone server whose stores would seed the cluster. */
+/**
+ * Creates and locks a cluster node's directory. Throws `disk.locked` if it is in use, including by a standalone server
+ * whose stores would become the cluster's initial data.
+ */
 async function openNodeDirectory(root: string, workerCount: number): Promise<DataDirectory> {
   const disk = realDisk()
   if (hasShards(disk, root) || hasStore(disk, root)) disk.lock(lockPath(root)).release()

@@ -4,7 +4,7 @@ import type { Route } from '@orbitkv/http'
 import type { Address } from '@orbitkv/runtime'
 
 export interface HttpExtensions {
-  /** Filled during the start phase. */
+  /** Components add their routes here when they start. */
   readonly routes: Route[]
   /** Each check returns why the node should receive no traffic, or undefined if it is ready. */
   readonly readinessChecks: (() => string | undefined)[]
@@ -12,7 +12,7 @@ export interface HttpExtensions {
   nodes: () => readonly (Address & { readonly id: string })[]
 }
 
-/** Use through `worker.shared`. */
+/** Creates a worker's empty set of extensions. Components get it with `worker.shared(httpExtensions)`. */
 export function httpExtensions(): HttpExtensions {
   return { routes: [], readinessChecks: [], nodes: () => [] }
 }

@@ -1,8 +1,8 @@
 /**
  * Reduces interference with the server's event loops from helper threads and from needless garbage collection.
  *
- * On a single core, the server competes with Node's own threads. Log preallocation and GC marking are not urgent, but an
- * event loop that wakes while they run waits milliseconds for the CPU. This caused most of the slowest 1% of writes
+ * On a single core, the server competes with Node's own threads. Log preallocation and GC marking are not urgent, but
+ * an event loop that wakes while they run waits milliseconds for the CPU. This caused most of the slowest 1% of writes
  * (docs/decisions/network-path.md).
  *
  * Invariant: threads that run event loops keep their priority.
@@ -17,9 +17,9 @@ import { setFlagsFromString } from 'node:v8'
 const helpers = ['libuv-worker', 'V8Worker']
 const threadsFolder = '/proc/self/task'
 /**
- * Marking triggers, in percent of the heap's headroom after a collection. By default V8 starts marking once the headroom
- * is smaller than the young generation. With a heap this small that is always true, so it marked the whole heap twice a
- * second.
+ * The thresholds at which V8 starts incremental marking, in percent of the heap's headroom after a collection. By
+ * default it starts once the headroom is smaller than the young generation. That is always true of the server's small
+ * heap, so V8 would mark the whole heap twice a second.
  */
 const collecting = { soon: 50, now: 75 }
 
@@ -32,8 +32,8 @@ export async function prioritizeEventLoops(): Promise<void> {
   for (const thread of readdirSync(threadsFolder)) {
     try {
       if (!helpers.includes(readFileSync(`${threadsFolder}/${thread}/comm`, 'utf8').trim())) continue
-      // On Linux, priority is per thread. Avoid the lowest one: requests wait for these threads' syncs, even on a busy
-      // machine.
+      // On Linux, priority is per thread. Do not use the lowest priority: requests wait for the disk syncs that these
+      // threads perform, even on a busy machine.
       setPriority(Number(thread), constants.priority.PRIORITY_BELOW_NORMAL)
     } catch {
       // The thread has exited, or the system forbids the change. This is only an optimization.

@@ -21,13 +21,15 @@ export interface NodeMetricsOptions {
   readonly logger: Logger
   /** Called for each scrape. */
   readonly collect: (machine: MachineResources) => readonly Family[] | Promise<readonly Family[]>
-  /** Answers the probes: why the node should get no traffic, or undefined. */
+  /**
+   * Backs the readiness probe. Resolves to the reason why the node should get no traffic, or undefined if it is ready.
+   */
   readonly notReady?: () => Promise<string | undefined>
   /** The data directory; undefined for the memory backend. */
   readonly folder: string | undefined
 }
 
-/** Undefined if metrics are disabled or the default address is unavailable. */
+/** Starts the metrics endpoint. Resolves to undefined if metrics are disabled or the default address is unavailable. */
 export async function startNodeMetrics(options: NodeMetricsOptions): Promise<MetricsPage | undefined> {
   const { config, network, clock, logger, collect, folder } = options
   if (config.get('monitoring.enabled') !== true) return undefined

@@ -20,7 +20,7 @@ export interface Node {
   close(deadlineMs: number): Promise<void>
 }
 
-/** Errors: those of `open` and of `startRedis`. */
+/** Opens the store and starts serving it. Throws the errors of `open` and of `startRedis`. */
 export async function startNode(options: NodeOptions): Promise<Node> {
   const { workers, listenersByWorker, metrics, close } = await startServer(options, singleStore)
   const { context } = workers[0] as LocalWorker

@@ -4,13 +4,13 @@ import type { WorkerContext } from './component.ts'
 import { httpExtensions } from './http-extensions.ts'
 
 export interface Readiness {
-  /** Set while the worker starts or stops. */
+  /** The reason to report while the worker is starting or stopping; undefined otherwise. */
   transition: string | undefined
-  /** The reason, or undefined while it is ready. */
+  /** Returns why the worker should receive no traffic, or undefined if it is ready. */
   notReady(): string | undefined
 }
 
-/** Use through `worker.shared`. */
+/** Creates a worker's readiness state. Components get it with `worker.shared(readiness)`. */
 export function readiness(worker: WorkerContext): Readiness {
   const { readinessChecks } = worker.shared(httpExtensions)
   const state: Readiness = {

@@ -30,8 +30,9 @@ export function redisCluster(node: ClusterNode, clientCount?: ClientCount): Redi
 }
 
 /**
- * Redis clients see each worker as a node. The ids for several workers differ from the id for one, so a change in the
- * worker count closes the old forwarding streams.
+ * Returns the ids under which a node's workers appear to Redis clients, which see each worker as a node. A single
+ * worker uses the bare node id, so a change between one and several workers closes the streams that forwarded commands
+ * to the old ids.
  */
 function serverIds(node: string, workerCount: number): string[] {
   return workerCount === 1 ? [node] : Array.from({ length: workerCount }, (_, worker) => `${node}/${worker}`)
@@ -67,7 +68,10 @@ function mapOf(node: ClusterNode): ClusterMap {
   }
 }
 
-/** Each node uses its configured users until the first change. From then on the coordinator's copy replaces them. */
+/**
+ * Shares the ACL users across the cluster through the coordinator. Each node uses its configured users until a user is
+ * first changed. From then on, the coordinator's copy replaces them.
+ */
 export function shareInCluster(registry: AccessRegistry, node: ClusterNode, worker: WorkerContext): SharedUsers {
   const configured = registry.users.default.hashes.join()
   const receive = (): void => {
@@ -85,7 +89,7 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
     try {
       receive()
     } catch (error) {
-      // Stop, because serving with outdated permissions would be worse.
+      // Stop the server, which is safer than serving with outdated permissions.
       worker.fail(error as Error)
     }
   })
@@ -95,8 +99,8 @@ export function shareInCluster(registry: AccessRegistry, node: ClusterNode, work
     read: async () => node.shared.read(usersDocument),
     async swap(text, version) {
       const isSwapped = await node.shared.swap(usersDocument, text, version)
-      // Refresh all workers now, since the client's next connection may reach any of them. One that does not respond catches
-      // up later, as other nodes do.
+      // Refresh all workers now, since the client's next connection may reach any of them. One that does not respond
+      // catches up later, as other nodes do.
       if (isSwapped && node.workers.count > 1) await refreshWorkers().catch(() => {})
       return isSwapped
     },

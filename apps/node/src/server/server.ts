@@ -28,7 +28,7 @@ export interface Server {
   stop(): Promise<void>
 }
 
-/** Takes ownership of the directory. */
+/** Starts the workers and their listeners. The server releases `directory` when it stops or fails to start. */
 export async function startServer(options: NodeOptions, directory: DataDirectory): Promise<Server> {
   const { config, logger } = options
   const { layout } = directory
@@ -45,7 +45,7 @@ export async function startServer(options: NodeOptions, directory: DataDirectory
   const folder = config.get('persistence.backend') === 'memory' ? undefined : config.get('persistence.mmap.data_dir')
   const collect = async (machine: MachineResources): Promise<Family[]> =>
     mergeFamilies(await onAll(workers, (worker) => worker.metrics(machine)))
-  // The workers of a cluster node wait for each other as they start.
+  // If one worker fails to start, abort the others. In a cluster they would otherwise keep waiting for it.
   const starting = new AbortController()
   const failedStart = (error: Error): void => {
     fail(error)
@@ -102,7 +102,7 @@ function createWorkers(options: WorkerOptions, layout: Layout, modules: readonly
   })
 }
 
-/** Waits for every worker even if one fails, so that no phase overlaps the next. */
+/** Runs a step on all workers. It waits for all of them even if one fails, so that no phase overlaps the next. */
 async function onAll<Result>(
   workers: readonly WorkerControl[],
   run: (worker: WorkerControl) => Promise<Result>,

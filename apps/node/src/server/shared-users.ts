@@ -3,7 +3,10 @@
 import type { AccessRegistry, SharedUsers, UsersVersion } from '@orbitkv/access'
 import { channelOver, type PeerPorts } from './workers/ports.ts'
 
-/** To worker 0: a text and the version that it replaces, or undefined to read. From worker 0: a new version. */
+/**
+ * A message to worker 0 proposes new ACL text with the version that it replaces, or is undefined to read the current
+ * users. A message from worker 0 announces a new version.
+ */
 type Message = UsersVersion | undefined
 
 export function shareAmongWorkers(registry: AccessRegistry, ports: PeerPorts): SharedUsers {

@@ -68,7 +68,7 @@ export class StoreWarnings {
     this.#warnOnce('cannot write a checkpoint: opening will take longer', details.checkpointProblem)
     this.#warnOnce('compaction is stalled', compactionFailure)
     this.#warnOnce('a tier pass failed and will be retried', details.tierFailure)
-    // Warn once the store could not double in size without running out of descriptors.
+    // Warn if the store could not double in size without running out of file descriptors.
     const fewLeft = segments > left() ? 'each segment of the store is an open file (ulimit -n)' : ''
     this.#warnOnce('few file descriptors are left: writes will fail when they run out', fewLeft)
     this.#timer = clock.after(checkMs, () => this.#check())

@@ -1,8 +1,8 @@
 /**
  * The TLS listener's certificates. They are loaded from files, and reloaded when the files change or on CONFIG SET.
  *
- * Invariant: invalid files leave the previous certificates in use, and are logged once per change. The files are polled,
- * because not every file system sends change notifications.
+ * Invariant: invalid files leave the previous certificates in use, and are logged once per change. The files are
+ * polled, because not every file system sends change notifications.
  */
 
 import { statSync } from 'node:fs'
@@ -13,7 +13,6 @@ import { readPem } from '../config/pem.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
 
-/** The polling interval. */
 const pollMs = 2 * second
 
 const certificatesByWord: Readonly<Record<string, ClientCertificates>> = {
@@ -25,8 +24,8 @@ const certificatesByWord: Readonly<Record<string, ClientCertificates>> = {
 type Settings = Readonly<Record<'tls-cert-file' | 'tls-key-file' | 'tls-ca-cert-file' | 'tls-auth-clients', string>>
 
 /**
- * The worker's TLS network, which Redis and HTTP share so that new certificates reach both. Use through `worker.shared`.
- * Errors: `cli.tls_file`, `network.tls_unusable`.
+ * Creates the worker's TLS network. Redis and HTTP both get it with `worker.shared(sharedTls)`, so that new
+ * certificates reach both. Errors: `cli.tls_file`, `network.tls_unusable`.
  */
 export function sharedTls(worker: WorkerContext): TlsListener {
   const { config, clock, logger } = worker
@@ -44,7 +43,7 @@ export function sharedTls(worker: WorkerContext): TlsListener {
   const prepare: TlsListener['prepare'] = (changed) => {
     const next = { ...settings, ...changed }
     const options = optionsOf(next)
-    // Throws for a key that does not match its certificate, before anything is changed.
+    // Validate the new files before changing anything. This throws if the key does not match its certificate.
     createTlsNetwork(options)
     return () => {
       network.use(options)
@@ -75,7 +74,7 @@ function optionsOf(settings: Settings): TlsOptions {
   const word = settings['tls-auth-clients']
   const clients = certificatesByWord[word]
   if (clients === undefined) throw cliErrors.tls_clients({ word })
-  // Otherwise any certificate from a public CA would be accepted.
+  // Client certificates require a CA bundle. Without one, any certificate from a public CA would be accepted.
   if (clients !== 'none' && authorities === '') throw cliErrors.tls_authorities({ word })
   return {
     certificate: readPem(settings['tls-cert-file']),

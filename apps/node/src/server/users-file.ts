@@ -14,7 +14,7 @@ export function usersFile(path: string): UsersFile {
     read: () => (existsSync(path) ? readFileSync(path, encoding) : ''),
     write(text) {
       const temporary = `${path}.tmp`
-      // A leftover file may have looser permissions or be a symbolic link.
+      // Remove any leftover temporary file, which may have looser permissions or be a symbolic link.
       rmSync(temporary, { force: true })
       const file = openSync(temporary, 'wx', ownerOnly)
       try {
@@ -29,7 +29,7 @@ export function usersFile(path: string): UsersFile {
   }
 }
 
-/** Without this sync, a power cut could restore a deleted user. Windows cannot sync a directory. */
+/** Makes the rename durable, so that a power cut cannot bring back a deleted user. Windows cannot sync a directory. */
 function syncDirectory(path: string): void {
   if (process.platform === 'win32') return
   const directory = openSync(path, 'r')

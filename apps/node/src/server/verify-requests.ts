@@ -1,6 +1,6 @@
 /**
- * Verifications that clients request from a running server. A verification can outlast any client timeout, so it is started
- * and polled:
+ * Verifications that clients request from a running server. A verification can outlast any client timeout, so it is
+ * started and polled:
  *
  * ORBIT.VERIFY START    ORBIT.VERIFY STATUS
  *
@@ -12,7 +12,7 @@ import type { VerifyReport } from '@orbitkv/engine'
 
 export interface VerifyResult {
   readonly path: string
-  /** One for each store. */
+  /** One report for each store. */
   readonly reports: readonly VerifyReport[]
 }
 
@@ -22,11 +22,11 @@ export type VerifyStatus =
   | { readonly state: 'failed'; readonly message: string }
 
 export class VerifyRequests {
-  /** Set by the verify component. */
+  /** Performs a verification. components/verify.ts sets it. */
   run: (() => Promise<VerifyResult>) | undefined
   #status: VerifyStatus = { state: 'idle' }
 
-  /** Takes the arguments after the command name. START joins a verification that is running. */
+  /** Runs ORBIT.VERIFY with the arguments after the command name. START does nothing while a verification runs. */
   command(args: readonly string[]): string {
     const action = args.join(' ').toUpperCase()
     if (action !== 'START' && action !== 'STATUS') throw new Error('expected START or STATUS')
@@ -44,7 +44,7 @@ export class VerifyRequests {
   }
 }
 
-/** Use through `worker.shared`. */
+/** Creates the request state of a worker. Components get it with `worker.shared(verifyRequests)`. */
 export function verifyRequests(): VerifyRequests {
   return new VerifyRequests()
 }

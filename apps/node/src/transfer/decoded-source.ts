@@ -13,7 +13,10 @@ import type { Source } from './source.ts'
 
 type Blocks = AsyncIterable<Uint8Array>
 
-/** `encoding` is a WHATWG label; UTF-16 is detected without one. Errors: `cli.not_utf8_file`, `cli.source_failed`. */
+/**
+ * Wraps a source so that it yields UTF-8. `encoding` is a WHATWG label such as `windows-1252`; UTF-16 is detected
+ * without one. Errors: `cli.not_utf8_file`, `cli.source_failed`.
+ */
 export async function decodedSource(raw: Source, encoding: string | undefined): Promise<Source> {
   const { source, head } = await uncompressed(raw)
   const kind = binaryKind(head)
@@ -69,7 +72,7 @@ function transformed(source: Source, transform: (blocks: Blocks) => Blocks): Sou
 
 async function* gunzip(name: string, blocks: Blocks): Blocks {
   try {
-    // A failure reaches the reader through the last stream.
+    // The callback can ignore errors, because iterating over the last stream of the pipeline throws them.
     yield* pipeline(
       Readable.from(blocks, { objectMode: false }),
       createGunzip({ chunkSize: 256 * KiB }),

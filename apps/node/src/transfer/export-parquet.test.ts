@@ -1,6 +1,6 @@
 /**
- * Parquet export, read back by an independent reader: the contents match, row groups are bounded, and the file appears only
- * when complete.
+ * Parquet export, read back by an independent reader: the contents match, row groups are bounded, and the file appears
+ * only when complete.
  */
 
 import assert from 'node:assert/strict'

@@ -32,8 +32,8 @@ export interface SinkPlan {
 }
 
 /**
- * `kept` is the part of the file to retain when resuming; undefined starts a new file. Errors: `cli.file_exists`,
- * `cli.file_failed`.
+ * Opens a CSV or NDJSON destination. `kept` is the part of the file to retain when resuming; undefined starts a new
+ * file. Errors: `cli.file_exists`, `cli.file_failed`.
  */
 export async function openLines(plan: SinkPlan, format: Format, kept: Kept | undefined): Promise<ExportSink> {
   const file =
@@ -59,7 +59,7 @@ export async function openLines(plan: SinkPlan, format: Format, kept: Kept | und
   }
 }
 
-/** Errors: `cli.file_exists`, `cli.file_failed`, `cli.peer_missing`. */
+/** Opens a Parquet destination. Errors: `cli.file_exists`, `cli.file_failed`, `cli.peer_missing`. */
 export async function openParquet(plan: SinkPlan): Promise<ExportSink> {
   const { file, path, output, replaces } = plan
   const createdBy = `OrbitKV ${version}`

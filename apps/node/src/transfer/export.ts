@@ -1,9 +1,9 @@
 /**
  * Formats entries as lines of a file, and finds where an interrupted export resumes.
  *
- * Invariants: `orbit import` reads every line back as the same entry. A truncated file is resumed after its last complete
- * record. Only a tail that could be a partial record is removed, so a file that is not an export is rejected and left
- * unchanged.
+ * Invariants: `orbit import` reads every line back as the same entry. A truncated file is resumed after its last
+ * complete record. Only a tail that could be a partial record is removed, so a file that is not an export is rejected
+ * and left unchanged.
  */
 
 import { type FileHandle, open } from 'node:fs/promises'
@@ -46,7 +46,10 @@ export interface Kept {
   readonly lastKey: Uint8Array | undefined
 }
 
-/** Finds the last complete record of an export. Errors: `cli.bad_record` or `cli.key_needed` if the file is not an export. */
+/**
+ * Finds the last complete record of an export. Errors: `cli.bad_record` or `cli.key_needed` if the file is not an
+ * export.
+ */
 export async function findEnd(source: FileSource, format: Format): Promise<Kept> {
   const header = headerLine(format)
   if (source.bytes < header.length && header.startsWith(await textOf(source, 0, source.bytes)))
@@ -109,7 +112,10 @@ export class ExportFile {
     this.#handle = handle
   }
 
-  /** Retains the first `keep` bytes; 0 truncates the file. If `keep` is undefined, the file must not exist. */
+  /**
+   * Opens the file for writing after its first `keep` bytes, and discards the rest. If `keep` is undefined, the file
+   * must not exist.
+   */
   static async open(name: string, path: string, keep: number | undefined): Promise<ExportFile> {
     try {
       if (keep !== undefined && keep > 0) {

@@ -1,6 +1,6 @@
 /**
- * The data directory of another key-value store. It is read in key order, so an import can resume after the last key that
- * it stored. Implementations: level-source.ts, lmdb-source.ts.
+ * The data directory of another key-value store. It is read in key order, so an import can resume after the last key
+ * that it stored. Implementations: level-source.ts, lmdb-source.ts.
  *
  * Invariants: all pages of one iteration come from the same snapshot. A page has at most `pageEntriesMax` entries and
  * about `pageBytesMax` bytes, unless a single entry is larger.

@@ -1,6 +1,6 @@
 /**
- * Import of LMDB 0.9 files written by LMDB's own tools, versioned LMDB values, and LevelDB sources that are damaged or in
- * use.
+ * Import of LMDB 0.9 files written by LMDB's own tools, versioned LMDB values, and LevelDB sources that are damaged or
+ * in use.
  */
 
 import assert from 'node:assert/strict'
@@ -74,7 +74,7 @@ test('a LevelDB source is left untouched, and damage to any of its files is repo
   const path = join(folder, 'level')
   const entries: Entries = new Map(Array.from({ length: 20_000 }, (_, i) => [`user:${i}`, `value ${i} `.repeat(5)]))
   await (await fillLevel(path, entries)).close()
-  // Reopening turns the log into a table; this write stays in the new log.
+  // Reopening makes LevelDB flush its log to a table file, so only the following write is in the new log.
   const level = await fillLevel(path, new Map([['late', 'x'.repeat(100_000)]]))
   await level.close()
   const files = () => readdirSync(path).map((name) => [name, readFileSync(join(path, name))] as const)

@@ -23,7 +23,7 @@ const importEndings: Readonly<Record<string, ImportFormat>> = {
 }
 const exportEndings: Readonly<Record<string, ExportFormat>> = { ...lineEndings, parquet: 'parquet', db: 'etcd' }
 
-/** Errors: `cli.unknown_format`. */
+/** Determines the format of an import source. Throws `cli.unknown_format` if it cannot. */
 export async function importFormatOf(name: string, path: string, flag: string | undefined): Promise<ImportFormat> {
   const found =
     flag ??
@@ -34,7 +34,7 @@ export async function importFormatOf(name: string, path: string, flag: string | 
   return found as ImportFormat
 }
 
-/** Errors: `cli.unknown_format`. */
+/** Determines the format of an export file. Throws `cli.unknown_format` if it cannot. */
 export function exportFormatOf(name: string, flag: string | undefined): ExportFormat {
   const found = flag ?? byEnding(name, exportEndings)
   if (found === undefined) throw unknown(name, exportFormats)

@@ -1,6 +1,6 @@
 /**
- * Import from real LevelDB directories and LMDB environments: the contents match, an interrupted import resumes after its
- * last key, and invalid sources are rejected without side effects. tests/cli covers killed processes.
+ * Import from real LevelDB directories and LMDB environments: the contents match, an interrupted import resumes after
+ * its last key, and invalid sources are rejected without side effects. tests/cli covers killed processes.
  */
 
 import assert from 'node:assert/strict'
@@ -80,7 +80,7 @@ for (const source of ['level', 'lmdb'] as const) {
     const other = await runInProcess([...args, '--on-error', 'skip'], { folder })
     assert.match(other.stderr, /\(cli\.import_options_changed\)/)
 
-    // Fix the entry in the source. LMDB reveals that it was modified; LevelDB does not.
+    // Fix the entry in the source. The resumed import can detect this change in LMDB, but not in LevelDB.
     await fill(new Map([['m', 'short']]))
     entries.set('m', 'short')
     const again = await runInProcess(args, { folder })

@@ -34,7 +34,7 @@ interface AnyFault {
 export interface Records<Position extends RecordCount, Fault> {
   /** The position after the last record returned. */
   readonly position: Position
-  /** The next buffered entry or rejected record. If undefined, call `more`. */
+  /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
   next(): { readonly entry: Entry } | Fault | undefined
   /** Reads more input. Resolves to false at the end. */
   more(): Promise<boolean>
@@ -62,7 +62,10 @@ export interface ImportResult<Position> {
   readonly finished: boolean
 }
 
-/** Resolves once every submitted entry is acknowledged. Errors: those of `refuse` and of the target. */
+/**
+ * Copies the reader's records to the target, and resolves once every submitted entry is acknowledged. Throws the errors
+ * of `refuse` and of the target.
+ */
 export async function runImport<Position extends RecordCount, Fault extends AnyFault>(
   job: ImportJob<Position, Fault>,
 ): Promise<ImportResult<Position>> {

@@ -43,7 +43,10 @@ export async function readManifest(path: string): Promise<Manifest> {
   return { tables: [...tables].map((levelAndNumber) => Number(levelAndNumber.split(':')[1])), logNumber }
 }
 
-/** Resolves to false if the log ends inside a record, as it may after a crash. */
+/**
+ * Verifies the checksums of a log file, and passes each record to `onRecord`. Resolves to false if the log ends inside
+ * a record, as it may after a crash.
+ */
 export async function verifyLog(path: string, onRecord?: (record: Buffer) => void): Promise<boolean> {
   const file = await open(path)
   try {
@@ -55,7 +58,7 @@ export async function verifyLog(path: string, onRecord?: (record: Buffer) => voi
       for (let at = 0; at + logHeaderBytes <= block.length; ) {
         const end = at + logHeaderBytes + block.readUInt16LE(at + 4)
         const isLastBlock = offset + logBlockBytes >= size
-        // Preallocated space, or a torn write.
+        // The last block may end in zeros (preallocated space) or in an incomplete record (a torn write).
         if (isLastBlock && block.subarray(at).every((byte) => byte === 0)) break
         if (isLastBlock && end > block.length && end <= logBlockBytes) return false
         if (end > block.length || block.readUInt32LE(at) !== maskedCrc(block.subarray(at + 6, end)))

@@ -30,10 +30,16 @@ import { pageBytesMax, pageEntriesMax } from './targets/target.ts'
 type Level = ClassicLevel<Uint8Array, Uint8Array>
 
 const firstKey = new Uint8Array(0)
-/** Greater than any realistic key. Sizes are used only for the progress display. */
+/**
+ * An upper bound for estimating the database's size. It exceeds any realistic key, and only affects the progress
+ * display.
+ */
 const lastKey = new Uint8Array(256).fill(0xff)
 
-/** Errors: `cli.not_that_source`, `cli.source_in_use`, `cli.source_failed`, `cli.peer_missing`. */
+/**
+ * Opens a LevelDB directory for import. Errors: `cli.not_that_source`, `cli.source_in_use`, `cli.source_failed`,
+ * `cli.peer_missing`.
+ */
 export async function openLevel(name: string, path: string, signal: AbortSignal): Promise<FolderSource> {
   const { ClassicLevel } = await loadPeer('classic-level', 'importing from LevelDB', () => import('classic-level'))
   if (!(await pathExists(join(path, 'CURRENT'))))
@@ -53,7 +59,8 @@ export async function openLevel(name: string, path: string, signal: AbortSignal)
   try {
     const [lock, copy] = [join(scratch, 'lock'), join(scratch, 'copy')]
     await Promise.all([mkdir(lock), mkdir(copy)])
-    // An empty database that shares the source's LOCK file keeps other processes out. A read-only source has none.
+    // Keep other processes out of the source by opening an empty database whose LOCK file links to the source's. If
+    // that file is not writable, the source stays unlocked.
     await access(join(path, 'LOCK'), constants.W_OK).then(
       () => symlink(join(path, 'LOCK'), join(lock, 'LOCK')),
       () => undefined,
@@ -70,7 +77,10 @@ export async function openLevel(name: string, path: string, signal: AbortSignal)
   }
 }
 
-/** Resolves to notes about writes that may be missing. */
+/**
+ * Verifies the source's files, and copies or links them into `copy`. Resolves to notes about writes that may be
+ * missing.
+ */
 async function verifiedCopy(source: string, copy: string, signal: AbortSignal): Promise<string[]> {
   const check = <Result>(file: string, verify: (path: string) => Promise<Result>): Promise<Result> =>
     verify(join(source, file)).catch(({ code, message }: NodeJS.ErrnoException) => {
@@ -101,7 +111,7 @@ async function verifiedCopy(source: string, copy: string, signal: AbortSignal): 
 
 class LevelSource implements FolderSource {
   readonly name: string
-  // Any program that opens the directory rewrites its files, so they do not identify a state.
+  // Changes to the source cannot be detected from its files, since LevelDB rewrites them whenever it is opened.
   readonly state = ''
   readonly total: number | undefined
   readonly notes: readonly string[]

@@ -3,7 +3,9 @@
 import { userKeyBytesMax } from '@orbitkv/engine'
 import { isOwnKey } from './targets/target.ts'
 
-/** Why the store would reject the entry, or undefined. `valueBytesMax` is undefined if only the server knows the limit. */
+/**
+ * Why the store would reject the entry, or undefined. `valueBytesMax` is undefined if only the server knows the limit.
+ */
 export function entryProblem(
   { key, value }: { readonly key: Uint8Array; readonly value: Uint8Array },
   valueBytesMax: number | undefined,

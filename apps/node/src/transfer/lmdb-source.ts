@@ -1,6 +1,7 @@
 /**
- * An LMDB environment: a directory with data.mdb, or that file. Format 1 (LMDB 0.9) is read by lmdb-v1.ts, format 2 by the
- * `lmdb` package. Keys and values are copied as bytes; the records of named databases are not entries.
+ * Reads an LMDB environment: a directory with data.mdb, or that file itself. Format 1 (LMDB 0.9) is read by lmdb-v1.ts,
+ * and format 2 by the `lmdb` package. Keys and values are copied as bytes. The records in the main database that
+ * describe named databases are skipped.
  */
 
 import { closeSync, openSync, readSync, statSync } from 'node:fs'
@@ -12,16 +13,19 @@ import { LmdbV1File } from './lmdb-v1.ts'
 import { loadPeer } from './peers.ts'
 import { pageBytesMax, pageEntriesMax } from './targets/target.ts'
 
-/** Follows the page header, which has 16 bytes in format 1 and 24 in format 2. */
+/** LMDB's magic number. It follows the page header, which has 16 bytes in format 1 and 24 in format 2. */
 const magic = 0xbeefc0de
 const magicAt = { 1: 16, 2: 24 } as const
 /** LMDB 0.9.90 and later write format 2. */
 const format2Patch = 90
-/** In format 2: the page size and the main database's flags, in each of the two meta pages. */
+/** The offsets of the page size and of the main database's flags, in each of the two meta pages of format 2. */
 const [pageBytesAt, mainFlagsAt] = [48, 100]
-/** The record of a named database, and its flags. */
+/** The size of the record that describes a named database, and the offset of the flags in it. */
 const [namedBytes, namedFlagsAt] = [48, 4]
-/** `useVersions` of the `lmdb` package, which puts 8 bytes before each value. */
+/**
+ * The database flag for the `useVersions` option of the `lmdb` package, and the size of the version that this option
+ * puts before each value.
+ */
 const [versionsFlag, versionBytes] = [0x100, 8]
 const incompatible = -30784
 const asBytes = { keyEncoding: 'binary', encoding: 'binary' } as const
@@ -35,14 +39,17 @@ interface Database {
 interface Environment {
   readonly transaction: string
   readonly named: readonly string[]
-  /** Undefined is the main database. */
+  /** Returns the named database, or the main one if `name` is undefined. */
   database(name: string | undefined): Database
   /** Whether the data changed after opening, so that reads may be inconsistent. */
   hasChanged(): boolean
   close(): Promise<void>
 }
 
-/** Errors: `cli.not_that_source`, `cli.source_failed`, `cli.no_such_database`, `cli.peer_missing`. */
+/**
+ * Opens one database of an LMDB environment for import. Errors: `cli.not_that_source`, `cli.source_failed`,
+ * `cli.no_such_database`, `cli.peer_missing`.
+ */
 export async function openLmdb(name: string, path: string, database: string | undefined): Promise<FolderSource> {
   const refuse = (problem: string) => cliErrors.not_that_source({ source: name, kind: 'an LMDB environment', problem })
   const isFile = !statSync(path).isDirectory()
@@ -157,7 +164,7 @@ function openFormat1(fd: number): Environment {
 
 async function openFormat2(fd: number, path: string, noSubdir: boolean): Promise<Environment> {
   const lmdb = await loadPeer('lmdb', 'importing from LMDB', () => import('lmdb'))
-  // Such a build would crash on this file.
+  // An `lmdb` package that was built for format 1 would crash on this file.
   if ((lmdb as unknown as { version: { patch: number } }).version.patch < format2Patch)
     throw new Error('it has data format 2, but the lmdb package was built with --use_data_v1')
   const first = readAt(fd, 0)
@@ -177,7 +184,7 @@ async function openFormat2(fd: number, path: string, noSubdir: boolean): Promise
     try {
       root.openDB(name as string, asBytes)
     } catch (error) {
-      // An ordinary entry that only looks like a database.
+      // MDB_INCOMPATIBLE means that this is an ordinary entry that only looks like a database record.
       if ((error as { code?: unknown }).code !== incompatible) throw error
       flagsByName.delete(name)
     }
@@ -196,7 +203,7 @@ async function openFormat2(fd: number, path: string, noSubdir: boolean): Promise
             .filter(({ key, value }) => name !== undefined || !flagsByName.has(nameOf(key, value))),
       }
     },
-    // The package reads in a transaction.
+    // The `lmdb` package reads inside a transaction, so concurrent writes cannot affect it.
     hasChanged: () => false,
     close: () => root.close(),
   }

@@ -1,9 +1,11 @@
 /**
  * Reads the B+trees of an LMDB 0.9 data file (format 1, 64-bit little-endian), which the `lmdb` package cannot open.
+ * The fields that it uses, by byte offset:
  *
- * page: 0 u64 number | 10 u16 flags | 12 u16 end of the node offsets | 16.. u16 node offsets   node: 0 u32 value bytes | 4
- * u16 flags | 6 u16 key bytes | 8.. key, value; in a branch, 0 u48 is the child page   tree: 0 u32 fixed key bytes | 4 u16
- * flags | 32 u64 entries | 40 u64 root page   meta: pages 0 and 1; 40 u32 page bytes | 88 main tree | 144 u64 transaction
+ *   page  0 u64 number | 10 u16 flags | 12 u16 end of the node offsets | 16.. u16 node offsets
+ *   node  0 u32 value bytes | 4 u16 flags | 6 u16 key bytes | 8.. key, value; in a branch, 0 u48 is the child page
+ *   tree  0 u32 fixed key bytes | 4 u16 flags | 32 u64 entries | 40 u64 root page
+ *   meta  (pages 0 and 1) 40 u32 page bytes | 88 main tree | 144 u64 transaction
  *
  * It takes no reader lock. Data that was read is valid as long as `transaction()` has not changed.
  */
@@ -22,9 +24,9 @@ export interface LmdbEntry {
   readonly isDatabase: boolean
 }
 
-/** Throws a plain `Error` if the structure is damaged. */
+/** An open data file. The constructor and the methods throw a plain `Error` if its structure is damaged. */
 export class LmdbV1File {
-  /** The main database. */
+  /** The tree record of the main database. */
   readonly main: Buffer
   readonly openedAt: bigint
   readonly #fd: number
@@ -50,7 +52,7 @@ export class LmdbV1File {
     return Number(tree.readBigUInt64LE(32))
   }
 
-  /** In the tree's order. A key with several values appears once for each. */
+  /** Yields a tree's entries in its key order. A key with several values appears once for each. */
   *entries(tree: Buffer, depth = 0): Generator<LmdbEntry> {
     const count = LmdbV1File.entryCount(tree)
     let found = 0
@@ -90,7 +92,7 @@ export class LmdbV1File {
         : slice(page, valueAt, valueBytes)
     const isTree = (flags & nodeFlags.tree) !== 0
     if ((flags & nodeFlags.duplicates) === 0) return yield { key, value, isDatabase: isTree }
-    // The values are the keys of a nested tree or page.
+    // This key has several values, which LMDB stores as the keys of a nested tree or page.
     const nested = isTree ? this.entries(value, depth + 1) : this.#walk(value, depth + 1, value.readUInt16LE(8))
     for (const duplicate of nested) yield { key, value: duplicate.key, isDatabase: false }
   }

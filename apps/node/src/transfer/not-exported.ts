@@ -11,10 +11,13 @@ import { FolderTarget } from './targets/folder.ts'
 import { ShardedTarget } from './targets/sharded.ts'
 import type { Target } from './targets/target.ts'
 
-/** See docs/formats/keyspaces-v1.md and redis-collections-v2.md. */
+/**
+ * The keyspace that lists the named keyspaces, and those of Redis databases 1 to 15. See docs/formats/keyspaces-v1.md
+ * and redis-collections-v2.md.
+ */
 const directoryKeyspace = 16
 const otherDatabaseKeyspaces = Array.from({ length: 15 }, (_, i) => 65 + i)
-/** Actor states and instruments; see docs/formats/actors-v1.md and orders-v1.md. */
+/** The keyspaces of actor states and of order instruments. See docs/formats/actors-v1.md and orders-v1.md. */
 const serviceKeyspaces = { actors: 352, orders: 386 }
 
 export async function notExported(target: Target): Promise<string[]> {
@@ -24,7 +27,7 @@ export async function notExported(target: Target): Promise<string[]> {
   return parts.map((part) => `not exported: ${part}; \`orbit backup\` copies everything`)
 }
 
-/** Key counts by database, from the text of `INFO keyspace`. */
+/** Describes the key count of each non-empty database other than `own`, given the text of `INFO keyspace`. */
 export function otherDatabases(info: string, own: number): string[] {
   return [...info.matchAll(/^db(\d+):keys=(\d+)/gm)]
     .filter(([, database, keys]) => Number(database) !== own && keys !== '0')
@@ -53,7 +56,7 @@ function inDirectory(path: string, shards: readonly FolderTarget[]): string[] {
     }
     for (const record of store.owner.range(directoryKeyspace, {})) {
       const { name, keyCodec } = JSON.parse(decodeText(copyValue(record))) as { name: string; keyCodec?: string }
-      // Index records have no key codec.
+      // Skip the records of secondary indexes, which have no key codec.
       if (keyCodec !== undefined) parts.add(`the keyspace ${name}`)
     }
   }

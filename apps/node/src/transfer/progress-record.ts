@@ -32,7 +32,7 @@ export interface FileProgress extends ProgressRecord, Position {
   readonly file: string
   /** sha256 of the file up to `offset`. */
   readonly digest: string
-  /** The size of the rejects file as of the acknowledged records. */
+  /** The size of the rejects file when this progress was saved. A resumed import truncates the file to it. */
   readonly rejectsBytes: number
 }
 

@@ -89,8 +89,8 @@ export class RecordReader {
   }
 
   /**
-   * Reads the header, if the format has one, and positions the reader at the first record, or at `from` if given. Errors:
-   * `cli.bad_record` in the header, `cli.key_needed`, `cli.no_key_column`.
+   * Reads the header, if the format has one, and positions the reader at the first record, or at `from` if given.
+   * Errors: `cli.bad_record` in the header, `cli.key_needed`, `cli.no_key_column`.
    */
   static async open(
     options: RecordReaderOptions,
@@ -134,7 +134,7 @@ export class RecordReader {
     return this.#window.digest(position.offset)
   }
 
-  /** The next buffered entry or rejected record. If undefined, call `more`. */
+  /** Returns the next entry or rejected record, or undefined if the caller must first read input with `more`. */
   next(): Step | undefined {
     const step = this.#lines.next(this.#window, this.#records + 1)
     if (step === undefined) return undefined
@@ -167,7 +167,10 @@ export function recordError(file: string, { line, column, problem, advice }: Omi
   })
 }
 
-/** At least doubles the unconsumed bytes, so that a long record is copied and rescanned only a few times. */
+/**
+ * Reads more blocks into the window, and returns false at the end of the file. For a long record it doubles the
+ * buffered bytes each time, so that the record is copied and rescanned only a few times.
+ */
 async function fill(window: Window, blocks: AsyncIterator<Uint8Array>): Promise<boolean> {
   const pending = window.end - window.start
   const wanted = pending < sampleBytes ? 1 : Math.min(pending, recordBytesMax + 1 - pending)
@@ -196,7 +199,7 @@ interface Findings {
 interface BoundParser extends Findings {
   readonly line: number
   next(window: Window, number: number): Mapped | undefined
-  /** The same, for a window that starts right after a record. */
+  /** Returns an equivalent parser for resuming at `line`, with a window that starts right after a record. */
   at(line: number): BoundParser
 }
 
@@ -240,7 +243,7 @@ function openJson({ mapping, valueBytesMax = 0 }: RecordReaderOptions, window: W
   const sample = sampleOf(window)
   const newline = newlineOf(sample)
   const layout = jsonLayout(sample)
-  // A value takes at least two bytes, so whatever fits the store is accepted.
+  // Each JSON value takes at least two bytes, so this limit admits every record that is small enough to store.
   const valuesMax = Math.max(jsonValuesMax, valueBytesMax / 2)
   const parser = (line: number, isResumed: boolean) =>
     layout === 'lines'

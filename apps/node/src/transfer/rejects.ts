@@ -1,8 +1,8 @@
 /**
  * The rejects file of an import: NDJSON with one document per skipped record (schemas.ts).
  *
- * Lines are synced before the batch that acknowledges them. A resumed import truncates the file to the acknowledged size,
- * so no record appears twice. The file is created on the first reject.
+ * Lines are synced before the batch that acknowledges them. A resumed import truncates the file to the acknowledged
+ * size, so no record appears twice. The file is created on the first reject.
  */
 
 import { type FileHandle, open } from 'node:fs/promises'
@@ -15,13 +15,15 @@ export class Rejects<Fault> {
   #pending = ''
   #bytes = 0
 
-  /** Starts a new file, which is not opened until the first reject. `document` builds the JSON for a rejected record. */
+  /**
+   * Starts a new file, which is not opened until the first reject. `document` builds the JSON for a rejected record.
+   */
   constructor(path: string, document: (fault: Fault) => Readonly<Record<string, unknown>>) {
     this.path = path
     this.#document = document
   }
 
-  /** Keeps the first `bytes` bytes from an earlier run; 0 starts a new file. */
+  /** Opens the file, keeping the first `bytes` bytes from an earlier run. With 0, a new file is started. */
   static async open<Fault>(
     path: string,
     document: (fault: Fault) => Readonly<Record<string, unknown>>,

@@ -11,7 +11,7 @@ export type FlagKind = 'switch' | 'text' | 'count' | 'bytes' | 'duration' | 'cho
 export type Completes = 'file' | 'folder' | 'nothing'
 
 export interface Flag {
-  /** Without the dashes. */
+  /** The flag's name, without the leading dashes. */
   readonly name: string
   readonly kind: FlagKind
   /** The placeholder for the value in help text, such as `DIR`. */
@@ -49,7 +49,7 @@ export interface Command {
   readonly name: string
   /** One line for the list of commands. */
   readonly summary: string
-  /** Paragraphs. */
+  /** The paragraphs of the command's help text. */
   readonly description: readonly string[]
   readonly operands: readonly Operand[]
   readonly flags: readonly Flag[]

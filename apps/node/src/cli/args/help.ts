@@ -29,7 +29,7 @@ export function overviewHelp(commands: readonly Command[], version: string, styl
   ].join('\n')
 }
 
-/** `orbit help COMMAND`. `envOf` returns the environment variable of a configuration key. */
+/** Renders `orbit help COMMAND`. `envOf` returns the environment variable of a configuration key. */
 export function commandHelp(
   command: Command,
   styles: Styles,

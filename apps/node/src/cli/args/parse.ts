@@ -44,7 +44,7 @@ export class Arguments {
     return this.#value(name, ['text', 'choice']) as string | undefined
   }
 
-  /** A count, bytes or milliseconds. */
+  /** Returns the value of a numeric flag: a count, a size in bytes or a duration in milliseconds. */
   number(name: string): number | undefined {
     return this.#value(name, ['count', 'bytes', 'duration']) as number | undefined
   }

@@ -14,7 +14,7 @@ export async function compact(context: Context): Promise<number> {
   const { path } = directory
   const sizes = await eachStore(context, directory, 'change', async (store, { shard }) => {
     const before = dataBytesOf(store.stats())
-    // Only etcd's own Compact call may drop its history.
+    // Keep the history of the etcd shard. Only a Compact request from an etcd client may discard it.
     await store.compact({ keepHistory: shard === etcdShard })
     return { before, after: dataBytesOf(store.stats()) }
   })

@@ -1,4 +1,7 @@
-/** The part of `orbit config check` that reads the files named in the configuration, using the same code as server startup. */
+/**
+ * The part of `orbit config check` that reads the files named in the configuration, using the same code as server
+ * startup.
+ */
 
 import { X509Certificate } from 'node:crypto'
 import { accessSync, closeSync, constants, existsSync, openSync, readFileSync } from 'node:fs'
@@ -18,7 +21,7 @@ import { accessOf, passwordWarning } from '../../server/access.ts'
 
 type FileKey = ConfigPath & `${string}${'_file' | '.file' | '.module' | '.target'}`
 
-/** Each group is a certificate, its key and a CA bundle. */
+/** The key prefixes of the TLS settings. Each prefix has keys for a certificate, its private key and a CA bundle. */
 const tlsPrefixes = ['redis.tls', 'etcd.tls', 'cluster.tls', 'cluster.coordinator'] as const
 
 /** Returns the configuration with the errors and notes from its files added. */
@@ -76,7 +79,10 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
   return new Configuration(config.file, faults, notes, config.values)
 }
 
-/** Listeners on non-loopback addresses. Not checked in a cluster, whose users are stored in the coordinator. */
+/**
+ * Returns the host settings of the listeners that need a password because they are not on loopback. A cluster is not
+ * checked, because its users are stored in the coordinator.
+ */
 function hostsNeedingPassword(config: Configuration): ConfigPath[] {
   if (!config.get('redis.protected_mode') || config.get('cluster.coordinator') !== '') return []
   const listening = [
@@ -87,7 +93,10 @@ function hostsNeedingPassword(config: Configuration): ConfigPath[] {
   return listening.filter(([key, isOn]) => isOn && !isLoopback(config.get(key) || 'localhost')).map(([key]) => key)
 }
 
-/** Node silently ignores a CA certificate that it cannot parse, and then rejects every peer. */
+/**
+ * Throws unless every certificate in a CA bundle is valid. Node would silently ignore one that it cannot parse, and
+ * then reject every peer.
+ */
 function checkAuthorities(path: string): void {
   const certificates = readPem(path).match(/-----BEGIN [A-Z0-9 ]*CERTIFICATE-----[^-]*-----END [^-]*-----/g)
   if (certificates === null) throw new Error('the file has no PEM certificate')

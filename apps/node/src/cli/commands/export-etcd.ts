@@ -1,6 +1,6 @@
 /**
- * `orbit export --format etcd`: writes the etcd data as a snapshot that etcd can restore. The file appears only once it is
- * complete.
+ * `orbit export --format etcd`: writes the etcd data as a snapshot that etcd can restore. The file appears only once it
+ * is complete.
  */
 
 import { existsSync } from 'node:fs'

@@ -48,7 +48,8 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
     for (const name of entriesOf(disk, path)) {
       if (!isRepaired(name)) await copyDurably(`${path}/${name}`, `${target}/${name}`, resolve(target))
     }
-    // The copies replace their originals too, so they must be able to take over the cold objects.
+    // The undamaged stores' copies also replace their originals, so give each a tier catalog that lets it take over the
+    // original's objects in cold storage.
     for (const store of stores.filter(({ directory }) => !repaired.includes(directory))) {
       const paths = { source: pathOf(path, store), target: pathOf(target, store) }
       await createRepairedCatalog(disk, paths, realRandomUint32)
@@ -64,7 +65,10 @@ async function repairDirectory(context: Context, directory: DataDirectory, targe
   }
 }
 
-/** Skips lock files and `except`, the root of the copy, which may be inside the source. */
+/**
+ * Copies a file or directory tree and syncs it. Skips lock files and `except`, the root of the copy, which may be
+ * inside the source.
+ */
 async function copyDurably(source: string, target: string, except: string): Promise<void> {
   if (/^lock(\.|$)/.test(basename(source)) || resolve(source) === except) return
   if ((await stat(source)).isDirectory()) {
@@ -130,7 +134,7 @@ async function printReport(
 }
 
 function describe({ file, offset, bytes, positions, recordsSaved, records, keys }: Lost): string {
-  // Table backends report 0 bytes when they cannot tell the size of a loss.
+  // The lsm_tree, rocksdb and btree backends report 0 bytes when they cannot tell the size of a loss.
   const parts = [bytes > 0 ? `${file}, ${formatBytes(bytes)} from byte ${offset}` : `${file}, at byte ${offset}`]
   if (positions !== undefined) {
     parts.push(

@@ -75,7 +75,8 @@ async function check(context: Context, store: Store): Promise<{ keys: number; un
   }
   const unchecked = [...skipped]
   if (storeOptions(context.config).tiering?.coldTarget) {
-    // The credentials of a restore may be read-only. The store claims its objects again whenever it is opened.
+    // Record in the bucket which cold objects this store needs. A failure is only reported, because a restore may have
+    // read-only credentials and the store tries again whenever it is opened.
     await tiersOf(store)
       .claim()
       .catch((error: unknown) => unchecked.push(`that the cold objects are kept for this store: ${messageOf(error)}`))
@@ -83,7 +84,9 @@ async function check(context: Context, store: Store): Promise<{ keys: number; un
   return { keys: countUserKeys(store), unchecked }
 }
 
-/** Parses --at: a revision number, or a time. The time zone is required, since a wrong guess restores the wrong state. */
+/**
+ * Parses --at: a revision number, or a time. The time zone is required, since a wrong guess restores the wrong state.
+ */
 function momentOf(given: string | undefined): Moment {
   if (given === undefined) return undefined
   if (/^\d{1,15}$/.test(given)) return { revision: Number(given) }

@@ -17,7 +17,7 @@ export async function stats(context: Context): Promise<number> {
   return exitCodes.ok.code
 }
 
-/** Nested values get their own rows, below the name of their group. */
+/** Converts statistics to table rows. A nested object becomes a heading followed by indented rows. */
 function rows(values: Readonly<Record<string, unknown>>): string[][] {
   return Object.entries(values).flatMap(([name, value]) => {
     if (typeof value !== 'object' || value === null) return [[words(name), shown(name, value)]]

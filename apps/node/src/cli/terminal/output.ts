@@ -1,8 +1,8 @@
 /**
  * Standard output and standard error of a command.
  *
- * Output is buffered with backpressure: `add` reports when the block is full, and `flush` waits for the reader. Memory is
- * bounded by one block plus one line. If the reader exits (`orbit scan | head`), the next flush fails with
+ * Output is buffered with backpressure: `add` reports when the block is full, and `flush` waits for the reader. Memory
+ * is bounded by one block plus one line. If the reader exits (`orbit scan | head`), the next flush fails with
  * `cli.output_closed`.
  */
 
@@ -60,7 +60,7 @@ export class Output {
     await this.text(lines.map((line) => `${line}\n`).join(''))
   }
 
-  /** One document on one line. */
+  /** Writes a JSON document as one line. */
   async json(document: unknown): Promise<void> {
     await this.text(`${JSON.stringify(document)}\n`)
   }

@@ -1,7 +1,7 @@
 /**
  * Progress on standard error. A terminal gets one redrawn line with a bar, percentage, rate and remaining time. Other
- * outputs get a plain line every few seconds. It is drawn only on `update`, so it needs no timer and stalls visibly when
- * the command does.
+ * outputs get a plain line every few seconds. It is drawn only on `update`, so it needs no timer and stalls visibly
+ * when the command does.
  */
 
 import { formatBytes, formatDuration, second } from '@orbitkv/base'
@@ -50,7 +50,10 @@ export class Progress {
     this.#done = options.doneBefore ?? 0
   }
 
-  /** `count` is in `unit`, and `done` is progress towards `total`. Without a total, `done` is bytes, or 0 if unknown. */
+  /**
+   * Records progress, and redraws if it is time to. `count` is the number of items so far, in `unit`. `done` is the
+   * progress towards `total`; without a total, it is the number of bytes so far, or 0 if unknown.
+   */
   update(count: number, done: number): void {
     this.#count = count
     this.#done = done

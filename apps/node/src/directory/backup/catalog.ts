@@ -1,6 +1,7 @@
 /**
- * Lists the contents of a backup target: single stores at its top level, and backup sets of sharded directories and
- * clusters.
+ * Lists the backups in a backup target. A backup set groups the stores of one sharded directory or cluster, and each of
+ * those stores has a member record that names its set and shard. A single store at the target's top level forms a set
+ * of its own.
  */
 
 import { chooseId, type SetMember, type Unreadable } from '@orbitkv/backup'
@@ -11,7 +12,7 @@ import type { Repository } from './repository.ts'
 export interface BackupSet {
   /** The id of the top-level store, the sharded directory or the cluster. */
   readonly id: string
-  /** In shard order. */
+  /** The stores in the set, in shard order. */
   readonly members: readonly SetMember[]
   /** The member records that cannot be read. Each may have an intact copy among `members`. */
   readonly unreadable: readonly Unreadable[]
@@ -35,7 +36,7 @@ export async function listSets(repository: Repository): Promise<BackupSet[]> {
   }))
 }
 
-/** The set that `wanted` names, or the only one. */
+/** Returns the backup set with the id `wanted`, or the only set if no id is given. */
 export async function pickSet(repository: Repository, wanted: string | undefined): Promise<BackupSet> {
   const sets = await listSets(repository)
   const ids = sets.map(({ id }) => id)
@@ -59,7 +60,10 @@ async function unrecordedMembers(repository: Repository): Promise<SetMember[]> {
   })
 }
 
-/** The directories that must have backups: those of the members, and of every shard that a member's slot map names. */
+/**
+ * Returns the directories that must have backups: one for each store in the set, and one for each shard in those
+ * stores' slot maps.
+ */
 export function expectedDirectories({ members }: BackupSet): Set<string> {
   const named = members.flatMap(({ slots }) => slots?.ranges ?? []).map(({ shard }) => shardName(shard))
   return new Set([...members.map(({ directory }) => directory), ...named])

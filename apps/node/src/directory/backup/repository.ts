@@ -32,7 +32,7 @@ export class Repository {
     this.top = new BackupRepository({ ...parts, objects })
   }
 
-  /** `flag` is the command-line flag for the target, used in the error if none is set. */
+  /** Opens the configured backup target. If none is set, the error suggests the command-line flag named by `flag`. */
   static async open(
     { config, env, clock }: RepositoryOptions,
     flag: string,

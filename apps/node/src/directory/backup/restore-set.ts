@@ -69,7 +69,8 @@ export async function restoreSet(options: RestoreSetOptions): Promise<RestoredSt
       await releaseDirectory(disk, path)
       return restored
     }
-    // Shards whose split never completed are dropped. The cut of the other shards may have assumed them, so repeat it.
+    // Drop the shards whose split never completed, and restore the others again, since their common restore point may
+    // have depended on the dropped shards.
     for (const store of incomplete) await rm(pathOf(path, store), { recursive: true })
     planned = planned.filter(({ shard }) => !incomplete.some((store) => store.shard === shard))
   }
@@ -86,7 +87,8 @@ async function restoreStores(planned: readonly PlannedStore[], options: RestoreS
   }
   const cut = highestCut(tails)
   const restored: RestoredStore[] = []
-  // A top-level store comes last: its manifest makes the directory usable.
+  // Finish in reverse order, so that a top-level store comes last: writing its manifest file makes the directory
+  // usable.
   for (const { shard, directory } of planned.toReversed()) {
     restored.unshift({ shard, directory, ...(await staged.get(shard)!.finish(cut.get(shard))) })
   }
@@ -94,8 +96,9 @@ async function restoreStores(planned: readonly PlannedStore[], options: RestoreS
 }
 
 /**
- * Derives the slot map from the restored shards, and lists those whose split had not completed (`incomplete`). If there are
- * none, it checks the cross-shard dependencies that the logs could not show, and aborts undecided transactions.
+ * Derives the slot map from the restored shards, and returns in `incomplete` the shards created by a split that had not
+ * completed. If there are none, it also aborts undecided transactions, after checking that no shard depends on a later
+ * revision of another than was restored. The logs alone cannot show all such dependencies.
  */
 async function settleShards(
   restored: readonly RestoredStore[],
@@ -121,7 +124,10 @@ async function settleShards(
   }
 }
 
-/** Until a split completes, the parent's range covers the child's. */
+/**
+ * Builds the slot map from the range that each restored shard owns. Until a split completes, the parent shard's range
+ * still includes the new shard's, so the wider range wins.
+ */
 function slotsOf(stores: ReadonlyMap<number, Store>, base: SlotMap, where: string): SlotMap {
   const claims = Array.from(stores).flatMap(([shard, { owner }]): SlotAssignment[] => {
     const owned = readOwnership(owner)
@@ -144,8 +150,8 @@ function rangesText({ ranges }: SlotMap): string {
 }
 
 /**
- * Reconstructs the slot map from before any split, because the backup may hold a map that is newer than the restore point.
- * Each split incremented the version and gave the end of a range to the next shard id.
+ * Reconstructs the slot map from before any split, because the backup may hold a map that is newer than the restore
+ * point. Each split incremented the version and gave the end of a range to the next shard id.
  */
 function slotMapOf({ members }: BackupSet): SlotMap | undefined {
   const recorded = members.find(({ slots }) => slots !== undefined)?.slots
@@ -173,7 +179,8 @@ async function planStores(options: RestoreSetOptions, required: readonly number[
     try {
       planned.push({ shard, directory, vault, plan: planShard(replicas, moment, vault.where, unreadable) })
     } catch (error) {
-      // A shard created by a later split is not needed. If it is needed after all, its slots will be found missing.
+      // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
+      // `slotsOf` fails because its slots have no owner.
       const isAbsent = hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
       if (!isAbsent || required.includes(shard) || shard >= serviceShardMin) throw error
     }

@@ -1,6 +1,6 @@
 /**
- * The routes that repair and deploy actors. They bypass `authenticate`, so permission to call an actor does not grant any of
- * them.
+ * The routes that repair and deploy actors. They skip the actor's `authenticate` hook and have their own ACL checks, so
+ * permission to call an actor does not grant any of them.
  */
 
 import type { ActorGateway, DeadLetterName, TypeInfo } from '@orbitkv/actors'
@@ -62,7 +62,7 @@ export function deadLetterRoutes({ deadLetters }: ActorGateway): Route[] {
   ]
 }
 
-/** `reload` replaces the module in every worker of this node. */
+/** The routes that manage the actor module and its types. `reload` replaces the module in every worker of this node. */
 export function deploymentRoutes(gateway: ActorGateway, reload: () => Promise<TypeInfo[]>): Route[] {
   return [
     route({

@@ -1,6 +1,6 @@
 /**
- * The routes that a browser needs: calling actors and subscribing to their events. The actor's `authenticate` hook guards
- * each of them.
+ * The routes that a browser needs: calling actors and subscribing to their events. The actor's `authenticate` hook
+ * guards each of them.
  */
 
 import { type ActorGateway, actorErrors, type EventStep } from '@orbitkv/actors'
@@ -125,10 +125,13 @@ async function* callEvents({ steps, result }: ReturnType<ActorGateway['stream']>
   yield { event: 'result', data: { result: await result } }
 }
 
-/** Subscribers receive each step in turn. Caching its event lets the server encode it only once. */
+/**
+ * The most recently converted step of an event stream. Subscribers receive the same step one after another, so reusing
+ * the converted event lets the server encode it only once.
+ */
 let newest: { readonly step: EventStep; readonly result: IteratorResult<ServerEvent> } | undefined
 
-/** The iterator never completes; it ends only with an error. */
+/** Converts an actor's event stream to server-sent events. The stream never completes; it ends only with an error. */
 function mapSteps(steps: AsyncIterator<EventStep>): AsyncIterable<ServerEvent> {
   return { [Symbol.asyncIterator]: () => ({ next: () => steps.next().then(convert) }) }
 }

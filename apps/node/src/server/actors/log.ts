@@ -1,4 +1,6 @@
-/** Logs events of actor code. A repeated line is written once a minute, so that a failing method cannot flood the log. */
+/**
+ * Logs events of actor code. A repeated line is written once a minute, so that a failing method cannot flood the log.
+ */
 
 import { type ActorName, labelOf, traceOf } from '@orbitkv/actors/runner'
 import { minute, type OrbitError } from '@orbitkv/base'
@@ -20,7 +22,7 @@ export class ActorLog {
     this.#clock = clock
   }
 
-  /** Logged at info level, because methods also throw to reject a call. */
+  /** Logs a failed call. The level is only info, because methods also throw on purpose to reject a call. */
   onFailure(actor: ActorName, method: string, error: OrbitError): void {
     const stack = traceOf(error)
     const { code, details, message } = error
@@ -58,7 +60,7 @@ export class ActorLog {
       this.#seen.clear()
       this.#seenSinceMs = nowMs
     }
-    // Failed calls must not crowd out warnings.
+    // Warnings have twice the limit, so that failed calls cannot crowd them out.
     if (this.#seen.has(key) || this.#seen.size >= (level === 'warn' ? 2 : 1) * distinctLinesMax) return
     this.#seen.add(key)
     this.#logger.tell(level, message, fields)

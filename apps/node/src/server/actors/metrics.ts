@@ -37,7 +37,7 @@ export class ActorMetrics implements ActorObserver {
     this.#totalsOf(type).deadLetters++
   }
 
-  /** `services` are those of the shards that this worker leads. */
+  /** Returns the metrics. `services` has the actor service of each shard that this worker leads. */
   families(services: readonly ActorService[]): Family[] {
     const stats = services.map((service) => service.stats())
     const gauge = (name: string, help: string, field: 'active' | 'mailbox' | 'outbox'): Family => ({

@@ -10,7 +10,9 @@ import { IsolatedCode } from './isolation/isolated-code.ts'
 /** The debounce delay: an editor or a checkout writes several files in a row. */
 const settleMs = 100
 
-/** Loads the module in a child process, as a server does. Rejects with `actors.bad_module` or `actors.bad_definition`. */
+/**
+ * Loads the module in a child process, as a server does. Rejects with `actors.bad_module` or `actors.bad_definition`.
+ */
 export async function checkActorModule(path: string): Promise<TypeInfo[]> {
   const options = { path: resolve(path), heapBytesMax: 0, processesMax: 1, clock: realClock, onIncident: () => {} }
   const code = new IsolatedCode(options)
@@ -23,8 +25,8 @@ export async function checkActorModule(path: string): Promise<TypeInfo[]> {
 }
 
 /**
- * Calls `reload`, which must not reject, when a file of the module or another source file in the same directory changes. It
- * watches directories, since editors replace files. Returns a function that stops watching.
+ * Calls `reload`, which must not reject, when a file of the module or another source file in the same directory
+ * changes. It watches directories, since editors replace files. Returns a function that stops watching.
  */
 export function watchModule(code: IsolatedCode, clock: Clock, reload: () => Promise<void>): () => void {
   const watchers = new Map<string, FSWatcher>()

@@ -11,7 +11,7 @@ import * as v from 'valibot'
 const codes = (...names: string[]): string[] => names.map((name) => `actors.${name}`)
 export const statuses: Statuses = {
   400: codes('bad_argument', 'invalid'),
-  // Not 401, which would end the WebSocket with all its other calls.
+  // Use 403 because a 401 would close the client's WebSocket, and fail all its other calls.
   403: codes('unauthenticated', 'internal'),
   404: codes('unknown_type', 'unknown_method'),
   409: codes('deadlock', 'conflict', 'newer_state', 'no_migration', 'cancelled', 'still_hosted'),
@@ -56,7 +56,7 @@ export function senderOf({ caller, headers }: ApiRequest): SenderOptions {
     string,
     string | undefined
   >
-  // A token's user is the backend that issued it, and does not identify the end user.
+  // Pass no user for a token. A token's user is the application server that issued it, not the end user.
   const user = caller.hasToken ? undefined : caller.user.name
   try {
     return { credentials: credentials && decodeURIComponent(credentials), user, connection }

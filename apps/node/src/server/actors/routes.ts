@@ -1,4 +1,6 @@
-/** The HTTP routes of actors. This file has those that read and delete actors; requests.ts explains how ACL rules apply. */
+/**
+ * The HTTP routes of actors. This file has those that read and delete actors; requests.ts explains how ACL rules apply.
+ */
 
 import { type ActorGateway, actorLimits, type TypeInfo } from '@orbitkv/actors'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'

@@ -1,5 +1,6 @@
 /**
- * Backups that clients request from a running server. A backup can outlast any client timeout, so it is started and polled:
+ * Backups that clients request from a running server. A backup can outlast any client timeout, so it is started and
+ * polled:
  *
  * ORBIT.BACKUP START [FULL]    ORBIT.BACKUP STATUS
  *
@@ -30,11 +31,11 @@ export type BackupStatus =
   | { readonly state: 'failed'; readonly message: string }
 
 export class BackupRequests {
-  /** Set by the backup component. */
+  /** Performs a backup. components/backup.ts sets it, so it is undefined if backups are off. */
   run: ((kind: RequestedKind) => Promise<BackupResult>) | undefined
   #status: BackupStatus = { state: 'idle' }
 
-  /** Takes the arguments after the command name. Throws an Error whose message is for the client. */
+  /** Runs ORBIT.BACKUP with the arguments after the command name. The message of a thrown error is for the client. */
   command(args: readonly string[]): string {
     const action = args.join(' ').toUpperCase()
     if (action === 'START' || action === 'START FULL') this.#start(action === 'START' ? 'incremental' : 'full')
@@ -57,7 +58,7 @@ export class BackupRequests {
   }
 }
 
-/** Use through `worker.shared`. */
+/** Creates the request state of a worker. Components get it with `worker.shared(backupRequests)`. */
 export function backupRequests(): BackupRequests {
   return new BackupRequests()
 }

@@ -1,7 +1,9 @@
 /**
- * The backup service of a shard. It runs on the leader: backs the store up on schedule and on request, and logs the results.
+ * The backup service of a shard. It runs on the leader, backs up the store on schedule and on request, and logs the
+ * results.
  *
- * A request can outlast any call, so it is repeated with the same id until it has a result. A new leader restarts it.
+ * A backup can take longer than an RPC timeout, so the caller polls with the same request id until there is a result. A
+ * new leader restarts the backup.
  */
 
 import {
@@ -31,13 +33,16 @@ export interface BackupServiceOptions {
   readonly directory: string
   readonly config: BackupConfig
   readonly logger: Logger
-  /** The store's member record. Undefined for a store at the top level, which needs none. */
+  /**
+   * Builds the member record, which tells a restore which directory or cluster and which shard the store belongs to.
+   * Resolves to undefined for an unsharded store, which needs none.
+   */
   readonly member: (storeId: string) => Promise<SetMember | undefined>
 }
 
 const pollMs = 1000
 const requestsKeptMax = 16
-/** The interval for rewriting the member record, in case it was lost or has expired. */
+/** How often the store's member record is rewritten in the backup target, in case it was lost or has expired. */
 const recordMs = hour
 
 export class BackupService implements Service<BackupRequest> {
@@ -64,7 +69,7 @@ export class BackupService implements Service<BackupRequest> {
     this.schedule.start()
   }
 
-  /** Undefined while the backup is running. */
+  /** Starts or polls the backup with this request id. Resolves to undefined if it is still running after `pollMs`. */
   async call({ id, kind }: BackupRequest): Promise<StoreBackup | undefined> {
     if (!this.#requests.has(id)) this.#recordDueAt = 0
     const running = this.#requests.get(id) ?? this.schedule.request(kind)
@@ -84,7 +89,8 @@ export class BackupService implements Service<BackupRequest> {
     try {
       const now = this.shard.clock.now()
       const member = now >= this.#recordDueAt ? await this.#options.member(hold.storeId) : undefined
-      // A store that stops before it has a record still needs one for its last archive.
+      // Write the member record even after `stop`, because the final log archive at shutdown cannot be restored without
+      // it.
       const { signal } = this.#recording
       if (member !== undefined) await this.#options.top.writeMember(member, signal.aborted ? undefined : signal)
       if (member !== undefined) [this.#member, this.#recordDueAt] = [member, now + recordMs]

@@ -7,7 +7,7 @@ export function clusterHandle(): { node?: ClusterNode } {
   return {}
 }
 
-/** Undefined outside a cluster. */
+/** Returns the worker's cluster node, or undefined outside a cluster. */
 export function clusterOf(worker: WorkerContext): ClusterNode | undefined {
   return worker.shared(clusterHandle).node
 }

@@ -1,6 +1,6 @@
 /**
- * The cluster's metrics, as one worker sees them. A shard's lag and health come from its leader only, so sums over nodes
- * count it once.
+ * The cluster's metrics, as one worker sees them. A shard's lag and health come from its leader only, so sums over
+ * nodes count it once.
  */
 
 import { type ClusterNode, problemKinds, shardStatus } from '@orbitkv/cluster'

@@ -1,4 +1,7 @@
-/** Offers the standalone stores in a data directory as the initial data of a new cluster. They are copied, and remain usable. */
+/**
+ * Finds the standalone stores in a data directory, which become the initial data of a new cluster. They are copied, and
+ * remain usable.
+ */
 
 import type { Seed } from '@orbitkv/cluster'
 import { hasStore } from '@orbitkv/log/layout'

@@ -62,8 +62,8 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
 }
 
 /**
- * Returns a function that reloads the module in every worker. This worker goes first, so that an invalid module changes none
- * of them.
+ * Returns a function that reloads the module in every worker. This worker goes first, so that an invalid module changes
+ * none of them.
  */
 function reloader(worker: WorkerContext, code: IsolatedCode, ports: PeerPorts): () => Promise<TypeInfo[]> {
   const { logger } = worker

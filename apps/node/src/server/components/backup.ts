@@ -1,4 +1,7 @@
-/** Backups of a server: a service on each shard, requests that cover all shards, a last archive at a clean stop, and metrics. */
+/**
+ * The backup component. It runs a backup service on each shard, handles requests to back up all shards, archives the
+ * rest of the log at a clean shutdown, and exports metrics.
+ */
 
 import { randomUUID } from 'node:crypto'
 import { existsSync } from 'node:fs'
@@ -96,7 +99,10 @@ async function backUpAll({ router, serviceShards }: WorkerContext, request: Back
   return Promise.all([...router.slots.shards, ...serviceShards.map(({ id }) => id)].map(backUp))
 }
 
-/** `timeoutMs` is set for a clean shutdown. A replica that has transferred its leadership can still archive what it committed. */
+/**
+ * Stops a shard's backup service. At a clean shutdown, `timeoutMs` is set and the rest of the log is archived first. A
+ * replica that has transferred its leadership can still archive what it committed.
+ */
 async function stopService(worker: WorkerContext, service: BackupService, timeoutMs?: number): Promise<void> {
   const { id, store } = service.shard
   service.stop()

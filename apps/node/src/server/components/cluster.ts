@@ -1,4 +1,7 @@
-/** The shards of a cluster node: joins the cluster, which then attaches replicas to the host. Replaces shards.ts. */
+/**
+ * The component that provides a cluster node's shards, used instead of shards.ts. It joins the cluster, which then
+ * assigns replicas to this worker.
+ */
 
 import { readdir, rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
@@ -116,7 +119,7 @@ function replicaStorage(
     install: (path, chunks) => installSnapshot(disk, path, chunks),
     salvage: (path, request) => repairStore(path, { ...request, disk }),
     async remove(path) {
-      // The path is that of a store, or of a replica with its stores.
+      // The path is either a store's directory, or a replica's directory with stores inside it.
       const entries = disk.exists(path) ? await readdir(path, { withFileTypes: true }) : []
       const children = entries.filter((entry) => entry.isDirectory()).map(({ name }) => `${path}/${name}`)
       for (const store of [path, ...children]) await removeWarmFiles(disk, store, warmDirectory)

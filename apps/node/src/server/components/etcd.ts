@@ -1,4 +1,4 @@
-/** The etcd v3 API: its shard, its service, and a listener on worker 0. */
+/** The etcd v3 API component: a dedicated shard, the service that runs on it, and a listener on worker 0. */
 
 import { unwatchFile, watchFile } from 'node:fs'
 import { MiB } from '@orbitkv/base'
@@ -24,7 +24,10 @@ const anyAddress = /^(0\.0\.0\.0|::)$/
 const sizeKeys = ['store.segment_bytes', 'store.zero_ahead_bytes'] as const
 const tlsKeys = ['etcd.tls_cert_file', 'etcd.tls_key_file', 'etcd.tls_ca_cert_file'] as const
 
-/** Smaller than the default: the active segment and its spare use private memory, and this shard holds little data. */
+/**
+ * The etcd shard's log segment size. It is below the default because the shard holds little data, and the active
+ * segment and the preallocated next one both use process memory.
+ */
 const segmentBytes = 16 * MiB
 
 export function serviceShards(config: Configuration): ServiceShard[] {
@@ -53,7 +56,7 @@ export function start(worker: WorkerContext): Component {
       const tls = config.get('etcd.tls_cert_file') === '' ? undefined : readTls(config)
       const scheme = tls ? 'https' : 'http'
       const node = clusterOf(worker)
-      /** `reachableHost` replaces a wildcard address. */
+      /** Returns the client URLs to advertise. `reachableHost` is used if the server listens on a wildcard address. */
       const urlsAt = (reachableHost = host): string[] => {
         const { url } = listenerAt(scheme, { host: anyAddress.test(host) ? reachableHost : host, port: server!.port })
         return (config.get('etcd.advertise_urls') || url).split(/\s*,\s*/)

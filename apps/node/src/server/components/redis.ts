@@ -44,7 +44,7 @@ export function share(workerCount: number): WorkerShare<RedisShare>[] {
   }))
 }
 
-/** Holds the worker's server once it has started. Use through `worker.shared`. */
+/** Holds the worker's Redis server once it has started. Components get it with `worker.shared(redisHandle)`. */
 export function redisHandle(): { server?: RedisServer } {
   return {}
 }
@@ -129,7 +129,7 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
       ...(config.get('actors.module') !== '' ? ['actors'] : []),
       ...(config.get('orders.file') !== '' ? ['orders'] : []),
     ],
-    // Signals reach the process from a worker thread too.
+    // Shut down with a signal, because that also works from a worker thread.
     shutdown: () => void process.kill(process.pid, 'SIGTERM'),
   }
 }
@@ -143,8 +143,8 @@ function ownPort({ config, index, layout, workerCount }: WorkerContext): number 
   const first = config.get('server.worker_port')
   if (first > 0) return first + index
   if (layout.kind !== 'cluster') return shared === 0 ? 0 : shared + 1 + index
-  // Use the ports after the peer ports: with more than ten workers, ports after the default `redis.port` would collide with
-  // them.
+  // In a cluster, these ports follow the peer ports. If they followed the default `redis.port`, they would collide with
+  // the peer ports on a node with more than ten workers.
   const peer = config.get('cluster.port')
   return peer === 0 ? 0 : peer + workerCount + index
 }

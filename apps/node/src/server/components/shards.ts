@@ -35,7 +35,7 @@ function connectWorkers(worker: WorkerContext, ports: PeerPorts): void {
     return channelOver<Call, Reply>(port, (call) => host.call(call))
   })
   const byShard = layout.shardsByWorker.flatMap((shards, index) => shards.map(() => endpoints[index]))
-  // Service shards live on worker 0.
+  // Shards without hash slots, such as the etcd shard, are on worker 0.
   worker.router.locator = { slots: SlotMap.even(byShard.length), locate: (shard) => byShard[shard] ?? endpoints[0] }
 }
 

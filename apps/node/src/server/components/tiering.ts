@@ -1,4 +1,7 @@
-/** Tiering on a server: tells each store how long its backups and replicas need cold objects, and exports failure metrics. */
+/**
+ * Tiering on a server: tells each store how long its backups and replicas need cold objects, and exports failure
+ * metrics.
+ */
 
 import type { BackupRepository, SetMember } from '@orbitkv/backup'
 import { day, hour, messageOf, second } from '@orbitkv/base'
@@ -14,12 +17,12 @@ import { shardName } from '../../directory/sharded.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 
-/** Short enough to precede a store's first tiering pass. */
+/** The delay before retention is first computed. It is short enough to precede a store's first tiering pass. */
 const firstRefreshMs = 30 * second
 const refreshMs = hour
 /**
- * A replica of an earlier version writes no claim, so keep the objects of its snapshot for at least the duration of an
- * upgrade.
+ * The minimum time that cold objects are kept in a cluster, long enough for an upgrade. A replica that runs an earlier
+ * version does not record which objects it needs, but may still use those of the snapshot that it started from.
  */
 const replicaKeepMsMin = 7 * day
 
@@ -48,7 +51,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     name: 'tiering',
     onFollowers: true,
     start(shard) {
-      // Set the retention now, so that the store's first claim already identifies its replica.
+      // Set the retention now, so that the store's first claim (its list of needed cold objects) names this replica.
       tiersOf(shard.store).retain(retentionOf(worker, shard, 0))
       return { stop() {} }
     },
@@ -89,14 +92,18 @@ function retentionOf(worker: WorkerContext, shard: Shard, before: number): Reten
   const topology = clusterOf(worker)?.topology()
   if (topology === undefined) return { before }
   const nodes = topology.shards.find(({ id }) => id === shard.id)?.replicas ?? []
-  // Without the list, every other replica would seem to be gone.
+  // If the shard's replicas are not known, keep all objects (`before: 0`). An empty list would otherwise suggest that
+  // every other replica is gone.
   return {
     before: nodes.length === 0 ? 0 : before,
     replica: { shard: `${topology.id}/${shard.id}`, node: topology.self, nodes },
   }
 }
 
-/** Excludes service shards, whose records never move to the cold tier. */
+/**
+ * Returns the shards that own hash slots. The others each belong to one service, and their records never move to the
+ * cold tier.
+ */
 function keyShards({ host }: WorkerContext): Shard[] {
   return host.shards.filter(({ id }) => id < serviceShardMin)
 }

@@ -1,4 +1,7 @@
-/** Two-phase commit across shards. It starts before the protocols, so that prepared keys are locked before any is served. */
+/**
+ * Two-phase commit across shards. It starts before the protocols, so that prepared keys are locked before any is
+ * served.
+ */
 
 import { realRandomUint32 } from '@orbitkv/runtime'
 import { transactionService } from '@orbitkv/transactions'

@@ -34,7 +34,10 @@ function serviceName(shard: number): string {
   return shard < serviceShardMin ? 'verify' : `verify/${shard}`
 }
 
-/** A verification can outlast any call, so the call is repeated with the same id until it has a report. */
+/**
+ * The service that verifies one store. A verification can take longer than an RPC timeout, so the caller polls with the
+ * same request id until there is a report.
+ */
 function verifyService({ store, clock }: Shard): Service<string> {
   const reports = new Map<string, Promise<VerifyReport>>()
   return {

@@ -1,4 +1,7 @@
-/** Reduces a node's metrics to the few totals that a live view needs. The selectors follow those of the alert rules. */
+/**
+ * Reduces a node's metrics to the few totals that the console's live charts need. The samples are selected in the same
+ * way as in the Prometheus alert rules.
+ */
 
 import { Durations, type Family, histogramOf } from '@orbitkv/metrics'
 import * as v from 'valibot'
@@ -18,7 +21,10 @@ export const activitySchema = v.object({
 export type Activity = v.InferOutput<typeof activitySchema>
 
 const bucketLabels = histogramOf(new Durations()).flatMap(({ labels }) => labels?.le ?? [])
-/** In seconds. The last bucket has no bound, and counts as twice the one before. */
+/**
+ * The upper bounds of the latency buckets, in seconds. The last bucket is unbounded, and is given twice the previous
+ * bound.
+ */
 export const latencyBounds: number[] = bucketLabels.map((le, i) => Number(le) || 2 * Number(bucketLabels[i - 1]))
 
 const readCommands = /^(get|mget|exists|hget|hmget|sismember|zscore)$/

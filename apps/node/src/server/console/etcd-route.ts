@@ -1,6 +1,6 @@
 /**
- * Lists the keys of the etcd API for the console. The etcd shard checks the caller's password and permissions as for any
- * client.
+ * Lists the keys of the etcd API for the console. The etcd shard checks the caller's password and permissions as for
+ * any client.
  */
 
 import { messageOf } from '@orbitkv/base'
@@ -10,7 +10,10 @@ import { accessRegistry } from '../access.ts'
 import type { WorkerContext } from '../component.ts'
 
 const pageKeys = 100
-/** gRPC's INVALID_ARGUMENT, which etcd gives for a failed login, PERMISSION_DENIED and UNAUTHENTICATED. */
+/**
+ * The gRPC codes that mean access was denied: INVALID_ARGUMENT (etcd's code for a failed login), PERMISSION_DENIED and
+ * UNAUTHENTICATED.
+ */
 const refusals: readonly unknown[] = [3, 7, 16]
 
 export function etcdRoute(worker: WorkerContext): Route {

@@ -5,7 +5,7 @@ import type { ClusterNode } from '@orbitkv/cluster'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
 
-/** An unresponsive node must not delay the results of the others. */
+/** How long to wait for each node, so that an unresponsive one does not hold back the results of the others. */
 const peerWaitMsMax = 1000
 
 /** Returns a function that runs `answer` on every node, and collects the results of those that reply in time. */

@@ -11,7 +11,10 @@ interface File {
   readonly etag: string
 }
 
-/** Even if stored text were rendered as markup, it could not run a script or reach another host. */
+/**
+ * The Content-Security-Policy. Even if stored text were rendered as markup, it could not run a script or reach another
+ * host.
+ */
 const securityPolicy =
   "default-src 'self'; base-uri 'none'; object-src 'none'; form-action 'none'; frame-ancestors 'none'"
 

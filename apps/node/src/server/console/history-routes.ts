@@ -25,13 +25,13 @@ function activityRoute(worker: WorkerContext, metrics: () => Promise<Family[]>):
   const samples: Activity[] = []
   const sample = (): void => {
     timer = clock.after(sampleMs, sample)
-    // A failure leaves a gap in the charts.
+    // If collecting the metrics fails, the sample is skipped, which leaves a gap in the charts.
     const add = (families: Family[]): void => {
       if (samples.push(activityOf(families, clock.now())) > samplesMax) samples.shift()
     }
     metrics().then(add, () => {})
   }
-  // In a cluster, the first worker answers for its node.
+  // In a cluster, only worker 0 takes samples, since it reports for the whole node.
   let timer = worker.index === 0 || clusterOf(worker) === undefined ? clock.after(second, sample) : undefined
   worker.onStop(() => timer?.cancel())
   const askAll = onEveryNode(worker, 'activity-history', async () => samples)

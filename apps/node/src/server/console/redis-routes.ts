@@ -47,7 +47,9 @@ export function redisRoutes(worker: WorkerContext): Route[] {
   return [collectionRoute(run), expiryRoute(run)]
 }
 
-/** Runs commands without permission checks, so each route must authorize first. */
+/**
+ * Returns a function that runs Redis commands without permission checks. Each route must authorize the caller first.
+ */
 export function runnerOf(worker: WorkerContext): Run {
   return (...args) =>
     worker

@@ -16,7 +16,7 @@ interface Report {
   readonly hasFailed: boolean
   /** The shards that the node leads. */
   readonly shards: readonly ShardStatus[]
-  /** Absent outside a cluster, and from release 0.1.0. */
+  /** The node's own report of its condition. Absent outside a cluster, and for nodes that run release 0.1.0. */
   readonly condition?: NodeCondition | undefined
 }
 
@@ -114,7 +114,7 @@ async function ledShards(node: ClusterNode): Promise<ShardStatus[]> {
 async function clusterState(node: ClusterNode, info: NodeInfo, reports: ReadonlyMap<string, Report>): Promise<State> {
   const { shardStatus, summarize } = await import('@orbitkv/cluster')
   const urls = new Map(info.nodes().map(({ id, url }) => [id, url]))
-  // A deposed leader may still claim its shard, at a lower epoch.
+  // A deposed leader may still report its shard. Sort by epoch, so that the newest leader's report wins.
   const claims = [...reports.values()].flatMap(({ shards }) => shards).sort((a, b) => a.epoch - b.epoch)
   const led = new Map(claims.map((shard) => [shard.id, shard]))
   const { health, shards } = summarize(

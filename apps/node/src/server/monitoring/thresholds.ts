@@ -1,4 +1,7 @@
-/** The component that exports `[monitoring.alerts]` as a metric, so that one set of rules serves every configuration. */
+/**
+ * The component that exports the `[monitoring.alerts]` thresholds as a metric, so that the same Prometheus alert rules
+ * work with every configuration.
+ */
 
 import type { Family } from '@orbitkv/metrics'
 import { alertSettings, thresholdPath } from '../../config/monitoring-keys.ts'

@@ -1,8 +1,9 @@
 /**
  * Runs a worker in its own thread (thread.ts) and controls it by messages.
  *
- * If a thread dies, the server stops: its shards would be unreachable, and everything that it acknowledged is on disk. A
- * cluster node also stops if a thread is stuck, because that thread would keep receiving its share of the clients.
+ * If a thread dies, the server stops, because the thread's shards would be unreachable. The writes that it acknowledged
+ * are already on disk. A cluster node also stops if a thread is stuck, because that thread would keep receiving its
+ * share of the clients.
  */
 
 import { MessageChannel, type MessagePort, type Transferable, Worker } from 'node:worker_threads'
@@ -23,7 +24,7 @@ export interface ThreadSetup extends WorkerSetup {
   readonly control: MessagePort
 }
 
-/** `abort` cancels a startup that is waiting. */
+/** A call from the main thread to a worker thread. `abort` cancels a startup that is waiting. */
 export type ControlRequest = readonly [method: keyof WorkerControl | 'abort' | 'ping', argument?: unknown]
 
 export type ThreadEvent =
@@ -31,7 +32,10 @@ export type ThreadEvent =
   | { readonly kind: 'recovering'; readonly bytesDone: number; readonly bytesTotal: number }
   | { readonly kind: 'failed'; readonly error: PlainError }
 
-/** A thread cannot be terminated while it is in a system call. */
+/**
+ * How long to wait for a stuck thread to terminate before killing the process. A thread cannot be terminated while it
+ * is in a system call.
+ */
 const terminateMsMax = 5 * second
 
 export function spawnWorker(
@@ -45,7 +49,8 @@ export function spawnWorker(
   const values = [...config.values].map(([path, { value, origin }]) => [path, value, origin] as const)
   const workerData: ThreadSetup = { ...setup, values, configFile: config.file, env, control }
   const file = new URL(import.meta.url.endsWith('.ts') ? './thread.ts' : './thread.js', import.meta.url)
-  // Node would warn about every descriptor that the addon opens, and close them again when the thread ends.
+  // Turn off descriptor tracking. Otherwise Node would warn about every descriptor that the native addon opens, and
+  // close them a second time when the thread ends.
   const thread = new Worker(file, { workerData, transferList: [control, ...transfer], trackUnmanagedFds: false })
   let isRunning = true
   let isStuck = false

@@ -1,5 +1,6 @@
 /**
- * One event loop of a server: a shard host, a router and the enabled components. It runs in the main thread or in its own.
+ * One event loop of a server: a shard host, a router and the enabled components. It runs in the main thread or in its
+ * own.
  *
  * Invariant: resources are released in reverse order, so stores close last, and a failed start leaves nothing open.
  */
@@ -15,7 +16,7 @@ import { readiness } from '../readiness.ts'
 export interface WorkerSetup {
   readonly index: number
   readonly layout: Layout
-  /** For each component, this worker's part of what its `share` returned. */
+  /** For each component, the data that its `share` function created for this worker. */
   readonly shares: readonly unknown[]
 }
 
@@ -51,7 +52,7 @@ export class LocalWorker implements WorkerControl {
     const { clock, config, logger } = options
     this.#modules = modules
     this.#shares = shares
-    // The first component opens the shards and replaces this locator.
+    // This locator is a placeholder. The first component replaces it when it opens the shards.
     const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, clock)
     const onError = (error: unknown, shard: number): void =>
       logger.log('error', `background work failed on shard ${shard}`, error)

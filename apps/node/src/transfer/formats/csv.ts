@@ -32,7 +32,7 @@ export class CsvParser implements Parser<Fields> {
   readonly #delimiterByte: number
   readonly #newline: number
   #line: number
-  /** File offset before which there is no quote; saves a search per line. */
+  /** The unread input has no quote character before this file offset. Caching it saves a search on every line. */
   #noQuoteBefore = 0
 
   /** `line` is the line number at the start of the window. `newline` is LF, which also covers CRLF, or CR. */
@@ -79,7 +79,7 @@ export class CsvParser implements Parser<Fields> {
       }
       const bareStart = at
       for (; at < end && bytes[at] !== this.#delimiterByte && bytes[at] !== this.#newline; at++) {
-        // Programs that write TSV often do not quote at all.
+        // Allow a quote inside an unquoted field in TSV, since programs that write TSV often do no quoting at all.
         if (bytes[at] === quote && !isQuoted && this.#delimiterByte !== tab)
           failure ??= { at, problem: 'there is a quote inside an unquoted field; quote the field and double the quote' }
       }
@@ -143,14 +143,16 @@ function closingQuote(window: Window, open: number): number {
   return at
 }
 
-/** One record, ended by CRLF. */
+/** Formats one record as a line that ends with CRLF. */
 export function csvLine(fields: Fields): string {
   // A lone empty field would read back as an empty line.
   if (fields.length === 1 && fields[0] === '') return '""\r\n'
   return `${fields.map(csvField).join(',')}\r\n`
 }
 
-/** Semicolons and tabs are quoted too, because spreadsheets may split on them. */
+/**
+ * Quotes a field if necessary. Fields with semicolons or tabs are quoted too, because spreadsheets may split on them.
+ */
 function csvField(field: string): string {
   return /[",;\t\r\n]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field
 }
@@ -160,7 +162,10 @@ export function isFormula(cell: string): boolean {
   return /^\s*[=+\-@＝＋－＠]|^[\t\r]/.test(cell) && !/^-\d+(\.\d+)?$/.test(cell)
 }
 
-/** A leading apostrophe makes a spreadsheet show the cell as text. */
+/**
+ * Prefixes a formula with an apostrophe, which makes a spreadsheet show it as text. A cell that already starts with an
+ * apostrophe gets another, so that `unescapeCell` can restore it.
+ */
 export function escapeCell(cell: string): string {
   return isFormula(cell) || cell.startsWith("'") ? `'${cell}` : cell
 }

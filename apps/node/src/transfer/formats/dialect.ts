@@ -1,12 +1,12 @@
 /**
- * Detects a file's dialect from a sample of its start: line endings, delimiter, header line and JSON layout. Flags override
- * detection. The default is RFC 4180 with the header on the first line.
+ * Detects a file's dialect from a sample of its start: line endings, delimiter, header line and JSON layout. Flags
+ * override detection. The default is RFC 4180 with the header on the first line.
  */
 
 import { CsvParser } from './csv.ts'
 import { isProblem, lineFeed, Window } from './window.ts'
 
-/** In order of preference. */
+/** The delimiters to try, in order of preference. */
 const delimiters = [',', ';', '\t', '|']
 const rowsMax = 50
 
@@ -27,7 +27,7 @@ interface Row {
   readonly cells: readonly string[]
 }
 
-/** CR if the first line end outside quotes is a bare CR, else LF. */
+/** Detects the line terminator: CR if the first line ending outside quotes is a bare CR, otherwise LF. */
 export function newlineOf(sample: Buffer): number {
   const text = sample.toString('latin1')
   const first = /\r{0,2}\n|\r/.exec(text.replace(/"[^"]*"/g, '""')) ?? /\r{0,2}\n|\r/.exec(text)
@@ -40,7 +40,10 @@ export function jsonLayout(sample: Buffer): 'array' | 'sequence' | 'lines' {
   return /^\{[ \t]*[\r\n]+\s*"/.test(text) ? 'sequence' : 'lines'
 }
 
-/** The index of a column: an exact match, else the only one that differs in case or spacing; -1 if there is none. */
+/**
+ * Returns the index of the named column, or -1. Without an exact match, it accepts a name that differs only in case or
+ * spacing, provided that just one column does.
+ */
 export function findColumn(header: readonly string[], name: string): number {
   const exact = header.indexOf(name)
   if (exact >= 0) return exact
@@ -63,7 +66,10 @@ export function isBlankRow(cells: readonly string[]): boolean {
   return cells.every((cell) => cell.trim() === '')
 }
 
-/** `isWhole`: the sample is the entire file. `wanted`: the columns that the import needs. */
+/**
+ * Detects the delimiter, line terminator and header line of a CSV file. `isWhole` is true if the sample is the entire
+ * file, and `wanted` lists the columns that the import needs.
+ */
 export function csvDialect(
   sample: Buffer,
   isWhole: boolean,
@@ -113,19 +119,25 @@ function rowsOf(sample: Buffer, isWhole: boolean, parser: CsvParser): Row[] {
 
 const filled = ({ cells }: Row): number => cells.filter((cell) => cell.trim() !== '').length
 
-/** The first row with all wanted columns, if every row above it has fewer cells and so cannot be the header. */
+/**
+ * Finds the header as the first row that has all wanted columns. Returns -1 if there is none, or if an earlier row has
+ * as many filled cells and so could be the header itself.
+ */
 function headerByName(rows: readonly Row[], wanted: readonly string[]): number {
   const index = rows.findIndex(({ cells }) => wanted.every((name) => findColumn(cells, name) >= 0))
   const header = rows[index]
   return header !== undefined && rows.slice(0, index).every((row) => filled(row) < filled(header)) ? index : -1
 }
 
-/** The first row below any titles, if it has the most common width. A title has text in its first cell only. */
+/**
+ * Finds the header as the first row that is not a title, meaning a row with text in its first cell only. Returns -1 if
+ * that row follows titles but does not have the most common number of cells.
+ */
 function headerByShape(rows: readonly Row[]): number {
   const widths = rows.map(({ cells }) => cells.length)
   const count = (width: number) => widths.filter((other) => other === width).length
   const usual = widths.filter((width) => width > 0).toSorted((a, b) => count(b) - count(a) || b - a)[0]
-  // `name,` could also be a header whose second column is unnamed.
+  // A row of two cells is never a title: `name,` could be a header whose second column is unnamed.
   const isTitle = ({ cells }: Row) => cells.length > 0 && isBlankRow(cells.slice(1)) && cells.length !== 2
   const index = rows.findIndex((row) => !isTitle(row))
   return widths[index] === usual || index === 0 ? index : -1

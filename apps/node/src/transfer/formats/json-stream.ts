@@ -13,7 +13,9 @@ export interface JsonStreamOptions {
   readonly newline: number
   readonly valuesMax: number
   readonly isArray: boolean
-  /** The window starts right after an object. */
+  /**
+   * True when an import resumes, so that the input starts right after an object instead of at the start of the file.
+   */
   readonly isResumed: boolean
 }
 

@@ -1,4 +1,6 @@
-/** Scans JSON text without parsing it, to preserve details that `JSON.parse` loses and to enforce limits that it lacks. */
+/**
+ * Scans JSON text without parsing it, to preserve details that `JSON.parse` loses and to enforce limits that it lacks.
+ */
 
 const [quote, backslash, comma, colon] = [0x22, 0x5c, 0x2c, 0x3a]
 const isOpening = (code: number | undefined): boolean => code === 0x5b || code === 0x7b
@@ -7,7 +9,9 @@ const isClosing = (code: number | undefined): boolean => code === 0x5d || code =
 export const isJsonSpace = (code: number | undefined): boolean =>
   code === 0x20 || code === 0x0a || code === 0x0d || code === 0x09
 
-/** The index of the quote that closes the string at `open`; the length or more if there is none. */
+/**
+ * Returns the index of the quote that closes the string at `open`, or at least `bytes.length` if it is never closed.
+ */
 function stringEnd(bytes: Uint8Array, open: number): number {
   let at = open + 1
   while (at < bytes.length && bytes[at] !== quote) at += bytes[at] === backslash ? 2 : 1
@@ -40,7 +44,7 @@ export function valueEnd(bytes: Uint8Array, start: number): number | undefined {
   return undefined
 }
 
-/** Valid JSON without the white space between its tokens. */
+/** Removes the white space between the tokens of valid JSON. */
 export function compactJson(bytes: Uint8Array): string {
   const out = Buffer.allocUnsafe(bytes.length)
   let length = 0

@@ -29,7 +29,9 @@ export interface Unmapped {
   readonly field: number
 }
 
-/** `number` is the one-based position of the record in its file. */
+/**
+ * Converts a record to an entry, or explains why it cannot. `number` is the record's one-based position in its file.
+ */
 export type Mapping<Record> = (record: Record, number: number) => Entry | Unmapped
 
 export interface MappingFlags {
@@ -45,7 +47,7 @@ const rowName = 'row'
 const emptyKey = 'has an empty key'
 
 const exportedColumns = ['key', 'value', 'encoding', 'expires_at']
-/** Bounds the names collected from NDJSON, where every record may have new ones. */
+/** The maximum number of omitted field names to report. In NDJSON, every record may introduce new names. */
 const unusedNamesMax = 20
 
 /** The columns that a header must have. */
@@ -98,7 +100,10 @@ export function csvMapping(
   })
 }
 
-/** A row may differ from the header only by the empty cells that spreadsheets leave at the end. */
+/**
+ * Wraps a mapping to reject rows with the wrong number of fields. A row may differ from the header only by the empty
+ * cells that spreadsheets leave at the end.
+ */
 function checkingWidth(header: readonly string[], mapping: Mapping<readonly string[]>): Mapping<readonly string[]> {
   const named = header.findLastIndex((name) => name.trim() !== '') + 1
   return (fields, number) => {
@@ -146,7 +151,7 @@ function fieldName({ fields }: JsonRecord, wanted: string): string | undefined {
   return names[findColumn(names, wanted)]
 }
 
-/** Numbers keep their original digits, which a double might not represent exactly. */
+/** Returns a JSON field as text for a key. Numbers keep their original digits, which a double might not represent. */
 function keyText(record: JsonRecord, wanted: string): string | Unmapped {
   const name = fieldName(record, wanted)
   if (name === undefined) return fieldFault(wanted, 'is missing')
@@ -156,7 +161,9 @@ function keyText(record: JsonRecord, wanted: string): string | Unmapped {
   return fieldFault(wanted, 'must be a string or a number to be part of a key')
 }
 
-/** A string yields its text, {"base64": …} its bytes, and any other value its original JSON. */
+/**
+ * Returns a JSON field as the value to store: a string's text, the bytes of {"base64": …}, or else the original JSON.
+ */
 function valueBytes(record: JsonRecord, wanted: string): Uint8Array | { readonly fault: string } {
   const name = fieldName(record, wanted)
   const found = name === undefined ? null : record.fields[name]
@@ -241,7 +248,8 @@ function exportedCsv(header: readonly string[]): Mapping<readonly string[]> {
     const decode = decoders.get(form)
     if (decode === undefined)
       return { fault: `encoding is ${JSON.stringify(form.slice(0, 60))}, not utf8, escaped or base64`, field: encoding }
-    // Only exports have an encoding column, and their keys must not be trimmed.
+    // Trim the key, unless the file has an encoding column. Such a file comes from `orbit export`, so its keys are
+    // exact.
     const keyCell = encoding < 0 ? fields[key].trim() : fields[key]
     if (encoding < 0 && keyCell === '') return { fault: emptyKey, field: key }
     const keyBytes = decode(keyCell)

@@ -1,14 +1,17 @@
-/** Parses NDJSON: one JSON object per line. Blank lines are skipped; any other invalid line is reported with its position. */
+/**
+ * Parses NDJSON: one JSON object per line. Blank lines are skipped; any other invalid line is reported with its
+ * position.
+ */
 
 import { formatBytes, KiB } from '@orbitkv/base'
 import { exactText } from '../../text.ts'
 import { measureJson } from './json-text.ts'
 import { lineFeed, notUtf8, type Parsed, type Parser, recordBytesMax, type Window } from './window.ts'
 
-/** Shorter records cannot exhaust memory or time, whatever their shape. */
+/** Records up to this size skip the depth and value limits, since they are too small to exhaust memory or time. */
 const smallRecordBytes = 64 * KiB
 const depthMax = 32_768
-/** Parsing costs up to 150 bytes of memory per value. */
+/** The default limit on the JSON values in one record. Parsing costs up to 150 bytes of memory per value. */
 export const jsonValuesMax = 600_000
 
 export interface JsonRecord {
@@ -53,7 +56,7 @@ export class NdjsonParser implements Parser<JsonRecord> {
   }
 }
 
-/** Undefined for blank text. */
+/** Parses one JSON object, or describes why the text is not one. Returns undefined for blank text. */
 export function parseObject(raw: Uint8Array, line: number, valuesMax: number): Parsed<JsonRecord> | undefined {
   if (raw.length > smallRecordBytes) {
     const { depth, values } = measureJson(raw)

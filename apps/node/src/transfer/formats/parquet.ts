@@ -39,7 +39,7 @@ export class ParquetEncoder {
     this.#write = write
   }
 
-  /** Errors: `cli.peer_missing`, and those of `write`. */
+  /** Creates an encoder that sends its output to `write`. Throws `cli.peer_missing` without hyparquet-writer. */
   static async open(write: (bytes: Uint8Array) => Promise<void>, createdBy: string): Promise<ParquetEncoder> {
     const { ByteWriter, ParquetWriter } = await loadPeer(
       'hyparquet-writer',

@@ -18,7 +18,7 @@ export class Window {
   bytes: Buffer = Buffer.allocUnsafe(0)
   start = 0
   end = 0
-  /** No block will follow. */
+  /** True once the last block of the file has been added. */
   final = false
   #offset: number
   readonly #hash: Hash
@@ -57,7 +57,10 @@ export class Window {
     this.start = to
   }
 
-  /** The SHA-256 of the file up to `offset`, which must be consumed and not precede the last `add` or `digest`. */
+  /**
+   * Returns the SHA-256 of the file up to `offset`. Those bytes must have been consumed, and hashing only moves
+   * forward: `offset` cannot be less than it was at the last `add` or `digest`.
+   */
   digest(offset: number): string {
     this.#hashTo(offset)
     return this.#hash.copy().digest('hex')
@@ -81,7 +84,7 @@ export interface Problem {
   /** The next record cannot be found, so skipping is impossible. */
   readonly isFatal?: boolean
   readonly line: number
-  /** One-based, in characters. */
+  /** The one-based column of the problem, in characters. */
   readonly column: number
   /** The bytes of the rejected record; valid until the next block is added. */
   readonly raw: Uint8Array

@@ -4,7 +4,7 @@ import { cliErrors } from '../../errors.ts'
 import type { DialAddress } from '../targets/resp.ts'
 
 export interface SourceAddress extends DialAddress {
-  /** Empty if none is given. */
+  /** The user name, or an empty string if none is given. */
   readonly user: string
   readonly password: string
   readonly database: number
@@ -12,7 +12,7 @@ export interface SourceAddress extends DialAddress {
 
 const portDefault = 6379
 
-/** `password` is used if the address has none. Errors: `cli.source_address`. */
+/** Parses a `redis://` or `rediss://` URL. `password` is used if the URL has none. Throws `cli.source_address`. */
 export function parseSourceAddress(text: string, password: string | undefined): SourceAddress {
   const shown = text.replace(/\/\/[^@/]*@/, '//')
   const refuse = (problem: string) => cliErrors.source_address({ source: shown, problem })

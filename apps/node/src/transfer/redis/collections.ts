@@ -31,7 +31,7 @@ export interface CollectionOutcome {
   readonly problem?: string
 }
 
-/** Keyed by the reply to TYPE. */
+/** The function that synchronizes each collection type, keyed by the reply to TYPE. */
 export const collectionTypes: Readonly<Record<string, (pair: CollectionPair) => Promise<CollectionOutcome>>> = {
   hash: (pair) => syncElements(pair, hash),
   set: (pair) => syncElements(pair, set),
@@ -43,7 +43,7 @@ export const collectionTypes: Readonly<Record<string, (pair: CollectionPair) => 
 /** The commands that read and write the elements of one collection type. */
 interface Elements {
   readonly scan: string
-  /** Scan items per element: 2 if the element has a value or score. */
+  /** How many items each element takes in a scan reply: 2 if it has a value or score, otherwise 1. */
   readonly width: 1 | 2
   /** The command that looks up several elements in the target. */
   readonly lookup: string

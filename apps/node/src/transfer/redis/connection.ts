@@ -24,7 +24,10 @@ export class ReplyError extends Error {
   }
 }
 
-/** Replies of a temporarily unavailable server. It keeps the connection open, so we mark the connection as lost. */
+/**
+ * The error prefixes of a temporarily unavailable server. The socket stays open after these replies, but the connection
+ * is marked as lost, so that its owner reconnects and retries.
+ */
 const transientErrors = new Set(['LOADING', 'MASTERDOWN', 'BUSY', 'TRYAGAIN', 'CLUSTERDOWN'])
 
 export class RedisConnection {
@@ -42,7 +45,7 @@ export class RedisConnection {
     return this.#lost
   }
 
-  /** Errors: `ReplyError`, and those of a lost connection. */
+  /** Sends one command. Throws `ReplyError` for an error reply, or the cause if the connection is lost. */
   async call(...args: readonly Argument[]): Promise<Reply> {
     let reply: Reply
     try {
@@ -102,7 +105,7 @@ export class RedisConnection {
     return Array.isArray(reply) ? (reply as readonly Reply[]) : this.#refuse(args)
   }
 
-  /** Expects an array of bulk strings. */
+  /** Sends a command whose reply must be an array of bulk strings. */
   async many(...args: readonly Argument[]): Promise<Uint8Array[]> {
     const items = await this.list(...args)
     return items.map((item) => (item instanceof Uint8Array ? item : this.#refuse(args)))

@@ -2,8 +2,8 @@
  * Reports changed keys from Redis keyspace notifications, on a dedicated connection.
  *
  * `open` enables `notify-keyspace-events` on the source, and the caller restores the previous setting. There are no
- * notifications for FLUSHALL, FLUSHDB or SWAPDB, or while disconnected. Events therefore only reduce the lag; correctness
- * depends on the final comparison.
+ * notifications for FLUSHALL, FLUSHDB or SWAPDB, or while disconnected. Events therefore only reduce the lag;
+ * correctness depends on the final comparison.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -31,7 +31,10 @@ export class KeyEvents {
     this.#connection = connection
   }
 
-  /** Undefined if notifications cannot be enabled. Every change made after this resolves is reported. */
+  /**
+   * Subscribes to the notifications, or resolves to undefined if they cannot be enabled. Every change made after this
+   * resolves is reported.
+   */
   static async open({ address, clock, source, changed, lost }: KeyEventsOptions): Promise<KeyEvents | undefined> {
     if (!(await enable(source))) return undefined
     const connection = await openConnection(address, clock)
@@ -50,7 +53,7 @@ export class KeyEvents {
 
   /** Resolves once every change that the source made before the call has been reported. */
   async fence(): Promise<void> {
-    // Redis sends a subscriber's messages and replies in order.
+    // Redis sends messages and replies in order, so all earlier notifications arrive before the reply to PING.
     await this.#connection.list('PING')
   }
 
@@ -60,7 +63,7 @@ export class KeyEvents {
   }
 }
 
-/** A message is [`pmessage`, pattern, channel, event], and the channel name ends with the key. */
+/** Extracts the key from a notification, [`pmessage`, pattern, channel, event]. The channel name ends with the key. */
 function keyOf(message: readonly Reply[], prefixChars: number): Uint8Array | undefined {
   const channel = message[2]
   return channel instanceof Uint8Array ? channel.subarray(prefixChars) : undefined
@@ -72,7 +75,7 @@ export async function readSetting(source: RedisConnection): Promise<string | und
     const [, value] = await source.many('CONFIG', 'GET', setting)
     return value === undefined ? undefined : Buffer.from(value).toString('latin1')
   } catch (error) {
-    // A managed service that disables CONFIG, or a user without permission.
+    // CONFIG fails on managed services that disable it, and for users without permission.
     if (error instanceof ReplyError) return undefined
     throw error
   }

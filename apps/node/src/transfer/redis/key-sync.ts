@@ -64,8 +64,8 @@ export class KeySync {
   }
 
   /**
-   * `metadata` is the key's metadata, if the caller has just fetched it. Errors: `ReplyError` for an error reply that is
-   * not specific to this key, and those of a lost connection.
+   * Makes one key in the target equal to the source. Pass `metadata` if it was just fetched, to save a round trip.
+   * Throws `ReplyError` for an error reply that is not specific to this key, and throws if a connection is lost.
    */
   async sync(key: Uint8Array, metadata?: KeyMetadata): Promise<Outcome> {
     const problem = keyProblem(key)
@@ -131,7 +131,7 @@ export class KeySync {
     return { is: 'refused', problem }
   }
 
-  /** Unix time in milliseconds; negative if the key has no expiry or does not exist. */
+  /** Returns the key's expiry in the source as Unix milliseconds; negative if it has no expiry or does not exist. */
   async #expiryInSource(key: Uint8Array): Promise<number> {
     const { connection, hasExpireTime } = this.#source
     if (hasExpireTime) return connection.number('PEXPIRETIME', key)

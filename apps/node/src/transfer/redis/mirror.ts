@@ -5,8 +5,8 @@
  * 2. Follow changes until cut-over is requested, by notifications or, without them, by repeated comparison.
  * 3. Compare both sides until nothing differs.
  *
- * Invariant: after the last notification, every source key is checked in the target and vice versa. This is what repairs
- * missed changes (a lost connection, FLUSHALL).
+ * Invariant: after the last notification, every source key is checked in the target and vice versa. This is what
+ * repairs missed changes (a lost connection, FLUSHALL).
  *
  * Memory is bounded by one SCAN page, `keysAtOnce` keys in flight and `dirtyMax` queued key names. If the queue
  * overflows, a full comparison replaces it. Rationale: docs/decisions/following-redis.md.
@@ -33,7 +33,10 @@ const dirtyMax = 1_000_000
 const dirtyAtOnce = 512
 /** The maximum number of comparison passes at cut-over. Passes repeat while they find differences. */
 const comparisonsMax = 3
-/** The pause between comparisons without notifications. With them, the idle time before the connection is pinged. */
+/**
+ * How long the follow phase waits while idle. It then pings the notification connection or, if the source sends no
+ * notifications, starts another comparison.
+ */
 const idleMs = 5 * second
 
 /** The progress display. */
@@ -63,7 +66,10 @@ export interface MirrorOptions {
   readonly save: (progress: MirrorProgress) => Promise<void>
   /** Called for each key that cannot be imported, once per stage. Throws to stop the import. */
   readonly refuse: (fault: KeyFault) => void
-  /** Called before each stage that reports refused keys from scratch. */
+  /**
+   * Called before the copy and before each comparison. Each reports all refused keys again, so earlier reports can be
+   * discarded.
+   */
   readonly stageBegins: () => Promise<void>
 }
 
@@ -124,7 +130,7 @@ export class Mirror {
     })
   }
 
-  /** Errors: those of the source and the target, of `refuse`, and `cli.source_emptied`. */
+  /** Runs all phases. Throws the errors of the source, the target and `refuse`, and `cli.source_emptied`. */
   async run(): Promise<MirrorResult> {
     const { address, follows, signal } = this.#options
     const wake = () => this.#wake()
@@ -171,7 +177,7 @@ export class Mirror {
 
   // ---- copy
 
-  /** Resolves to false if aborted. */
+  /** Copies every key, saving progress after each SCAN page. Resolves to false if aborted. */
   async #copy(): Promise<boolean> {
     if (this.#isCopied) return true
     const { view, address, signal, stageBegins } = this.#options
@@ -237,7 +243,10 @@ export class Mirror {
     return outcomes
   }
 
-  /** Runs groups concurrently to overlap their round trips. Returns the keys that need an individual sync. */
+  /**
+   * Synchronizes the small strings in bulk, in concurrent groups that overlap their round trips. Returns the keys that
+   * need an individual sync.
+   */
   async #syncTogether(keys: readonly Uint8Array[], outcomes: SyncedKey[]): Promise<DeferredKey[]> {
     const pages = this.#pages as PageSync
     const groups: Promise<DeferredKey[]>[] = []
@@ -314,8 +323,8 @@ export class Mirror {
   }
 
   /**
-   * Synchronizes only the keys queued before the call. Otherwise a source under constant writes would keep it running
-   * forever.
+   * Synchronizes the changed keys that were queued before this call. Keys queued later are left for the next call, or a
+   * source under constant writes would keep it running forever.
    */
   async #drain(isStopped: () => boolean = () => false): Promise<void> {
     for (let left = this.#dirty.size; left > 0 && !isStopped(); ) {
@@ -355,7 +364,7 @@ export class Mirror {
     if (isIdle && this.#events !== undefined) await this.#fence()
   }
 
-  /** On return, every earlier change in the source is either in `#dirty` or flagged as missed. */
+  /** Waits until every earlier change in the source is either queued in `#dirty` or covered by `#hasMissedEvents`. */
   async #fence(): Promise<void> {
     const events = this.#events
     if (events === undefined) return
@@ -370,8 +379,8 @@ export class Mirror {
   // ---- compare
 
   /**
-   * Compares until nothing differs. Undefined if aborted. In follow mode the abort signal requested the cut-over, so it
-   * is ignored here.
+   * Compares and repairs until nothing differs, for at most `comparisonsMax` passes. Resolves to undefined if aborted.
+   * When following changes, the abort signal is what requested the cut-over, so it is ignored here.
    */
   async #cutOver(): Promise<Comparison | undefined> {
     const mayStop = !this.#options.follows
@@ -390,7 +399,10 @@ export class Mirror {
     return last
   }
 
-  /** One pass over all keys of both sides. Undefined if `mayStop` is set and the import was aborted. */
+  /**
+   * Compares all keys of both sides once, and repairs the differences. Resolves to undefined if `mayStop` is set and
+   * the import was aborted.
+   */
   async #compare(mayStop: boolean): Promise<Comparison | undefined> {
     const { view, address, signal, stageBegins } = this.#options
     await stageBegins()

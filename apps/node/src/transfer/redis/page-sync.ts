@@ -1,9 +1,9 @@
 /**
- * Synchronizes the small strings among many keys in bulk. The whole batch takes as many round trips as key-sync.ts needs
- * for one key, and most keys on most servers are small strings.
+ * Synchronizes the small strings among many keys in bulk. The whole batch takes as many round trips as key-sync.ts
+ * needs for one key, and most keys on most servers are small strings.
  *
- * Invariant: only the simple case is handled here. Other types, large values, error replies and keys that differ only in
- * expiry are left to `KeySync`, which examines the key again and reports any problem.
+ * Invariant: only the simple case is handled here. Other types, large values, error replies and keys that differ only
+ * in expiry are left to `KeySync`, which examines the key again and reports any problem.
  */
 
 import { KiB, MiB } from '@orbitkv/base'
@@ -52,7 +52,9 @@ export class PageSync {
     this.#valueBytesMax = valueBytesMax
   }
 
-  /** Appends the results of the keys that it handled to `outcomes`. Returns the other keys, with any metadata fetched. */
+  /**
+   * Appends the results of the keys that it handled to `outcomes`. Returns the other keys, with any metadata fetched.
+   */
   async sync(keys: readonly Uint8Array[], outcomes: SyncedKey[]): Promise<DeferredKey[]> {
     const left = await this.#syncSmall(keys, outcomes)
     if (left.length === 0) return []
@@ -95,7 +97,8 @@ export class PageSync {
       this.#source
         .hasExpiring()
         .then((has) => (has ? connection.each(hasExpireTime ? 'PEXPIRETIME' : 'PTTL', keys) : undefined)),
-      // If EXISTS fails, for example on an oversized key, each key is queried separately.
+      // One EXISTS avoids the per-key lookups if the target has none of the keys. If it fails, for example on an
+      // oversized key, each key is looked up.
       this.#target
         .try(['EXISTS', ...keys])
         .then((count) => (count === 0 ? undefined : this.#target.each('PEXPIRETIME', keys))),

@@ -10,7 +10,7 @@ import { connectSource, type RedisSource } from './source.ts'
 
 const pauseMsFirst = second / 2
 const pauseMsMax = 30 * second
-/** About two minutes with the pauses above. */
+/** The number of attempts before giving up, which takes about two minutes with the pauses above. */
 const triesMax = 9
 
 export interface SourceLinkOptions {
@@ -31,7 +31,10 @@ export class SourceLink {
     this.#options = options
   }
 
-  /** Errors: those of `work`, and the connection error if the source stays unreachable. */
+  /**
+   * Runs `work`, reconnecting and repeating it if the connection is lost. Throws the errors of `work`, or the
+   * connection error if the source stays unreachable.
+   */
   async use<Result>(work: (source: RedisSource) => Promise<Result>): Promise<Result> {
     const { address, clock, signal, note } = this.#options
     for (let tries = 1, pauseMs = pauseMsFirst; ; tries++, pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
@@ -72,7 +75,6 @@ export class SourceLink {
   }
 }
 
-/** Whether the error is marked as retryable. */
 function isRetryable(error: unknown): boolean {
   return (error as { retry?: unknown }).retry === 'later'
 }

@@ -12,11 +12,17 @@ export interface RedisSource {
   readonly runId: string
   /** Whether the server reports absolute expiry times (PEXPIRETIME, Redis 7.0 and later) as well as TTLs. */
   readonly hasExpireTime: boolean
-  /** Whether any key in the database may have an expiry. Redis counts them exactly, but some compatible servers estimate. */
+  /**
+   * Whether any key in the database may have an expiry. This is always true for Redis-compatible servers whose count of
+   * expiring keys may be an estimate.
+   */
   hasExpiring(): Promise<boolean>
 }
 
-/** Errors: `cli.no_server`, `cli.source_password`, `cli.source_cluster`, `cli.source_answer`, `cli.not_redis`. */
+/**
+ * Connects to the source and detects its capabilities. Errors: `cli.no_server`, `cli.source_password`,
+ * `cli.source_cluster`, `cli.source_answer`, `cli.not_redis`.
+ */
 export async function connectSource(address: SourceAddress, clock: Clock): Promise<RedisSource> {
   const connection = await openConnection(address, clock)
   try {

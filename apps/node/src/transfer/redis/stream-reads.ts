@@ -6,7 +6,10 @@ import type { Reply } from '../targets/resp.ts'
 import { ChunkSize } from './chunks.ts'
 import { type RedisConnection, ReplyError } from './connection.ts'
 
-/** 64 bits of milliseconds followed by a 64-bit sequence number. As one integer, ids can be compared and incremented. */
+/**
+ * A stream id as one integer, so that it can be compared and incremented: 64 bits of milliseconds followed by a 64-bit
+ * sequence number.
+ */
 export type StreamId = bigint
 
 const sequenceBits = 64n
@@ -30,14 +33,14 @@ export interface StreamState {
 export interface Group {
   readonly name: Uint8Array
   readonly lastId: StreamId
-  /** Undefined where the server does not know it. */
+  /** The group's `entries-read` counter; undefined if the server does not report it. */
   readonly entriesRead: number | undefined
 }
 
 export interface Pending {
   readonly id: StreamId
   readonly consumer: Uint8Array
-  /** On the local clock. */
+  /** The time of the last delivery, in Unix milliseconds on this process's clock. */
   readonly deliveredAt: number
   readonly deliveries: number
 }
@@ -58,7 +61,7 @@ export class StreamReader {
     this.#clock = clock
   }
 
-  /** Undefined if the key does not exist. */
+  /** Returns the stream's length, last id and counters, or undefined if the key does not exist. */
   async state(): Promise<StreamState | undefined> {
     let reply: readonly Reply[]
     try {
@@ -77,7 +80,7 @@ export class StreamReader {
     }
   }
 
-  /** All entries, in the order of ids, a chunk of bounded bytes at a time. */
+  /** Yields all entries in id order, in chunks of bounded size. */
   async *entries(): AsyncGenerator<StreamEntry[]> {
     const size = new ChunkSize()
     for (let from = 0n; from <= idMax; ) {

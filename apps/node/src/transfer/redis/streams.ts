@@ -61,7 +61,7 @@ class StreamPair {
     this.#batch = new Batch(target)
   }
 
-  /** Undefined if the target's stream must be deleted and recreated. */
+  /** Updates the target's stream in place. Resolves to undefined if it must be deleted and recreated instead. */
   async sync(): Promise<CollectionOutcome | undefined> {
     const entries = await this.#entries()
     if (entries === 'conflict') return undefined
@@ -72,7 +72,10 @@ class StreamPair {
     return { hasChanged: this.#hasChanged }
   }
 
-  /** Streams are append-only, so an entry that is missing before the target's last id cannot be added. */
+  /**
+   * Synchronizes the entries. Returns `conflict` if an entry differs, or is missing before the target's last id, since
+   * a stream can only be appended to.
+   */
   async #entries(): Promise<'conflict' | { readonly problem: string } | undefined> {
     const lastId = this.#existsInTarget ? ((await this.#own.state())?.lastId ?? 0n) : 0n
     let isTrimmed = false

@@ -5,20 +5,20 @@ import type { Env } from '../../config/load.ts'
 import { readPem, unreadablePem } from '../../config/pem.ts'
 import { type Credentials, passwordVariable } from './resp.ts'
 
-/** For the server of --url. Errors: `cli.tls_file`. */
+/** Reads the credentials for the --url server from the environment. Throws `cli.tls_file` for an unusable PEM file. */
 export function credentialsOf(env: Env): Credentials {
   const password = env[passwordVariable] ?? ''
   return { ...(password === '' ? {} : { password }), ...identityOf(env) }
 }
 
-/** The client certificate for any TLS connection. Errors: `cli.tls_file`. */
+/** Loads the TLS client certificate that the environment names, if any. Throws `cli.tls_file` if it is unusable. */
 export function identityOf({
   ORBIT_CLIENT_CERT_FILE: certFile = '',
   ORBIT_CLIENT_KEY_FILE: keyFile = '',
 }: Env): Pick<Credentials, 'identity'> {
   if (certFile === '') return {}
   const cert = readPem(certFile)
-  // One file may hold both.
+  // Without a key file, the certificate file must also hold the private key.
   const key = keyFile === '' ? cert : readPem(keyFile)
   try {
     return { identity: createSecureContext({ cert, key }) }

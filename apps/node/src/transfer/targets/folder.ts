@@ -13,9 +13,9 @@ import { shortText } from '../../text.ts'
 import type { Entry } from '../formats/mapping.ts'
 import { isOwnKey, pageBytesMax, pageEntriesMax, type ScanRange, type Target, type WriteReport } from './target.ts'
 
-/** Shared by raw keys and the Redis server. */
+/** The keyspace that holds both the keys of the embedded API and those of Redis database 0. */
 const defaultKeyspace = 0
-/** The tag of a plain value. Other tags mark collection headers. */
+/** The record tag of a plain value. Other tags mark the header record of a Redis collection. */
 const plainTag = 0
 const noBytes = new Uint8Array(0)
 
@@ -114,8 +114,8 @@ export class FolderTarget implements Target {
   }
 
   /**
-   * Whether the key holds a plain value. Throws `cli.collection` if it holds a collection: that record is only a header,
-   * and deleting or replacing it through the `owner` interface would orphan the elements permanently.
+   * Whether the key holds a plain value. Throws `cli.collection` if it holds a collection: that record is only a
+   * header, and deleting or replacing it through the `owner` interface would orphan the elements permanently.
    */
   #hasValue(key: Uint8Array): boolean {
     const record = this.store.owner.get(defaultKeyspace, key, 0, key.length)

@@ -1,8 +1,8 @@
 /**
  * Merges several sources that are each in key order.
  *
- * Invariants: only one page per source is held, and the next is requested after its last item is consumed. No key appears
- * in two sources.
+ * Invariants: only one page per source is held, and the next is requested after its last item is consumed. No key
+ * appears in two sources.
  */
 
 import { compareKeys } from '@orbitkv/bytes'
@@ -17,14 +17,17 @@ interface Head<Item> {
   index: number
 }
 
-/** An output page ends whenever a source must be read, so that available items are not delayed. */
+/**
+ * Yields the merged items in pages. A page ends whenever a source must be read, so that available items are not
+ * delayed.
+ */
 export async function* mergeOrdered<Item extends Keyed>(
   sources: readonly AsyncIterable<readonly Item[]>[],
   isReversed = false,
 ): AsyncGenerator<readonly Item[]> {
   const heads = sources.map((source): Head<Item> => ({ source: source[Symbol.asyncIterator](), page: [], index: 0 }))
   const hasItems = await Promise.all(heads.map(nextPage))
-  /** In the order of their next keys. */
+  /** The sources that still have items, sorted by their next keys. */
   const queue: Head<Item>[] = []
   for (const [i, head] of heads.entries()) if (hasItems[i] === true) insert(queue, head, isReversed)
   let merged: Item[] = []
@@ -39,7 +42,7 @@ export async function* mergeOrdered<Item extends Keyed>(
   }
 }
 
-/** False at the end of the source. */
+/** Advances a source to its next non-empty page. Returns false at the end of the source. */
 async function nextPage<Item>(head: Head<Item>): Promise<boolean> {
   for (;;) {
     const next = await head.source.next()

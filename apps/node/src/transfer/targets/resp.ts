@@ -61,7 +61,7 @@ export interface DialAddress extends Pick<Credentials, 'identity'> {
 }
 
 export class RespClient {
-  /** For messages; any user information is masked. */
+  /** The server's URL for messages, with any user information masked. */
   readonly url: string
   /** Receives Pub/Sub messages; undefined if there is no subscription. */
   onMessage: ((message: readonly Reply[]) => void) | undefined
@@ -138,7 +138,9 @@ export class RespClient {
     return reply
   }
 
-  /** Pipelines one or more commands, which is much cheaper than separate sends. Error replies are returned as values. */
+  /**
+   * Pipelines one or more commands, which is much cheaper than separate sends. Error replies are returned as values.
+   */
   sendAll(commands: readonly (readonly Argument[])[]): Promise<readonly Reply[]> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure)
     return new Promise((resolve, reject) => {
@@ -207,7 +209,10 @@ export class RespClient {
   }
 }
 
-/** Parses `redis://USER@HOST:PORT`; `rediss://` selects TLS. Throws `cli.bad_url`, which never includes the user information. */
+/**
+ * Parses `redis://USER@HOST:PORT`; `rediss://` selects TLS. Throws `cli.bad_url`, which never includes the user
+ * information.
+ */
 export function parseUrl(url: string): { host: string; port: number; user: string; isSecure: boolean } {
   const refuse = (fault: string) => cliErrors.bad_url({ url: urlWithoutSecrets(url), fault })
   if (!URL.canParse(url)) throw refuse('it cannot be parsed')
@@ -238,7 +243,7 @@ function encodeCommands(commands: readonly (readonly Argument[])[]): Buffer {
   let bytesMax = 0
   for (const args of commands) {
     bytesMax += lengthBytesMax
-    // A UTF-16 unit is three bytes at most.
+    // One UTF-16 code unit takes at most three bytes in UTF-8.
     for (const arg of args) bytesMax += lengthBytesMax + (typeof arg === 'string' ? 3 * arg.length : arg.length)
   }
   const bytes = Buffer.allocUnsafe(bytesMax)
@@ -313,7 +318,7 @@ export class ReplyParser {
     return { reply }
   }
 
-  /** Undefined if the reply is incomplete. */
+  /** Parses the reply at `#offset`. Returns undefined if it is incomplete. */
   #read(depth: number): Reply | undefined {
     if (depth > 8) throw new ReplyProblem('arrays are nested too deeply')
     const kind = this.#bytes[this.#offset]
@@ -405,7 +410,8 @@ export function answerError(url: string, answer: string, cause?: unknown): Orbit
 
 function leftError(url: string, error: Error): OrbitError {
   const reason = reasonOf(error)
-  // In TLS 1.3 the client completes the handshake before the server has checked the client certificate.
+  // In TLS 1.3 the client completes the handshake before the server checks its certificate, so a missing certificate
+  // appears as an error on an established connection.
   if (/ALERT_CERTIFICATE_REQUIRED/.test(reason)) return cliErrors.certificate_wanted({ url }, error)
   return cliErrors.server_left({ url, reason }, error)
 }

@@ -1,8 +1,9 @@
 /**
  * One connection to a server: commands that throw on error replies, key scans and value lookups.
  *
- * `orderedKeys` requires a server that scans in key order, as OrbitKV does within each shard. A cursor below the shard
- * count denotes the start of that shard. A scan passes one to start a shard, and receives one when the shard ends.
+ * `orderedKeys` requires a server that scans in key order, as OrbitKV does within each shard. A SCAN cursor below the
+ * shard count means the start of that shard. A scan therefore begins with the shard's number as its cursor, and ends
+ * when the server returns another such cursor.
  */
 
 import { compareKeys, prefixEnd } from '@orbitkv/bytes'
@@ -13,7 +14,7 @@ import { type Argument, answerError, type Credentials, type Reply, RespClient, S
 import { isOwnKey, type ScanRange } from './target.ts'
 
 export const scanKeys = 1000
-/** Values per request. With the store's default limit, each is at most 1 MiB. */
+/** The number of values fetched per request. With the store's default limit, each is at most 1 MiB. */
 export const valuesAtOnce = 64
 const noBytes = new Uint8Array(0)
 
@@ -42,7 +43,7 @@ export class ServerLink {
     this.url = client.url
   }
 
-  /** Errors: those of `RespClient.connect`. */
+  /** Connects and authenticates. Throws the errors of `RespClient.connect`. */
   static async connect(url: string, clock: Clock, credentials?: Credentials): Promise<ServerLink> {
     return new ServerLink(await RespClient.connect(url, clock, credentials), clock)
   }
@@ -53,7 +54,9 @@ export class ServerLink {
     return reply
   }
 
-  /** Checks that the server answers and accepts the login. A user needs no right to PING. */
+  /**
+   * Checks that the server answers and accepts the login. A NOPERM reply counts as success, since PING may be denied.
+   */
   async ping(): Promise<void> {
     const reply = await this.#client.send(['PING'])
     if (reply instanceof ServerError && !reply.text.startsWith('NOPERM')) throw answerError(this.url, reply.text)
@@ -69,7 +72,7 @@ export class ServerLink {
     return this.#client.close()
   }
 
-  /** The keys of a shard that are in a range. */
+  /** Yields the keys of one shard that are within `range`, in key order. */
   async *orderedKeys(range: ScanRange, part: ShardScan): AsyncGenerator<readonly Keyed[]> {
     const inRange = rangeTest(range)
     let last: Uint8Array | undefined

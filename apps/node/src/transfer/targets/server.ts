@@ -1,8 +1,8 @@
 /**
  * A running server, accessed over one Redis protocol connection.
  *
- * A batch is one atomic MSET, preceded by one SET for each entry with an expiry. A server in cluster mode rejects such an
- * MSET, so there each key is set separately.
+ * A batch is one atomic MSET, preceded by one SET for each entry with an expiry. A server in cluster mode rejects such
+ * an MSET, so there each key is set separately.
  *
  * Keys are read with SCAN. OrbitKV scans each shard in key order, so the shards are merged as a stream. For other
  * servers, and for reverse scans, the keys are first collected and sorted, up to `sortedKeysMax`.
@@ -22,7 +22,7 @@ const sortedKeysMax = 1_000_000
 interface ServerKind {
   /** The shard count of an OrbitKV server, which scans each shard in key order; 0 if the scan order is unknown. */
   readonly shardCount: number
-  /** Keys are partitioned, so one command cannot set arbitrary keys. */
+  /** True if the server is in cluster mode, where one command cannot set keys in different slots. */
   readonly isCluster: boolean
 }
 
@@ -40,7 +40,7 @@ export class ServerTarget implements Target {
     this.label = link.url
   }
 
-  /** Errors: those of `RespClient.connect`, `cli.not_redis`. */
+  /** Connects and checks that the server answers. Throws the errors of `RespClient.connect`, or `cli.not_redis`. */
   static async connect(url: string, clock: Clock, credentials?: Credentials): Promise<ServerTarget> {
     const target = new ServerTarget(await ServerLink.connect(url, clock, credentials), clock)
     await target.#link.ping()
@@ -134,7 +134,10 @@ export class ServerTarget implements Target {
     await this.#link.close()
   }
 
-  /** Cached. A user without permission for INFO can still read and write; the server is then treated as a generic one. */
+  /**
+   * Detects the kind of server with INFO, and caches the result. If the user may not run INFO, it is treated as a
+   * generic Redis server.
+   */
   #kindOfServer(): Promise<ServerKind> {
     this.#kind ??= this.#link.ask('INFO', 'server').then((reply) => {
       const info = reply === undefined ? '' : this.#link.text(reply)
@@ -149,7 +152,7 @@ export class ServerTarget implements Target {
   async #found(range: ScanRange): Promise<AsyncIterable<readonly Found[]>> {
     const { shardCount } = await this.#kindOfServer()
     if (range.reverse === true || shardCount === 0) return this.#link.found(this.#sortedKeys(range), range)
-    // Fetch about one page across all shards.
+    // Divide one page of keys among the shards, since the merge holds a page from each.
     const count = Math.max(Math.ceil(scanKeys / shardCount), valuesAtOnce)
     const keys = Array.from({ length: shardCount }, (_, shard) =>
       this.#link.orderedKeys(range, { shard, shardCount, count }),

@@ -65,7 +65,10 @@ export class ShardedTarget implements Target {
     return counts.reduce((sum, count) => sum + count, 0)
   }
 
-  /** An import's progress record is written last, so it never claims entries that another shard lacks. */
+  /**
+   * Writes the entries to their shards. An import's progress record is written last, so that it never counts entries
+   * that another shard has not stored.
+   */
   write(entries: readonly Entry[]): Promise<WriteReport> {
     const written = this.#lastWrite.then(async () => {
       const report = await this.#write(entries.filter(({ key }) => !isOwnKey(key)))
@@ -99,7 +102,10 @@ export class ShardedTarget implements Target {
     return { replaced: total(await Promise.all(writes), 'replaced') }
   }
 
-  /** A shard that was restored shortly after a split still has keys that it no longer owns. */
+  /**
+   * Yields only the entries that this shard owns. A shard that was restored from shortly after a split still has keys
+   * that now belong to another.
+   */
   async *#ownPages(target: FolderTarget, shard: number, { limit: _, ...range }: ScanRange): AsyncGenerator<Entry[]> {
     for await (const page of target.pages(range))
       yield page.filter(({ key }) => this.#options.slots.shardOfKey(key) === shard)

@@ -13,7 +13,7 @@ export interface ScanRange {
   readonly lte?: Uint8Array
   readonly reverse?: boolean
   readonly limit?: number
-  /** Return empty values. */
+  /** If true, entries are returned with empty values. */
   readonly keysOnly?: boolean
   /** Include expiry times. */
   readonly withExpiry?: boolean

@@ -3,7 +3,7 @@
 import type { Command } from '../../args/command.ts'
 import { commonFlags } from '../../flags.ts'
 
-/** The first node of `orbit cluster dev`. */
+/** The default server URL: the HTTP API of the first node that `orbit cluster dev` starts. */
 export const defaultUrl = 'http://127.0.0.1:7479'
 
 export const actorsCommand: Command = {

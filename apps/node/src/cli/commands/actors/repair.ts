@@ -9,7 +9,7 @@ import { type Action, type Outcome, printable, required, tableOf } from './actio
 import { defaultUrl } from './command.ts'
 
 const lettersPerPageMax = 1000
-/** Loading a module runs its code, which may be slow. */
+/** The timeout for a reload. Loading a module runs its code, which may be slow. */
 const reloadMs = 2 * minute
 
 export async function deadLetters({ args }: Context, remote: Actors): Promise<Outcome> {

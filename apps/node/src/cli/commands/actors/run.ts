@@ -43,7 +43,7 @@ async function list({ args }: Context, remote: Actors): Promise<Outcome> {
   if (type === undefined) {
     const types = await remote.types()
     const rows = types.map(({ name, version, methods, views }) => [name, version, methods.join(' '), views.join(' ')])
-    // An older server, or a user who may not list all actors, still gets the hosted types.
+    // This call fails on an older server, or for a user who may not list all actors. Still show the hosted types.
     const stored = await remote.storedTypes().catch(() => [])
     const retired = stored.filter(({ isHosted }) => !isHosted).map(({ name, actors }) => ({ name, actors }))
     const notes = retired.map(

@@ -37,7 +37,7 @@ export async function backUpDirectory(context: Context, repository: Repository):
       disk: realDisk(),
       clock,
       kind: args.on('full') ? 'full' : 'incremental',
-      // The default limit protects a server's clients, and there are none here.
+      // Ignore the default rate limit. It protects a server's clients, and this process has none.
       bytesPerSecond: rate.origin.kind === 'default' ? 0 : Number(rate.value),
       signal: interrupts.signal,
       progress: (done, all) => progress.update(done, all),

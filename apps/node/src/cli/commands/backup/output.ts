@@ -38,7 +38,7 @@ export function backupDocument(
   }
 }
 
-/** Null for a store that was never written. */
+/** Formats a backup's timestamp as ISO 8601. Returns null for 0, which means that the store was never written. */
 export function timeText(ms: number): string | null {
   return ms === 0 ? null : new Date(ms).toISOString()
 }

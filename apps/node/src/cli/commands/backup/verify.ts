@@ -1,4 +1,7 @@
-/** `orbit backup verify`: checks that every listed point of a store, a sharded directory or a cluster can be restored. */
+/**
+ * `orbit backup verify`: checks that every listed restore point of a store, a sharded directory or a cluster can be
+ * restored.
+ */
 
 import { type BackupFault, type BackupVerifyReport, verifyBackups } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'

@@ -13,7 +13,7 @@ export class Histogram {
     this.#nanoseconds.record(Math.max(1, Math.round(microseconds * 1000)))
   }
 
-  /** `share` is above 0 and at most 1. Returns 0 if nothing was recorded. */
+  /** Returns the latency at the quantile `share` (above 0, at most 1), or 0 if nothing was recorded. */
   percentile(share: number): number {
     return this.count === 0 ? 0 : this.#nanoseconds.percentile(share * 100) / 1000
   }

@@ -120,7 +120,9 @@ function machineInfo() {
   }
 }
 
-/** Rejects a non-empty directory: existing keys would skew the results, and the store would be filled with random keys. */
+/**
+ * Rejects a non-empty directory: existing keys would skew the results, and the store would be filled with random keys.
+ */
 function refuseUsed(path: string): void {
   let names: string[]
   try {

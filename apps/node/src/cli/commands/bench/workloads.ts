@@ -1,9 +1,9 @@
 /**
  * The workloads of `orbit bench`, one for each row of its output.
  *
- * Keys are derived from a counter by hashing, so they arrive in random order and need no lookup table. A read takes about
- * a microsecond, which is comparable to reading the clock. Read throughput is therefore measured without per-operation
- * timing, and latency comes from a separate sample afterwards.
+ * Keys are derived from a counter by hashing, so they arrive in random order and need no lookup table. A read takes
+ * about a microsecond, which is comparable to reading the clock. Read throughput is therefore measured without
+ * per-operation timing, and latency comes from a separate sample afterwards.
  */
 
 import { Random } from '@orbitkv/base'
@@ -45,7 +45,7 @@ const batchEntries = 1000
 const rangeEntries = 100
 const writersAtOnce = 100
 
-/** Run in this order, because the first one fills the store. */
+/** The workloads must run in this order, because the first one fills the store. */
 export const workloads: readonly Workload[] = [
   { name: 'put_batch', does: 'puts in batches of 1,000 (one operation is one put), durability none', run: putBatch },
   { name: 'put', does: 'single puts, each awaited, durability none', run: (bench) => putSerially(bench, 'none') },

@@ -4,7 +4,7 @@ import type { Command } from '../../args/command.ts'
 import { commonFlags, dataFlag } from '../../flags.ts'
 import { coordinatorFlag } from './flags.ts'
 
-/** The coordinator of `orbit cluster dev`, which the other actions use by default. */
+/** The coordinator port of `orbit cluster dev`. The other actions connect to it by default. */
 export const devCoordinatorPort = 7378
 
 export const clusterCommand: Command = {

@@ -1,8 +1,8 @@
 /**
  * `orbit cluster dev`: a coordinator and several nodes as child processes on loopback.
  *
- * A process that exits is restarted after a delay, so users can kill one to watch a failover. Children stop when their IPC
- * channel closes, so none outlives this process.
+ * A process that exits is restarted after a delay, so users can kill one to watch a failover. Children stop when their
+ * IPC channel closes, so none outlives this process.
  */
 
 import { type ChildProcess, fork } from 'node:child_process'
@@ -21,7 +21,7 @@ import { devCoordinatorPort } from './command.ts'
 
 const restartMs = 10 * second
 const formingMsMax = 2 * minute
-/** Offsets from a node's Redis port. */
+/** The port of each listener, as an offset from the node's Redis port. */
 const portOffsets = { http: 100, peer: 200, metrics: 300, etcd: 400, redisWorker: 500, orders: 600 }
 
 /** The part of `orbit serve --json` that is used here. */
@@ -29,7 +29,7 @@ export type Started = { readonly pid: number } & Readonly<
   Record<'redis' | 'http' | 'etcd', { url: string; port: number }>
 >
 
-/** `onServing` runs once the cluster is serving. */
+/** Runs the cluster until the command is interrupted. `onServing` is called once the cluster is serving. */
 export async function dev(context: Context, onServing = announce): Promise<number> {
   const { args, config, interrupts } = context
   const size = args.number('nodes') ?? 3
@@ -131,13 +131,15 @@ class Child {
     this.#context = context
   }
 
-  /** `settings` are ORBIT_ variables without that prefix. */
+  /**
+   * Starts `orbit serve` and waits until it listens. Each setting becomes an environment variable prefixed with ORBIT_.
+   */
   async start(settings: Readonly<Record<string, string | number | boolean>>): Promise<Started> {
     const { config, env, clock } = this.#context
     const { value, origin } = config.effective('persistence.mmap.data_dir')
     const data = join(origin.kind === 'default' ? 'data-cluster' : String(value), this.name)
-    // An empty variable does not override the configuration file, whose backup target and services are meant for the nodes.
-    // So the coordinator gets no file.
+    // The coordinator gets an empty configuration file. The backup target and services in the user's file are meant for
+    // the nodes, and an empty environment variable would not override them.
     const file = this.name === 'coordinator' ? devNull : config.file
     const args = ['serve', '--json', '--log-format', 'json', '--data', data, ...(file ? ['--config', file] : [])]
     const variables = Object.entries(settings).map(([name, setting]) => [`ORBIT_${name}`, String(setting)])

@@ -46,9 +46,12 @@ const actions: Readonly<Record<string, (context: Context, client: ClusterClient)
   transfer,
   'reset-time': resetTime,
 }
-/** Allowed on a coordinator restored from a backup. Other actions could undo changes that its outdated records lack. */
+/**
+ * The actions that are allowed on a coordinator that was restored from a backup. Its records may be out of date, so
+ * other actions could undo later changes to the cluster.
+ */
 const actionsOnAnyRecords = ['status', 'verify', 'recover']
-/** Other actions reject these switches. Silently ignoring --dry-run, for example, would make real changes. */
+/** The actions that accept each switch. Other actions reject it: ignoring --dry-run would make real changes. */
 const actionsBySwitch: Readonly<Record<string, readonly string[]>> = {
   'dry-run': ['split', 'rebalance'],
   cancel: ['split'],

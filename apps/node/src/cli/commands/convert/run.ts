@@ -70,11 +70,14 @@ export function storesIn(root: string): string[] {
   return paths
 }
 
-/** A store whose conversion was interrupted may have its manifest in `convert/`. */
+/**
+ * Finds the stores in and below a directory. A store is recognized by its manifest file, which may be in `convert/`
+ * after an interrupted conversion.
+ */
 function findStores(directory: string, depth: number): string[] {
   const isStore = [manifestName, `convert/${manifestName}`].some((name) => existsSync(join(directory, name)))
   const children = depth === 0 ? [] : readdirSync(directory, { withFileTypes: true })
-  // A replica directory may also hold damaged or partly installed stores. Take only the one that its state file names.
+  // A replica directory may also hold damaged or partly installed stores. Use only the one that replica.json names.
   const replica = children.some(({ name }) => name === 'replica.json') && readFileSync(join(directory, 'replica.json'))
   const nested = children
     .filter((child) => child.isDirectory() && child.name !== 'convert' && child.name !== 'lost+found')

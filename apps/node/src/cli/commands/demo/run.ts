@@ -16,7 +16,7 @@ import { midCents, Traffic } from './traffic.ts'
 export async function demo(context: Context): Promise<number> {
   const directory = mkdtempSync(join(tmpdir(), 'orbit-demo-'))
   try {
-    // The user's own settings could send sample data to a real backup target or coordinator.
+    // Drop the user's ORBIT_* variables, which could send sample data to a real backup target or coordinator.
     const inherited = Object.entries(context.env).filter(([name]) => !name.startsWith('ORBIT_'))
     const env = Object.fromEntries(inherited)
     const port = context.args.number('port')
@@ -73,7 +73,7 @@ function announce({ output, json }: Context, coordinator: string, started: reado
     '',
     ...table([
       ['write a key', `redis-cli -p ${started[0].redis.port} set greeting hello`],
-      // Do not suggest the first node, which serves the console.
+      // Do not suggest killing the first node, which serves the console.
       ['watch a failover', `kill -9 ${nodes[1].pid}   (${nodes[1].id}; it returns after 10 s)`],
     ]),
     '',

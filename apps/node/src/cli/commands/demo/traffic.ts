@@ -44,7 +44,7 @@ export class Traffic {
     await this.#placeOrders(restingOrders)
   }
 
-  /** Resolves when the signal is aborted. */
+  /** Sends traffic until the signal is aborted. */
   async run(): Promise<void> {
     for (let tick = 0; !this.#signal.aborted; tick++) {
       if (this.#pending < pendingMax) this.#tick(tick)
@@ -79,7 +79,10 @@ export class Traffic {
     return this.#send('POST', 'orders/batch', { commands })
   }
 
-  /** Tries the next node if one is down, as a client would. Error replies appear in the console. */
+  /**
+   * Sends a request to a random node, and tries the next if that node is down, as a client would. Error replies are
+   * ignored here, but appear in the web console.
+   */
   async #send(method: string, path: string, body?: unknown): Promise<void> {
     const text = typeof body === 'string' ? body : (JSON.stringify(body) ?? null)
     const first = randomInt(this.#urls.length)

@@ -16,12 +16,14 @@ import type { Context } from '../../context.ts'
 import { folderOptions } from '../../open-target.ts'
 
 export interface EtcdSource {
-  /** Without credentials. */
+  /** The source's name in messages. It never includes credentials. */
   readonly name: string
   readonly pages: AsyncIterable<Page>
 }
 
-/** A server's snapshot is kept at `scratchPath` while it is read. */
+/**
+ * Opens the source that `operand` names. For a server, a snapshot is downloaded to `scratchPath` and read from there.
+ */
 export function etcdSource(context: Context, operand: string, scratchPath: string): EtcdSource {
   const { name, pages } = operand.includes('://')
     ? remoteSource(context, operand, scratchPath)
@@ -36,7 +38,7 @@ export function etcdSource(context: Context, operand: string, scratchPath: strin
   return { name, pages: untilInterrupted() }
 }
 
-/** A new file that only its owner can read, since it will hold password hashes and Kubernetes secrets. */
+/** Creates a file that only its owner can read, since it will hold password hashes and Kubernetes secrets. */
 export async function createPrivateFile(path: string): Promise<DiskFile & { discard(): Promise<void> }> {
   await writeFile(path, '', { mode: 0o600, flag: 'wx' }).catch((error: NodeJS.ErrnoException) => {
     throw cliErrors.file_failed({ file: path, reason: error.code ?? error.message }, error)

@@ -72,7 +72,10 @@ async function buildShard(
   }
 }
 
-/** Login advice. Server users and their passwords are configuration, so no snapshot contains them. */
+/**
+ * Returns advice on logging in after the import. The users and passwords that an OrbitKV server defines in its
+ * configuration are not part of an etcd snapshot, so they are not copied.
+ */
 function loginNotes({ accounts }: Loaded): string[] {
   if (accounts?.isEnabled !== true) return ['a server password is not copied: if the source had one, set it here too']
   if (accounts.users.some(([, { password, roles }]) => password !== undefined && roles.includes('root'))) return []

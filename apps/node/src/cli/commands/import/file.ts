@@ -28,7 +28,7 @@ import { Progress } from '../../terminal/progress.ts'
 import { type ImportSummary, noCounts, rejectsPathOf, summaryLines } from './summary.ts'
 
 const rowHint = '; add {row} to the key to keep every record'
-/** Longer rejected records are truncated. The line number locates the original. */
+/** A longer record is truncated in the rejects file, where its line number locates the original. */
 const rejectBytesMax = 4096 * KiB
 
 type FileFormat = Format | 'tsv' | 'json'
@@ -70,7 +70,7 @@ export async function importFile(context: Context, format: FileFormat): Promise<
   }
 }
 
-/** Makes format detection interruptible, since it can block forever on a pipe. */
+/** Awaits `work`, or throws if the command is interrupted first. Format detection can block forever on a pipe. */
 async function unlessStopped<Result>({ interrupts }: Context, work: Promise<Result>): Promise<Result> {
   const result = await untilAborted(work, interrupts.signal)
   if (result === undefined) throw stoppedError(interrupts, 'nothing was imported by this run')
@@ -161,7 +161,7 @@ async function importInto(context: Context, plan: Plan, source: Source, target: 
   }
 }
 
-/** Builds the rejects file's document for a record. */
+/** Returns a function that converts a rejected record to its JSON document in the rejects file. */
 function rejectOf(file: string): (fault: RecordFault) => Readonly<Record<string, unknown>> {
   return ({ line, column, problem, raw }) => {
     const kept = raw.subarray(0, rejectBytesMax)

@@ -16,7 +16,7 @@ export async function withLocalServer<Result>(
   use: (address: Address) => Promise<Result>,
 ): Promise<Result> {
   const router = new Router({ slots: SlotMap.even(stores.length), locate: () => host }, clock)
-  // A store that failed in the background also fails the next write.
+  // Background errors can be ignored: a store that has failed also rejects the import's next write.
   const host: ShardHost = new ShardHost({ clock, router, onError: () => undefined })
   for (const [shard, store] of stores.entries()) host.attach(shard, store)
   const shards = [...stores.keys()]

@@ -17,7 +17,7 @@ export interface RedisTarget {
   readonly connection: RedisConnection
   /** The directory or address, for messages. */
   readonly label: string
-  /** Undefined if only the server knows the limit. */
+  /** The target's maximum value size; undefined for a remote server, whose limit is unknown. */
   readonly valueBytesMax: number | undefined
 }
 

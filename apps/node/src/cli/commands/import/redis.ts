@@ -112,7 +112,7 @@ async function importInto(context: Context, address: SourceAddress, target: Redi
   }
 }
 
-/** Loads the progress of an interrupted copy. Without one, a non-empty target is rejected unless --replace is given. */
+/** Loads the progress of an interrupted copy. If there is none, the target must be empty unless --replace is given. */
 async function earlierProgress(
   { args, notes, json }: Context,
   { url }: SourceAddress,
@@ -139,7 +139,10 @@ async function keysOf(connection: RedisTarget['connection']): Promise<number> {
   return all - items.filter((key) => isOwnKey(key)).length
 }
 
-/** The rejects file. Each stage restarts it, because each stage encounters all rejected keys. */
+/**
+ * Creates the rejects file, if the import has one. Each stage (the copy and every comparison) rewrites the file from
+ * the start, because each stage encounters all rejected keys again.
+ */
 function rejectsOf(context: Context, address: SourceAddress): CurrentRejects | undefined {
   const path = rejectsPathOf(context, address.url.replace(/^rediss?:\/\//, '').replaceAll(/[^\w.-]/g, '-'))
   return path === undefined ? undefined : new CurrentRejects(path, address.url)

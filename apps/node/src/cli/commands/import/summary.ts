@@ -12,7 +12,7 @@ export interface ImportSummary extends ImportCounts {
   readonly file: string
   readonly target: string
   readonly finished: boolean
-  /** Source records processed, including the `resumed_at` records of earlier runs. */
+  /** The number of source records processed, including those of earlier runs, which `resumed_at` counts. */
   readonly records: number
   readonly resumed_at: number
   readonly rejects_file: string | null
@@ -29,7 +29,7 @@ export function rejectsPathOf({ args, folder }: Context, name: string): string |
   return undefined
 }
 
-/** `unit` names what is counted: records for a file, keys for a server. */
+/** Formats the summary for a terminal. `unit` names what is counted: records for a file, keys for a server. */
 export function summaryLines(summary: ImportSummary, unit: string): string[] {
   const { file, target, records, stored, replaced, rejected, expired, rejects_file, seconds } = summary
   const lines = [`imported ${thousands(stored)} of ${counted(records, unit)} of ${file} into ${target} in ${seconds} s`]

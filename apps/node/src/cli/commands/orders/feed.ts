@@ -5,7 +5,9 @@ import type { Side } from '@orbitkv/orders'
 interface About {
   /** The feed's id of the order. */
   readonly order: string
-  /** The unit is arbitrary, because times are only compared. */
+  /**
+   * The event's time in the feed's own unit. The unit does not matter, because times are only compared with each other.
+   */
   readonly time: number
 }
 
@@ -21,14 +23,17 @@ export type FeedEvent =
   /** The order's new price and remaining quantity. */
   | (About & { readonly type: 'change'; readonly price: number; readonly quantity: number })
   | (About & { readonly type: 'replace'; readonly newOrder: string; readonly price: number; readonly quantity: number })
-  /** `isFilled`: the order had no remaining quantity. */
+  /** `isFilled` is true if the order was deleted because it had no quantity left. */
   | (About & { readonly type: 'delete'; readonly isFilled?: boolean })
   | { readonly type: 'other' }
 
 export interface Feed {
   readonly priceScale: number
   readonly quantityScale: number
-  /** Throws `replay.bad_record` at the first record that it cannot read. */
+  /**
+   * Calls `onEvent` for each record, and yields between blocks of the file. Throws `replay.bad_record` at the first
+   * record that it cannot read.
+   */
   read(onEvent: (event: FeedEvent) => void): AsyncIterable<void>
 }
 

@@ -1,6 +1,7 @@
 /**
- * Reads NASDAQ TotalView-ITCH 5.0. NASDAQ's own files have a big-endian u16 length before each message. Other tools write
- * that length little-endian, leave it zero (RITCH), or omit it; the variant is detected from the first bytes of the file.
+ * Reads NASDAQ TotalView-ITCH 5.0. NASDAQ's own files have a big-endian u16 length before each message. Other tools
+ * write that length little-endian, leave it zero (RITCH), or omit it; the variant is detected from the first bytes of
+ * the file.
  */
 
 import { binaryKind } from '../../../charset.ts'
@@ -9,7 +10,10 @@ import type { Source } from '../../../transfer/source.ts'
 import { replayErrors } from './errors.ts'
 import { type Feed, type FeedEvent, other } from './feed.ts'
 
-/** Type, stock locate, tracking number and a timestamp of 6 bytes. Some generators write 8. */
+/**
+ * The size of a message header: type, stock locate code, tracking number and a 6-byte timestamp. Some generators write
+ * an 8-byte timestamp instead.
+ */
 const headerBytes = 11
 const messageBytes: Readonly<Partial<Record<string, number>>> = {
   ...{ A: 36, F: 40, E: 31, C: 36, X: 23, D: 19, U: 35, P: 44, Q: 40, B: 19, I: 50, N: 20 },
@@ -27,7 +31,10 @@ interface Framing {
 
 const typeAt = (bytes: Buffer, at: number): string => String.fromCharCode(bytes[at]!)
 
-/** `symbol` selects one stock. Fails with `replay.bad_file` if the file is recognized as something else. */
+/**
+ * Opens an ITCH file as a feed. If `symbol` is given, only that stock's events are kept. Throws `replay.bad_file` if
+ * the file is recognized as another format.
+ */
 export async function itchFeed(raw: Source, symbol: string | undefined): Promise<Feed> {
   const { source, head } = await uncompressed(raw)
   const problem = otherFormat(head)
@@ -92,7 +99,11 @@ function framingOf(head: Buffer): Framing {
   return { prefixBytes: 2, lengthAt: (bytes, at) => bytes.readUInt16BE(at) }
 }
 
-/** Only add messages name their stock; other messages carry its locate code. Some generators give all stocks the same code. */
+/**
+ * Returns a filter that accepts the events of one stock. Only add messages name their stock, so other messages are
+ * matched by their numeric locate code. Some generators give all stocks the same code, so a code stays accepted once
+ * the stock has used it.
+ */
 function symbolFilter(symbol: string | undefined): (event: FeedEvent, locate: number) => boolean {
   const isWanted = new Map<number, boolean>()
   return (event, locate) => {

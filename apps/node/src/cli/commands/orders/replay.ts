@@ -85,7 +85,7 @@ async function apply(context: Context, feed: Feed, replayer: Replayer, onProgres
       const instruments = await orders.instruments()
       return { instruments: instruments.length, openOrders: instruments.reduce((sum, one) => sum + one.openOrders, 0) }
     } finally {
-      // Store the events that precede a bad record.
+      // Flush on failure too, so that the events before a bad record are stored.
       await replayer.flush(orders).finally(() => orders.close())
     }
   } finally {

@@ -1,6 +1,6 @@
 /**
- * Turns feed events into order commands, in file order. It tracks the feed's open orders, since feeds omit what a command
- * needs: the instrument, the side, and whether a new quantity is a fill.
+ * Turns feed events into order commands, in file order. It tracks the feed's open orders, since feeds omit what a
+ * command needs: the instrument, the side, and whether a new quantity is a fill.
  *
  * Every change carries the expected order version, so replaying the same events again has no effect.
  */

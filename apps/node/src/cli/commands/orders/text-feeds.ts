@@ -16,7 +16,10 @@ const csvColumns = ['id', 'timestamp', 'price', 'volume', 'action', 'direction']
 const lobsterColumns = ['time', 'type', 'order id', 'size', 'price', 'direction']
 const csvSides = new Map<string, Side>(Object.entries({ bid: 'buy', buy: 'buy', ask: 'sell', sell: 'sell' } as const))
 
-/** One row, with the cells in the order of the format's columns. Its methods throw `replay.bad_record`. */
+/**
+ * One row, with its cells in the order of the format's columns. Its methods throw `replay.bad_record` for invalid
+ * cells.
+ */
 class Row {
   cells: readonly string[] = []
   line = 0
@@ -103,7 +106,7 @@ export function lobsterFeed(source: Source, instrument: string): Feed {
     const time = row.time(0)
     const type = row.units(1, 0)
     if (type < 1 || type > 7) row.refuse(1, 'an event type from 1 to 7')
-    // Hidden executions, cross trades and halts.
+    // Types 5 to 7 are hidden executions, cross trades and halts, which do not change the book.
     if (type > 4) return other
     const about = { order: row.id(2), time }
     const quantity = row.units(3, 0)

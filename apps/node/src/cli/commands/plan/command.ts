@@ -1,6 +1,6 @@
 /**
- * The definition of `orbit plan`. It does not import the planner, to keep startup fast for other commands. flags.test.ts
- * checks these flags against the planner's inputs.
+ * The definition of `orbit plan`. It does not import the planner, to keep startup fast for other commands.
+ * flags.test.ts checks these flags against the planner's inputs.
  */
 
 import type { Command, Flag } from '../../args/command.ts'

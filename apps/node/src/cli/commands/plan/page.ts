@@ -127,7 +127,7 @@ function inputTable(inputs: readonly InputSpec[]): string {
 }
 
 function shown(id: string, value: number, unitText: string): string {
-  // The unit has its own column. Bytes and times keep theirs because they are scaled.
+  // The table has a unit column, so omit the unit here, except for bytes and times, which are scaled (as in `4 GB`).
   const isScaled = unit(unitText).get('B') === 1 || unit(unitText).get('s') === 1
   const [base = '1'] = unitText.split('/')
   return formatQuantity(value, unit(isScaled && base !== 'core*s' ? base : isScaled ? 's' : '1'), {

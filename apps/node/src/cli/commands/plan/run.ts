@@ -104,7 +104,7 @@ interface Shown {
   readonly forecast: ClusterForecast | undefined
 }
 
-/** The full report, unless flags select specific sections. */
+/** Returns the sections to print: the full report, unless flags select specific sections. */
 function sectionsOf({ args }: Context, { made, scenarios, years, varied, forecast }: Shown): Section[] {
   const sections: Section[] = []
   const isExplained = args.on('explain') || (args.text('figures') !== undefined && varied === undefined)
@@ -151,7 +151,7 @@ function planOrThrow(context: Context, request: PlanRequest): Plan {
   return made
 }
 
-/** Reports all errors at once: one per line, or as a single message with --json. */
+/** Builds one error for all invalid inputs. Without --json, several problems are first printed one per line. */
 function refuse({ notes, json }: Context, faults: readonly InputFault[]): Error {
   const lines = faults.map((fault) => escapeText(inputFaultLine(fault)))
   if (json || lines.length === 1) return cliErrors.plan_faults({ faults: lines.join('; ') })

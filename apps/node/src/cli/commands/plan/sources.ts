@@ -25,7 +25,7 @@ export function gatherSources({ args, folder }: Pick<Context, 'args' | 'folder'>
   return { request: { sources, kinds }, faults: [...faults, ...(measured?.faults ?? [])] }
 }
 
-/** All flags form one source, so two flags that set the same input are an error. */
+/** Collects the flags into a single plan source. Two flags that set the same input are an error. */
 function commandLineOf(args: Context['args']): Source {
   const entries = new Map<string, readonly [text: string, origin: string]>()
   const add = (id: string, text: string, origin: string) => {
@@ -51,8 +51,8 @@ function commandLineOf(args: Context['args']): Source {
 }
 
 /**
- * Parses `a.b=1,c.d=2`. A comma inside a number is not a separator. An id may be shortened to its last component if that
- * is unambiguous.
+ * Parses `a.b=1,c.d=2`. A comma inside a number is not a separator. An id may be shortened to its last component if
+ * that is unambiguous.
  */
 function settings(text: string): (readonly [id: string, text: string])[] {
   return text.split(/,(?=\s*[a-z_.]+=)/).map((entry) => {

@@ -3,7 +3,7 @@
 import { type Inputs, inputSpecs } from '@orbitkv/planner'
 import { stringify } from 'smol-toml'
 
-/** `only` selects the ids to write (default: all). The output loads as the same plan. */
+/** Returns TOML that loads as the same plan. If `only` is given, only the numeric inputs with those ids are written. */
 export function planToml(inputs: Inputs, only?: ReadonlySet<string>): string {
   const lines = new Map<string, string[]>()
   const add = (id: string, value: unknown, comment: string) => {

@@ -1,4 +1,6 @@
-/** `orbit region failback`: reads the replicas of a stopped node of the former primary. It does not modify their data. */
+/**
+ * `orbit region failback`: reads the replicas of a stopped node of the former primary. It does not modify their data.
+ */
 
 import type { ClusterClient } from '@orbitkv/cluster'
 import { type LostWrite, lostWrites, readRegion, regionErrors } from '@orbitkv/regions'

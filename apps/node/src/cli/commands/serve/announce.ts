@@ -6,7 +6,7 @@ import { counted } from '../../../text.ts'
 import { version } from '../../../version.ts'
 import type { Context } from '../../context.ts'
 
-// Split in two, so that the layering test does not mistake the printed line for an import.
+// The text is built from two parts, so that the test of package layering does not mistake it for an import.
 const fromRedis = ['from', "'redis'"].join(' ')
 
 export async function announce({ output, config, json }: Context, server: Server): Promise<void> {

@@ -1,8 +1,9 @@
 /**
- * The actor module of one worker, running in child processes.
+ * The actor module of one worker, running in child processes called runners.
  *
- * One runner normally serves all actors. While it is blocked, additional runners take over the actors that have work. After
- * a reload, the old runners finish their turns and deactivate their actors. A runner that died is replaced on demand.
+ * One runner normally serves all actors. While it is blocked, additional runners take over the actors that have work.
+ * After a reload, the old runners finish their running calls and deactivate their actors. A runner that died is
+ * replaced on demand.
  */
 
 import {
@@ -56,8 +57,8 @@ export class IsolatedCode implements ActorCode {
   }
 
   /**
-   * Loads the module from disk. If it rejects with `actors.bad_module` or `actors.bad_definition`, the previous module stays
-   * in use.
+   * Loads the module from disk. If it rejects with `actors.bad_module` or `actors.bad_definition`, the previous module
+   * stays in use.
    */
   load(): Promise<void> {
     return this.#loading.run(async () => {
@@ -105,7 +106,7 @@ export class IsolatedCode implements ActorCode {
     return this.#run({ kind: 'authenticate', type, input }, type, 'authenticate', {})
   }
 
-  /** Whether work for a blocked runner can go elsewhere. */
+  /** Whether work can avoid a blocked runner, because another runner is responsive or one more may be started. */
   get hasAlternative(): boolean {
     return this.#current.length < this.#options.processesMax || this.#current.some(({ state }) => state !== 'stalled')
   }
@@ -131,7 +132,10 @@ export class IsolatedCode implements ActorCode {
     throw actorErrors.not_running({ reason: 'other actors keep crashing it' })
   }
 
-  /** Throws `actors.not_running`. */
+  /**
+   * Chooses a runner for new work, and starts one if none is responsive and the limit allows. Throws
+   * `actors.not_running` shortly after a failed start.
+   */
   #pick(): Runner {
     for (const runner of this.#current) if (runner.isWornOut) runner.retire()
     this.#current = this.#current.filter(({ state, isRetired }) => state !== 'ended' && !isRetired)

@@ -1,4 +1,7 @@
-/** The runner's end of the report pipe. Writes block, so a runner cannot queue more than one batch. */
+/**
+ * The pipe on which a runner (the child process for actor code) reports to the server. Writes block, so a runner cannot
+ * queue more than one batch.
+ */
 
 import { readSync, writeSync } from 'node:fs'
 import { KiB } from '@orbitkv/base'
@@ -17,7 +20,7 @@ export class Link {
     this.#cells = shared
   }
 
-  /** Batches the report with the others of this event loop turn. */
+  /** Queues a report. The reports of one event loop iteration are written together. */
   send(report: Report): void {
     const line = lineOf(report)
     this.#isBusy = true
@@ -36,12 +39,15 @@ export class Link {
     this.#use(() => this.#write(report))
   }
 
-  /** Must be reentrant: the watchdog can call it in the middle of any code, including this class's own. */
+  /**
+   * Writes the queued reports. This must be reentrant: the watchdog thread can trigger it in the middle of any code,
+   * including this class's own.
+   */
   flush(): void {
     if (!this.#isBusy && this.#batch.length > 0) this.#use(() => this.#write())
   }
 
-  /** Blocks until the server answers. */
+  /** Sends a report and blocks until the server answers. */
   ask(report: Report): Answer {
     return this.#use(() => {
       this.#write(report)

@@ -13,7 +13,10 @@ import type { Sources } from './messages.ts'
 const ownPackage = /^@?orbitkv($|\/)/
 const textFormats = ['module', 'commonjs', 'json']
 
-/** Loads files from `sources` if they are there. Other files are read from disk and added to it. */
+/**
+ * Imports the actor module. The user's files are taken from the cache `sources` if they are there. Otherwise they are
+ * read from disk and added to it.
+ */
 export function importModule(path: string, sources: Sources): Promise<object> {
   const entry = pathToFileURL(path).href
   const userUrls = new Set(Object.values(sources.urls))
@@ -58,7 +61,10 @@ function candidatesFor(specifier: string): string[] {
   return [specifier, specifier.replace(/\.([cm]?)js$/, '.$1ts'), ...suffixes.map((suffix) => base + suffix)]
 }
 
-/** Returns the first attempt that succeeds, or throws the first error, which concerns the specifier as the user wrote it. */
+/**
+ * Returns the first attempt that succeeds, or throws the first error, which concerns the specifier as the user wrote
+ * it.
+ */
 function firstOf<Option, Result>(options: readonly Option[], attempt: (option: Option) => Result): Result {
   const errors: unknown[] = []
   for (const option of options) {
@@ -72,7 +78,8 @@ function firstOf<Option, Result>(options: readonly Option[], attempt: (option: O
 }
 
 function compile(url: string): { format: string; source: string; shortCircuit: true } {
-  // Load amaro lazily: it takes 100 ms, and JavaScript modules and restarts do not need it.
+  // Load amaro, the TypeScript compiler, lazily. That takes 100 ms, and neither JavaScript modules nor restarted
+  // runners need it.
   const { transformSync } = createRequire(import.meta.url)('amaro') as typeof import('amaro')
   const filename = fileURLToPath(url)
   const text = readFileSync(filename, 'utf8')

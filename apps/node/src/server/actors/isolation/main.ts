@@ -1,6 +1,6 @@
 /**
- * The entry point of a runner: a child process of the server that loads the actor module and runs its code. It stores no
- * data. An unhandled error or a call to `process.exit` fails only the task that caused it.
+ * The entry point of a runner: a child process of the server that loads the actor module and runs its code. It stores
+ * no data. An unhandled error or a call to `process.exit` fails only the task that caused it.
  */
 
 import { createHook } from 'node:async_hooks'
@@ -60,7 +60,7 @@ async function load({ path, sources = { urls: {}, files: {} }, traceMs }: Comman
   } catch (error) {
     const isInvalid = hasCode(error, 'actors.bad_definition')
     const failure = isInvalid ? error : actorErrors.bad_module({ path, problem: reasonOf(error) }, error)
-    // The module's copy of the error class may not be ours.
+    // Copy the fields explicitly, because the actor module may have loaded its own copy of the error class.
     const { message, code, retry, details } = Object(failure)
     link.sendNow({ kind: 'not_loaded', error: { ...toRemoteError(failure), message, code, retry, details }, sources })
   }

@@ -6,17 +6,17 @@
 import type { InstanceStart, OutgoingMessage, TurnStart, TypeManifest, ViewStart } from '@orbitkv/actors/runner'
 import type { PlainError } from '@orbitkv/routing'
 
-/** The runner's descriptors. */
+/** The file descriptors of the pipes in the runner process. */
 export const pipes = {
   /** From the server to the runner, read by the runner's event loop. */
   commands: 3,
   /** From the runner to the server, with blocking writes. Replies to the runner's reads return on the same pipe. */
   reports: 4,
-  /** From the runner's watchdog thread. */
+  /** Carries alarms from the runner's watchdog thread to the server. */
   alarms: 5,
 } as const
 
-/** The 32-bit cells that a runner shares with its watchdog. */
+/** Indexes into the `Int32Array` that a runner shares with its watchdog thread. */
 export const cells = {
   /** Changes whenever the event loop turns or a task starts. */
   heartbeat: 0,
@@ -24,7 +24,7 @@ export const cells = {
   pipeWaits: 1,
   /** The last task that was started, or `closed` while no task may start. */
   lastStarted: 2,
-  /** The task whose synchronous start is running, or 0. */
+  /** The task whose code is running and has not yet returned or reached its first `await`; 0 if there is none. */
   starting: 3,
   count: 4,
 } as const
@@ -32,13 +32,17 @@ export const closed = -1
 
 /** The name of the runner's global function that returns a `CodeLocation`. */
 export const locatorName = 'orbitkv.locate'
-/** A longer batch is written without waiting for the end of the turn. */
+/** A batch of messages longer than this is written at once, instead of at the end of the event loop iteration. */
 export const batchCharsMax = 256 * 1024
 export const watchMs = 250
-/** A runner that is blocked for this long gets no more work, and returns the tasks that it has not started. */
+/**
+ * A runner that is blocked for this long gets no more work, and its unstarted tasks go back to the server for a retry.
+ */
 export const stallMs = 1000
 
-/** The user's own files as they were loaded. A replacement runner loads these, even if the files on disk have changed. */
+/**
+ * The user's own files as they were loaded. A replacement runner loads these, even if the files on disk have changed.
+ */
 export interface Sources {
   /** Resolved URLs, keyed by importing URL and specifier. */
   readonly urls: Record<string, string>
@@ -77,7 +81,10 @@ export type Command =
   | { readonly kind: 'start'; readonly task: number; readonly work: Work }
   | { readonly kind: 'abort'; readonly task: number; readonly error: RemoteError }
   | { readonly kind: 'answer'; readonly question: number; readonly answer: Answer }
-  /** Accept tasks again. All tasks that the watchdog returned were sent before this command. */
+  /**
+   * Lets a runner start tasks again after its watchdog stopped it from doing so. Tasks up to `lastSent` that had not
+   * started have been taken back by the server.
+   */
   | { readonly kind: 'reopen'; readonly lastSent: number }
 
 export type Read = 'getKey' | 'listKeys' | 'connections'
@@ -91,17 +98,17 @@ export type Report =
   | { readonly kind: 'resume'; readonly task: number; readonly question: number }
   | { readonly kind: 'suspend'; readonly task: number }
   | { readonly kind: 'stream'; readonly task: number; readonly text: string }
-  /** An unhandled rejection, an uncaught exception or `process.exit`. */
+  /** Reports an unhandled rejection, an uncaught exception or a call to `process.exit`. */
   | { readonly kind: 'stray'; readonly reason: string; readonly location: CodeLocation }
-  /** While tracing: another task's code is about to run. */
+  /** Reports that another task's code is about to run. Sent only while tracing, which follows an unexplained crash. */
   | { readonly kind: 'entered'; readonly origin: Origin | undefined }
 
 export interface Alarm extends CodeLocation {
-  /** 0 once the event loop is running again. */
+  /** How long the event loop has been blocked; 0 once it is running again. */
   readonly blockedMs: number
-  /** The task whose synchronous start is running, or 0. */
+  /** The task whose code is running and has not yet returned or reached its first `await`; 0 if there is none. */
   readonly starting: number
-  /** Present when the watchdog closes the runner: later tasks will not start. */
+  /** Set when the watchdog has just stopped the runner from starting tasks. Tasks after this one will not start. */
   readonly lastStarted?: number | undefined
 }
 

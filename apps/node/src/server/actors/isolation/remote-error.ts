@@ -12,7 +12,7 @@ export function fromRemoteError(remote: RemoteError): Error {
   return withTrace(fromPlainError(remote), remote.trace)
 }
 
-/** Replaces this process's stack frames, which are irrelevant to the user's code. */
+/** Replaces the error's stack frames with `trace`. This process's own frames are irrelevant to the user's code. */
 export function withTrace(error: Error, trace = ''): Error {
   error.stack = `${error.name}: ${error.message}\n${trace.replace(/^(?=.)/gm, '    ')}`
   return error

@@ -1,9 +1,9 @@
 /**
- * The server's side of one runner: starts the process, sends it tasks, answers their requests, and identifies the task
- * responsible when it blocks or dies.
+ * The server's side of one runner, a child process that runs actor code. It starts the process, sends it tasks, answers
+ * their requests, and identifies the task responsible when the process blocks or dies.
  *
- * Invariant: every task settles. The task that caused a crash fails; every other task is reported as lost and can be retried
- * elsewhere.
+ * Invariant: every task settles. The task that caused a crash fails; every other task is reported as lost and can be
+ * retried elsewhere.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -32,7 +32,7 @@ import { answerOf, fromRemoteError, withTrace } from './remote-error.ts'
 
 export interface RunnerOptions {
   readonly path: string
-  /** 0 for the default. */
+  /** The runner's heap limit. 0 selects the default: a quarter of the memory, and at most 4 GiB. */
   readonly heapBytesMax: number
   readonly clock: Clock
   /** Called when actor code blocks or crashes its process, or leaves an error unhandled. */
@@ -59,22 +59,22 @@ interface Pending {
 
 const loadMsMax = minute
 const exitMsMax = second
-/** The limit on commands that a runner has not yet read. */
+/** The maximum total size of the commands that a runner has not yet read. */
 const unreadCharsMax = 128 * MiB
-/** Task numbers are kept in 32-bit cells. */
+/** A runner is replaced after this many tasks, because task numbers must fit in an `Int32Array`. */
 const tasksMax = 2 ** 30
 /** Node flags of the server that its child must not inherit: the inspector, test and watch modes, and the heap size. */
 const serverOnlyFlag = /^--(inspect|test|watch|max[-_]old[-_]space[-_]size)/
 
 export class Runner {
-  /** Rejects with `actors.bad_module` or `actors.bad_definition`. */
+  /** Resolves once the runner has loaded the module. Rejects with `actors.bad_module` or `actors.bad_definition`. */
   readonly loaded: Promise<Loaded>
-  /** Resolves to true if it crashed and no task could be identified as the cause. */
+  /** Resolves when the process exits: to true if it crashed and no task could be identified as the cause. */
   readonly ended: Promise<boolean>
-  /** The user's files that it read, even if loading failed. */
+  /** The user's source files that the runner read, even if loading failed. */
   sources: Sources | undefined
   state: 'loading' | 'running' | 'stalled' | 'ended' = 'loading'
-  /** A retired runner gets no new instances, and exits when its last one closes. */
+  /** A retired runner gets no new actor instances, and exits when its last one closes. */
   isRetired = false
   readonly #options: RunnerOptions
   readonly #child: ChildProcess
@@ -86,14 +86,14 @@ export class Runner {
   #lastTask = 0
   #lastInstance = 0
   #onLoad: (loaded: Loaded | Error) => void = () => {}
-  /** Present while its event loop is blocked. */
+  /** The code that is blocking the runner's event loop; undefined while the loop is running. */
   #blocked: CodeLocation | undefined
-  /** While tracing: the task whose code ran last. */
+  /** The task whose code ran last. The runner reports this only while tracing, which follows an unexplained crash. */
   #entered: Origin | undefined
   #endReason: string | undefined
   #isStopping = false
 
-  /** If `sources` is given, it is loaded instead of the files on disk. */
+  /** Starts the process. If `sources` is given, the runner loads those cached files instead of the files on disk. */
   constructor(options: RunnerOptions, sources: Sources | undefined, traceMs: number) {
     const { path, clock } = options
     const heapBytesMax = options.heapBytesMax || Math.min(memoryBytes() / 4, 4 * GiB)
@@ -141,7 +141,7 @@ export class Runner {
     this.#stopIfUnused()
   }
 
-  /** Throws `actors.overloaded`. */
+  /** Sends a task to the runner. Throws `actors.overloaded` if too many commands are waiting to be read. */
   start<Value>(work: Work, owner: Omit<Origin, 'task'>, host: Partial<TurnHost>): Task<Value> {
     if (this.#batch.length + (this.#pipe(pipes.commands)?.writableLength ?? 0) > unreadCharsMax) {
       throw actorErrors.overloaded({ max: unreadCharsMax, what: 'bytes of calls waiting for the actor process' })
@@ -239,7 +239,8 @@ export class Runner {
   }
 
   #onAlarm({ blockedMs, starting, lastStarted, trace, origin = this.#tasks.get(starting)?.origin }: Alarm): void {
-    // Reopen even if the runner still appears to be loading: one that stayed closed would drop every task.
+    // The watchdog has stopped the runner from starting tasks. Take back the unstarted ones and let it accept new ones.
+    // Do so even if it still appears to be loading, or it would drop every later task.
     if (lastStarted !== undefined) {
       this.#send({ kind: 'reopen', lastSent: this.#lastTask })
       for (const task of this.#tasks.keys()) if (task > lastStarted) this.#settle(task)?.reject(new TurnLost())
@@ -254,7 +255,8 @@ export class Runner {
     if (blockedMs >= stallMs) this.state = 'stalled'
     if (lastStarted !== undefined)
       this.#options.onIncident(`it has blocked its process for ${stallMs / second} s`, this.#blocked)
-    // Code may run for up to its type's timeout. If the responsible task is unknown, use the longest timeout of any type.
+    // Code may run for up to its type's timeout. If the responsible task is unknown, use the longest timeout of any
+    // type.
     const suspects = this.#types.filter(({ name }) => culprit === undefined || name === culprit.type)
     const limitMs = Math.max(stallMs, ...suspects.map(({ timeoutMs }) => timeoutMs))
     if (blockedMs > limitMs) this.#kill(`it blocked the event loop for more than ${limitMs} ms`)
@@ -265,7 +267,10 @@ export class Runner {
     if (this.state === 'stalled') this.state = 'running'
   }
 
-  /** Returns true if it crashed and no task could be identified as the cause. */
+  /**
+   * Fails the pending tasks after the process has exited. Returns true if it crashed and no task could be identified as
+   * the cause.
+   */
   #onEnd(cause: string, wasKilled: boolean): boolean {
     const { path, onIncident } = this.#options
     const [was, reason] = [this.state, this.#endReason ?? cause]
@@ -344,7 +349,7 @@ export class Runner {
       })
   }
 
-  /** Undefined if the process could not be created. */
+  /** Returns a pipe to the process, or undefined if the process could not be created. */
   #pipe(descriptor: number): Socket | undefined {
     return this.#child.stdio?.[descriptor] as Socket | undefined
   }

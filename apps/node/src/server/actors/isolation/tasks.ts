@@ -1,6 +1,6 @@
 /**
- * Runs inside a runner: executes the turns, views and authentications that the server sends, and tracks which task is
- * running.
+ * Runs inside a runner (the child process for actor code). It executes the method calls, views and `authenticate` hooks
+ * that the server sends, and tracks which task is running.
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks'
@@ -165,14 +165,14 @@ class Task implements TurnHost {
     this.#turn?.abort(failure)
   }
 
-  /** The server has abandoned the task and expects no answer. */
+  /** Cancels the task without sending an answer, because the server has abandoned it. */
   abort(reason: Error): void {
     this.#isEnded = true
     this.#tasks.running.delete(this.origin.task)
     currentTask.run(this, () => this.#turn?.abort(reason))
   }
 
-  /** The store's clock follows the system clock, but never goes backwards. */
+  /** Approximates the store's clock, which follows the system clock but never goes backwards. */
   now(): number {
     return Math.max(this.#startedAt, Date.now())
   }

@@ -53,7 +53,10 @@ function raise(lastStarted?: number): void {
   }
 }
 
-/** Captures the blocking stack. JavaScript is interrupted immediately; a blocking call such as `execSync` yields no stack. */
+/**
+ * Captures the blocking stack. JavaScript is interrupted immediately; a blocking call such as `execSync` yields no
+ * stack.
+ */
 function locate(): void {
   if (session !== undefined || !process.features.inspector) return
   const askedAt = heartbeat
