@@ -1,6 +1,6 @@
 /**
- * Capacity planner: estimates a cluster's nodes, memory, disk, network and cost. It is deterministic and does no I/O; the
- * caller (`orbit plan`) reads the files.
+ * Capacity planner: estimates a cluster's nodes, memory, disk, network and cost. It is deterministic and does no I/O;
+ * the caller (`orbit plan`) reads the files.
  */
 
 export { calibration } from './analysis/calibrate.ts'

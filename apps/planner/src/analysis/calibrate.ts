@@ -1,8 +1,8 @@
 /**
  * Converts the output of `orbit bench --json` to plan inputs: the CPU time per read, write and scanned key.
  *
- * The benchmark runs in one process without a network, so protocol overhead is not included. It measures sync latency but
- * not disk throughput, so disk and network limits still come from the node kind.
+ * The benchmark runs in one process without a network, so protocol overhead is not included. It measures sync latency
+ * but not disk throughput, so disk and network limits still come from the node kind.
  */
 
 import type { InputFault } from '../inputs/fault.ts'
@@ -11,7 +11,10 @@ import { formatQuantity } from '../model/format.ts'
 import { unit } from '../model/units.ts'
 import { sourceOf } from './plan.ts'
 
-/** The benchmark is single-threaded, so the CPU time per operation is the inverse of the rate. */
+/**
+ * The benchmark result that supplies each plan input. The benchmark is single-threaded, so the CPU time per operation
+ * is the inverse of its rate.
+ */
 const measured: readonly { readonly input: string; readonly result: string; readonly perOperation: number }[] = [
   { input: 'cpu.seconds_per_read', result: 'get', perOperation: 1 },
   { input: 'cpu.seconds_per_write', result: 'put', perOperation: 1 },

@@ -1,4 +1,7 @@
-/** Explains a figure: its formula, the formula with values substituted, and its dependencies. */
+/**
+ * Explains a figure (a value that the plan computes): its formula, the formula with values substituted, and its
+ * dependencies.
+ */
 
 import { assert } from '@orbitkv/base'
 import { graph } from '../figures/index.ts'
@@ -12,9 +15,9 @@ export interface Explanation {
   readonly label: string
   readonly value: number
   readonly unit: Unit
-  /** `storage.keys × storage.entry_bytes` */
+  /** The formula with ids, such as `storage.keys × storage.entry_bytes`. */
   readonly formula: string
-  /** `10 billion keys × 1 KB/key` */
+  /** The formula with values substituted, such as `10 billion keys × 1 KB/key`. */
   readonly withNumbers: string
   /** Ids of the inputs and figures that the formula reads. */
   readonly inputs: readonly string[]

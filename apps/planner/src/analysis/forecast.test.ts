@@ -54,9 +54,9 @@ test('the simulation uses the growth, upgrades, quorums, placement and period of
   assert.deepEqual([model.upgradeNodesAtOnce, model.horizonDays], [3, 730])
   const later = growthOf(plan, 2).at(-1)?.values.get('nodes.needed') as number
   assert.ok(later > 2 * model.nodeCount)
-  // The last machines join a month before the end.
+  // Nodes join monthly, so the simulation's final count can be up to a month of growth below the plan's.
   assert.ok(nodeCountLast > 0.9 * later && nodeCountLast <= later, `${nodeCountLast} of ${later}`)
-  // The failure rate per second is the same, although the two month lengths differ.
+  // The failure rate per second must match, although a month is 30 days in the plan and a twelfth of a year here.
   close(
     model.nodeFailuresPerMonth / monthSeconds,
     (plan.values.get('node.failures_per_month') as number) / (30 * 86_400),

@@ -132,7 +132,7 @@ function machinesText(first: number, last: number): string {
   return first === last ? count(first, 'node') : `${count(first, 'node')} growing to ${count(last, 'node')}`
 }
 
-/** 0.99998765 → `99.9988%`: two digits after the nines. */
+/** Formats an availability with enough digits to show its distance from 100%: 0.99998765 becomes `99.99877%`. */
 function availability(share: number): string {
   if (share >= 1) return '100%'
   const digits = Math.max(1, Math.ceil(-Math.log10(1 - share)))

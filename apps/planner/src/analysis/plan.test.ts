@@ -1,6 +1,6 @@
 /**
- * Properties of every plan, over random inputs: totals add up, more demand never needs fewer nodes, and every figure follows
- * its inputs. The same holds for the presets, which consist only of inputs.
+ * Properties of every plan, over random inputs: totals add up, more demand never needs fewer nodes, and every computed
+ * figure changes when its inputs do. The same holds for the presets, which consist only of inputs.
  */
 
 import assert from 'node:assert/strict'
@@ -184,7 +184,7 @@ for (const seed of seeds) {
   })
 }
 
-/** Inputs that must sum to a constant, each with the input that absorbs its change. */
+/** Shares that must keep their sum. When the test changes one on the left, the one on the right compensates. */
 const together: Readonly<Record<string, string>> = {
   'workload.read_share': 'workload.write_share',
   'workload.write_share': 'workload.read_share',
@@ -193,7 +193,7 @@ const together: Readonly<Record<string, string>> = {
   'tiers.cold_share': 'tiers.hot_share',
 }
 
-/** Inputs masked by another with the same value. Only the smaller one counts, so they are changed together. */
+/** Pairs of inputs of which only the smaller counts. The test sets both, or the other would hide the change. */
 const along: Readonly<Record<string, string>> = {
   'backup.incremental_interval_seconds': 'backup.log_archive_interval_seconds',
 }
@@ -253,7 +253,7 @@ const headline: Readonly<Record<string, readonly string[]>> = {
   'storage.space_amplification': ['storage.total_bytes', 'backup.full_bytes'],
 }
 
-/** Some inputs take effect only in later years or in another scenario. */
+/** The conditions under which each input is tried, since some take effect only in later years or with other pricing. */
 const occasions = [
   {},
   { 'growth.years_ahead': 6 },
@@ -318,7 +318,8 @@ test('growth: three years of kv-100b-ops, and the day on which it runs out of ca
     binding.map(({ name }) => name),
     ['memory'],
   )
-  // 100 nodes have memory for 7.2 TB. 200 suffice until the data has doubled, which takes 10 TB at 0.1 TB a day.
+  // 100 nodes have memory for 7.2 TB, just enough today. So 200 suffice until the data has doubled, which takes 10 TB
+  // more at 0.1 TB a day.
   assert.equal(days, 101)
   assert.equal(headroomEnd(planOf([smallest])), undefined, 'without growth the nodes always suffice')
   assert.equal(headroomEnd(planOf([preset('orbit-1pb')]))?.days, 0)

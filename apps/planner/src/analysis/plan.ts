@@ -1,6 +1,6 @@
 /**
- * A plan: validated inputs, the figures computed from them, the limiting resources, and notes. `makePlan` is the package's
- * main entry point, and is deterministic.
+ * A plan: validated inputs, the figures computed from them, the limiting resources, and notes. `makePlan` is the
+ * package's main entry point, and is deterministic.
  */
 
 import { graph } from '../figures/index.ts'
@@ -46,7 +46,10 @@ export function bindingLimits(values: Values): Limit[] {
   return limits.filter(({ needed }) => values.get(needed) === most)
 }
 
-/** Relative tolerance for the expected values in `[stated]`, which are usually rounded. */
+/**
+ * The relative tolerance when a computed figure is checked against the expected value in the plan file's `[stated]`
+ * section. Expected values are usually rounded.
+ */
 const statedTolerance = 0.05
 
 function contradictionsOf({ stated }: Inputs, values: Values): InputFault[] {

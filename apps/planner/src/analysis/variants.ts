@@ -64,8 +64,8 @@ const pointsMax = 50
 export const wideFactor = 100
 
 /**
- * Parses `peak=1..5`, `peak=1..5:9` (nine points) or `keys=1M,10M,100M`. The input may be named by its id, its flag or the
- * last part of its id.
+ * Parses `peak=1..5`, `peak=1..5:9` (nine points) or `keys=1M,10M,100M`. The input may be named by its id, its flag or
+ * the last part of its id.
  */
 export function readRange(text: string): Range | { readonly fault: string } {
   const equals = text.indexOf('=')

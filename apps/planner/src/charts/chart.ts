@@ -1,6 +1,6 @@
 /**
- * The data model of a chart: labelled series of numbers with units, independent of rendering. Renderers call `checkChart`
- * first and rely on its checks.
+ * The data model of a chart: labelled series of numbers with units, independent of rendering. Renderers call
+ * `checkChart` first and rely on its checks.
  */
 
 import { chartErrors } from './errors.ts'
@@ -8,8 +8,8 @@ import { chartErrors } from './errors.ts'
 export interface Axis {
   readonly label: string
   /**
-   * `bytes`, `bytes/s` and `seconds` are scaled to a suitable unit, and `share` is shown as a percentage. Any other unit,
-   * such as `operations/s` or `USD`, gets the prefixes k, M and G. Empty for plain numbers.
+   * `bytes`, `bytes/s` and `seconds` are scaled to a suitable unit, and `share` is shown as a percentage. Any other
+   * unit, such as `operations/s` or `USD`, gets the prefixes k, M and G. Empty for plain numbers.
    */
   readonly unit: string
   /** Defaults to `linear`. With `log`, every value must be positive. */
@@ -45,7 +45,7 @@ export interface BarChart {
 
 export type Chart = LineChart | BarChart
 
-/** The number of series that can be told apart. */
+/** The maximum number of series in a chart. More could not be told apart. */
 export const seriesMax = 8
 
 /** Limits values so that axis calculations stay numerically safe. */

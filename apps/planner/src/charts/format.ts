@@ -21,7 +21,10 @@ const times: readonly [number, string][] = [
   [86_400, 'd'],
 ]
 
-/** `step` is the distance between ticks, and sets the number of decimals. Without it, three significant digits are shown. */
+/**
+ * Formats a value in its unit. `step`, the distance between ticks, sets the number of decimals. Without it, three
+ * significant digits are shown.
+ */
 export function formatValue(value: number, unit: string, step?: number): string {
   switch (unit) {
     case 'bytes':
@@ -37,7 +40,7 @@ export function formatValue(value: number, unit: string, step?: number): string 
   }
 }
 
-/** Uses enough digits to show the distance from 1, so that 0.99993 does not become 100%. */
+/** Returns enough significant digits to show a share's distance from 1, so that 0.99993 does not become 100%. */
 function shareDigits(value: number): number {
   const distance = Math.abs(1 - value)
   return value > 0.5 && distance > 0 && distance < 0.05 ? Math.min(12, 1 + Math.ceil(-Math.log10(distance))) : 3
@@ -57,7 +60,7 @@ function unitFor(magnitude: number, units: readonly [number, string][]): [number
   return units[index]
 }
 
-/** Zero uses the same unit as the neighbouring ticks. */
+/** Chooses the unit for zero from the tick step, so that it matches the neighbouring ticks. */
 const zeroUnit = (units: readonly [number, string][], step = 1): [number, string] =>
   units.findLast(([least]) => step >= least) ?? units[0]
 

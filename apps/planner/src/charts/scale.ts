@@ -33,7 +33,9 @@ export interface ScaleOptions {
   readonly tickCount: number
   /** True for bars, whose axis must include zero or, if logarithmic, start below the smallest value. */
   readonly isBase: boolean
-  /** Ends the axis at the data's extremes, as for x axes. Otherwise it extends to the next tick. */
+  /**
+   * If true, the axis ends exactly at the smallest and largest values, as x axes do. Otherwise it extends to a tick.
+   */
   readonly isTight?: boolean
 }
 
@@ -110,7 +112,7 @@ function logTicks(
   const every = Math.max(1, Math.ceil(powers / tickCount))
   const values: number[] = []
   for (let power = lowPower; power <= highPower; power++) {
-    // Count exponents from zero, so that every tenth power of two is KiB, MiB or GiB.
+    // Put ticks at exponents that are multiples of `every`. On a byte axis, every tenth is then KiB, MiB or GiB.
     if (power % every === 0 || powers < every) values.push(Number((base ** power).toPrecision(12)))
     if (base === 10 && powers * 3 <= tickCount && power < highPower)
       values.push(...[2, 5].map((factor) => Number((factor * 10 ** power).toPrecision(12))))
@@ -126,7 +128,7 @@ function roundTimes(values: readonly number[], low: number, high: number): reado
   return round.length < 2 ? values : round
 }
 
-/** Uses a loop because a long series would exceed the argument limit of `Math.min(...values)`. */
+/** Returns the minimum and maximum. A long series would exceed the argument limit of `Math.min(...values)`. */
 function extremes(values: readonly number[]): [number, number] {
   let [low, high] = [Infinity, -Infinity]
   for (const value of values) {

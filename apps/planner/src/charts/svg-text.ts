@@ -1,6 +1,9 @@
 /** Helpers for svg.ts: escaping, numbers, elements, and the light and dark themes. */
 
-/** Distinguishable with most kinds of colour blindness. A test checks for a contrast of at least 3:1 with the background. */
+/**
+ * The colours of each theme. The series colours can be told apart with most kinds of colour blindness, and a test
+ * checks that their contrast with the background is at least 3:1.
+ */
 export const colours = {
   light: {
     ground: '#ffffff',

@@ -93,7 +93,7 @@ function idOf(chart: Chart): string {
   return `chart-${(hash >>> 0).toString(36)}`
 }
 
-/** A single series needs no legend, because the title names it. */
+/** Draws the legend. A chart with a single series has none, because the title names the series. */
 function drawLegend(chart: Chart, width: number): { markup: string; height: number } {
   if (chart.series.length < 2) return { markup: '', height: 0 }
   const parts: string[] = []
@@ -203,7 +203,10 @@ function drawBars(chart: BarChart, box: Box, yScale: Scale, isRotated: boolean):
   return [...bars, baseLine(box, yScale.basePosition), ...labels].join('\n')
 }
 
-/** Whether group labels must be rotated. Allows 100 pixels for the margins and y-axis labels, whose width is not yet known. */
+/**
+ * Whether group labels must be rotated. Allows 100 pixels for the margins and y-axis labels, whose width is not yet
+ * known.
+ */
 const areRotated = (groups: readonly string[], width: number): boolean =>
   groups.some((group) => textWidth(group) > (width - 100) / groups.length - 6)
 

@@ -1,7 +1,7 @@
 /**
- * Renders a chart as text for a terminal, optionally in ASCII only. Bars are horizontal. A single line is drawn in braille
- * dots, and several lines use one symbol each. Control characters are removed from labels to prevent escape sequence
- * injection.
+ * Renders a chart as text for a terminal, optionally in ASCII only. Bars are horizontal. A single line is drawn in
+ * braille dots, and several lines use one symbol each. Control characters are removed from labels to prevent escape
+ * sequence injection.
  */
 
 import { axisTitle, type BarChart, type Chart, checkChart, type LineChart, valuesOf } from './chart.ts'
@@ -68,8 +68,8 @@ const padFrom = (text: string, width: number): string => ' '.repeat(Math.max(0, 
 function barRows(chart: BarChart, width: number, isAscii: boolean, plain: (text: string) => string): string[] {
   const glyphs = isAscii ? ascii : unicode
   const isSingle = chart.series.length === 1
-  // Without ticks, the longest bar can fill the width. A logarithmic axis needs padding so that the shortest bar is
-  // visible.
+  // Bars have no tick labels here, so the longest can fill the width. A logarithmic axis must still extend beyond the
+  // data, or the shortest bar would be invisible.
   const isTight = chart.y.scale !== 'log'
   const scale = scaleFor({ axis: chart.y, values: valuesOf(chart, 'y'), tickCount: 5, isBase: true, isTight })
   const labels = isSingle ? chart.groups : chart.series.map(({ label }) => `  ${label}`)

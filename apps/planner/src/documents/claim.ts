@@ -1,8 +1,9 @@
 /**
- * Claims: the published estimates that a preset was derived from, each with the planner's calculation of the same value.
+ * A claim is one of the published estimates that a preset was derived from, together with the planner's calculation of
+ * the same value.
  *
- * The two are compared in the unit and precision of the published text. A claim that is known to be wrong has a `why`, and
- * documents.test.ts checks that exactly those claims disagree.
+ * The two are compared in the unit and precision of the published text. A claim that is known to be wrong has a `why`,
+ * and documents.test.ts checks that exactly those claims disagree.
  */
 
 import { assert } from '@orbitkv/base'
@@ -46,7 +47,10 @@ export interface Checked {
   readonly source: string
 }
 
-/** Reads a figure from the preset's plan, optionally with changed inputs. Two sets of changes give a range. */
+/**
+ * Defines the planner's side of a claim as one figure of the preset's plan. Each argument after `id` overrides some
+ * inputs and yields one value, so two of them give a range.
+ */
 export function figure(id: string, ...changes: readonly Changes[]): Claim['ours'] {
   return (at) => {
     const plans = changes.length === 0 ? [at()] : changes.map(at)
@@ -102,6 +106,6 @@ export function agrees(stated: string, values: readonly number[]): boolean {
 
 function rounded(value: number, like: string): string {
   const digits = like.includes('.') ? like.length - like.indexOf('.') - 1 : 0
-  // Remove floating-point error first, so that it cannot decide which way a half rounds.
+  // Remove floating-point error first, so that it cannot decide whether a value ending in 5 rounds up or down.
   return (Math.round(Number((value * 10 ** digits).toPrecision(12))) / 10 ** digits).toFixed(digits)
 }

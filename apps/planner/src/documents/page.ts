@@ -1,4 +1,7 @@
-/** A Markdown report of the claims (claim.ts) that the planner disagrees with. It is public API, and not part of the manual. */
+/**
+ * Renders a Markdown report of the published estimates (see claim.ts) that the planner disagrees with. This function is
+ * public API, but its output is not one of the pages in docs/.
+ */
 
 import { assert } from '@orbitkv/base'
 import { forecastOf } from '../analysis/forecast.ts'
@@ -62,7 +65,10 @@ export function sizingPage(sources: ReadonlyMap<string, Source>, kinds: readonly
   return `${[intro, ...parts].join('\n\n')}\n`
 }
 
-/** Reports only verdicts and orders of magnitude, because a simulation's last digits vary between machines. */
+/**
+ * Summarizes the plan's simulated availability and risk of data loss. It gives only verdicts and orders of magnitude,
+ * because a simulation's last digits vary between machines.
+ */
 function availabilityOf(plan: Plan): string {
   const { forecast } = forecastOf(plan, { seed: 1, target })
   assert(forecast !== undefined, 'the preset can be simulated')

@@ -1,4 +1,4 @@
-/** All figures, grouped for display, and their dependency graph. */
+/** All figures (the values that a plan computes from its inputs), grouped for display, and their dependency graph. */
 
 import { unitsOfInputs } from '../inputs/table.ts'
 import { type FigureSpec, type Graph, makeGraph } from '../model/graph.ts'

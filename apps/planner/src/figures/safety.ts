@@ -52,7 +52,8 @@ export const recoveryFigures: readonly FigureSpec[] = [
     id: 'recovery.helpers',
     unit: 'node',
     label: 'nodes that re-replicate a lost one',
-    // A node belongs to scatter_width / (replicas - 1) copysets, each of which re-replicates to one other node.
+    // A node belongs to scatter_width / (replicas - 1) copysets (groups of nodes that hold the same partitions). Each
+    // copyset re-replicates to one other node.
     formula:
       'max(1 [node], min(nodes.chosen - 1 [node], either(ceil(placement.scatter_width / max(1, storage.replicas - 1)), nodes.chosen - 1 [node])))',
   },

@@ -1,6 +1,6 @@
 /**
- * Parses an amount such as `33TB`, `100 billion`, `70%`, `1/3`, `0.1ms`, `$500` or `2000/s`, and converts it to the input's
- * unit. Numbers pass through unchanged. Invalid text yields a message that describes the accepted forms.
+ * Parses an amount such as `33TB`, `100 billion`, `70%`, `1/3`, `0.1ms`, `$500` or `2000/s`, and converts it to the
+ * input's unit. Numbers pass through unchanged. Invalid text yields a message that describes the accepted forms.
  */
 
 import { type Unit, unit } from '../model/units.ts'
@@ -33,7 +33,7 @@ const timeNames: Readonly<Record<string, number>> = {
   day: 86_400,
   days: 86_400,
 }
-/** In seconds. */
+/** The length in seconds of each period that a rate may use, as in `2000/s` or `5M/day`. */
 const periods = new Map([
   ...Object.entries(timeNames),
   ...Object.entries({ sec: 1, second: 1, minute: 60, hr: 3600, hour: 3600, week: 7 * 86_400 }),
@@ -79,7 +79,7 @@ export function readAmount(raw: unknown, unitText: string): Amount {
   return finite(Number((number * factor * scale).toPrecision(15)), fault)
 }
 
-/** Converts a rate such as `/h` to the period of the input's unit. */
+/** Returns the factor that converts a rate such as `/h` to the period of the input's unit; undefined if it cannot. */
 function rateScale(rate: string, unitText: string): number | undefined {
   const own = unitText.split('/').slice(1)
   const foreign = rate

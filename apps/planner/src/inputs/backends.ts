@@ -2,7 +2,8 @@
  * Default space, memory and I/O costs of each backend. `mmap` is OrbitKV's log engine (storage/engine-log). The
  * amplification and I/O factors of the others are typical values for engines of their kind.
  *
- * Memory per key comes from `npm run bench -- backends` with 116-byte entries. For `mmap` it is rounded up from 45 bytes.
+ * Memory per key comes from `npm run bench -- backends` with 116-byte entries. For `mmap` it is rounded up from 45
+ * bytes.
  */
 
 export interface Backend {

@@ -1,4 +1,6 @@
-/** Inputs that describe the deployment: machines and their limits, cost per operation, recovery, consistency and prices. */
+/**
+ * Inputs that describe the deployment: machines and their limits, cost per operation, recovery, consistency and prices.
+ */
 
 import { type InputSpec, moneyMax, share } from './spec.ts'
 

@@ -1,8 +1,8 @@
 /**
  * Reads a plan's inputs from parsed TOML or JSON tables: a preset or file, calibration results, and flags.
  *
- * Later sources override earlier ones. An input that no source sets comes from the node kind, then the backend, then its own
- * default. All errors are collected, and any error prevents a plan.
+ * Later sources override earlier ones. An input that no source sets comes from the node kind, then the backend, then
+ * its own default. All errors are collected, and any error prevents a plan.
  */
 
 import { nearest } from '@orbitkv/base'
@@ -33,7 +33,10 @@ export interface Inputs {
   readonly values: ReadonlyMap<string, number>
   /** The origin of each value: a source, `default`, `backend lsm` or `kind i3en.2xlarge`. */
   readonly origins: ReadonlyMap<string, string>
-  /** Expected values from `[stated]`, by figure id. They are checked against the computed figures. */
+  /**
+   * The values that the plan file's `[stated]` section expects, by figure id. The computed figures must agree with
+   * them.
+   */
   readonly stated: ReadonlyMap<string, number>
   /** The input overrides of each named scenario. */
   readonly scenarios: ReadonlyMap<string, Readonly<Record<string, unknown>>>
@@ -93,8 +96,8 @@ class Reading {
   }
 
   /**
-   * If a source sets only one of the read and write shares, drops the earlier value of the other so that it is recomputed.
-   * This lets `--reads 90%` override a file that sets both.
+   * If a source sets only one of the read and write shares, drops the earlier value of the other so that it is
+   * recomputed. This lets `--reads 90%` override a file that sets both.
    */
   #dropComplement(paths: ReadonlySet<string>): void {
     const [reads, writes] = ['workload.read_share', 'workload.write_share'] as const

@@ -1,6 +1,6 @@
 /**
- * Constraints between inputs. Each relation lists its inputs, and a violation is reported on the first of them. A relation
- * is checked whenever its own inputs are valid, so that all conflicts are reported in one run.
+ * Constraints between inputs. Each relation lists its inputs, and a violation is reported on the first of them. A
+ * relation is checked whenever its own inputs are valid, so that all conflicts are reported in one run.
  */
 
 import { significant } from '../model/format.ts'
@@ -12,7 +12,7 @@ export interface Relation {
   readonly fault: (of: (id: string) => number) => string | undefined
 }
 
-/** Shares written as 0.333 must still add up. */
+/** How far a sum of shares may be from 1, so that three shares of 0.333 are accepted. */
 const shareTolerance = 1e-3
 
 function addsUp(fields: readonly string[], whole: string): Relation {

@@ -4,14 +4,14 @@ export interface InputSpec {
   readonly id: string
   readonly unit: string
   readonly label: string
-  /** Without a default, the value must come from the user, the backend or the node kind. */
+  /** The default value. Without one, the value must come from the user, the backend or the node kind. */
   readonly default?: number
   readonly min: number
   readonly max: number
   readonly isWhole?: true
   /** The flag of `orbit plan` that sets it, without dashes. */
   readonly flag?: string
-  /** The prompt in `orbit plan init`, which asks in the order of `inputSpecs`. */
+  /** The question that `orbit plan init` asks for this input. Questions are asked in the order of `inputSpecs`. */
   readonly question?: string
   /** The input is optional, is read by no formula, and is only checked for consistency with the others. */
   readonly isCheckOnly?: true

@@ -1,6 +1,6 @@
 /**
- * The table of inputs, which drives parsing, validation, flags, `orbit plan init` and docs/operating/planner.md. An input's
- * id is its path in the file: `workload.peak_factor` is `peak_factor` in `[workload]`.
+ * The table of inputs, which drives parsing, validation, flags, `orbit plan init` and docs/operating/planner.md. An
+ * input's id is its path in the file: `workload.peak_factor` is `peak_factor` in `[workload]`.
  *
  * Ranges reject only implausible values. Constraints between inputs are in relations.ts.
  */

@@ -1,6 +1,6 @@
 /**
- * A distribution of value sizes. Each class has a share of the keys and either one size or a range of sizes. The mean uses
- * the midpoint of each range.
+ * A distribution of value sizes. Each class has a share of the keys and either one size or a range of sizes. The mean
+ * uses the midpoint of each range.
  */
 
 import { formatQuantity, significant } from '../model/format.ts'
@@ -20,7 +20,7 @@ export interface ValueClasses {
   readonly faults: readonly InputFault[]
 }
 
-/** Reads `[[data.values]]`: share, and either bytes, or from and to. */
+/** Reads the `[[data.values]]` tables. Each has a `share`, and either a size in `bytes` or a range `from` and `to`. */
 export function readValueClasses(raw: unknown, origin: string): ValueClasses {
   const faults: InputFault[] = []
   if (!Array.isArray(raw) || raw.length === 0) {

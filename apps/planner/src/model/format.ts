@@ -1,6 +1,6 @@
 /**
- * Formats quantities for display: `33 TB`, `1.157 million op/s`, `$112,300/month`, `5.8 days`. Byte units are decimal, as in
- * disk specifications.
+ * Formats quantities for display: `33 TB`, `1.157 million op/s`, `$112,300/month`, `5.8 days`. Byte units are decimal,
+ * as in disk specifications.
  */
 
 import { type Unit, unitText } from './units.ts'
@@ -73,7 +73,7 @@ export function isShareId(id: string): boolean {
   return /([._]share|_rate|_used|_fill|_busy|busy_\w+|discount)$/.test(id)
 }
 
-/** The rest of the unit after removing `but`, such as `/s` or `·core/op`. */
+/** Formats the unit without its base unit `but`. For example, `B/s` without `B` is `/s`. */
 function suffix(unit: Unit, but: string): string {
   const rest = new Map(unit)
   rest.delete(but)
@@ -97,7 +97,7 @@ function count(value: number, digits: number): string {
   return found === undefined ? significant(value, digits) : `${significant(value / found[0], digits)} ${found[1]}`
 }
 
-/** Unit prices below $0.001 are shown per million or per billion units. */
+/** Formats a dollar amount. Unit prices below $0.001 are shown per million or per billion units. */
 function money(value: number, digits: number, per: string): string {
   if (Math.abs(value) >= 1000) return `$${grouped(Math.round(value).toString())}${per}`
   if (value !== 0 && Math.abs(value) < 0.001 && per.startsWith('/')) {
@@ -113,7 +113,10 @@ function percentage(value: number, digits: number): string {
   return `${significant(value * 100, digits)}%`
 }
 
-/** 1234.5 → `1,235`, 12.3456 → `12.35`, 0.05 → `0.05`. */
+/**
+ * Rounds to `digits` significant digits, but keeps the whole integer part. With four digits, 1234.5 becomes `1,235`,
+ * 12.3456 becomes `12.35`, and 0.05 stays `0.05`.
+ */
 export function significant(value: number, digits: number): string {
   if (value === 0) return '0'
   const size = Math.abs(value)

@@ -22,7 +22,7 @@ export type Expression =
 
 type FunctionName = keyof typeof functions
 
-/** `rule` constrains the units of the arguments: all the same, or all dimensionless. */
+/** The functions that formulas may call. Their arguments must have one unit (`same`) or be dimensionless (`ratio`). */
 const functions = {
   max: { rule: 'same', run: (values: readonly number[]) => Math.max(...values) },
   min: { rule: 'same', run: (values: readonly number[]) => Math.min(...values) },

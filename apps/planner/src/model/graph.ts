@@ -1,8 +1,8 @@
 /**
  * The dependency graph of figures. A figure is a value computed by a formula from inputs and other figures.
  *
- * Invariants, checked once by `makeGraph`: ids are unique, every id that a formula reads is declared, there are no cycles,
- * and each formula has the unit that its figure declares.
+ * Invariants, checked once by `makeGraph`: ids are unique, every id that a formula reads is declared, there are no
+ * cycles, and each formula has the unit that its figure declares.
  */
 
 import { assert } from '@orbitkv/base'
@@ -10,7 +10,7 @@ import { type Expression, evaluate, idsOf, parseFormula, unitOf } from './formul
 import { sameUnit, type Unit, unit, unitText } from './units.ts'
 
 export interface FigureSpec {
-  /** Must never change, because programs read it from `orbit plan --json`. */
+  /** The figure's id. It must never change, because programs read it from `orbit plan --json`. */
   readonly id: string
   /** A short description for display. */
   readonly label: string
@@ -75,7 +75,7 @@ function inOrder(byId: ReadonlyMap<string, Figure>): Figure[] {
   return order
 }
 
-/** The values of all inputs and figures. */
+/** Computes every figure from the inputs, and returns the values of both. */
 export function evaluateGraph(graph: Graph, inputs: Values): Values {
   const values = new Map(inputs)
   const valueOf = (id: string): number => {

@@ -1,8 +1,8 @@
 /**
  * Units of measure, as products of powers of base units: `B`, `op/s`, `core*s/op`, `$/GB/month`, or `1` for a ratio.
  *
- * There are no implicit conversions: to turn days into seconds, a formula must multiply by `86400 [s/day]`. A monthly price
- * therefore cannot be added to a yearly one, and a formula with mismatched units is rejected when it is declared.
+ * There are no implicit conversions: to turn days into seconds, a formula must multiply by `86400 [s/day]`. A monthly
+ * price therefore cannot be added to a yearly one, and a formula with mismatched units is rejected when it is declared.
  */
 
 import { assert } from '@orbitkv/base'

@@ -9,7 +9,10 @@ import { isShareId } from '../model/format.ts'
 import type { Values } from '../model/graph.ts'
 import { unitText } from '../model/units.ts'
 
-/** Figures have different units, so when there are several, each is plotted relative to its first positive value. */
+/**
+ * Builds a chart of figures against the varied input. Figures have different units, so when there are several, each is
+ * plotted relative to its first positive value.
+ */
 export function variedChart({ id }: Range, plans: readonly VariedPlan[], figureIds: readonly string[]): Chart {
   const first = plans[0]?.value ?? 0
   const last = plans.at(-1)?.value ?? 0
@@ -53,7 +56,8 @@ function chartOf(title: string, x: Axis, points: readonly ChartPoint[], figureId
   const heights = series.flatMap(({ points: some }) => some.map(({ y }) => y))
   const isSteep = Math.min(...heights) > 0 && Math.max(...heights) / Math.min(...heights) >= wideFactor
   const y: Axis = isOne ? axisOf(only) : { label: 'relative to the first value', unit: '' }
-  // With only x logarithmic, linear growth would look flat until the very end.
+  // If x is logarithmic and y spans a wide range, make y logarithmic too. Otherwise linear growth would look flat until
+  // the very end.
   return { kind: 'line', title, x, y: x.scale === 'log' && isSteep ? { ...y, scale: 'log' } : y, series }
 }
 

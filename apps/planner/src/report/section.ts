@@ -20,7 +20,9 @@ export function markdownOf(title: string, sections: readonly Section[]): string 
   return `${[`# ${plain(title)}`, ...blocks].join('\n\n')}\n`
 }
 
-/** Keeps text from becoming HTML, a link or emphasis. An underscore inside a word is inert. */
+/**
+ * Escapes text so that Markdown cannot read it as HTML, a link or emphasis. Underscores inside words need no escape.
+ */
 function plain(text: string): string {
   return text
     .replace(/[\\`*[\]~]|(?<![a-z\d])_|_(?![a-z\d])/gi, '\\$&')

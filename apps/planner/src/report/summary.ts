@@ -117,7 +117,7 @@ export function headline({ inputs, values, binding }: Plan): string {
   return `${name}needs ${neededCount} of ${inputs.kind}, ${inputs.backend}; ${binds}; node.count is too low at ${count} (${cost})`
 }
 
-/** Makes the verb agree with its subject: `memory binds`, `disk operations bind`, `memory and replicas bind`. */
+/** Joins resource names with a verb that agrees with them: `memory binds`, `memory and replicas bind`. */
 function limitsDo(some: readonly Limit[], verb: string): string {
   const names = some.map(({ name }) => name).join(' and ')
   return `${names} ${some.length > 1 || names.endsWith('s') ? verb : `${verb}s`}`
@@ -158,7 +158,9 @@ function nodesSection({ values, binding }: Plan): Section {
   return { title: 'Nodes', head: ['limit', 'needs', 'used', ''], rows: [...rows, total, chosen], right: [1, 2] }
 }
 
-/** Omits figures that are zero, unless that would leave the section empty. */
+/**
+ * Builds a section that lists figures. Figures that are zero are omitted, unless that would leave the section empty.
+ */
 function figuresSection(title: string, ids: readonly string[], values: Values): Section {
   const applies = (id: string) => id !== 'recovery.rto_region_seconds' || valueOf(values, 'regions.others') > 0
   const some = ids.filter((id) => valueOf(values, id) !== 0 && applies(id))

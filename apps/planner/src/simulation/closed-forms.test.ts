@@ -119,7 +119,7 @@ describe('availability of a quorum', () => {
     assert.equal(quorumUnavailability(calm, 2), 0)
     const upgrading = (9 * 600 * 12) / (365.25 * 86_400)
     assertNear(quorumUnavailability(calm, 3), upgrading * (3 / 9))
-    // Two of nine nodes at once: 3 of the 36 pairs hold replicas of a given partition.
+    // Two of the nine nodes restart at once. Of the 36 possible pairs, 3 hold two replicas of a given partition.
     const pairs = { ...calm, nodeCount: 9, upgradeNodesAtOnce: 2 }
     assertNear(quorumUnavailability(pairs, 2), ((5 * 600 * 12) / (365.25 * 86_400)) * (3 / 36))
   })

@@ -1,8 +1,9 @@
 /**
- * Analytic results for one partition: the probability of losing all replicas, from a Markov chain, and availability, from
- * the binomial distribution. They validate the simulation and are reported next to its results.
+ * Analytic results for one partition: the probability of losing all replicas, from a Markov chain, and availability,
+ * from the binomial distribution. They validate the simulation and are reported next to its results.
  *
- * Both assume independent replicas. The chain also assumes exponential durations; availability depends only on their means.
+ * Both assume independent replicas. The chain also assumes exponential durations; availability depends only on their
+ * means.
  */
 
 import { assert } from '@orbitkv/base'
@@ -26,8 +27,9 @@ export interface GroupRates {
 }
 
 /**
- * Mean time to data loss (MTTDL), starting with all replicas present. Solves the absorbing birth-death chain one state at a
- * time. See Gibson 1992 and, for the metric's limits, Greenan, Plank and Wylie, Mean Time to Meaningless, HotStorage 2010.
+ * Mean time to data loss (MTTDL), starting with all replicas present. Solves the absorbing birth-death chain one state
+ * at a time. See Gibson 1992 and, for the metric's limits, Greenan, Plank and Wylie, Mean Time to Meaningless,
+ * HotStorage 2010.
  */
 export function meanSecondsToLoss({ replicas, lossesPerSecond, repairsPerSecond }: GroupRates): number {
   let total = 0
@@ -69,7 +71,8 @@ function transitions({ replicas, lossesPerSecond, repairsPerSecond }: GroupRates
   let power: Matrix = jump.map((row, i) => row.map((_, k) => (i === k ? 1 : 0)))
   let sum: Matrix = power.map((row) => row.map((value) => value * Math.exp(-jumps)))
   let weight = Math.exp(-jumps)
-  // Entry (0, replicas) is zero for the first `replicas` terms. With jumps <= 1, the error after 30 more is negligible.
+  // Sum the Poisson series. Losing all replicas takes at least `replicas` transitions, so earlier terms contribute
+  // nothing to that probability. With jumps <= 1, the error after 30 more terms is negligible.
   for (let n = 1; n <= replicas + 30; n++) {
     power = multiply(power, jump)
     weight *= jumps / n
@@ -98,7 +101,10 @@ export const groupRatesAt = (model: ClusterModel, nodeCount: number): GroupRates
   repairsPerSecond: 1 / lostSecondsMean(model, nodeCount),
 })
 
-/** The probability that a given partition is lost within the simulated period. A growing cluster is stepped month by month. */
+/**
+ * The probability that a given partition is lost within the simulated period. A growing cluster is stepped month by
+ * month.
+ */
 export function partitionLossProbability(model: ClusterModel): number {
   const seconds = horizonSeconds(model)
   if (failuresPerSecond(model) * model.permanentShare === 0) return 0
@@ -115,7 +121,10 @@ export function partitionLossProbability(model: ClusterModel): number {
   return state[0]![model.replicationFactor]!
 }
 
-/** A single replica is never repaired. Its repair rate is set to zero because the matrix needs a finite value. */
+/**
+ * Returns the Markov chain's rates. A lone replica is never repaired, so its repair rate, which could be infinite, is
+ * set to zero.
+ */
 const chainRates = (model: ClusterModel, nodeCount: number): GroupRates => {
   const rates = groupRatesAt(model, nodeCount)
   return model.replicationFactor === 1 ? { ...rates, repairsPerSecond: 0 } : rates
@@ -132,7 +141,10 @@ export function binomialAtLeast(count: number, least: number, share: number): nu
   return total
 }
 
-/** The fraction of time that a replica is down unplanned. Restarts and losses are independent renewal processes. */
+/**
+ * The fraction of time that a replica is down because of failures. Restarts and data losses are treated as independent
+ * renewal processes.
+ */
 export function replicaUnavailability(model: ClusterModel, nodeCount = model.nodeCount): number {
   const away = (share: number, seconds: number) => {
     const load = failuresPerSecond(model) * share * seconds
@@ -144,8 +156,8 @@ export function replicaUnavailability(model: ClusterModel, nodeCount = model.nod
 }
 
 /**
- * The steady-state fraction of time that a partition has fewer than `quorum` replicas up. The number that are down for an
- * upgrade is hypergeometric, and failures among the rest are binomial. Ignores growth and leader failover.
+ * The steady-state fraction of time that a partition has fewer than `quorum` replicas up. The number that are down for
+ * an upgrade is hypergeometric, and failures among the rest are binomial. Ignores growth and leader failover.
  */
 export function quorumUnavailability(model: ClusterModel, quorum: number): number {
   const { replicationFactor: replicas, nodeCount, upgradeNodesAtOnce } = model

@@ -1,6 +1,6 @@
 /**
- * One simulation run of the whole cluster, with random failures, scheduled upgrades, and new nodes every month. Events too
- * rare to occur in such runs are estimated by rare.ts.
+ * One simulation run of the whole cluster, with random failures, scheduled upgrades, and new nodes every month. Events
+ * too rare to occur in such runs are estimated by rare.ts.
  */
 
 import type { Random } from '@orbitkv/base'

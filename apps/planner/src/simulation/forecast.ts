@@ -1,7 +1,7 @@
 /**
- * Estimates a cluster's availability and probability of data loss, with confidence intervals, and compares availability with
- * a target. Combines whole-cluster runs, importance sampling of one partition, and closed-form results. The same model and
- * seed always give the same forecast.
+ * Estimates a cluster's availability and probability of data loss, with confidence intervals, and compares availability
+ * with a target. Combines whole-cluster runs, importance sampling of one partition, and closed-form results. The same
+ * model and seed always give the same forecast.
  */
 
 import { Random } from '@orbitkv/base'
@@ -33,13 +33,16 @@ export interface SimulationOptions {
   readonly seed: number
   /** The required availability, such as 0.9999. */
   readonly targetAvailability?: number
-  /** The number of importance sampling paths. The error falls with its square root. */
+  /** The number of single-partition histories to draw for importance sampling. The error falls with its square root. */
   readonly paths?: number
   /** The work budget for whole-cluster runs, counted in replicas visited. There are always 4 to 400 runs. */
   readonly visitsMax?: number
 }
 
-/** `undecided` means that the confidence interval contains the target. More paths or visits narrow it. */
+/**
+ * Whether the availability meets the target. It is `undecided` if the confidence interval contains the target; raising
+ * `paths` or `visitsMax` narrows the interval.
+ */
 export type Verdict = 'holds' | 'fails' | 'undecided'
 
 export interface Availability {
@@ -50,7 +53,7 @@ export interface Availability {
 export interface AvailabilityByKind {
   readonly read: Availability
   readonly write: Availability
-  /** At least one replica is up. */
+  /** The availability of the data itself, meaning that at least one replica is up. */
   readonly data: Availability
 }
 
@@ -69,7 +72,10 @@ export interface ClusterForecast {
     readonly cluster: Estimate
     readonly partitionsExpected: number
   }
-  /** Analytic results. They assume independent replicas, no growth (for availability) and exponential durations (for loss). */
+  /**
+   * Analytic results. They assume independent replicas, no growth (for availability) and exponential durations (for
+   * loss).
+   */
   readonly closedForm: {
     readonly partitionReadAvailability: number
     readonly partitionWriteAvailability: number
@@ -85,7 +91,7 @@ const runsMin = 4
 const runsMax = 400
 /** The number of outages, over all runs, needed for a reliable confidence interval. */
 const outagesMin = 30
-/** Fewer outages suffice if they cover at least this fraction of the time. */
+/** A direct measurement is also used with fewer outages, if they cover at least this fraction of the time. */
 const shareMin = 0.1
 const lossRunsMin = 10
 
@@ -174,11 +180,12 @@ function runClusters(model: ClusterModel, random: Random, visitsMax: number): Cl
 }
 
 /**
- * The fraction of time that any partition is unavailable. It is measured directly if the runs had enough outages.
+ * Estimates the fraction of time that any partition is unavailable. It is measured directly if the runs had enough
+ * outages.
  *
- * Otherwise it is a union bound over all sets of nodes whose joint failure breaks a quorum, plus the leaderless time after
- * each node's failure. One set's probability is a partition's unavailability divided by its number of such sets. The bound
- * is tight when outages are rare.
+ * Otherwise it is a union bound: the sum over all sets of nodes whose joint failure breaks a quorum, plus the
+ * leaderless time after each node's failure. The probability that one such set is down is a partition's unavailability
+ * divided by the number of such sets among its replicas. The bound is tight when outages are rare.
  */
 function clusterUnavailability(
   model: ClusterModel,
@@ -206,7 +213,11 @@ function clusterUnavailability(
   }
 }
 
-/** The probability that any partition is lost. Overlapping copysets make this an overestimate, but only when loss is common. */
+/**
+ * Estimates the probability that any partition is lost. If the runs saw too few losses, it treats the copysets (the
+ * sets of nodes that hold a partition) as independent. They overlap, so that overestimates, but only when loss is
+ * common.
+ */
 function clusterLoss(model: ClusterModel, rare: RareEstimates, runs: ClusterRuns): Estimate {
   if (runs.runsWithLoss >= Math.min(lossRunsMin, runs.count))
     return { ...wilsonInterval(runs.runsWithLoss, runs.count), method: 'counted' }

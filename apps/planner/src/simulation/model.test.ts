@@ -70,7 +70,7 @@ describe('cluster model', () => {
 
   test('re-replication uses one node for each copyset of the lost node', () => {
     const slow = { ...base, rereplicationPerNodeBytesPerSecond: 1e9 }
-    // 30 partitions per node: 30 nodes each receive one.
+    // Each node holds 30 partitions, so 30 other nodes each receive one of them in parallel.
     assert.equal(copySeconds(clusterModel(slow), 100), 1000 / 30)
     assert.equal(copySeconds(clusterModel({ ...slow, partitionCount: 100_000 }), 100), 1000 / 99)
     assert.equal(copySeconds(clusterModel({ ...slow, placement: 'copysets', scatterWidthNodes: 8 }), 100), 1000 / 4)

@@ -1,8 +1,8 @@
 /**
  * The parameters of a simulated cluster, their validation, and the deterministic quantities derived from them.
  *
- * One table gives each numeric parameter's default and range. `checkClusterModel` returns all errors, so that the planner
- * can report them with its own; `clusterModel` throws. The rest of the simulation assumes a validated model.
+ * One table gives each numeric parameter's default and range. `checkClusterModel` returns all errors, so that the
+ * planner can report them with its own; `clusterModel` throws. The rest of the simulation assumes a validated model.
  */
 
 import { simulationErrors } from './errors.ts'
@@ -22,7 +22,10 @@ export interface ClusterModel {
   /** How many replicas must be up for a read, and for a write. */
   readonly readQuorum: number
   readonly writeQuorum: number
-  /** Whether partitions have leaders. If so, a leader's failure makes its partition unavailable until failover completes. */
+  /**
+   * Whether partitions have leaders. If so, a leader's failure makes its partition unavailable until failover
+   * completes.
+   */
   readonly hasLeaders: boolean
   /** Mean failures per node per month: 0.01 means that 1% of the nodes fail each month. */
   readonly nodeFailuresPerMonth: number
@@ -43,7 +46,10 @@ export interface ClusterModel {
   readonly upgradeNodesAtOnce: number
   readonly upgradeRestartSeconds: number
   readonly horizonDays: number
-  /** The distribution of downtimes; both have the same mean. The closed-form loss probability assumes `exponential`. */
+  /**
+   * Whether downtimes are constant or exponentially distributed with the same mean. The closed-form loss probability
+   * assumes `exponential`.
+   */
   readonly durations: 'fixed' | 'exponential'
 }
 
@@ -199,8 +205,9 @@ export const upgradeBatches = (model: ClusterModel, nodeCount: number): number =
   Math.ceil(nodeCount / model.upgradeNodesAtOnce)
 
 /**
- * The evenly spaced start times of rolling upgrades. `phase`, in [0, 1), is how far time zero lies between two starts. The
- * first upgrade therefore starts at or before time zero, and may still be running then.
+ * Returns the evenly spaced start times of the rolling upgrades. `phase`, in [0, 1), is the fraction of the interval
+ * between upgrades that has already passed at time zero. The first upgrade therefore starts at or before time zero, and
+ * may still be running then.
  */
 export function upgradeStartsSeconds(model: ClusterModel, phase: number): number[] {
   if (model.upgradesPerYear === 0) return []
@@ -209,7 +216,11 @@ export function upgradeStartsSeconds(model: ClusterModel, phase: number): number
   return Array.from({ length: count }, (_, index) => (index - phase) * everySeconds)
 }
 
-/** The number of node permutations to split into copysets. Each adds `replicationFactor - 1` to a node's scatter width. */
+/**
+ * The number of random node orderings that copyset placement needs. Each ordering is cut into groups of
+ * `replicationFactor` nodes (copysets), and so gives every node `replicationFactor - 1` more nodes to share data with.
+ * Enough orderings are used to reach `scatterWidthNodes`.
+ */
 export const copysetPermutations = (model: ClusterModel): number =>
   Math.ceil(model.scatterWidthNodes / (model.replicationFactor - 1))
 
@@ -221,8 +232,8 @@ export function choose(count: number, size: number): number {
 }
 
 /**
- * The expected number of distinct sets of `size` nodes that all hold a replica of the same partition. With the default size,
- * this is the number of copysets.
+ * The expected number of distinct sets of `size` nodes that all hold a replica of the same partition. With the default
+ * size, this is the number of copysets.
  */
 export function copysetCount(model: ClusterModel, nodeCount: number, size = model.replicationFactor): number {
   const { partitionCount, replicationFactor } = model
@@ -235,8 +246,9 @@ export function copysetCount(model: ClusterModel, nodeCount: number, size = mode
 }
 
 /**
- * The time to re-replicate a lost node's data. Each of its copysets copies to a different node, in parallel. The receivers
- * are the bottleneck, since each copyset has `replicationFactor - 1` senders.
+ * The time to re-replicate a lost node's data. Each copyset (group of nodes with the same partitions) that included the
+ * node copies its data to a different node, in parallel. The receivers are the bottleneck, since each copyset has
+ * `replicationFactor - 1` senders.
  */
 export function copySeconds(model: ClusterModel, nodeCount: number): number {
   const partitionsOfNode = Math.ceil((model.partitionCount * model.replicationFactor) / nodeCount)
@@ -245,6 +257,9 @@ export function copySeconds(model: ClusterModel, nodeCount: number): number {
   return model.bytesPerNode / (parallel * model.rereplicationPerNodeBytesPerSecond)
 }
 
-/** The mean time that a lost replica is missing. Partitions are copied in turn, so on average it waits half the copy time. */
+/**
+ * The mean time until a lost replica is rebuilt. A node's partitions are copied one after another, so after the failure
+ * is detected, the average replica waits for half of the total copy time.
+ */
 export const lostSecondsMean = (model: ClusterModel, nodeCount: number): number =>
   model.detectionSeconds + copySeconds(model, nodeCount) / 2

@@ -1,10 +1,10 @@
 /**
  * The assignment of replicas to nodes. Replica `partition * replicationFactor + i` is the i-th of its partition.
  *
- * Placement follows Copyset Replication (Cidon, Rumble, Stutsman, Katti, Ousterhout and Rosenblum, Copysets: Reducing the
- * Frequency of Data Loss in Cloud Storage, USENIX ATC 2013): a random permutation of the nodes is split into sets of
- * `replicationFactor`. `copysets` reuses the sets of a few permutations. `spread` draws a new set for every partition, which
- * balances nodes as real systems do.
+ * Placement follows Copyset Replication (Cidon, Rumble, Stutsman, Katti, Ousterhout and Rosenblum, Copysets: Reducing
+ * the Frequency of Data Loss in Cloud Storage, USENIX ATC 2013): a random permutation of the nodes is split into sets
+ * of `replicationFactor`. `copysets` reuses the sets of a few permutations. `spread` draws a new set for every
+ * partition, which balances nodes as real systems do.
  *
  * Invariant: no partition has two replicas on one node.
  */
@@ -20,7 +20,9 @@ export class Placement {
   /** Each replica's index in its node's `replicasOf` list. */
   readonly #indexInNode: Int32Array
 
-  /** `setOf` returns the nodes of a partition. It is called once per partition, in order. */
+  /**
+   * Places every partition on the nodes that `setOf` returns for it. `setOf` is called once per partition, in order.
+   */
   constructor(
     replicationFactor: number,
     nodeCount: number,

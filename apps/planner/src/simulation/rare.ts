@@ -6,12 +6,12 @@
  * and weighted by its likelihood ratio. The techniques are:
  * - Forcing: the first failure is made likely to occur within the simulated period.
  * - Balanced failure biasing: while replicas are down, the next failure is made likely to occur before they recover,
- *   with losses and restarts equally likely. For both, see Shahabuddin, Importance Sampling for the Simulation of Highly
- *   Reliable Markovian Systems, Management Science 40 (1994); Nicola, Shahabuddin and Nakayama, Techniques for Fast
- *   Simulation of Models of Highly Dependable Systems, IEEE Transactions on Reliability 50 (2001).
- * - Defensive mixture: one path in five is drawn with the true rates, and weights are computed for the mixture. No weight
- *   then exceeds five, so the result is never worse than plain simulation with a fifth of the paths. See Hesterberg,
- *   Weighted Average Importance Sampling and Defensive Mixture Distributions, Technometrics 37 (1995).
+ *   with losses and restarts equally likely. For both, see Shahabuddin, Importance Sampling for the Simulation of
+ *   Highly Reliable Markovian Systems, Management Science 40 (1994); Nicola, Shahabuddin and Nakayama, Techniques for
+ *   Fast Simulation of Models of Highly Dependable Systems, IEEE Transactions on Reliability 50 (2001).
+ * - Defensive mixture: one path in five is drawn with the true rates, and weights are computed for the mixture. No
+ *   weight then exceeds five, so the result is never worse than plain simulation with a fifth of the paths. See
+ *   Hesterberg, Weighted Average Importance Sampling and Defensive Mixture Distributions, Technometrics 37 (1995).
  */
 
 import type { Random } from '@orbitkv/base'
@@ -36,7 +36,7 @@ export interface RareEstimates {
   readonly loss: Estimate
   /** For each of `measures`: the fraction of time that a partition is unavailable. */
   readonly unavailability: readonly Estimate[]
-  /** The number of paths that lost the partition. The confidence interval is unreliable below about 30. */
+  /** The number of sampled histories that lost the partition. The confidence interval is unreliable below about 30. */
   readonly lossPaths: number
 }
 
@@ -65,7 +65,10 @@ export function estimatePartition(model: ClusterModel, options: RareOptions): Ra
   }
 }
 
-/** Restarts and upgrades do not affect loss. Omitting them lets more paths reach a loss. */
+/**
+ * Returns the model without restarts and upgrades. They do not affect data loss, and omitting them lets more simulated
+ * histories reach a loss.
+ */
 const lossesOnly = (model: ClusterModel): ClusterModel => ({
   ...model,
   nodeFailuresPerMonth: model.nodeFailuresPerMonth * model.permanentShare,
@@ -97,7 +100,10 @@ class Sum {
     this.#sumOfSquares += value * value
   }
 
-  /** Without any hits, the upper bound is the rule of three (3 / paths) times the largest possible weight. */
+  /**
+   * Returns the mean with its confidence interval. If the event never occurred, the upper bound is `3 / paths` (the
+   * rule of three) times the largest possible weight.
+   */
   estimate(paths: number, isPossible: boolean): Estimate {
     const method = 'importance sampling'
     if (this.hits === 0) return { value: 0, low: 0, high: isPossible ? Math.min(1, 3 / paths / plainShare) : 0, method }
@@ -123,7 +129,7 @@ class PartitionPaths {
   readonly #restartRate: number
   readonly #failuresExpected: number
   readonly #upgradesExpected: number
-  /** How long before an upgrade a failure can occur and still overlap it. */
+  /** The longest time by which a data loss, or a restart, can precede an upgrade and still overlap it. */
   readonly #lossReach: number
   readonly #restartReach: number
 
@@ -147,7 +153,9 @@ class PartitionPaths {
     this.replicas = new Replicas(model, placement, model.replicationFactor, random)
   }
 
-  /** Simulates one path and returns its weight. The weighted mean over paths is an unbiased estimate for the true rates. */
+  /**
+   * Simulates one path and returns its weight. The weighted mean over paths is an unbiased estimate for the true rates.
+   */
   draw(sampling: 'biased' | 'plain'): number {
     if (sampling === 'plain') {
       this.#run('plain')
@@ -157,7 +165,10 @@ class PartitionPaths {
     return 1 / (plainShare + (1 - plainShare) * Math.exp(-logRatio))
   }
 
-  /** Returns the path's log likelihood ratio: its density under the true rates over that under the biased rates. */
+  /**
+   * Simulates one history with the true (`plain`) or the inflated (`biased`) failure rates. Returns its log likelihood
+   * ratio: its density under the true rates over that under the inflated rates.
+   */
   #run(sampling: 'biased' | 'plain'): number {
     const upgrades = this.#drawUpgrades()
     this.replicas.reset()
@@ -194,7 +205,10 @@ class PartitionPaths {
     return Math.min(upgradeAt, one > at ? one : Infinity, other > at ? other : Infinity)
   }
 
-  /** Fails a random node that has not already failed in this way. With one partition, node and replica indexes are equal. */
+  /**
+   * Fails a random node that has not already failed in this way. With one partition, node and replica indexes are
+   * equal.
+   */
   #fail(isLoss: boolean, at: number): void {
     const { replicas } = this
     const canFail = (node: number) => (isLoss ? !replicas.isLost(node, at) : !replicas.isRestarting(node, at))
@@ -209,7 +223,8 @@ class PartitionPaths {
   }
 
   /**
-   * Inflated failure rates. For a vulnerable period that is expected n times on a path, each occurrence gets about 1/n extra
+   * Returns the inflated failure rates. They are raised most while the partition is vulnerable, because a replica is
+   * down or an upgrade is near. If such a period is expected n times in a history, each one gets about 1/n extra
    * failures. A failure can precede or follow the start of an upgrade, so rates are raised both before and during one.
    */
   #biasedHazard({ away, unplanned, lastEnd }: Situation, plain: Hazard, at: number, upgradeAt: number): Hazard {

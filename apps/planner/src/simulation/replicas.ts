@@ -1,14 +1,14 @@
 /**
- * Tracks the replicas during one simulation run: which are down and until when, and the resulting unavailability and loss.
- * Used by cluster-run.ts (the whole cluster) and rare.ts (one partition).
+ * Tracks the replicas during one simulation run: which are down and until when, and the resulting unavailability and
+ * loss. Used by cluster-run.ts (the whole cluster) and rare.ts (one partition).
  *
- * Events must arrive in time order. The end of an outage is known when it starts, so no event queue is needed: each event
- * computes how long its partitions will be unavailable, and `#extend` adds only the time that is not yet counted.
+ * Events must arrive in time order. The end of an outage is known when it starts, so no event queue is needed: each
+ * event computes how long its partitions will be unavailable, and `#extend` adds only the time that is not yet counted.
  *
  * A restart applies to a whole node. A loss is tracked per replica, because replicas are rebuilt one at a time on other
- * nodes. Restarting a node that is already restarting, or losing a replica that is already lost, has no effect. Losses and
- * restarts are thus independent renewal processes, as closed-forms.ts assumes. A lost partition is unavailable until a
- * replica is back, as if it were restored at the re-replication rate.
+ * nodes. Restarting a node that is already restarting, or losing a replica that is already lost, has no effect. Losses
+ * and restarts are thus independent renewal processes, as closed-forms.ts assumes. A lost partition is unavailable
+ * until a replica is back, as if it were restored at the re-replication rate.
  */
 
 import type { Random } from '@orbitkv/base'
@@ -16,7 +16,10 @@ import { type ClusterModel, copySeconds, horizonSeconds, monthSeconds, nodeCount
 import type { Placement } from './placement.ts'
 import { exponential, unit } from './statistics.ts'
 
-/** The availability metrics. `data` needs one replica. `readQuorum` and `writeQuorum` ignore time without a leader. */
+/**
+ * The availability metrics. `read` and `write` need a quorum and a leader, `readQuorum` and `writeQuorum` need only a
+ * quorum, and `data` needs one replica.
+ */
 export const measures = ['read', 'write', 'data', 'readQuorum', 'writeQuorum'] as const
 
 const measureCount = measures.length
@@ -38,7 +41,10 @@ export interface Situation {
 
 export class Replicas {
   readonly placement: Placement
-  /** For each of `measures`: unavailable seconds summed over partitions, and seconds in which any partition was unavailable. */
+  /**
+   * For each of `measures`: unavailable seconds summed over partitions, and seconds in which any partition was
+   * unavailable.
+   */
   readonly partitionSeconds = new Float64Array(measureCount)
   readonly clusterSeconds = new Float64Array(measureCount)
   /** For each of `measures`: how often the cluster stopped being fully available. */
@@ -53,7 +59,7 @@ export class Replicas {
   readonly #copySecondsOfMonth: number[] = []
   /** For each of `measures`: the number of replicas that must be down to make a partition unavailable. */
   readonly #downMin: readonly number[]
-  /** Whether a single replica's outage breaks any measure, so that isolated outages must be counted too. */
+  /** True if one replica being down is enough to fail some measure, so that even isolated outages must be counted. */
   readonly #isOneTooFew: boolean
   readonly #replicaLostUntil: Float64Array
   readonly #nodeRestartsUntil: Float64Array
@@ -104,7 +110,7 @@ export class Replicas {
   isLost = (replica: number, at: number): boolean => this.#replicaLostUntil[replica]! > at
   isUp = (replica: number, at: number): boolean => this.endOfAbsence(replica) <= at
 
-  /** When a replica's current outage ends. In the past if it is up. */
+  /** Returns when a replica's current outage ends. If the replica is up, the result is not in the future. */
   endOfAbsence(replica: number): number {
     const node = this.placement.nodeOf[replica]!
     return Math.max(this.#replicaLostUntil[replica]!, this.#nodeRestartsUntil[node]!, this.#nodeUpgradesUntil[node]!)
@@ -134,7 +140,7 @@ export class Replicas {
     return now
   }
 
-  /** A node fails and comes back with its data. */
+  /** Simulates a failure after which the node restarts with its data. */
   restart(node: number, at: number): void {
     if (this.isRestarting(node, at)) return
     const seconds = this.#model.restartSeconds
@@ -166,7 +172,7 @@ export class Replicas {
     for (const replica of replicas) this.#noteAbsence(Math.floor(replica / this.#model.replicationFactor), at)
   }
 
-  /** A node fails and its data is gone. */
+  /** Simulates a failure that destroys the node's data. */
   lose(node: number, at: number): void {
     const model = this.#model
     const wasQuiet = this.#lastEnd <= at

@@ -1,7 +1,7 @@
 /**
  * Checks the simulation against exact results over several seeds. The whole cluster is compared with the binomial
- * distribution and the Markov chain; importance sampling is compared with both, and with plain simulation. Canaries show
- * that the comparisons detect small errors.
+ * distribution and the Markov chain; importance sampling is compared with both, and with plain simulation. Canaries
+ * show that the comparisons detect small errors.
  */
 
 import assert from 'node:assert/strict'
@@ -16,7 +16,10 @@ import { type Estimate, meanInterval } from './statistics.ts'
 
 type Interval = Pick<Estimate, 'value' | 'low' | 'high'>
 
-/** The distance of an estimate from the true value, in standard errors. More than five occurs by chance once in a million. */
+/**
+ * The distance of an estimate from the true value, in standard errors. It exceeds five by chance about once in a
+ * million.
+ */
 const errorsAway = ({ value, low, high }: Interval, truth: number): number =>
   Math.abs(value - truth) / ((high - low) / (2 * 1.96) || Number.MIN_VALUE)
 
@@ -42,7 +45,10 @@ const partitionShare = (model: ClusterModel, random: Random, measure: (typeof me
   runCluster(model, random).replicas.partitionSeconds[measures.indexOf(measure)]! /
   (model.partitionCount * horizonSeconds(model))
 
-/** Nodes fail weekly, restart in an hour, and are re-replicated in four. Outages are common enough to observe without biasing. */
+/**
+ * Nodes fail weekly, restart in an hour, and are re-replicated in four. Outages are common enough to observe without
+ * biasing.
+ */
 const unreliable: ClusterModelInput = {
   nodeCount: 12,
   partitionCount: 120,

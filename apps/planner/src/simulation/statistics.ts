@@ -8,8 +8,8 @@ export interface Estimate {
   readonly low: number
   readonly high: number
   /**
-   * `counted`: observed directly in whole-cluster runs. `importance sampling`: from simulating one partition with inflated
-   * failure rates and reweighting the results. `union bound`: that estimate, summed over partitions.
+   * `counted`: observed directly in whole-cluster runs. `importance sampling`: from simulating one partition with
+   * inflated failure rates and reweighting the results. `union bound`: that estimate, summed over partitions.
    */
   readonly method: 'counted' | 'importance sampling' | 'union bound'
 }
@@ -20,7 +20,7 @@ const z = 1.959963984540054
 /** A uniform random number in the open interval (0, 1). */
 export const unit = (random: Random): number => (random.uint32() + 0.5) / 2 ** 32
 
-/** A duration with this mean, exponentially distributed; Infinity for a mean of Infinity. */
+/** Draws an exponentially distributed duration with this mean. Returns Infinity if the mean is Infinity. */
 export const exponential = (random: Random, mean: number): number => -Math.log(unit(random)) * mean
 
 /**
@@ -43,8 +43,9 @@ export function meanInterval(sum: number, sumOfSquares: number, count: number): 
 }
 
 /**
- * The Wilson score interval for `hits` successes in `count` trials (E. B. Wilson, Probable Inference, the Law of Succession,
- * and Statistical Inference, 1927). Unlike the normal approximation, it has nonzero width at 0 and `count` hits.
+ * The Wilson score interval for `hits` successes in `count` trials (E. B. Wilson, Probable Inference, the Law of
+ * Succession, and Statistical Inference, 1927). Unlike the normal approximation, it has nonzero width at 0 and `count`
+ * hits.
  */
 export function wilsonInterval(hits: number, count: number): Omit<Estimate, 'method'> {
   const share = hits / count
