@@ -28,7 +28,10 @@ export function fitsLimits({ keyStart, keyEnd, valueStart, valueEnd }: Change, v
   return keyEnd - keyStart <= defaultLimits.keyBytesMax && valueEnd - valueStart <= valueBytesMax
 }
 
-/** Deletes may use the disk reserve, and so may the few puts that freeing space depends on. */
+/**
+ * Whether a batch may use the disk space that is reserved for a full disk. Deletes may, and so may the few puts that
+ * are needed to free space.
+ */
 export function mayUseReserve(changes: readonly Change[]): boolean {
   for (let i = 0; i < changes.length; i++) {
     const { kind, keyspace } = changes[i]

@@ -1,8 +1,9 @@
 /**
  * The log as a sequence of batches: append, sync, publish and truncate, over the segment files of log.ts.
  *
- * It knows no index. A backend supplies an `AppliedState` and a `RecordWriter` and reuses the rest.
- * Whatever can refuse a batch (limits, space, epoch) is checked before its first byte is written.
+ * A batch is published when it becomes visible to reads, and sealed when its checksums are computed. This class knows
+ * nothing about indexes. A backend supplies an `AppliedState` and a `RecordWriter` and reuses the rest. Whatever can
+ * refuse a batch (limits, space, epoch) is checked before its first byte is written.
  */
 
 import { assert, MiB } from '@orbitkv/base'
@@ -19,10 +20,16 @@ import { type BatchHead, newBatchHead } from './segments/scan.ts'
 import type { Segment } from './segments/segment.ts'
 import { walkBatches } from './segments/walk.ts'
 
-/** Size limit for extending the open batch. It bounds what a crash can lose and what one checksum covers. */
+/**
+ * The newest batch accepts further changes up to this size. The limit bounds what a crash can lose and how much one
+ * checksum covers.
+ */
 const extendedBytesMax = 1 * MiB
 
-/** The state that a log drives. The log moves its watermarks. */
+/**
+ * The backend's indexed state, to which the log applies its batches. The log updates the `appended*` fields for the
+ * newest batch, and the `published*` fields for the newest batch that is visible to reads.
+ */
 export interface AppliedState {
   appendedPosition: number
   appendedRevision: number
@@ -32,18 +39,21 @@ export interface AppliedState {
   publishedTime: number
   /** Applies an encoded batch, found by recovery or received from a leader. */
   applyBatch(segment: Segment, head: BatchHead): void
-  /** Reverts the newest batch, which is unpublished. */
+  /** Reverts the newest batch, which must not be visible to reads yet. */
   undoBatch(segment: Segment, head: BatchHead): void
-  /** Records from this offset on are unpublished. */
+  /** Makes the records at and after this offset invisible to reads, because they are not published yet. */
   hideFrom(segment: number, offset: number): void
   showAll(): void
 }
 
-/** Encodes new changes and applies them in one step, since a record's version comes from the lookup that indexes it. */
+/** Encodes new changes and indexes them in one step, because the index lookup also yields each record's version. */
 export interface RecordWriter {
   /** Throws if the state has no capacity for the changes. */
   admit(changes: readonly Change[]): void
-  /** Adds records at an offset and returns their end. With `mayRewrite`, a put may replace one of the same batch. */
+  /**
+   * Writes the records at `offset` and returns their end offset. With `mayRewrite`, a put may replace an earlier put in
+   * the same batch.
+   */
   write(batch: NewestBatch, offset: number, changes: readonly Change[], revision: number, mayRewrite: boolean): number
   /** Adds one record and returns its end, or undefined if the change needs a batch of its own. */
   extend(batch: NewestBatch, change: Change, revision: number): number | undefined
@@ -72,7 +82,7 @@ export class BatchLog {
   durablePosition = 0
   /** The epoch of the newest batch, which later batches inherit. */
   epoch = 0
-  /** Recovery skipped damage, so walks verify each batch. */
+  /** Whether recovery skipped damaged bytes. If so, scans of the log verify each batch. */
   isDamaged = false
   readonly #options: BatchLogOptions
   readonly #log: Log
@@ -81,7 +91,7 @@ export class BatchLog {
   readonly #unpublished: Unpublished[] = []
   readonly #spans = new RecordSpans()
   readonly #head = newBatchHead()
-  /** The newest batch, until it is sealed. */
+  /** The newest batch, for as long as it accepts more changes. */
   #open: NewestBatch | undefined
   /** The running sync or truncation. Only one runs at a time. */
   #running: Promise<void> | undefined
@@ -204,7 +214,7 @@ export class BatchLog {
     return this.durablePosition
   }
 
-  /** Waits until no sync or truncation runs. Their failures go to their callers. */
+  /** Waits until no sync or truncation is running. Their errors go only to the callers that started them. */
   async idle(): Promise<void> {
     while (this.#running !== undefined) await this.#running.catch(() => undefined)
   }
@@ -251,7 +261,7 @@ export class BatchLog {
     }
   }
 
-  /** Every batch after a position, published or not. The `head` object is reused for each. */
+  /** Iterates over every batch after a position, whether or not it is visible to reads. The `head` object is reused. */
   walk(position: number): Iterable<{ segment: Segment; head: BatchHead }> {
     return walkBatches(this.#log, this.#options.directory, position, this.isDamaged)
   }

@@ -10,7 +10,7 @@ import type { LogSettings } from './config.ts'
 
 const segmentsPerDiskMin = 16
 const segmentBytesMin = 1 * MiB
-/** Bounds the headroom where segments were written while the disk had more space. */
+/** Caps the headroom as a fraction of the disk, in case large segments were written while the disk had more space. */
 const headroomShareMax = 1 / 4
 
 export interface DiskBudget {
@@ -18,7 +18,7 @@ export interface DiskBudget {
   readonly diskFreeBytes: number
   /** Like `diskFreeBytes`, but also limited by `storedBytesMax`. */
   readonly freeBytes: number
-  /** The size at which a segment ends. */
+  /** The size at which the log starts a new segment. */
   readonly segmentBytes: number
 }
 

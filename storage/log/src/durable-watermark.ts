@@ -1,9 +1,9 @@
 /**
  * The durable watermark, stored in the file `durable`: how far the log was durable when it was last closed.
  *
- * It stays true until the log is truncated, so a stale value is harmless. It tells recovery that anything missing below it
- * is corruption rather than a torn write. The file is 16 bytes: magic u32, segment u32, bytes u32, and the CRC-32C of the
- * first twelve. Spec: docs/formats/log-v1.md
+ * A stale value is harmless, because it remains a valid lower bound until the log is truncated. It tells recovery that
+ * anything missing below it is corruption rather than a torn write. The file is 16 bytes: magic u32, segment u32, bytes
+ * u32, and the CRC-32C of the first twelve. Spec: docs/formats/log-v1.md
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -22,7 +22,7 @@ const fields = layout('durable watermark', fileBytes, {
   checksum: u32(12),
 })
 
-/** Durably replaces the watermark. On a full disk the old one stays, and is still true. */
+/** Durably replaces the watermark. If the disk is full, the old watermark stays and is still a valid lower bound. */
 export async function writeDurableWatermark(disk: Disk, directory: string, address: LogAddress): Promise<void> {
   const bytes = new Uint8Array(fileBytes)
   const words = new Uint32Array(bytes.buffer)

@@ -1,9 +1,10 @@
 /**
- * Iterates over the published batches after a position, in order. After reaching the end, it can be called again and
- * continues with newly published batches. Implements `Engine.changes`, on which every change feed is built.
+ * Iterates over the published (committed and visible) batches after a position, in order. After reaching the end, it
+ * can be called again and continues with newly published batches. Implements `Engine.changes`, on which every change
+ * feed is built.
  *
- * It holds an offset rather than a view, because between two steps a segment may be sealed, compacted, or truncated after
- * the published position.
+ * The iterator holds an offset rather than a view of the bytes, because between two calls a segment may be sealed,
+ * compacted, or truncated after the published position.
  */
 
 import { type CommittedBatch, engineErrors } from '@orbitkv/engine'
@@ -18,7 +19,7 @@ import { loadKnownHead } from './segments/walk.ts'
 export interface FollowOptions {
   readonly log: Log
   readonly directory: BatchDirectory
-  /** Recovery skipped damage, so each batch must be validated. */
+  /** Whether recovery skipped damaged bytes. If so, each batch must be validated. */
   readonly isDamaged: boolean
   readonly publishedPosition: () => number
 }

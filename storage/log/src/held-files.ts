@@ -13,7 +13,6 @@ import { segmentHeaderBytes } from './segments/format.ts'
 import type { BatchHead } from './segments/scan.ts'
 import { decodeHeader, type Segment } from './segments/segment.ts'
 
-/** A pinned file. */
 interface Held {
   readonly bytes: number
   holders: number
@@ -54,7 +53,7 @@ export class HeldFiles {
     const { position, revision, time } = isInLog ? newest.head : contents.base
     assert(position === upTo, 'the published position is in the log or at its base')
     const files = [...this.#sortedFiles(), ...(isInLog ? this.#logFiles(newest) : [])]
-    // The log is complete until the first compaction.
+    // Until the first compaction, the log holds the store's whole history.
     const isComplete = contents.generation === 0
     const oldest = { revision: isComplete ? 0 : contents.oldestRevision, time: isComplete ? 0 : oldestTime }
     for (const { path, bytes } of files) {
@@ -76,7 +75,7 @@ export class HeldFiles {
     else held.isObsolete = true
   }
 
-  /** Disk space used only by pinned files. */
+  /** Disk space used by files that the store no longer needs but that are still pinned. */
   get leftBehindBytes(): number {
     let sum = 0
     for (const { bytes, isObsolete } of this.#held.values()) if (isObsolete) sum += bytes

@@ -1,5 +1,5 @@
 /**
- * The names inside a store directory, and what counts as an empty one. Loads nothing else of the log.
+ * The file names inside a store directory, and the test for an empty directory. Imports no other module of the log.
  *
  *   orbit.json   the manifest (manifest.ts)
  *   lock         held while a writer has the store open

@@ -1,6 +1,7 @@
 /**
- * The log: an ordered list of segments, one of them active. Handles disk space, writing, syncing and truncation, and leaves the
- * meaning of batches to the engine.
+ * The log: an ordered list of segments, of which the active one receives appends. The active segment is built in an
+ * image, an in-memory copy of its file. Handles disk space, writing, syncing and truncation, and leaves the meaning of
+ * batches to the engine.
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
@@ -41,21 +42,21 @@ export interface LogAddress {
   readonly bytes: number
 }
 
-/** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for a millisecond. */
+/** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
 const blockingSyncBytesMax = 512 * KiB
 
-/** The active image is prefaulted at least this far ahead of the log: one huge page. */
+/** The active segment's buffer is prefaulted at least this far beyond the end of the log. This is one huge page. */
 const pagesAheadBytes = 2 * MiB
 
 /** Trailing zeros up to this fraction of a full segment are not worth truncating. */
 const zerosLeftShare = 1 / 256
 
-/** Ratio of segment size to window size: a 64 MiB segment is streamed through a 4 MiB window. */
+/** Ratio of segment size to streaming buffer (window) size. A 64 MiB segment is streamed through a 4 MiB window. */
 const windowsPerSegment = 16
-/** With compression a window must fit several blocks, or blocks would be cut short. */
+/** Minimum window size. With compression, a window must fit several blocks, or blocks would be cut short. */
 const windowBytesMin = { none: 4 * KiB, zstd: 64 * KiB }
 
-/** File descriptors reserved for deletes and for compaction, which frees descriptors: each segment holds one. */
+/** File descriptors reserved for deletes and compaction. Each segment holds a descriptor, and compaction frees them. */
 const reservedDescriptors = 8
 
 const noBytes = new Uint8Array(0)
@@ -75,9 +76,9 @@ export class Log {
   onStart = (_segment: Segment): void => {}
   /** Called with the duration of each sync of a segment. */
   onSync = (_ms: number): void => {}
-  /** Bytes of a segment's records that were overwritten. */
+  /** Returns how many bytes of a segment belong to records that have since been overwritten. */
   deadBytesOf: (segment: number) => number = () => 0
-  /** Given the available disk space, how much puts must leave for a state that has its own files. */
+  /** Returns how much of the available disk space puts must leave free for a backend that has files of its own. */
   stateHeadroomBytes: (availableBytes: number) => number = () => 0
   /** Whether to prefault new mappings, for an engine that reads sealed segments randomly. */
   prefaults = false
@@ -92,14 +93,14 @@ export class Log {
   #active: Segment | undefined
   /** The segment manifest. Compaction replaces it once the new one is durable. */
   contents: SegmentManifest = emptySegmentManifest
-  /** Publishes the watermark to readers in other processes and threads. Absent if this log is itself a reader's. */
+  /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
   publisher: WatermarkPublisher | undefined
   #durable: LogAddress = { segment: 0, bytes: 0 }
   #directoryDirty = false
   /** Bytes written since the last sync began, including zero fill: roughly what the next sync will flush. */
   #unsyncedBytes = 0
   #writtenBytes = 0
-  /** How far the active image has been prefaulted. */
+  /** How far the active segment's buffer has been prefaulted. */
   #prefaultedTo: LogAddress = { segment: 0, bytes: 0 }
   #poison: string | undefined
   readonly reserveFile: ReserveFile
@@ -131,7 +132,6 @@ export class Log {
     this.publisher = publisher
   }
 
-  /** Returns a random unsigned 32-bit integer. */
   randomUint32(): number {
     return this.#options.randomUint32()
   }
@@ -150,7 +150,7 @@ export class Log {
     return this.#poison
   }
 
-  /** Syncs of segment files since it was opened. */
+  /** Number of segment file syncs since the log was opened. */
   get syncs(): number {
     return this.#syncs
   }
@@ -171,7 +171,7 @@ export class Log {
     return this.segments.findLast((segment) => segment?.kind === 'log')
   }
 
-  /** The log segment that follows another. */
+  /** Returns the first log segment after segment `number`. */
   logAfter(number: number): Segment {
     const next = this.segments.find((segment, i) => i > number && segment?.kind === 'log')
     assert(next !== undefined, 'a log segment that is not the active one is followed by another')
@@ -201,7 +201,7 @@ export class Log {
     segment.file.close()
   }
 
-  /** Switches a sealed segment to an identical copy of its file. `releases` is as for `drop`. */
+  /** Switches a sealed segment to an identical copy of its file. With `releases`, the old mapping is freed at once. */
   reopen(segment: Segment, file: DiskFile, releases: boolean): void {
     const { mapping } = segment
     segment.file.close()
@@ -212,14 +212,13 @@ export class Log {
     if (releases) mapping.release()
   }
 
-  /** Bytes of batches and sorted records. */
+  /** Total size of the data in all segments, excluding preallocated space. */
   get storedBytes(): number {
     let bytes = 0
     for (const segment of this.inOrder()) bytes += segment.end
     return bytes
   }
 
-  /** Segments that exist, in order. */
   *inOrder(): Iterable<Segment> {
     for (const segment of this.segments) if (segment !== undefined) yield segment
   }
@@ -272,10 +271,10 @@ export class Log {
     try {
       availableBytes = this.#options.disk.freeBytes(this.directory)
     } catch (error) {
-      // Unknown: the allocation itself will report a full disk.
+      // If the free space is unknown, the allocation itself will report a full disk.
       if (!(error instanceof OrbitError)) throw error
     }
-    // Puts resume only once the reserve is held again.
+    // Puts may resume only after the reserve file has been recreated, so leave space for it.
     if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
     availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
     return diskBudget(availableBytes, this.inOrder(), this.#options.config)
@@ -286,7 +285,7 @@ export class Log {
     return !this.#didAllocate || !this.reserveFile.isHeld
   }
 
-  /** Checked only when the log allocates more disk space. Preallocated space can always be used. */
+  /** Throws if `bytes` exceeds the free space or the quota. Preallocated space is used without this check. */
   #assertSpace(bytes: number, diskFreeBytes: number): void {
     if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.directory })
     const { storedBytesMax } = this.#options.config
@@ -458,7 +457,7 @@ export class Log {
       throw diskErrors.too_many_open_files({ path: `a new segment in ${this.directory}` })
     }
     const number = this.takeNumber()
-    // A batch larger than a segment gets one of its own size.
+    // A batch larger than the segment size gets a segment that is just large enough.
     const capacity = Math.max(config.segmentBytes, align8(segmentHeaderBytes + bytes))
     const path = `${this.directory}/${segmentFileName(number)}`
     const image = this.images.take(capacity)
@@ -483,7 +482,7 @@ export class Log {
     segment.zeroedEnd = segment.end
   }
 
-  /** Whether a sealed segment is read from its image: for a while, or permanently if files cannot be mapped. */
+  /** Whether sealed segments are read from their in-memory images: temporarily, or always if files cannot be mapped. */
   get readsImages(): boolean {
     return this.images.areKept || !this.#maps
   }
@@ -508,7 +507,7 @@ export class Log {
     this.images.giveBack(image)
   }
 
-  /** Maps a segment's file. Unlike `seal`, leaves its image to the caller. */
+  /** Maps a segment's file. Unlike `seal`, this does not return the segment's in-memory image to the pool. */
   map(segment: Segment): void {
     segment.mapFile(this.#options.config.adviseRandom ? 'random' : 'normal')
     if (this.prefaults) segment.mapping?.advise('prefault')
@@ -536,8 +535,8 @@ export class Log {
   }
 
   /**
-   * Prefaults the image ahead of the log, because allocating and zeroing a 2 MiB page can block the event loop for
-   * milliseconds. Skipped at the start of a segment, to keep small stores small.
+   * Prefaults the active segment's buffer ahead of the log, because allocating and zeroing a 2 MiB page can block the
+   * event loop for milliseconds. Skipped at the start of a segment, to keep small stores small.
    */
   #prefault({ number, bytes, zeroedEnd }: Segment): void {
     const from = Math.max(zeroedEnd, this.#prefaultedTo.segment === number ? this.#prefaultedTo.bytes : 0)
@@ -548,8 +547,8 @@ export class Log {
   }
 
   /**
-   * Runs an operation that allocates disk space. On a full disk, deletes retry with the reserve; anything else throws
-   * `engine.full`.
+   * Runs an operation that allocates disk space. If the disk is full, a delete releases the reserve file and retries.
+   * Any other operation throws `engine.full`.
    */
   withSpace<Result>(deletesOnly: boolean, allocate: () => Result): Result {
     try {

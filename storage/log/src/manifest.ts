@@ -26,11 +26,11 @@ export interface Manifest {
   readonly storeId: string
   readonly createdAt: number
   readonly shards: number
-  /** Absent for `mmap`. */
+  /** The name of the storage backend. Absent for `mmap`. */
   readonly backend?: string | undefined
 }
 
-/** The format of a manifest that names a backend: older versions must refuse such a store. */
+/** The format version of a manifest that names a backend. It makes older versions refuse such a store. */
 const backendFormatVersion = 2
 
 const manifestBytesMax = 64 * 1024

@@ -22,7 +22,7 @@ export interface NewestBatchHead {
 export class NewestBatch {
   readonly segment: Segment
   readonly start: number
-  /** Whether the batch has a new revision, which further user changes may share. */
+  /** Whether the batch starts a new revision. If so, later user changes may join the batch and share that revision. */
   readonly changesUserData: boolean
   readonly #spans: RecordSpans
   #records = 0
@@ -36,8 +36,8 @@ export class NewestBatch {
   }
 
   /**
-   * Registers the record at `at`, whose value ends at `valueEnd`, and returns the next record's offset. Takes effect with
-   * `noteEnd`.
+   * Registers the record at `at`, whose value ends at `valueEnd`, and returns the next record's offset. The record
+   * becomes part of the batch when `noteEnd` is called.
    */
   add(at: number, valueEnd: number): number {
     this.#spans.set(this.#records++, at, valueEnd)

@@ -15,9 +15,15 @@ export interface EngineOptions<Settings = LogSettings> {
   readonly createIfMissing?: boolean
   /** Opens read-only, alongside any current or future writer. */
   readonly readOnly?: boolean
-  /** For `verify`, with `readOnly`: changes no file. A table engine does not replay its log, so reads see its last flush. */
+  /**
+   * Used by `verify` together with `readOnly`: opens the store without changing any file. An engine with on-disk tables
+   * then does not replay its log, so reads see the state of its last flush.
+   */
   readonly inspect?: boolean
-  /** Opens for replication: batches not known to be committed stay unpublished. The directory remains a replica. */
+  /**
+   * Opens the store as a replica, in which batches stay invisible to reads until they are known to be committed. The
+   * directory is marked as a replica permanently.
+   */
   readonly replica?: boolean
   /** Reports the progress of recovery. */
   readonly progress?: (bytesDone: number, bytesTotal: number) => void

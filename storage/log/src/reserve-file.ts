@@ -8,7 +8,7 @@ import { type Disk, writeZeros } from '@orbitkv/runtime'
 import { reservePath } from './layout.ts'
 
 export class ReserveFile {
-  /** A reserve of no bytes counts as held once it is taken. */
+  /** Whether the reserve is in place. A reserve of size zero has no file, and counts as held once `take` is called. */
   isHeld = false
   readonly #disk: Disk
   readonly #directory: string
@@ -28,7 +28,7 @@ export class ReserveFile {
     return this.isHeld
   }
 
-  /** Returns whether that freed any space. */
+  /** Deletes the file. Returns whether that freed any space. */
   release(): boolean {
     if (this.#bytes === 0 || !this.#disk.exists(this.#path)) return false
     this.#disk.remove(this.#path)
@@ -36,7 +36,7 @@ export class ReserveFile {
     return true
   }
 
-  /** Runs an operation, and again without the reserve if it fails for lack of space. */
+  /** Runs an operation. If it fails for lack of disk space, deletes the reserve file and runs it once more. */
   async spendOn<Result>(run: () => Promise<Result>): Promise<Result> {
     try {
       return await run()

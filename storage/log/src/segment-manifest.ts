@@ -20,9 +20,12 @@ export interface SortedEntry {
   readonly records: number
   readonly minRevision: number
   readonly maxRevision: number
-  /** The oldest retained revision when the segment was written. It holds no record deleted before that. Absent if unknown. */
+  /**
+   * The oldest retained revision when the segment was written. The segment holds no record that was deleted before that
+   * revision. Absent if unknown.
+   */
   readonly madeRevision?: number
-  /** Total size of its delete records. Absent if unknown. */
+  /** Total size of the segment's delete records. Absent if unknown. */
   readonly deletesBytes?: number
 }
 

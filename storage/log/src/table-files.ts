@@ -1,6 +1,6 @@
 /**
- * The files of a table backend in backups and replica snapshots. They are transferred under numbers, like segments, and
- * renamed on arrival. Spec: docs/formats/table-v1.md
+ * Handles the files of a table backend (one that keeps its keys on disk, such as `lsm_tree`) in backups and replica
+ * snapshots. They are transferred under numbers, like segments, and renamed on arrival. Spec: docs/formats/table-v1.md
  */
 
 import {
@@ -15,9 +15,9 @@ import { type Disk, makeDurableDirectory, type RandomUint32 } from '@orbitkv/run
 import { segmentFileName, shardDirectoryOf, tableDirectoryOf } from './layout.ts'
 
 /**
- * Adds a table's checkpoint to the pinned log files. A mutable file gets a new seed and number, so that it is copied again.
- * Its CRC-32C cannot distinguish it from an earlier copy: all files of one size that end with their own CRC have the same
- * checksum.
+ * Adds a table's checkpoint to the pinned log files. A mutable file gets a new seed and number, so that it is copied
+ * again. The file's CRC-32C could not be used to tell it from an earlier copy, because all files of one size that end
+ * with their own CRC have the same checksum.
  */
 export function holdTableFiles(
   log: FilesHold,
@@ -51,7 +51,7 @@ export function holdTableFiles(
   return { ...log, files, verify, contents: { ...log.contents, table: { backend, names } }, release }
 }
 
-/** Moves received table files from the shard directory to the table's, durably. */
+/** Durably moves received table files from the shard directory to the table directory, under their original names. */
 export async function installTableFiles(disk: Disk, path: string, { names }: HeldTable): Promise<void> {
   const directory = tableDirectoryOf(path)
   await makeDurableDirectory(disk, directory)

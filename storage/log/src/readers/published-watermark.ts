@@ -36,17 +36,17 @@ export const updateMode = {
   opening: 0,
   /** The writer has seen no reader, and updates the watermark a few times a second. */
   periodic: 1,
-  /** The writer updates the watermark before it acknowledges any write as published. */
+  /** The writer updates the watermark whenever writes become visible, before it acknowledges them. */
   immediate: 2,
 } as const
 
 export interface PublishedWatermark {
-  /** Identifies this value of the watermark. Absent when writing one. */
+  /** The stored checksum, by which a reader detects that the watermark has changed. Omit it when writing. */
   readonly checksum?: number
-  /** Distinguishes this opening of the store from the previous one. */
+  /** A counter that changes each time a writer opens the store. */
   readonly writer: number
   readonly updateMode: number
-  /** The newest published batch; it ends at or before `bytes` of `segment`. */
+  /** Position of the newest batch that readers may see. The batch ends at or before offset `bytes` of `segment`. */
   readonly position: number
   readonly segment: number
   readonly bytes: number
@@ -96,7 +96,7 @@ export class WatermarkWriter {
   }
 }
 
-/** A concurrent update completes at once, so a watermark that is still invalid after this many reads is damaged. */
+/** Limit on read attempts. A concurrent update is brief, so a watermark that stays invalid this long is damaged. */
 const readsMax = 1000
 
 export class WatermarkReader {

@@ -7,7 +7,10 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import type { Disk, RandomUint32 } from '@orbitkv/runtime'
 import { readersFolder } from '../layout.ts'
 
-/** An attempt fails if the name is taken, or if the writer removes the file before it is locked. A retry usually succeeds. */
+/**
+ * Limit on registration attempts. An attempt fails if the name is taken, or if the writer removes the file before it is
+ * locked. A retry usually succeeds.
+ */
 const triesMax = 100
 
 export interface RegistrationOptions {
@@ -67,8 +70,8 @@ export function countReaders(disk: Disk, path: string): number {
 }
 
 /**
- * Removes the file while holding its lock, so a reader that has just created it either locks it first or finds it gone and
- * retries.
+ * Removes a reader's file unless the reader holds its lock, and returns whether it did. The file is removed while
+ * locked, so a reader that has just created it either locks it first, or finds it gone and retries.
  */
 function removeIfDead(disk: Disk, file: string): boolean {
   try {
@@ -80,7 +83,7 @@ function removeIfDead(disk: Disk, file: string): boolean {
     }
     return true
   } catch (error) {
-    // The reader is alive, or the file belongs to another user (such as root) and is assumed to be.
+    // Either the reader is alive, or the file belongs to another user (such as root) and is treated as live.
     if (error instanceof OrbitError) return false
     throw error
   }

@@ -1,9 +1,9 @@
 /**
- * Publishes the writer's watermark (published-watermark.ts) to read-only openers.
+ * Tells read-only openers how far they may read the log, by writing the watermark file (published-watermark.ts).
  *
- * Writing the watermark costs about as much as a small batch, so it is written on every publication only while a reader is
- * registered. Ten times a second the writer checks for readers and writes the watermark if it has changed, so readers that
- * cannot register, for lack of write access, are never far behind.
+ * Writing the watermark costs about as much as a small batch, so only while a reader is registered is it written every
+ * time batches become visible. Ten times a second the writer checks for readers and writes the watermark if it has
+ * changed, so readers that cannot register, for lack of write access, are never far behind.
  */
 
 import { OrbitError } from '@orbitkv/base'
@@ -22,7 +22,7 @@ export interface WatermarkPublisherOptions {
   readonly log: Log
 }
 
-/** Where the newest published batch ends. */
+/** The position and end address of the newest batch that is visible to reads. */
 export interface PublishedEnd {
   readonly position: number
   readonly segment: number
@@ -40,20 +40,23 @@ export class WatermarkPublisher {
   #timer: Timer | undefined
   readers = 0
 
-  /** Construct before modifying the log. From then on, readers do not trust its unpublished contents. */
+  /**
+   * Writes a watermark in `opening` mode, which tells readers not to trust the uncommitted end of the log. Construct
+   * the publisher before modifying the log.
+   */
   constructor(options: WatermarkPublisherOptions) {
     this.#options = options
     this.#write()
   }
 
-  /** Called once the store is open, with the published position and the address at which it ends. */
+  /** Called once the store is open, with the position of the newest visible batch and the address at which it ends. */
   start(position: number, { segment, bytes }: LogAddress): void {
     this.#published = { position, segment, end: bytes }
     this.#updateMode = updateMode.periodic
     this.#poll()
   }
 
-  /** Called on each publication, before it is acknowledged. */
+  /** Called whenever batches become visible to reads, before their writes are acknowledged. */
   published(end: PublishedEnd): void {
     this.#published = end
     if (this.#updateMode === updateMode.immediate) this.#write()
@@ -92,7 +95,7 @@ export class WatermarkPublisher {
     try {
       this.readers = countReaders(disk, path)
     } catch (error) {
-      // Retried at the next check.
+      // Keep the previous count. The next poll tries again.
       if (!(error instanceof OrbitError)) throw error
     }
   }

@@ -17,7 +17,7 @@ import { decodeHeader, type Segment } from '../segments/segment.ts'
 import { findSortedRecord, forEachSortedRecord, readFooter, type SortedImage } from '../segments/sorted-segment.ts'
 
 const stepBytesMax = 256 * KiB
-/** A step fills at most this fraction of the window, so that the window rarely slides. */
+/** Each read fills at most this fraction of the window, so that the window rarely has to slide. */
 const stepShare = 1 / 4
 
 export interface Checked {
@@ -49,7 +49,7 @@ export interface CheckOptions {
   readonly step?: (bytes: number) => void | Promise<void>
 }
 
-/** Checks a segment up to `end`, where its batches or records end. */
+/** Checks a segment. `end` is the offset at which its batches or records end. */
 export async function checkSegment(segment: Segment, end: number, options: CheckOptions): Promise<Checked> {
   const window = new Window(options.windows, segment.seed)
   try {
@@ -133,7 +133,7 @@ class Window implements SortedImage {
 
 interface Checker {
   readonly checked: Checked
-  /** Consumes the valid items up to an offset in the window. */
+  /** Checks and consumes the valid batches or records, up to offset `filled` in the window. */
   advance(filled: number): void
   /** Reports the remaining damage up to an offset in the segment. */
   finish(end: number, fault: OnFault): void

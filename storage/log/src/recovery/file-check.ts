@@ -1,10 +1,10 @@
 /**
  * Validates a log or sorted segment as a byte stream, from its start or from a batch boundary, so that a copy does not
- * propagate corruption. It stops at the first fault, unlike `verify` and the scrub (check-segment.ts), which read the files
- * themselves and report all.
+ * propagate corruption. It stops at the first fault, unlike `verify` and the scrub (check-segment.ts), which read the
+ * files themselves and report every fault.
  *
- * Invariant: everything accepted without a fault is complete, valid batches or records, except possibly an incomplete last
- * one. Only a copy of that one's start is retained from the caller's bytes.
+ * Invariant: the bytes accepted so far are complete, valid items (batches or records), possibly followed by one
+ * incomplete item. The incomplete item is copied, so the caller's buffers are never retained.
  */
 
 import { assert } from '@orbitkv/base'
@@ -32,7 +32,7 @@ export interface FileFault {
 /** A buffer to scan for complete items: batches, records, and the segment's header and footer. */
 type Image = SortedImage
 
-/** Upper bound on the size of any batch, headers included, or record. */
+/** Upper bound on the size of any batch or record, including headers. */
 const itemBytesMax = 2 * defaultLimits.batchBytesMax
 const damaged = 'checksum mismatch or invalid length'
 
@@ -42,7 +42,10 @@ export class FileCheck {
   readonly #record = new LogRecord()
   /** The offset in the file of the item that comes next. */
   #at: number
-  /** The bytes of the next item that have arrived so far, in a buffer sized for as much of its length as is known. */
+  /**
+   * Buffers an item that spans chunks. The buffer has the item's full size if that is known, and otherwise the size of
+   * its header.
+   */
   #partial: Uint8Array | undefined
   #partialBytes = 0
   #recordCount = 0
@@ -58,7 +61,7 @@ export class FileCheck {
 
   /** Checks the next chunk, whose length must be a multiple of 8. Returns the first fault so far. */
   take(bytes: Uint8Array): FileFault | undefined {
-    // A table's own checksums are verified when it is read.
+    // A table file is not checked here. Its backend verifies its checksums when it is read.
     if (this.#file.kind === 'table') return undefined
     assert(bytes.length % 8 === 0, 'a chunk of a segment is a multiple of 8 bytes long')
     let taken = 0

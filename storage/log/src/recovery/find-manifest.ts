@@ -12,8 +12,8 @@ import { formatVersion, segmentHeaderBytes } from '../segments/format.ts'
 import { decodeHeader, type SegmentHeader } from '../segments/segment.ts'
 
 /**
- * `backend` is the backend that wrote the files. Rethrows the manifest's read error if no log segment has a valid header
- * either.
+ * Returns the manifest, read or reconstructed, and any fault in it. `backend` names the backend that wrote the files.
+ * Rethrows the manifest's read error if no log segment has a valid header either.
  */
 export function findManifest(disk: Disk, path: string, backend = 'mmap'): { manifest: Manifest; faults: Fault[] } {
   const file = manifestPath(path)
@@ -50,7 +50,7 @@ function readHeader(disk: Disk, path: string): SegmentHeader | undefined {
     const header = decodeHeader(path, image, file.read(image, 0, image.length, 0))
     return 'problem' in header ? undefined : header
   } catch (error) {
-    // A running writer has reclaimed it.
+    // A running writer has deleted the segment since the directory was listed.
     if (hasCode(error, 'disk.not_found')) return undefined
     throw error
   } finally {

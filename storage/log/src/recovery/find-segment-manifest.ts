@@ -24,7 +24,10 @@ interface FindOptions {
   readonly storeId: string
 }
 
-/** Throws only `engine.newer_format` and disk errors. */
+/**
+ * Returns the segment manifest, read or reconstructed, and the damage found. Throws only `engine.newer_format` and disk
+ * errors.
+ */
 export function findSegmentManifest(options: FindOptions): { contents: SegmentManifest; faults: Fault[]; gaps: Gap[] } {
   const { disk, directory, logDirectory, storeId } = options
   const file = segmentManifestPath(directory)
@@ -54,7 +57,10 @@ export function findSegmentManifest(options: FindOptions): { contents: SegmentMa
   return { contents: manifestFromFiles(options), faults: [{ file, offset: 0, problem }], gaps: [] }
 }
 
-/** Whether unlisted sorted segments hold data that the listed files lack. Opening would delete them. */
+/**
+ * Whether the manifest omits sorted segments that hold data missing from the listed files. Opening the store with such
+ * a manifest would delete that data.
+ */
 function isOutdated(options: FindOptions, { sorted, logStart, base }: SegmentManifest): boolean {
   const { disk, logDirectory } = options
   const present = new Set(sortedNumbers(options))
@@ -111,12 +117,12 @@ function entryOf({ disk, directory, storeId }: FindOptions, number: number): Sor
   return { number, bytes: size, records, minRevision, maxRevision }
 }
 
-/** The state before the first valid batch of the live log segments that exist. */
+/** Returns the position, revision and time that precede the first valid batch in the remaining live log segments. */
 export function findLogBase(disk: Disk, logDirectory: string, { logStart, base }: SegmentManifest): LogBase {
   return baseOf(disk, logDirectory, Math.max(logStart, firstLog(disk, logDirectory)), base.revision)
 }
 
-/** The state before the log's first valid batch. */
+/** Returns the position, revision and time that precede the first valid batch in segment `logStart`. */
 function baseOf(disk: Disk, logDirectory: string, logStart: number, revision: number): LogBase {
   const path = `${logDirectory}/${segmentFileName(logStart)}`
   if (!disk.exists(path)) return { position: 0, revision, time: 0 }

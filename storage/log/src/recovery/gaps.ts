@@ -1,4 +1,7 @@
-/** A gap is a range of stored records that recovery could not read. A read whose result may have been in one must fail. */
+/**
+ * A gap is a range of stored records that recovery could not read. A read must fail if its result may have been in a
+ * gap.
+ */
 
 import type { Fault } from '@orbitkv/engine'
 import type { LogAddress } from '../log.ts'
@@ -8,12 +11,12 @@ import type { BatchHead } from '../segments/scan.ts'
 export interface Gap {
   /** The file and offset at which the gap starts. */
   readonly fault: Fault
-  /** Its end offset in that file; infinite if it continues past the file. */
+  /** The gap's end offset in that file. Infinite if the gap continues past the file. */
   readonly end: number
-  /** The revisions that its records may have. */
+  /** The range of revisions that the unreadable records may have. */
   readonly revisionMin: number
   readonly revisionMax: number
-  /** The positions of its batches, if a valid batch follows it in the log. */
+  /** The positions of the unreadable batches. Known only if a valid batch follows the gap in the log. */
   readonly positions?: { readonly first: number; readonly last: number }
 }
 
@@ -51,7 +54,10 @@ export class LogFaults {
     this.#revision = revision
   }
 
-  /** A gap that no valid batch follows ends at the durable watermark: nothing beyond that was acknowledged. */
+  /**
+   * Returns the faults and gaps found. A gap that no valid batch follows ends at the durable watermark, because nothing
+   * beyond that was acknowledged.
+   */
   finish(durable: LogAddress): { faults: Fault[]; gaps: Gap[] } {
     if (this.#open !== undefined) this.#gaps.push(this.#gapUpTo(durable))
     return { faults: this.#faults, gaps: this.#gaps }

@@ -1,4 +1,7 @@
-/** Builds a new store from the records of one state, keeping their revisions. Its log starts empty, after that state. */
+/**
+ * Builds a new store from a snapshot of another store's records, keeping their revisions. The new log starts empty, at
+ * the position after the snapshot.
+ */
 
 import { align8, largeBuffer } from '@orbitkv/bytes'
 import { Change, type RecordView } from '@orbitkv/engine'
@@ -17,7 +20,7 @@ export interface ImportOptions {
   readonly randomUint32: RandomUint32
   /** Puts, ordered by keyspace and key. */
   readonly records: AsyncIterable<RecordView>
-  /** The last batch of the state. */
+  /** Position, revision and time of the last batch that the records reflect. */
   readonly base: LogBase
   readonly replica: boolean
 }

@@ -38,7 +38,7 @@ export interface RecoverOptions {
   readonly disk: Disk
   readonly log: Log
   readonly storeId: string
-  /** Capacity of an image, so that the newest segment can be appended to. */
+  /** Minimum size of the buffer that each segment is read into, so that the newest segment can be appended to. */
   readonly segmentBytes: number
   /** Called with the size of each segment after it has been read. */
   readonly done: (bytes: number) => void
@@ -58,7 +58,7 @@ interface Source {
   readonly path: string
   readonly number: number
   readonly segment: Segment | undefined
-  /** What is wrong with its header. */
+  /** What is wrong with the segment's header, if anything. */
   readonly problem: string | undefined
   /** The header is valid but belongs to another segment or store, which a crash cannot cause. */
   readonly isForeign: boolean
@@ -74,7 +74,7 @@ export function recoverLog(options: RecoverOptions, visit: (segment: Segment, ba
   return runAtOnce(recoverLogInSteps(options, visit))
 }
 
-/** As `recoverLog`, with a step for each batch. */
+/** Like `recoverLog`, but yields after each batch so that the caller can pause. */
 export function* recoverLogInSteps(
   options: RecoverOptions,
   visit: (segment: Segment, batch: BatchHead) => void,
@@ -144,7 +144,7 @@ function* recoverSegments(
           continue
         }
       } else if (segment !== undefined && skipZeros(segment.words, at, size & ~3) === (size & ~3)) {
-        // Zeros to the end of the file. An empty segment is adopted too, so that appends continue in it.
+        // Only zeros remain in the file. Even an empty segment is added to the log, so that appends continue in it.
         adoptOnce(log, segment)
         break
       }
@@ -260,7 +260,7 @@ function highestWatermark(
     }
   }
   if (segment !== undefined) scan(segment, at, size)
-  // One at a time, since each needs an image of a whole segment.
+  // Read the segments one at a time, since each needs a buffer of its full size.
   for (const number of later) {
     const source = sourceOf(number)
     if (source.segment !== undefined) scan(source.segment, segmentHeaderBytes, source.size)

@@ -1,10 +1,10 @@
 /**
  * Turns files copied from another store into a new store: the last step of a restore by `@orbitkv/backup`.
  *
- * The log is truncated after the requested state. The store gets a new id, so it is never confused with the original, and
- * one empty batch with a revision above any that the original may have reported. Earlier revisions become unreadable, which
- * tells consumers of the original that history has restarted. The manifest is written last, by a rename, so the directory is
- * not a store until the restore is complete.
+ * The log is truncated after the requested state. The store gets a new id, so it is never confused with the original,
+ * and one empty batch with a revision above any that the original may have reported. Earlier revisions become
+ * unreadable, which tells the original's consumers that history has restarted. The manifest is written last, by a
+ * rename, so the directory is not a store until the restore is complete.
  */
 
 import { assert } from '@orbitkv/base'

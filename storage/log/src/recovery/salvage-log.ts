@@ -150,7 +150,7 @@ class LogSalvage {
       lost.push(describe({ file: path, offset: start, bytes: dataEnd - start, recordsSaved: saved.length - before }))
     }
     if (lost.length === lostBefore && toOffset !== Number.POSITIVE_INFINITY) {
-      // The files that held them are missing.
+      // The segment files that held the lost batches are missing.
       lost.push(describe({ file: `${this.#log.directory}/${segmentFileName(toSegment)}`, offset: toOffset, bytes: 0 }))
     }
     return saved
@@ -196,7 +196,7 @@ class LogSalvage {
     this.recordsKept += records.length
   }
 
-  /** Starts the segment with the same number in the new store. */
+  /** Starts an output segment in the repaired store, with the same number and seed as the source segment. */
   #begin({ number, seed }: Pick<Segment, 'number' | 'seed'>): void {
     const { disk, storeId, target } = this.#parts
     const image = new Uint8Array(segmentHeaderBytes)
@@ -219,7 +219,10 @@ class LogSalvage {
   }
 }
 
-/** Collects the valid records in a range of a segment. The header's seed is used unverified: the record checksums will show. */
+/**
+ * Collects the valid records in a range of a segment. The header's checksum seed is used without verification: if it is
+ * wrong, no record checksum will match.
+ */
 function saveRecords(bytes: Uint8Array, start: number, end: number, saved: Saved[]): void {
   const words = new Uint32Array(bytes.buffer)
   const image = { bytes, words, seed: words[segmentHeader.seed / 4] }

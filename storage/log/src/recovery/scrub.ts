@@ -2,9 +2,10 @@
  * The background scrub: slowly rereads an open store's segments, so that corruption is found while another copy still exists
  * rather than when the record is needed.
  *
- * A segment that has not been verified for `scrubEveryMs` is read from its file at `scrubBytesPerSecond` (check-segment.ts).
- * A segment counts as verified when first seen, since opening reads every byte, unless a checkpoint covers it and records an
- * earlier time. Only sealed, published segments are read, because they are immutable.
+ * A segment that has not been verified for `scrubEveryMs` is read from its file at `scrubBytesPerSecond`
+ * (check-segment.ts). A segment counts as verified when first seen, since opening reads every byte, unless a checkpoint
+ * covers it and records an earlier time. A segment is read only once it is immutable: no longer appended to, and with
+ * all its batches committed.
  *
  * The scrub yields to all other maintenance and later restarts the interrupted segment. Faults are kept until the segment
  * verifies cleanly or is removed, and they do not block writes.
@@ -26,7 +27,7 @@ export interface ScrubOptions {
   readonly exclusive: (run: () => Promise<void>) => Promise<void>
 }
 
-/** Aborts a check when another task needs to run. Caught by `#pass`. */
+/** Thrown to abort a check when another task needs to run. Caught by `#pass`. */
 class Yielded extends Error {}
 
 /** Delay after yielding, and the minimum interval between passes. */

@@ -1,6 +1,6 @@
 /**
- * Long-running work as a generator, where each `yield` is a point at which it may pause. Opening a store usually runs it in
- * one go; a reader that reloads its store runs it in time slices.
+ * Long-running work as a generator, where each `yield` is a point at which it may pause. Opening a store usually runs
+ * the work without pausing. A read-only opener that reloads its store yields to the event loop at intervals.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -20,7 +20,10 @@ interface SliceOptions {
   readonly shouldContinue?: () => boolean
 }
 
-/** Runs the steps in time slices. If `shouldContinue` returns false after a pause, abandons the work and returns undefined. */
+/**
+ * Runs the steps, yielding to the event loop every `sliceMs`. If `shouldContinue` returns false after a pause, abandons
+ * the work and returns undefined.
+ */
 export async function runInSlices<Result>(
   steps: Steps<Result>,
   { clock, sliceMs, shouldContinue = () => true }: SliceOptions,

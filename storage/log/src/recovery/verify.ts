@@ -1,4 +1,7 @@
-/** Verifies every byte of a store on disk, segment by segment (check-segment.ts), and that their positions are contiguous. */
+/**
+ * Verifies every byte of a store on disk, one segment at a time (check-segment.ts), and checks that batch positions are
+ * contiguous across segments.
+ */
 
 import type { Fault, VerifyReport } from '@orbitkv/engine'
 import type { Log } from '../log.ts'
@@ -10,7 +13,7 @@ export interface VerifyOptions {
   readonly assertGoesOn: () => void
 }
 
-/** `known` holds the faults found on open, which are included in the report. */
+/** Verifies all segments. `known` holds the faults found on open, which are included in the report. */
 export async function verifyLog(
   log: Log,
   known: readonly Fault[],

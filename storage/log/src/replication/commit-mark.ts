@@ -14,7 +14,7 @@ const magic = 0x3163424f
 const markBytes = 16
 const mark = layout('commit mark', markBytes, { magic: u32(0), checksum: u32(4), position: u64(8) })
 
-/** Undefined for a standalone store. */
+/** Returns the recorded position, or 0 if the file is damaged. Returns undefined if the store is not a replica. */
 export function readCommitMark(disk: Disk, logDirectory: string): number | undefined {
   if (!disk.exists(commitMarkPath(logDirectory))) return undefined
   const bytes = new Uint8Array(markBytes)

@@ -9,14 +9,14 @@ import { forEachRecord, newBatchHead, readBatchHead } from '../segments/scan.ts'
 import { decodeHeader } from '../segments/segment.ts'
 import { shippedPrefixBytes } from './shipping.ts'
 
-/** The batches in what `LogReplication.read` returned, up to the first invalid one. */
+/** Decodes the batches that `LogReplication.read` returned, stopping at the first invalid one. */
 export function decodeShipped(shipped: Uint8Array): Generator<CommittedBatch> {
   const bytes = shipped.byteOffset % 4 === 0 ? shipped : new Uint8Array(shipped)
   const [, seed] = new Uint32Array(bytes.buffer, bytes.byteOffset, 2)
   return decode(bytes, seed, shippedPrefixBytes, bytes.length)
 }
 
-/** The batches of a log segment, up to the first invalid one. */
+/** Decodes the batches of a log segment file, stopping at the first invalid one. */
 export function decodeSegment(disk: Disk, path: string): Generator<CommittedBatch> {
   const { bytes, size } = readWhole(disk, path)
   const header = decodeHeader(path, bytes, size)

@@ -1,4 +1,4 @@
-/** What a replica needs from its log. */
+/** The log's support for replication: shipping batches, snapshots, and repair from other replicas. */
 
 export { createCommitMark, readCommitMark, updateCommitMark } from './commit-mark.ts'
 export { decodeSegment, decodeShipped } from './decode.ts'

@@ -1,9 +1,10 @@
 /**
  * Restores damaged records in a closed replica's sorted segments from a peer's files.
  *
- * Replicas compact independently, so a record's location differs on each, and the peer has to search all its files. It
- * receives the damaged bytes (the remains), and its copy is used only if they prove it to be the same record. That excludes
- * zeroed sectors and compressed blocks, so this is the last resort when no replica can send a snapshot.
+ * Replicas compact independently, so a record's location differs on each, and the peer has to search all its files. The
+ * peer receives the damaged bytes (the remains), and its copy is used only if those bytes prove that it is the same
+ * record. No such proof is possible for zeroed sectors or compressed blocks, so this is the last resort when no replica
+ * can send a snapshot.
  */
 
 import { assert, MiB } from '@orbitkv/base'
@@ -20,12 +21,12 @@ import { findSortedRecord, forEachSortedRecord, readFooter, type SortedImage } f
 import { writeAt } from './patch.ts'
 import { correctBit, hasValidHeader } from './survey.ts'
 
-/** Bounds a request. What does not fit is asked for once the rest has been restored. */
+/** Limits on one request to a peer. Damage that does not fit is requested after the rest has been restored. */
 const remainsMax = 64
 const remainsBytesMax = 64 * MiB
 const stepBytes = MiB
 
-/** Bytes that start with a damaged record. */
+/** A damaged byte range that starts at a record boundary, and the checksum seed of its segment. */
 export interface Remains {
   readonly seed: number
   readonly bytes: Uint8Array
@@ -63,7 +64,10 @@ export function* findSortedDamage(disk: Disk, store: string): Steps<SortedDamage
   return found
 }
 
-/** For each damaged record, finds the original and gives it the checksum for the requester's segment. */
+/**
+ * Runs on the peer. Finds an intact copy of each damaged record, and checksums it with the seed of the requester's
+ * segment.
+ */
 export function* findRecords(disk: Disk, store: string, wanted: readonly Remains[]): Steps<(Uint8Array | undefined)[]> {
   const found: (Uint8Array | undefined)[] = wanted.map(() => undefined)
   const remains = wanted.map(({ bytes }) => {
@@ -89,7 +93,10 @@ export function* findRecords(disk: Disk, store: string, wanted: readonly Remains
   return found
 }
 
-/** `records` is a peer's result of `findRecords`. Resolves to the number of locations restored, once they are durable. */
+/**
+ * Overwrites the damage with `records`, a peer's result of `findRecords`. Resolves to the number of locations restored,
+ * once they are durable.
+ */
 export async function patchSorted(
   disk: Disk,
   damage: readonly SortedDamage[],
@@ -106,7 +113,10 @@ export async function patchSorted(
   return count
 }
 
-/** Among many records one matches a checksum by chance, so the revision or the key must match as well. */
+/**
+ * Returns a copy of `record`, checksummed with `seed`, if it is the original of the damaged record. Among many records
+ * one can match a checksum by chance, so the revision or the key must match as well.
+ */
 function restore(remains: LogRecord, seed: number, record: LogRecord): Uint8Array | undefined {
   const { start, valueStart, valueBytes, recordBytes, keyBytes } = record
   if (recordBytes > remains.bytes.length) return undefined

@@ -1,5 +1,6 @@
 /**
- * Fills the holes in the log of a closed replica with its peers' copies of the missing batches.
+ * Repairs the log of a closed replica. Each hole, a range of damaged or missing batches, is filled with other replicas'
+ * copies of those batches.
  *
  * A batch has the same length on every replica, so it is written where it was. No valid byte is overwritten, and a crash
  * leaves a smaller hole. A copy is used only if it is provably the batch that was there, by one of:
@@ -18,13 +19,13 @@ import { newBatchHead, readBatchHead } from '../segments/scan.ts'
 import { shippedBytes, shippedPrefixBytes } from './shipping.ts'
 import { correctBit, type Extent, type Hole, type LogSurvey } from './survey.ts'
 
-/** Each batch costs a round trip, so a snapshot is faster for a larger hole. */
+/** The largest hole that is patched. Each batch costs a round trip, so a snapshot is faster for a larger hole. */
 const holeBatchesMax = 4096
 const copyBytesMax = 64 * MiB
-/** Each bit that is tried costs a checksum of the whole batch. */
+/** The largest batch in which a flipped bit is searched for. Each candidate bit costs a checksum of the whole batch. */
 const correctedBytesMax = 1 * MiB
 
-/** One batch as a peer has it, in the shipped format. It may be damaged, and other bytes may follow it. */
+/** A peer's copy of one batch, in the format of shipping.ts. It may be damaged, and other bytes may follow it. */
 export interface BatchCopy {
   readonly bytes: Uint8Array
   readonly isCommitted: boolean
@@ -32,14 +33,14 @@ export interface BatchCopy {
 
 export type FetchCopies = (position: number) => Promise<readonly BatchCopy[]>
 
-/** Bytes that start with a batch, valid or not. */
+/** A buffer that starts with a batch, which may be damaged, and the checksum seed of the batch's segment. */
 interface Image {
   readonly bytes: Uint8Array
   readonly words: Uint32Array
   readonly seed: number
 }
 
-/** A closed replica's copy of a batch, possibly damaged, for a peer that is patching its own log. */
+/** Reads a closed replica's copy of a batch, even if it is damaged, for a peer that is repairing its own log. */
 export function copyBatch(disk: Disk, survey: LogSurvey, position: number): BatchCopy | undefined {
   const isCommitted = position <= survey.committed
   const bytes = readBatches(disk, survey, position, 1)
@@ -48,7 +49,10 @@ export function copyBatch(disk: Disk, survey: LogSurvey, position: number): Batc
   return gap && { bytes: shippedBytes(gap.seed, readExtent(disk, gap).subarray(0, copyBytesMax)), isCommitted }
 }
 
-/** Valid batches of a closed replica from a position on, in the shipped format: one run at most. */
+/**
+ * Reads up to `countMax` valid batches of a closed replica, starting at `position`, in the format of shipping.ts. Stops
+ * at the end of the `Run` of consecutive batches that contains the position.
+ */
 export function readBatches(disk: Disk, survey: LogSurvey, position: number, countMax: number): Uint8Array | undefined {
   const run = survey.runs.find(({ first, last }) => first <= position && position <= last)
   if (run === undefined) return undefined
@@ -63,7 +67,10 @@ export function readBatches(disk: Disk, survey: LogSurvey, position: number, cou
   return end > start ? shippedBytes(seed, bytes.subarray(start, end)) : undefined
 }
 
-/** Resolves to the number of batches and headers written, once they are durable. Survey again to see what is left. */
+/**
+ * Repairs the holes and segment headers that the survey found. Resolves to the number of batches and headers written,
+ * once they are durable. Run another survey to find any remaining damage.
+ */
 export async function patchLog(disk: Disk, survey: LogSurvey, fetch: FetchCopies): Promise<number> {
   let count = 0
   for (const [path, header] of survey.badHeaders) {
@@ -104,7 +111,10 @@ async function fillHole(disk: Disk, hole: Hole, committed: number, fetch: FetchC
   return position - after
 }
 
-/** The batch at a position, with this segment's checksums. */
+/**
+ * Rebuilds the damaged batch at `position` from the local bytes and other replicas' copies, checksummed with this
+ * segment's seed. Returns undefined if it cannot.
+ */
 function restore(
   own: Image,
   position: number,
@@ -130,7 +140,7 @@ function restore(
       if (correctLocalFields(batch)) return bytes
       continue
     }
-    // The original watermark is unknown, and any lower one is true.
+    // The batch's original durable watermark is unknown. Any lower value is safe, so write zero.
     bytes.fill(0, batchHeader.durableSegment, batchHeader.zero)
     words[batchHeader.checksum / 4] = crc32c(seed, bytes, 8, bytes.length)
     return bytes
@@ -139,8 +149,9 @@ function restore(
 }
 
 /**
- * Corrects one flipped bit in the checksum or the watermark, which differ between replicas. CRC-32C detects any three
- * flipped bits, so it also refuses a batch that differs from the original only in one bit of its epoch.
+ * Corrects one flipped bit in a batch's checksum or durable watermark. No peer can supply these fields, because they
+ * differ between replicas. CRC-32C detects any three flipped bits, so it also refuses a batch that differs from the
+ * original only in one bit of its epoch.
  */
 function correctLocalFields({ bytes, words, seed }: Image): boolean {
   if (bytes.length > correctedBytesMax) return false
@@ -151,7 +162,10 @@ function correctLocalFields({ bytes, words, seed }: Image): boolean {
   )
 }
 
-/** The header of one image, and each record from whichever image has it intact. The batch's own checksum is left to the caller. */
+/**
+ * Assembles a batch from the header in `header` and, for each record, the first source in which that record is intact.
+ * The caller must set the batch's own checksum.
+ */
 function assemble(header: Image, sources: readonly Image[], seed: number): Image | undefined {
   const batchBytes = header.words[batchHeader.batchBytes / 4] ?? 0
   if (batchBytes < batchHeaderBytes || batchBytes % 8 !== 0 || batchBytes > header.bytes.length) return undefined

@@ -130,8 +130,9 @@ export class Shipping implements LogReplication {
   }
 
   /**
-   * A stored batch is verified, so that damage is blamed on the replica that has it. One that is not synced yet got its
-   * checksum moments ago: if the receiver refuses it, it is verified when it is read again.
+   * Loads the header of a batch to send, and returns false if the batch is damaged. A synced batch is verified here, so
+   * that damage is attributed to the replica that has it. An unsynced batch was checksummed moments ago and is not
+   * verified. If the receiver rejects it, it is verified on a later read.
    */
   #loadHead({ bytes, words, seed, end }: Segment, offset: number, position: number, head: BatchHead): boolean {
     if (position > this.durablePosition) loadBatchHead(words, offset, head)
@@ -186,7 +187,7 @@ export class Shipping implements LogReplication {
   }
 }
 
-/** A copy of the batches, preceded by their segment's seed. */
+/** Encodes batches for shipping: the magic number, their segment's checksum seed, and a copy of their bytes. */
 export function shippedBytes(seed: number, batches: Uint8Array): Uint8Array {
   const { buffer } = Buffer.allocUnsafeSlow(shippedPrefixBytes + batches.length)
   const bytes = new Uint8Array(buffer)

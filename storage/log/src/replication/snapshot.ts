@@ -1,5 +1,5 @@
 /**
- * Replica snapshots: the files of the published state as one byte stream, verified by sender and receiver.
+ * Replica snapshots: the files of a store's committed state as one byte stream, verified by sender and receiver.
  *
  * An install writes the manifest last, so an interrupted one leaves a directory that does not open as a store.
  * Spec: docs/formats/replica-v1.md
@@ -85,13 +85,13 @@ export async function installSnapshot(
 ): Promise<void> {
   if (entriesOf(disk, path).length > 0) throw badSnapshot(`${path} is not empty`)
   const [shardDirectory, logDirectory] = [shardDirectoryOf(path), logDirectoryOf(path)]
-  // The shard directory first: without a manifest it keeps the directory from being opened as a new store.
+  // Create the shard directory first. Until the manifest exists, it stops the path from being opened as a new store.
   for (const directory of [path, shardDirectory, logDirectory]) await makeDurableDirectory(disk, directory)
   const stream = new ChunkReader(chunks)
   try {
     const { position, time, contents: held, files } = await readHeader(stream)
     const { table, ...contents } = held
-    // From here on its files differ from the sender's, and backups tell files apart by store id.
+    // The replica gets its own store id: its files will diverge from the sender's, and backups identify files by it.
     const storeId = newStoreId(randomUint32)
     for (const file of files) {
       await writeFile(disk, { ...file, path: storeFilePath(path, file.kind, file.number) }, stream, storeId)
@@ -122,7 +122,7 @@ async function readHeader(stream: ChunkReader): Promise<Header> {
   if (crc32c(0, text, 0, length) !== checksum) throw badSnapshot('header checksum mismatch')
   const header = JSON.parse(decodeText(text)) as Header
   for (const { kind, number, bytes } of header.files) {
-    // Kind and number become a path.
+    // Validate the kind and number, because they become part of a file path.
     const isSegment = (kind === 'log' || kind === 'sorted') && bytes % 8 === 0
     const isValid = (isSegment || kind === 'table') && Number.isSafeInteger(number)
     if (!isValid) throw badSnapshot('invalid file list')

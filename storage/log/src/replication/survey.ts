@@ -19,7 +19,7 @@ import { type BatchHead, findBatch, newBatchHead, skipZeros } from '../segments/
 import { decodeHeader } from '../segments/segment.ts'
 import { readCommitMark } from './commit-mark.ts'
 
-/** Bounds what is read to find one batch of a run. */
+/** A run is split at this size, which bounds how much must be read to find one of its batches. */
 const runBytesMax = 1 * MiB
 
 export interface Extent {
@@ -35,7 +35,7 @@ export interface Run extends Extent {
   last: number
 }
 
-/** Bytes that are not a valid batch. */
+/** A byte range of one segment that holds no valid batch. It is blank if it contains only zeros. */
 export interface Gap extends Extent {
   readonly isBlank: boolean
   /** Whether the range extends to the end of its file, in which case a patch may extend it. */
@@ -43,17 +43,17 @@ export interface Gap extends Extent {
 }
 
 export interface Hole {
-  /** The position of the last valid batch before it. */
+  /** The position of the last valid batch before the hole. */
   readonly after: number
   /** The epoch of that batch, unless it is no longer in the log. */
   readonly epoch: number | undefined
   readonly gaps: readonly Gap[]
-  /** The first valid batch after it; undefined at the end of the log. */
+  /** The first valid batch after the hole. Undefined if the hole is at the end of the log. */
   readonly next: Pick<BatchHead, 'position' | 'epoch'> | undefined
 }
 
 export interface LogSurvey {
-  /** The commit mark. */
+  /** The position up to which the replica has recorded its log as committed (commit-mark.ts). */
   readonly committed: number
   /** The last valid batch. If there is none, the position just before the log starts, with an unknown epoch. */
   readonly last: { readonly position: number; readonly revision: number; readonly epoch: number | undefined }
@@ -65,7 +65,10 @@ export interface LogSurvey {
   readonly badHeaders: ReadonlyMap<string, Uint8Array | undefined>
 }
 
-/** With scope 'tail', scans only the last segments: before them, recovery can distinguish corruption from a torn write. */
+/**
+ * Scans the log. With scope 'tail', scans only the last segments, because in earlier ones recovery itself can
+ * distinguish corruption from a torn write.
+ */
 export function* surveyLog(disk: Disk, store: string, scope: 'all' | 'tail'): Steps<LogSurvey> {
   const numbers = entriesOf(disk, logDirectoryOf(store)).flatMap((name) => segmentNumberOf(name) ?? [])
   const storeId = readStoreId(disk, store)
@@ -92,13 +95,15 @@ class Scan {
   #last: LogSurvey['last'] | undefined
   /** Where the last valid batch ends. */
   #end: LogAddress = { segment: 0, bytes: 0 }
-  /** The durable watermark of that batch. */
+  /** The durable watermark recorded in the last valid batch. */
   #durable: LogAddress = { segment: 0, bytes: 0 }
-  /** The invalid ranges after that batch. */
+  /** The invalid ranges after the last valid batch. */
   #gaps: Gap[] = []
   #hasSkippedSegment = false
 
-  /** Without `base`, the scan starts at its first valid batch. */
+  /**
+   * `base` is the point in the log just before the first segment. Without it, the scan starts at the first valid batch.
+   */
   constructor(disk: Disk, directory: string, storeId: string, base: SegmentManifest['base'] | undefined) {
     this.#disk = disk
     this.#directory = directory
@@ -167,7 +172,7 @@ class Scan {
     this.#hasSkippedSegment = false
   }
 
-  /** Undefined if the segment cannot be read, or belongs to another log. */
+  /** Reads a whole segment. Returns undefined if it cannot be read or belongs to another log. */
   #read(path: string, number: number): { bytes: Uint8Array; size: number } | undefined {
     let image: { bytes: Uint8Array; size: number }
     try {
@@ -187,7 +192,10 @@ class Scan {
   }
 }
 
-/** A watermark at the end of a header vouches for no batch. */
+/**
+ * Whether a durable watermark lies past an address. A watermark that covers only a segment header is ignored, because
+ * it does not show that any batch was synced.
+ */
 function isBeyond(watermark: LogAddress, address: LogAddress): boolean {
   if (watermark.bytes <= segmentHeaderBytes) return false
   return (

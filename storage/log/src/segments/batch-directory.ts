@@ -39,7 +39,7 @@ export class BatchDirectory {
     this.#entries.push(entry)
   }
 
-  /** Forgets batches above a position. */
+  /** Forgets the batches after a position. */
   truncateAfter(position: number): void {
     while (this.#entries.length > 0 && (this.#entries.at(-1) as BatchLocation).position > position) this.#entries.pop()
   }

@@ -39,8 +39,8 @@ export interface BlockImage {
 const source = new LogRecord()
 
 /**
- * Compresses the records in `image[start, end)` into a block, in place, and returns their new end. `from` is the image's
- * offset in the segment. The caller computes the checksums.
+ * Compresses the records in `image[start, end)` into a block, in place, and returns their new end. `from` is the
+ * buffer's offset in the segment. The caller computes the checksums.
  */
 export function packRecords(
   image: BlockImage,
@@ -121,10 +121,13 @@ export function blockStartOf({ bytes, valueStart }: LogRecord): number {
   return readUint32(bytes, valueStart) * 8
 }
 
-/** Called before a block's bytes are touched (cold-reads.ts in @orbitkv/engine-log). */
+/**
+ * Called before a block is read. It may throw to avoid a blocking page fault (cold-reads.ts in @orbitkv/engine-log).
+ * `offset8` is the block's offset in 8-byte units.
+ */
 export type Guard = (segment: number, offset8: number) => void
 
-/** A segment, or the bytes of one. */
+/** The parts of a `Segment` that are needed to read its blocks. */
 export type BlockSource = Pick<Segment, 'number' | 'seed' | 'bytes' | 'words' | 'end'> & {
   readonly file: { readonly path: string }
 }
@@ -160,7 +163,10 @@ export class Blocks {
     return this.#youngBytes + this.#oldBytes
   }
 
-  /** Moves `record` from a stub to the full record. Throws `engine.corrupt` for a damaged block, and whatever `guard` throws. */
+  /**
+   * Repositions the cursor `record` from a stub to the full, decompressed record. Throws `engine.corrupt` for a damaged
+   * block, and whatever `guard` throws.
+   */
   unpack(record: LogRecord, segment: BlockSource, guard?: Guard): void {
     if (this.#options.checksReads) assertValid(segment, record)
     const { bytes, valueStart } = record

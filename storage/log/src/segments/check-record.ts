@@ -1,6 +1,6 @@
 /**
  * Checksum verification on the read path. A record or batch that is read from a file is verified before its first use,
- * and with `checksums: 'always'` before every use. Damage is an `engine.corrupt` error, never a result.
+ * and with `checksums: 'always'` before every use. Damage raises `engine.corrupt`, so damaged bytes are never returned.
  */
 
 import { crc32c } from '@orbitkv/bytes'
@@ -13,7 +13,7 @@ import type { Segment } from './segment.ts'
 const mismatch = 'the checksum of the record does not match'
 const head = newBatchHead()
 
-/** Whether the record at an offset matches its checksum. A match is remembered. */
+/** Whether the record at `offset8` (in 8-byte units) matches its checksum. If so, it is marked as verified. */
 export function isIntact(segment: Segment, offset8: number): boolean {
   const matches = matchesChecksum(new LogRecord().moveTo(segment.bytes, segment.words, offset8 << 3), segment.seed)
   if (matches) segment.markVerified(offset8)
@@ -33,18 +33,23 @@ export function verifyBatch(segment: Segment, offset: number): void {
   segment.markVerified(offset >>> 3)
 }
 
-/** Verifies a record, or a copy of it, again. Skips the newest segment, whose last batch may have no checksums yet. */
+/**
+ * Verifies a record, or a copy of it, even if it has been verified before. Skips the newest segment, whose last batch
+ * may have no checksums yet.
+ */
 export function checkRecord(log: Log, segment: Segment, start: number, record: LogRecord): void {
   if (segment !== log.newestLog && !matchesChecksum(record, segment.seed)) throw corrupt(segment, start, mismatch)
 }
 
-/** Reports a superseded record whose key is missing from the point index, which only damage can cause. */
+/**
+ * Throws `engine.corrupt` for an overwritten record whose key is missing from the index. Only damage can cause that.
+ */
 export function throwMissingVersion(segment: Segment, offset8: number): never {
   verifyRecord(segment, offset8)
   throw corrupt(segment, offset8 << 3, 'the newer version of this record cannot be found')
 }
 
-/** A damaged record may claim any length. */
+/** Whether a record matches its checksum. Checks the bounds first, because a damaged record may claim any length. */
 export function matchesChecksum({ bytes, words, start, valueStart, valueBytes }: LogRecord, seed: number): boolean {
   const end = valueStart + valueBytes
   return end <= bytes.length && words[start >>> 2] === crc32c(seed, bytes, start + 4, end)

@@ -50,7 +50,7 @@ export const batchHeader = layout('batch header', batchHeaderBytes, {
   magic: u32(0),
   /** CRC-32C of bytes 8 to the end of the batch. */
   checksum: u32(4),
-  /** The whole batch, this header included; a multiple of 8. */
+  /** Size of the whole batch, including this header. A multiple of 8. */
   batchBytes: u32(8),
   recordCount: u32(12),
   position: u64(16),
@@ -86,13 +86,16 @@ export const recordFlag = {
   delete: 1,
   /** Deletes the keys from `key` (inclusive) to `value` (exclusive). An empty value means the end of the keyspace. */
   deleteRange: 2,
-  /** The key had a record before: 24 bytes of lineage follow. Without it the record created the key. */
+  /**
+   * The key had an earlier record, so 24 bytes of `lineage` fields follow. Without this flag, the record created the
+   * key.
+   */
   lineage: 4,
   /** 8 bytes of expiry follow: milliseconds since 1970. */
   expiry: 8,
   /** 8 bytes of lease follow. */
   lease: 16,
-  /** With `delete`: the reason is expiry. */
+  /** Set together with `delete` if the key was deleted because it expired. */
   expired: 32,
   /** The full record is in a compressed block, and this value points to it. Like `block`, only in sorted segments. */
   packed: 64,
@@ -114,7 +117,7 @@ export const lineage = layout('lineage', lineageBytes, {
   zero: u32(20),
 })
 
-/** Bytes before the key, by flags. */
+/** The offset of the key within a record, indexed by the record's flags. */
 export const bytesBeforeKey: Uint8Array = Uint8Array.from({ length: knownFlags + 1 }, (_, flags) => {
   let bytes = recordHeaderBytes
   if (flags & recordFlag.lineage) bytes += lineageBytes
@@ -129,7 +132,7 @@ export const sortedFooterBytes = 64
 /** Follows the last record of a sorted segment and marks the segment as complete. */
 export const sortedFooter = layout('sorted footer', sortedFooterBytes, {
   magic: raw(0, 8),
-  /** Where the footer begins. */
+  /** The offset at which the records end and the footer begins. */
   recordsEnd: u64(8),
   recordCount: u64(16),
   minRevision: u64(24),

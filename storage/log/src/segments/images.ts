@@ -5,8 +5,9 @@
  * A sealed segment keeps its image while memory allows and it is not mostly overwritten: the first touch of each page of a
  * new mapping costs microseconds, and random reads benefit from 2 MiB pages (docs/decisions/active-segment-image.md).
  *
- * A new image costs a page fault per page. All but the first are allocated by mapping, since each ordinary allocation would
- * trigger a V8 garbage collection. A spare image that will not be reused soon is freed, so only a fast-growing log holds two.
+ * A new image costs a page fault per page, so unused (spare) images are reused. Every image after the first is
+ * allocated as a memory mapping, since an ordinary allocation of this size triggers a V8 garbage collection. A spare
+ * that will not be needed soon is freed, so only a fast-growing log keeps one.
  *
  * Invariant: no view of an image remains in use after it is returned to the pool.
  */
@@ -16,15 +17,15 @@ import { type Clock, comfortBytes, type Timer } from '@orbitkv/runtime'
 import type { Segment } from './segment.ts'
 
 /**
- * A segment with this dead fraction releases its image even if memory allows: it gets few reads, and reuse avoids page
- * faults.
+ * A segment releases its image, even if memory is available, once this fraction of its bytes is dead (overwritten).
+ * Such a segment gets few reads, and reusing its buffer avoids page faults.
  */
 const deadShareMax = 31 / 32
 
-/** `trim` releases the image of a segment with at least this share of dead bytes. */
+/** `trim` releases a segment's image once at least this fraction of its bytes is dead (overwritten). */
 const trimmedDeadShare = 3 / 4
 
-/** A spare image is freed once the log grows by less than this share of a segment between two checks. */
+/** An unused buffer is freed once the log grows by less than this fraction of a segment between two checks. */
 const growthShareMin = 1 / 16
 const spareCheckMs = 2000
 
@@ -48,8 +49,8 @@ export class Images {
   #allocations = 0
 
   /**
-   * `bytes` is the pooled buffer size; larger buffers are not reused. `bytesMax` limits the images of sealed segments.
-   * Without a clock, spares never expire.
+   * `bytes` is the pooled buffer size; larger buffers are not reused. `bytesMax` limits the memory that full segments
+   * may keep for their in-memory copies. Without a clock, unused buffers never expire.
    */
   constructor(bytes: number, bytesMax = 0, clock?: Clock) {
     this.#clock = clock
@@ -57,12 +58,12 @@ export class Images {
     this.#countMax = Math.floor(Math.min(bytesMax, comfortBytes()) / bytes)
   }
 
-  /** Whether sealed segments may keep their images. */
+  /** Whether a segment may keep its in-memory copy (image) after it is full, instead of being read from its file. */
   get areKept(): boolean {
     return this.#countMax > 0
   }
 
-  /** Bytes held by sealed segments and spare buffers. */
+  /** Memory held in the in-memory copies of full segments and in unused buffers. */
   get heldBytes(): number {
     return (this.#kept.length + this.#spares.length) * this.#bytes
   }
@@ -77,8 +78,8 @@ export class Images {
   }
 
   /**
-   * Returns a buffer to the pool. One spare is allowed over the limit: the log alternates between two images, and only one
-   * task uses a window at a time.
+   * Returns a buffer to the pool. The pool may keep one unused buffer beyond its memory limit. One is enough, because
+   * the log alternates between two buffers, and only one task streams a segment at a time.
    */
   giveBack(image: Uint8Array): void {
     if (image.length !== this.#bytes) return
@@ -89,8 +90,8 @@ export class Images {
   }
 
   /**
-   * Lets a newly sealed segment keep its image. Returns the segment, possibly this one, that must release its image instead,
-   * if any: the one with the largest dead fraction, or else the oldest.
+   * Lets a newly sealed segment keep its image (in-memory copy). If some segment must release its image as a result,
+   * returns that segment, which may be this one. The most overwritten segment is chosen, or else the oldest.
    */
   keep(segment: Segment, deadBytesOf: (segment: number) => number = () => 0): Segment | undefined {
     if (!this.areKept || segment.capacity !== this.#bytes) return segment
@@ -112,8 +113,8 @@ export class Images {
   }
 
   /**
-   * Releases the images of mostly dead segments, and the oldest while there is no room for them. `map` switches them to their
-   * files. Returns whether any segment still keeps its image.
+   * Releases the images of mostly overwritten segments, and then the oldest images until the rest fit in the memory
+   * budget. `map` must switch a segment to a mapping of its file. Returns whether any segment still has its image.
    */
   trim(deadBytesOf: (segment: number) => number, map: (segment: Segment) => void): boolean {
     const release = (segment: Segment): void => {
@@ -143,7 +144,7 @@ export class Images {
     this.#kept.length = this.#spares.length = 0
   }
 
-  /** One spare stays for as long as the log grows fast enough to need it soon. */
+  /** Schedules the freeing of unused buffers. One is kept for as long as the log grows fast enough to need it soon. */
   #expireSpares(): void {
     const writtenBefore = this.writtenBytes()
     this.#spareTimer?.cancel()
@@ -158,7 +159,9 @@ export class Images {
     while (this.#spares.length > 1 && this.#areTooMany) this.#freeSpares(this.#spares.length - 1)
   }
 
-  /** Frees all but the newest `kept` spares. The garbage collector might leave them for a long time. */
+  /**
+   * Frees all but the newest `kept` unused buffers now, because the garbage collector might not do so for a long time.
+   */
   #freeSpares(kept = 0): void {
     while (this.#spares.length > kept) {
       freeBuffer(this.#spares.shift() as Uint8Array<ArrayBuffer>)

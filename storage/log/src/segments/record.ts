@@ -22,7 +22,7 @@ export class LogRecord implements RecordView {
   valueStart = 0
   valueBytes = 0
 
-  /** Moves to the record at `start` of an image. */
+  /** Moves the cursor to the record at offset `start` of a segment's bytes. */
   moveTo(bytes: Uint8Array, words: Uint32Array, start: number): this {
     const word = start >>> 2
     const lengths = words[word + 2]
@@ -131,7 +131,10 @@ export interface Lineage {
   version: number
 }
 
-/** Fills `into` with what a put or delete inherits from the key's previous record, at `offset8` in a segment. */
+/**
+ * Fills `into` with the metadata that a put or delete inherits from the key's previous record. That record is at
+ * `offset8` (in 8-byte units) in `words`.
+ */
 export function inheritFrom(
   words: Uint32Array,
   offset8: number,
@@ -156,7 +159,7 @@ export function inheritFrom(
   }
 }
 
-/** Size, including padding, of the record at `offset8` in a segment. */
+/** Size, including padding, of the record at `offset8` (in 8-byte units) in a segment. */
 export function recordBytesAt(words: Uint32Array, offset8: number): number {
   const word = offset8 << 1
   const lengths = words[word + 2]
@@ -164,7 +167,7 @@ export function recordBytesAt(words: Uint32Array, offset8: number): number {
   return align8(beforeValue + words[word + 1])
 }
 
-/** Upper bound on a change's encoded size, assuming that it has a lineage. */
+/** Upper bound on a change's encoded size. It assumes that the optional `Lineage` fields are present. */
 export function recordBytesMax(change: Change): number {
   const optional = lineageBytes + (change.expiresAt > 0 ? 8 : 0) + (change.lease > 0 ? 8 : 0)
   return align8(

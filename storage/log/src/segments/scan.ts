@@ -10,7 +10,7 @@ import { batchHeader, batchHeaderBytes, batchMagic, logFlags } from './format.ts
 import type { LogRecord } from './record.ts'
 
 export interface BatchHead {
-  /** Where it begins in the segment. */
+  /** The batch's offset in its segment. */
   offset: number
   batchBytes: number
   recordCount: number

@@ -33,7 +33,10 @@ export interface SegmentHeader {
   readonly version?: number
 }
 
-/** Memory per thread for remembering verified records: enough for 24 GiB. Beyond it, every read is verified. */
+/**
+ * Per-thread memory limit for the bitmaps of verified records, which is enough for 24 GiB of segments. In segments
+ * beyond that, every read is verified.
+ */
 const verifiedBytesMax = 128 * MiB
 let verifiedBytes = 0
 
@@ -45,7 +48,7 @@ export class Segment {
   bytes: Uint8Array
   words: Uint32Array
   view: DataView
-  /** One past the last byte of its last batch, or record. */
+  /** The offset at which the segment's last batch or record ends. */
   end: number
   /** Upper bound on its records' revisions. Known once the segment is complete. */
   maxRevision = 0
@@ -56,13 +59,15 @@ export class Segment {
   /** For a sorted segment: the total size of its compressed blocks, and the bytes that compression saved. */
   blockBytes = 0
   savedBytes = 0
-  /** For a sorted segment: it holds no record that was deleted before this revision. */
+  /** A sorted segment holds no record that was deleted before this revision. */
   madeRevision = 0
   /** Total size of the delete records. For a log segment, counts only those known not to have been superseded. */
   deletesBytes = 0
-  /** The last batch of a log segment; zeros where it has none. */
+  /** The last batch of a log segment. All zeros if the segment has no batch. */
   readonly lastBatch = { position: 0, revision: 0, time: 0 }
-  /** When it was last fully verified, in milliseconds since 1970. 0 until the scrub first sees it (scrub.ts). */
+  /**
+   * When the segment was last fully verified, in milliseconds since 1970. 0 until the scrub (scrub.ts) first sees it.
+   */
   checkedAt = 0
   /** The file matches `bytes` up to this offset. */
   writtenEnd: number
@@ -73,7 +78,7 @@ export class Segment {
   mapping: Mapping | undefined
   /** Bytes below this offset come from the file and must be verified before use. */
   unverifiedEnd = 0
-  /** The first damage found since it was opened. From then on every read of the file is verified. */
+  /** The first damage found since the segment was opened. Once this is set, every read of the file is verified. */
   damage: Fault | undefined
   /** One bit per 24 bytes, the size of the smallest record: set if the record or batch starting there is verified. */
   #verified: Int32Array | undefined
@@ -139,7 +144,7 @@ export class Segment {
     this.savedBytes = savedBytes
   }
 
-  /** Replaces the image by a mapping of the file, which is no longer written. */
+  /** Replaces the in-memory copy with a mapping of the file. The file must not be written afterwards. */
   mapFile(advice: MapAdvice): void {
     assert(this.writtenEnd === this.end, 'a segment is written before it is mapped')
     const mapping = this.file.map(0, this.end)
@@ -165,7 +170,10 @@ function viewOf(image: Uint8Array): DataView {
   return new DataView(image.buffer, 0, image.length)
 }
 
-/** Creates a segment file and writes its header. The image may hold stale bytes. The caller must sync the directory. */
+/**
+ * Creates a segment file and writes its header. `image`, the segment's buffer, need not be zeroed. The caller must sync
+ * the directory.
+ */
 export function createSegment(
   disk: Disk,
   path: string,
@@ -184,7 +192,7 @@ export function createSegment(
   }
 }
 
-/** Writes a segment header at the start of an image, overwriting any stale bytes. */
+/** Writes a segment header at the start of a buffer, overwriting any stale bytes. */
 export function encodeHeader(image: Uint8Array, header: SegmentHeader): void {
   image.fill(0, 0, segmentHeaderBytes)
   const words = new Uint32Array(image.buffer, 0, segmentHeaderBytes / 4)

@@ -53,7 +53,7 @@ interface Written {
   readonly starts: number[]
 }
 
-/** Values of these lengths, under keys in order. */
+/** Writes a sorted segment with one record for each value length, under ascending keys. */
 async function written(valueBytes: readonly number[], imageBytes?: number): Promise<Written> {
   const disk = new SimulatedDisk()
   const writer = writerOf(disk, 8 * 1024 * 1024, imageBytes)

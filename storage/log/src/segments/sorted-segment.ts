@@ -21,7 +21,9 @@ import {
 import { LogRecord } from './record.ts'
 import { encodeHeader, Segment, type SegmentHeader } from './segment.ts'
 
-/** Records are checksummed and written in steps of about this size, or a quarter of a smaller image. */
+/**
+ * Records are checksummed and written in chunks of about this size, or a quarter of the write buffer if that is less.
+ */
 const stepBytesMax = 1024 * 1024
 
 export interface SortedBounds {
@@ -39,7 +41,7 @@ export interface SortedWriterOptions {
    * one is a sliding window that drops what has been written.
    */
   readonly image: Uint8Array
-  /** Maximum segment size. Defaults to the image's size. */
+  /** Maximum segment size. Defaults to the size of the `image` buffer. */
   readonly capacity?: number
   /** Whether to compress records into blocks when that saves space. */
   readonly packs?: boolean
@@ -52,18 +54,18 @@ export class SortedWriter {
   readonly segment: Segment
   readonly #capacity: number
   readonly #stepBytes: number
-  /** Offset of the image in the segment. */
+  /** The segment offset at which the write buffer starts. */
   #from = 0
   #end = segmentHeaderBytes
   #checkedEnd = segmentHeaderBytes
   #recordCount = 0
   #minRevision = Number.MAX_SAFE_INTEGER
   #maxRevision = 0
-  /** The image ranges of the unwritten records, to be checksummed. */
+  /** Start and end offsets, within the write buffer, of the records that have yet to be checksummed and written. */
   #spans = new Uint32Array(1024)
   #spanCount = 0
   readonly #packs: boolean
-  /** Start of the records for the next block, and the number of spans before them. */
+  /** Where the records for the next compressed block start: as a segment offset, and as an index into `#spans`. */
   #blockStart = segmentHeaderBytes
   #blockSpan = 0
   readonly #record = new LogRecord()
@@ -199,7 +201,7 @@ export class SortedWriter {
   }
 }
 
-/** For typical records a loop is faster than creating a view for `set`. */
+/** Copies `count` words. For typical records, a loop is faster than creating a view for `set`. */
 function copyWords(from: Uint32Array, fromWord: number, to: Uint32Array, toWord: number, count: number): void {
   if (count > 64) {
     to.set(from.subarray(fromWord, fromWord + count), toWord)
@@ -215,8 +217,8 @@ export interface SortedFooter extends SortedBounds {
 }
 
 /**
- * Decodes a sorted segment's footer, or returns what is wrong with it. `bytes` holds the file from offset `from`;
- * `fileBytes` is its size.
+ * Decodes a sorted segment's footer, or returns what is wrong with it. `bytes` holds the file from offset `from` on,
+ * and `fileBytes` is the size of the whole file.
  */
 export function readFooter(
   bytes: Uint8Array,
@@ -262,7 +264,10 @@ function isValid(image: SortedImage, at: number, end: number): boolean {
   return !probe.isPacked || isBlockValid(image, blockStartOf(probe), at)
 }
 
-/** A packed record is valid only if its block is. The block precedes it, and is usually the last one scanned. */
+/**
+ * Whether the block that holds a compressed record is valid. The block precedes the record's stub, and is usually the
+ * last block scanned.
+ */
 function isBlockValid(image: SortedImage, blockStart: number, before: number): boolean {
   if (image.validBlock === blockStart) return true
   const at = blockStart - (image.from ?? 0)
