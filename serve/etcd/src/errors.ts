@@ -1,4 +1,6 @@
-/** Errors for operators; documented in docs/errors.md. Clients of the API get etcd's own (wire/failures.ts). */
+/**
+ * Errors shown to operators, documented in docs/errors.md. API clients get etcd's errors instead (wire/failures.ts).
+ */
 
 import { defineErrors } from '@orbitkv/base'
 

@@ -39,7 +39,7 @@ export function contains({ start, end }: Interval, key: string): boolean {
   return start <= key && key < end
 }
 
-/** At most `countMax` sorted, disjoint intervals that cover all the given ones. */
+/** Merges intervals into at most `countMax` sorted, disjoint intervals that together cover them all. */
 export function mergeIntervals(intervals: readonly Interval[], countMax: number): Interval[] {
   const merged: Interval[] = []
   const sorted = intervals.toSorted((a, b) => (a.start < b.start ? -1 : 1))
@@ -52,7 +52,7 @@ export function mergeIntervals(intervals: readonly Interval[], countMax: number)
   return merged
 }
 
-/** `intervals` are sorted and disjoint. */
+/** Whether any of the intervals contains the key. They must be sorted and disjoint. */
 export function anyContains(intervals: readonly Interval[], key: string): boolean {
   let low = 0
   let high = intervals.length

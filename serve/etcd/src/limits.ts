@@ -6,7 +6,7 @@ import { userKeyBytesMax, valueBytesMaxMax } from '@orbitkv/engine'
 export interface EtcdLimits {
   readonly requestBytesMax: number
   readonly txnOperationsMax: number
-  /** History older than this is compacted automatically. 0: only Compact removes history. */
+  /** History older than this is compacted automatically. With 0, only the Compact RPC removes history. */
   readonly retentionMs: number
   readonly progressIntervalMs: number
 }
@@ -19,19 +19,19 @@ export const defaultLimits: EtcdLimits = {
   progressIntervalMs: 600_000,
 }
 
-/** The lease index prefixes a key with 8 bytes. */
+/** The store's key limit, less the 8-byte lease id that the lease index puts before each key. */
 export const keyBytesMax = userKeyBytesMax - 8
 export const valueBytesMax = 10 * MiB
-/** Keys and values that one request may hold in memory. */
+/** Limit on the total size of the keys and values that one request may hold in memory. */
 export const responseBytesMax = 512 * MiB
 export const watchersPerStreamMax = 100_000
 
-/** The store options of every replica. The store must never drop history or keys on its own. */
+/** Store options for every replica of the etcd shard. The store must never drop history or keys on its own. */
 export const etcdStoreOptions = {
   durability: 'always',
   valueBytesMax: valueBytesMaxMax,
   cacheBytesMax: 0,
-  // Keeping sealed segments in memory saves far less time than a gRPC call takes.
+  // Keep no in-memory copies of log segments. The time they save is negligible next to a gRPC call.
   imageBytesMax: 0,
   historyYields: false,
   historyMs: 3650 * 24 * hour,

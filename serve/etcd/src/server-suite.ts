@@ -1,4 +1,4 @@
-/** Our etcd API in the test's own process, on a real store and a real port. */
+/** A test harness that runs our etcd API inside the test process, with a real store and a real port. */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -29,7 +29,7 @@ export interface Harness {
   readonly registry: AccessRegistry
   /** The server's log. */
   readonly logged: readonly string[]
-  /** Resolves to the revision. */
+  /** Puts a key, and resolves to the revision of the write. */
   put(key: string, value: string, lease?: bigint): Promise<number>
   /** Moves the service's clock forward, and resolves after its next tick. */
   skip(ms: number): Promise<void>
@@ -40,7 +40,7 @@ interface HarnessOptions extends Pick<EtcdServerOptions, 'tls' | 'limits' | 'clu
   readonly store?: Store
 }
 
-/** The Redis commands from which a server user's rights are derived. */
+/** The Redis commands from which an ACL user's etcd rights are derived. */
 const commands = [
   { name: 'get', classes: ['read'], isOpen: false },
   { name: 'set', classes: ['write'], isOpen: false },
@@ -53,7 +53,7 @@ export function temporaryFolder(t: TestContext): string {
   return path
 }
 
-/** A store with the settings of the etcd shard; without a path, in memory. */
+/** Opens a store with the settings of the etcd shard. Without a path, the store is in memory. */
 export async function openStore(path?: string, settings: Partial<LogConfig> = {}): Promise<Store> {
   const { valueBytesMax, imageBytesMax, ...retention } = etcdStoreOptions
   const config = logConfig.parse({ valueBytesMax, imageBytesMax, reserveBytes: 0, checkpointBytes: 0, ...settings })
@@ -111,7 +111,7 @@ export async function startHarness(t: TestContext, options: HarnessOptions = {})
   }
 }
 
-/** A stream with one watcher, after its creation has been answered. */
+/** Opens a Watch stream with one watcher, and resolves once the server has answered the create request. */
 export async function watch(client: GrpcClient, create_request: Init<WatchCreateRequest>) {
   const stream = client.stream(rpc.watch)
   const next = async (): Promise<WatchResponse> => (await stream.responses.next()).value

@@ -1,6 +1,6 @@
 /**
- * The listener's part of access control: rate limits, the audit log, and a line in the server's log for each refusal.
- * Rights are checked by the shard, whose reply says who the caller was.
+ * The part of access control that runs in the etcd listener: rate limits, the audit log, and a server log line for each
+ * refused request. Permissions are checked by the shard that holds the data, and its reply names the user.
  */
 
 import { type AccessRegistry, type AuditEvent, AuditLog, defaultUserName, textOf } from '@orbitkv/access'
@@ -51,7 +51,10 @@ export function tokenOf(call: Call): string | undefined {
 export class Access {
   readonly #registry: AccessRegistry | undefined
   readonly #clock: Clock
-  /** Holds only tokens that the shard has accepted. Otherwise anyone could use up another user's rate limit. */
+  /**
+   * Maps tokens to user names for rate limiting. Only tokens that the shard has accepted are added, because otherwise
+   * anyone could use up another user's rate limit.
+   */
   readonly #usersByToken = new Map<string, string>()
   /** Logs identical refusals at most once a minute. */
   readonly #refusals = new AuditLog()
@@ -78,7 +81,7 @@ export class Access {
     if (rates?.isOn) rates.count(this.#userOf(call), call.peer.address, bytes, this.#clock.now())
   }
 
-  /** Records the shard's reply to a request. */
+  /** Inspects the shard's reply to a request: remembers an accepted token, and logs refusals and audited operations. */
   note({ operation, request, caller }: ShardRequest, reply: ShardReply): void {
     const isLogin = operation === 'authenticate'
     if (caller === 'server' && !isLogin) return
@@ -100,7 +103,7 @@ export class Access {
     }
   }
 
-  /** Audits an action that was allowed. `failure` is given if it then failed. */
+  /** Writes a permitted action to the audit log. `failure` is the error message if the action then failed. */
   record(operation: string, request: unknown, by: { user: string; address: string }, failure?: string): void {
     const outcome =
       failure === undefined ? ({ outcome: 'ok' } as const) : ({ outcome: 'failed', detail: failure } as const)

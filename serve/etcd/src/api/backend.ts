@@ -1,4 +1,6 @@
-/** The listener's only way to the data: typed calls to the shard, in this thread or on another node. */
+/**
+ * The etcd listener's only access to data: typed calls to the shard, which may be in this thread or on another node.
+ */
 
 import { hasCode, hour } from '@orbitkv/base'
 import { type Call, GrpcError, type Peer, status, toGrpcError } from '@orbitkv/grpc'
@@ -27,7 +29,7 @@ export type Output<Name extends Operation> = Body<Awaited<ReturnType<Operations[
   user?: string
 }
 
-/** Long enough to ride out a failover. */
+/** Options for calls that must not be retried. The timeout is long enough to outlast a failover. */
 const once: CallOptions = { timeoutMs: 10_000 }
 const retried: CallOptions = { ...once, idempotent: true }
 const slow: CallOptions = { timeoutMs: hour, idempotent: true }
@@ -60,7 +62,7 @@ export class Backend {
   readonly clock: Clock
   readonly members: Members
   readonly access: Access
-  /** The header of the newest reply. */
+  /** The header of the most recent reply from the shard. */
   lastHeader: ResponseHeader | undefined
   readonly #router: Router
   readonly #connections = new WeakMap<Peer, number>()
@@ -84,12 +86,14 @@ export class Backend {
     return connection
   }
 
-  /** Whether every node has the operations and the replica reads that release 0.1.0 lacks. */
+  /** Whether every node runs a version after 0.1.0, and so supports the newer operations and reads on followers. */
   get isUpgraded(): boolean {
     return this.#router.clusterVersion >= clusterVersions.second
   }
 
-  /** Calls the leader, and stops looking for one after `remainingMs`. Like all calls, it rejects with a GrpcError. */
+  /**
+   * Calls the shard's leader, giving up after at most `remainingMs`. Every call method here rejects with a GrpcError.
+   */
   call<Name extends Operation>(
     operation: Name,
     request: Input<Name>,
@@ -114,7 +118,9 @@ export class Backend {
     return this.#send({ operation, request, caller }, this.isUpgraded ? nearest : retried)
   }
 
-  /** Calls the leader, and falls back to a replica if it does not answer soon. */
+  /**
+   * Calls the leader, and falls back to the nearest replica if there is no leader or the leader does not answer soon.
+   */
   async callAny<Name extends keyof ReplicaOperations>(
     operation: Name,
     request: Input<Name>,
@@ -154,7 +160,7 @@ function translate(error: unknown): never {
   if (hasCode(error, 'engine.corrupt')) throw toGrpcError(error, status.dataLoss)
   if (hasCode(error, 'routing.overloaded')) throw failures.tooManyRequests()
   if (hasCode(error, 'routing.unavailable')) throw failures.noLeader()
-  // etcd's clients know that a write which timed out may have taken effect.
+  // The outcome is unknown. Report a timeout, which etcd clients take to mean that a write may have been applied.
   if (inDoubtCodes.some((code) => hasCode(error, code))) throw failures.timeout()
   throw toGrpcError(error, status.unavailable)
 }

@@ -1,6 +1,6 @@
 /**
  * The Lock and Election services. Each contender holds the key `name/lease-in-hex`, and the oldest key wins. etcd's
- * client libraries use the same layout, so their locks and these exclude each other.
+ * client libraries use the same layout, so locks taken by those libraries and by this service exclude each other.
  */
 
 import {
@@ -96,7 +96,7 @@ class Session {
         await this.#nextChange(singleKey(ahead.key), header.revision)
       }
     } catch (error) {
-      // A contender that gave up must not block those behind it. If this fails too, its lease removes the key.
+      // Remove the key so that it does not block later contenders. If that also fails, the key expires with its lease.
       await this.release(leader).catch(() => {})
       throw error
     }
@@ -119,7 +119,9 @@ class Session {
     return this.#context.backend.call('range', RangeRequest.create(oldest), this.#caller)
   }
 
-  /** Steps through the revisions that change the election, so that no proclamation is skipped. */
+  /**
+   * Streams the election's leader. It visits every revision that changes the election, so no proclamation is skipped.
+   */
   async observe(
     name: Uint8Array,
     call: StreamCall<{ header?: ResponseHeader | undefined; kv: KeyValue | undefined }>,
@@ -156,7 +158,10 @@ class Session {
     return backend.call('txn', request, this.#caller)
   }
 
-  /** The first revision after `after` that changes the range, or 0 if the watch was cancelled and cannot tell. */
+  /**
+   * Waits for the range to change after revision `after`, and returns the revision of that change. Returns 0 if the
+   * watch was cancelled, in which case the revision is unknown.
+   */
   async #nextChange(range: KeyRange, after: number): Promise<number> {
     const changed = new AbortController()
     const signal = AbortSignal.any([changed.signal, this.#signal])

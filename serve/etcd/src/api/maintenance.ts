@@ -1,4 +1,4 @@
-/** MemberList, Status, MoveLeader and Snapshot. */
+/** Handlers for the MemberList, Status, MoveLeader and Snapshot RPCs. */
 
 import { type Call, type Peer, type Route, serverStream, unary } from '@orbitkv/grpc'
 import { allKeys } from '../key-range.ts'
@@ -16,14 +16,17 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
   const { members, access } = backend
   const { cluster } = members
 
-  /** A header without a revision. It lacks the cluster id only if this listener has never reached a replica. */
+  /**
+   * Builds a response header with the cluster and member ids but no revision. The cluster id is missing only if this
+   * listener has never reached a replica.
+   */
   async function identity(): Promise<Partial<ResponseHeader>> {
     if (backend.lastHeader === undefined) await backend.callReplica('header', {}, 'server').catch(() => {})
     return { member_id: members.ownId ?? 0n, ...backend.lastHeader, revision: 0 }
   }
 
   return [
-    // Needs no login, as in the etcd version that we report, because clients list the members before they log in.
+    // As in the etcd version that we report, MemberList needs no login, because clients call it before they log in.
     unary(rpc.memberList, async (_, { peer }) => {
       const header = await identity()
       const nodes = cluster?.nodes().map(({ name, peerUrls, clientUrls }) => ({
@@ -45,7 +48,8 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
     }),
 
     unary(rpc.moveLeader, async (request, call) => {
-      // Both operations need an administrator, and release 0.1.0 knows only the second.
+      // Check that the caller is an administrator. Release 0.1.0 lacks `checkAdmin`, but `roleList` needs the same
+      // right.
       const check = backend.isUpgraded ? 'checkAdmin' : 'roleList'
       const { header, user = '' } = await backend.call(check, {}, backend.callerOf(call), call.remainingMs)
       const by = { user, address: call.peer.address }
@@ -71,7 +75,7 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
   ]
 }
 
-/** The keys, leases and accounts at one revision, read only as fast as the client consumes them. */
+/** Yields the keys, leases and accounts at one revision, reading only as fast as the client consumes them. */
 async function* snapshotPages(backend: Backend, call: Call): AsyncGenerator<Page> {
   const caller = backend.callerOf(call)
   const first = await backend.call('beginSnapshot', {}, caller)
@@ -83,7 +87,9 @@ async function* snapshotPages(backend: Backend, call: Call): AsyncGenerator<Page
   }
 }
 
-/** The pages of a snapshot while the leader may run release 0.1.0, which does not return its accounts. */
+/**
+ * Yields a snapshot's pages during a rolling upgrade. The leader may run release 0.1.0, which cannot return accounts.
+ */
 async function* pagesDuringUpgrade(backend: Backend, call: Call): AsyncGenerator<Page> {
   const caller = backend.callerOf(call)
   const source: Source = (name, request) => backend.call(name, request as never, caller) as never
@@ -94,7 +100,7 @@ async function* pagesDuringUpgrade(backend: Backend, call: Call): AsyncGenerator
   if (enabled) yield { revision: first.header.revision, leases: [], kvs: [], accounts: lockedAccounts }
 }
 
-/** The keys of a snapshot. The shard holds their revision through any compaction. */
+/** Yields a snapshot's keys page by page. The shard keeps the snapshot's revision readable even if it is compacted. */
 async function* keyPages(backend: Backend, first: RangePart & { header: ResponseHeader }, call: Call): KeyPages {
   const { revision } = first.header
   yield { revision, kvs: first.kvs }

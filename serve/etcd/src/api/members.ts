@@ -1,4 +1,4 @@
-/** The nodes as etcd's members, and what this one knows of the shard's leader. */
+/** Presents the cluster's nodes as etcd members, and tracks which node leads the etcd shard. */
 
 import { createHash } from 'node:crypto'
 import { type Call, GrpcError, type StreamCall, status } from '@orbitkv/grpc'
@@ -15,16 +15,16 @@ export interface EtcdNode {
 export interface EtcdCluster {
   readonly self: string
   nodes(): readonly EtcdNode[]
-  /** The leader's name, or undefined while this node knows of none or cannot hear it. */
+  /** The leader's name. Undefined while this node knows of no leader or has lost contact with it. */
   leader(): string | undefined
-  /** The newest epoch of the shard. A follower's service knows only the epoch in which it started. */
+  /** The shard's newest epoch (leadership term). On a follower, the etcd service knows only the epoch it started in. */
   epoch(): number
-  /** Asks the leader to hand over. Rejects if the node cannot lead. */
+  /** Asks the leader to transfer leadership to the named node. Rejects if that node cannot lead. */
   transferTo(name: string): Promise<void>
 }
 
 const pollMs = 100
-/** As in etcd, a stream that requires a leader rides out an election. */
+/** How long a stream that requires a leader stays open without one. As in etcd, it survives a normal election. */
 const leaderlessMsMax = 3000
 const transferMs = 30_000
 
@@ -49,7 +49,7 @@ export class Members {
     this.#clock = clock
   }
 
-  /** A lost leader may be noticed up to `pollMs` late. A new leader is noticed at once. */
+  /** Whether the shard has a leader. The loss of a leader may be noticed up to `pollMs` late, and a new one at once. */
   get hasLeader(): boolean {
     return this.cluster === undefined || (this.#leader ?? this.#readLeader()) !== undefined
   }
@@ -70,7 +70,7 @@ export class Members {
     call.signal.addEventListener('abort', () => this.#streams.delete(call))
   }
 
-  /** Resolves once the member leads. */
+  /** Transfers leadership to the member with this id. Resolves once that member is the leader. */
   async moveLeader(id: bigint, signal: AbortSignal): Promise<void> {
     const target = this.cluster?.nodes().find(({ name }) => memberIdOf(name) === id)?.name
     if (!this.isLeader) throw failures.notLeader()

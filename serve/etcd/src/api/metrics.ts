@@ -1,4 +1,7 @@
-/** Counts a listener's calls, under etcd's names for its `/metrics` and under OrbitKV's for the node's. */
+/**
+ * Counts the calls that an etcd listener serves. The etcd `/metrics` endpoint reports the counts under etcd's metric
+ * names, and the node's own endpoint reports them under OrbitKV's.
+ */
 
 import { type CallObserver, type Route, status } from '@orbitkv/grpc'
 import { Durations, type Family, histogramOf, type Sample } from '@orbitkv/metrics'
@@ -32,7 +35,7 @@ export class EtcdMetrics {
     this.#clock = clock
   }
 
-  /** Counts a call from its start. `onTraffic` receives its byte counts in both directions. */
+  /** Starts measuring a call. `onTraffic` is called with the size of the data received and sent. */
   observe(route: Route, onTraffic: (bytes: number) => void): CallObserver {
     const totals = this.#byPath.get(route.method.path) ?? this.#add(route)
     const startedMs = this.#clock.monotonic()
@@ -53,7 +56,7 @@ export class EtcdMetrics {
     }
   }
 
-  /** The node adds these to its series of the same names, which count Redis commands. */
+  /** Returns the metrics for the node's endpoint, where they are added to the Redis metrics of the same names. */
   nodeFamilies(): Family[] {
     const samples = (count: (totals: MethodTotals) => number): Sample[] =>
       this.#samples((totals) => [{ labels: { command: `etcd|${totals.labels.grpc_method}` }, value: count(totals) }])
@@ -67,7 +70,7 @@ export class EtcdMetrics {
     ]
   }
 
-  /** The store's series are left out while no replica answers. */
+  /** Returns the metrics for etcd's `/metrics`. The store's metrics are omitted if no replica answers. */
   async etcdFamilies(backend: Backend): Promise<Family[]> {
     const { members } = backend
     const replica = backend.isUpgraded ? await backend.callReplica('metrics', {}, 'server').catch(() => {}) : undefined

@@ -122,7 +122,7 @@ test('a write whose deadline passed without a leader is not run later', async (t
   client.metadata['grpc-timeout'] = '20m'
   await assert.rejects(put('k', ''), /deadline exceeded|no leader/)
   delete client.metadata['grpc-timeout']
-  // Timers fire in order, and the router's was due first.
+  // Wait for the router's timeout to fire. It is due before this timer, and timers fire in order.
   await new Promise((resolve) => setTimeout(resolve, 30))
   host.attach(etcdShard, store, { role: 'leader', epoch: 2 })
   for (const _ of [1, 2]) await skip(0)

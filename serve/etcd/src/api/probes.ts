@@ -1,4 +1,4 @@
-/** etcd's `/health`, `/livez` and `/readyz`, with their query parameters. */
+/** Implements etcd's `/health`, `/livez` and `/readyz` endpoints, including their query parameters. */
 
 import type { Probe, ProbeReply } from '@orbitkv/grpc'
 import type { Backend } from './backend.ts'
@@ -6,7 +6,7 @@ import type { Backend } from './backend.ts'
 /** Resolves to a description of the problem, or to undefined if the check passes. */
 type Check = () => Promise<string | undefined>
 
-/** etcd's own limit for a probe's read. */
+/** Timeout for the read that a probe makes. The value is the same as in etcd. */
 const probeMs = 7000
 const listAlarms = { action: 'GET', alarm: 'NONE', memberID: 0n } as const
 
@@ -35,8 +35,8 @@ export function healthProbes(backend: Backend): [path: string, Probe][] {
 }
 
 /**
- * Empty if there is a leader and no alarm. `serializable=true` skips the leader check, and `exclude` names an alarm to
- * ignore.
+ * Returns why the server is unhealthy, or an empty string if there is a leader and no alarm. `serializable=true` skips
+ * the leader check, and `exclude` names an alarm to ignore.
  */
 export async function healthProblem(backend: Backend, query: URLSearchParams = new URLSearchParams()): Promise<string> {
   const isSerializable = query.get('serializable') === 'true'

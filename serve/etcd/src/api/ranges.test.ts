@@ -1,4 +1,4 @@
-/** Ranges that are read and sent in parts give the answers of those that are not. */
+/** A range that is read and sent in parts gives the same result as one that is read in a single call. */
 
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'

@@ -1,6 +1,6 @@
 /**
- * Range, and Txn without writes. The shard answers a large one in parts, all at one revision. They are collected here as
- * encoded pages, because gRPC sends the length of a message before the message.
+ * Handles the Range and Txn RPCs. The shard returns a large read-only result in parts, all at one revision. The parts
+ * are collected here as encoded pages, because gRPC needs a message's total length before it can send the message.
  */
 
 import { GiB } from '@orbitkv/base'
@@ -21,7 +21,7 @@ import { failures } from '../wire/failures.ts'
 import { type KeyValue, type RangeRequest, RangeResponse, type TxnRequest, type TxnResponse } from '../wire/kv.ts'
 import type { Backend } from './backend.ts'
 
-/** The total size of the large replies that one listener is building or sending. */
+/** Limit on the total size of the large replies that one listener is building or sending. */
 const heldBytesMax = 2 * GiB
 
 type FirstPart = RangePart & Pick<RangeResponse, 'header'>
@@ -49,7 +49,7 @@ export class Ranges {
     const backend = this.#backend
     const sent = { ...request, mayPage: true }
     const caller = backend.callerOf(call)
-    // etcd treats a Txn with only comparisons as serializable, but its client has not asked for a stale answer.
+    // Unlike etcd, do not treat a Txn with only comparisons as serializable: its client did not ask for a stale read.
     const mayBeStale =
       backend.isUpgraded && request.success.length + request.failure.length > 0 && isSerializable(request)
     const first = await (mayBeStale
@@ -80,7 +80,10 @@ function isComplete({ responses }: Pick<TxnResponse, 'responses'>): boolean {
   )
 }
 
-/** The parts of a read after the first. If the consumer stops early, the shard's hold on the revision is released. */
+/**
+ * Fetches the remaining parts of a large read. If the consumer stops early, tells the shard that it no longer needs to
+ * keep the read's revision.
+ */
 export async function* remainingParts(
   backend: Backend,
   first: RangeRest | undefined,
@@ -91,7 +94,7 @@ export async function* remainingParts(
   try {
     while (rest !== undefined) {
       const request = { ...rest, connection }
-      // Only the leader holds revisions, so a read with a hold continues there.
+      // Only the leader can pin (hold) a revision, so a read that has a hold must continue on the leader.
       const part: EncodedPart = await (rest.hold === undefined
         ? backend.callReplica('rangePage', request, 'server')
         : backend.call('rangePage', request, 'server'))
@@ -99,7 +102,7 @@ export async function* remainingParts(
       yield part
     }
   } finally {
-    // If this fails, the hold expires.
+    // If this call fails, the pin on the revision expires by itself.
     if (rest?.hold !== undefined) backend.call('endRange', rest, 'server').catch(() => {})
   }
 }
@@ -144,7 +147,9 @@ class LargeReply {
     return { header, kvs: await this.#encode(sorted.slice(0, limit), rest.sortAs), more: sorted.length > limit, count }
   }
 
-  /** A stable merge sort that keeps one key more than the limit. */
+  /**
+   * Sorts the pages' keys with a stable merge sort. Keeps one key beyond the limit, so that the caller can set `more`.
+   */
   async #sort(pages: readonly Uint8Array[], request: RangeRequest): Promise<KeyValue[]> {
     const compare = comparatorOf(request) as (a: KeyValue, b: KeyValue) => number
     const countMax = limitOf(request) + 1

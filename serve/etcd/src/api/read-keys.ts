@@ -1,4 +1,4 @@
-/** Reads keys for another listener of this process, such as the console's, with the rights of an etcd client. */
+/** Lets another server in this process, such as the web console, read etcd keys with the rights of an etcd client. */
 
 import type { AccessRegistry } from '@orbitkv/access'
 import type { Router } from '@orbitkv/routing'
@@ -22,7 +22,7 @@ export interface KeyReaderClient {
   readonly login?: { readonly name: string; readonly password: string } | undefined
 }
 
-/** The range is read in one step, so give it a small `limit`. Rejects with a GrpcError. */
+/** Reads a range. It is read in a single call, so pass a small `limit`. Rejects with a GrpcError. */
 export async function readKeys(
   { router, clock, registry }: KeyReaderContext,
   { address, login }: KeyReaderClient,

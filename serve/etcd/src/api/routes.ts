@@ -1,4 +1,4 @@
-/** Connects each RPC to its validation and to the shard. */
+/** The route table: each RPC is validated here and then sent to the shard that holds the data. */
 
 import { Readable } from 'node:stream'
 import { bidiStream, GrpcError, type Method, type Peer, type Route, status, unary } from '@orbitkv/grpc'
@@ -80,7 +80,7 @@ export function etcdRoutes(context: WatchContext, clientUrls: (peer: Peer) => st
 
     bidiStream(rpc.leaseKeepAlive, async (requests, call) => {
       let caller = backend.callerOf(call)
-      // A client renews all its leases on one stream. Renewed one at a time, each would wait for a separate commit.
+      // A client renews all its leases on one stream. Renew them concurrently, or each would wait for its own commit.
       const renew = (request: Input<'leaseKeepAlive'>): unknown => backend.call('leaseKeepAlive', request, caller)
       for await (const response of Readable.from(requests).map(renew, { concurrency: keepAlivesInFlightMax })) {
         caller = { ...caller, startedAt: 0 }
@@ -93,7 +93,10 @@ export function etcdRoutes(context: WatchContext, clientUrls: (peer: Peer) => st
   ].map((route) => admitted(route, backend))
 }
 
-/** Puts the `hasleader` check and the rate limits before a route. Each message of a stream counts as a request. */
+/**
+ * Wraps a route with the rate limits and the check of etcd's `hasleader` metadata. Each message of a stream counts as
+ * one request.
+ */
 function admitted(route: Route, { members, access }: Backend): Route {
   if (route.kind === 'unary') {
     return unary(route.method, (request, call) => {

@@ -26,7 +26,7 @@ export interface EtcdServerOptions extends Pick<GrpcServerOptions, 'host' | 'por
   /** Supplies the rate limits and the audit log. */
   readonly registry?: AccessRegistry
   readonly metrics?: EtcdMetrics
-  /** Receives refusals, with their reasons. */
+  /** The server's log. Refused requests are written to it with the reason. */
   readonly log?: Log
 }
 

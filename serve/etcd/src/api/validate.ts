@@ -1,4 +1,7 @@
-/** Checks of KV requests that need no state. Their order is etcd's, so a request with two mistakes gets the same error. */
+/**
+ * Stateless validation of KV requests. The checks run in the same order as in etcd, so a request with two mistakes gets
+ * the same error as it would there.
+ */
 
 import { GrpcError, status } from '@orbitkv/grpc'
 import type { KeyRange } from '../key-range.ts'
@@ -7,10 +10,13 @@ import { type EtcdLimits, keyBytesMax } from '../limits.ts'
 import { failures } from '../wire/failures.ts'
 import type { PutRequest, RangeRequest, RequestOp, TxnRequest } from '../wire/kv.ts'
 
-/** etcd limits each level of a transaction. This bounds the whole tree, as a multiple of that limit. */
+/**
+ * etcd limits the operations at each level of a nested transaction. We also limit the total, to this multiple of the
+ * per-level limit.
+ */
 const treeFactor = 32
 
-/** Each check returns the bytes of keys and values in the request. */
+/** Like the other checks, returns the total size of the keys and values in the request. */
 export function checkKeyRange({ key, range_end }: KeyRange): number {
   if (key.length === 0) throw failures.emptyKey()
   return key.length + range_end.length
@@ -42,7 +48,7 @@ export function checkTxn(request: TxnRequest, { txnOperationsMax }: EtcdLimits):
     if (width > allowed || total > treeFactor * txnOperationsMax) throw failures.tooManyOperations()
     for (const comparison of compare) bytes += checkKeyRange(comparison) + (comparison.value?.length ?? 0)
     for (const operation of [...success, ...failure]) {
-      // etcd reports an empty operation with this error.
+      // etcd returns "key not found" for an empty operation.
       if (Object.values(operation).filter(Boolean).length !== 1) throw failures.keyNotFound()
       if (operation.request_range) bytes += checkRange(operation.request_range)
       if (operation.request_put) bytes += checkPut(operation.request_put)

@@ -26,7 +26,7 @@ async function logIn(t: TestContext, { url }: Harness, name: string): Promise<Gr
   return client
 }
 
-/** Starts a server with the users `default` and `app`. The harness's client is `default`. */
+/** Starts a server with the users `default` and `app`. The harness's client is logged in as `default`. */
 async function startWithUsers(t: TestContext): Promise<Harness> {
   const harness = await startHarness(t)
   await harness.registry.update((users) => {

@@ -1,4 +1,9 @@
-/** What the Auth service manages: roles, who holds them, and the passwords of users created through it. */
+/**
+ * The data of etcd's Auth service: roles, their holders, and the passwords of the users created through that service.
+ *
+ * A "server user" is an OrbitKV user that is managed with the Redis ACL commands and shared by all protocols. Such a
+ * user can log in here and hold etcd roles, but its password is kept in the server's `Users` registry.
+ */
 
 import { textOf, type User, type Users } from '@orbitkv/access'
 import { GrpcError, status } from '@orbitkv/grpc'
@@ -12,9 +17,12 @@ import type { Grant } from './rights.ts'
 export const root = 'root'
 
 export interface Credentials {
-  /** The hash that a login checks; see passwords.ts. Absent for a server user, whose password is in the shared registry. */
+  /**
+   * The password hash that a login is checked against (passwords.ts). Absent for a user that was created with the Redis
+   * ACL commands, because the server's `Users` registry stores that user's password.
+   */
   readonly password?: string
-  /** The same password hashed as etcd does it, for an export back to etcd. */
+  /** The bcrypt hash of the same password, kept so that the user can be exported to etcd. */
   readonly bcrypt?: string
 }
 
@@ -22,20 +30,23 @@ interface Account extends Credentials {
   roles: string[]
 }
 
-/** Keys are latin1 text. */
+/** A role's permission on a key range. The keys are stored as latin1 strings. */
 interface Permission {
   readonly type: Grant['type']
   readonly key: string
   readonly rangeEnd: string
 }
 
-/** The `auth` document, as the store and snapshots hold it. */
+/** All users and roles, in the JSON form in which the store's `auth` record and snapshots hold them. */
 export interface StoredAccounts {
   readonly isEnabled: boolean
   readonly revision: number
   readonly users: readonly (readonly [name: string, Account])[]
   readonly roles: readonly (readonly [name: string, Permission[]])[]
-  /** Names whose client certificates stay restricted, even after their user is deleted. */
+  /**
+   * Certificate common names that have matched a user. A client with such a certificate gets only that user's rights,
+   * and none once the user is deleted. See `limitsCertificate`.
+   */
   readonly certificateUsers?: readonly string[]
 }
 
@@ -87,7 +98,10 @@ export class Accounts {
     return this.#document.users.get(name)?.password
   }
 
-  /** Ignores `nopass` users, which would let anyone log in after AuthEnable. */
+  /**
+   * Finds an enabled user of the server's ACL, unless the name has its own etcd password. Ignores `nopass` users,
+   * because they would let anyone log in after AuthEnable.
+   */
   serverUser(name: string): User | undefined {
     const user = this.passwordOf(name) === undefined ? this.#serverUsers.get(textOf(Buffer.from(name))) : undefined
     return user?.isEnabled && !user.isOpen ? user : undefined
@@ -98,13 +112,14 @@ export class Accounts {
   }
 
   /**
-   * Whether a certificate with this common name has only the rights of a user while authentication is not enabled. A name
-   * stays so once it was, or deleting the user would free the certificate of its limits.
+   * Whether a client certificate with this common name is limited to the rights of the user of that name, while etcd
+   * authentication is disabled. Once limited, a name stays limited. Otherwise, deleting the user would give the
+   * certificate full access.
    */
   limitsCertificate(name: string): boolean {
     const { certificateUsers, users } = this.#document
     if (certificateUsers.includes(name)) return true
-    // root must be able to continue its own setup between its creation and its first role.
+    // Do not limit root until it has a role, or it could not grant itself one.
     const hasAccount = name === root ? users.get(name)?.roles.length : users.has(name)
     if (!hasAccount && this.#serverUsers.get(textOf(Buffer.from(name))) === undefined) return false
     this.#state.writeIfPossible(() => this.#update((draft) => draft.certificateUsers.push(name)))
@@ -202,14 +217,17 @@ export class Accounts {
     return permissions
   }
 
-  /** An etcd administrator must not be able to take over a user of the other protocols. */
+  /**
+   * Throws unless the user was created through the etcd API. An etcd administrator must not be able to take over a user
+   * of the other protocols.
+   */
   #assertOwnUser(name: string): void {
     if (!this.hasUser(name)) throw failures.userNotFound()
     if (this.passwordOf(name) !== undefined) return
     throw new GrpcError(status.failedPrecondition, 'this is a server user; change it with ACL SETUSER or ACL DELUSER')
   }
 
-  /** Memory changes only after the store has accepted the write. */
+  /** Applies a change to a copy of the accounts and stores it. The copy takes effect only if the write is accepted. */
   #update(change: (draft: Document) => unknown): void {
     const draft = structuredClone(this.#document)
     change(draft)

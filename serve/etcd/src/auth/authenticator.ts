@@ -16,7 +16,10 @@ import { Tokens } from './tokens.ts'
 export interface Caller {
   readonly peer: Peer
   readonly token: string | undefined
-  /** When the call began, or 0 for a stream whose token was accepted earlier: a stream outlives its token's expiry. */
+  /**
+   * The time at which the token must have been valid, normally the start of the call. It is 0 for a stream whose token
+   * was accepted earlier, because an open stream continues after its token expires.
+   */
   readonly startedAt: number
 }
 
@@ -48,7 +51,10 @@ export class Authenticator {
     return this.#accounts.isEnabled || !this.#registry.isOpenToAll
   }
 
-  /** Logins run one at a time, so that parallel guesses cannot bypass the login guard and scrypt leaves threads for disk I/O. */
+  /**
+   * Checks a password and returns a token. Logins run one at a time, so that parallel guesses cannot bypass the limit
+   * on failed logins, and so that scrypt does not occupy the threads needed for disk I/O.
+   */
   async login(request: RequestOf<'authenticate'>, { address }: Peer): Promise<string> {
     if (!this.isRequired) throw failures.authNotEnabled()
     if (request.name.length > nameLengthMax) throw new Refusal(failures.authFailed(), '', 'the name is too long')
@@ -57,7 +63,7 @@ export class Authenticator {
     return this.#logins.run(() => this.#checkPassword(request, address)).finally(() => this.#loginsWaiting--)
   }
 
-  /** Throws a Refusal. */
+  /** Identifies the caller and returns its rights. Throws a `Refusal` if the caller cannot be authenticated. */
   rightsOf({ peer, token, startedAt }: Caller): Rights {
     const accounts = this.#accounts
     const name = peer.certificateName
@@ -68,8 +74,8 @@ export class Authenticator {
     }
     if (token) return this.#rightsOfUser(this.tokens.verify(token, startedAt))
     if (name === undefined) throw new Refusal(failures.userEmpty(), '', 'no token and no client certificate')
-    // The server's password protects the other protocols. It does not restrict client certificates issued for the etcd
-    // API.
+    // While etcd authentication is off, a login is required only because of the server's own password, which is meant
+    // for the other protocols. A client certificate then has full access, unless its name belongs to a user.
     if (!accounts.isEnabled && !accounts.limitsCertificate(name)) return new Rights(name, true, [])
     return this.#rightsOfUser(name)
   }
@@ -95,7 +101,7 @@ export class Authenticator {
     }
     const stored = accounts.passwordOf(name)
     const isMatch = await matches(password, stored)
-    // Reuses the salt of the imported hash, which is as good as a new one.
+    // Convert a bcrypt hash imported from etcd to scrypt. Its salt is reused, which is as safe as a new salt.
     const rehashed = isMatch && isBcrypt(stored!) && (await scryptHash(password, stored!.slice(7, 29)))
     signal.throwIfAborted()
     const isValid = accounts.serverUser(name)?.hasPassword(Buffer.from(password)) ?? isMatch

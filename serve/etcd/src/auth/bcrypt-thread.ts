@@ -1,4 +1,4 @@
-/** A thread that computes one bcrypt hash for passwords.ts, and ends. */
+/** A worker thread that computes one bcrypt hash for passwords.ts and then exits. */
 
 import { parentPort, workerData } from 'node:worker_threads'
 import { hashSync } from 'bcryptjs'

@@ -22,7 +22,7 @@ export function authOperations(
   signal: AbortSignal,
 ) {
   async function hashed({ password, hashedPassword }: RequestOf<'userChangePassword'>): Promise<Credentials> {
-    // Ignoring the field would set an empty password.
+    // Reject `hashedPassword`, because ignoring it would set an empty password.
     if (hashedPassword !== '')
       throw new GrpcError(status.unimplemented, 'hashedPassword is not supported; send password')
     const credentials = await credentialsFor(password, random)

@@ -1,6 +1,6 @@
 /**
- * Password hashes. Logins check scrypt, which Node computes natively. etcd knows only bcrypt, so a password is hashed with
- * that too, and an imported user has only that until its first login.
+ * Password hashing. Logins are checked against a scrypt hash, which Node computes natively. etcd supports only bcrypt,
+ * so a bcrypt hash is also stored for export. A user imported from etcd has only a bcrypt hash until the first login.
  */
 
 import { scrypt, timingSafeEqual } from 'node:crypto'
@@ -33,7 +33,9 @@ export async function credentialsFor(password: string, random: RandomUint32): Pr
   return { ...credentials, bcrypt: await bcryptHash(password, bcryptPrefix + salt) }
 }
 
-/** Hashes the password even without a stored hash, so that timing does not reveal which users exist. */
+/**
+ * Checks a password. It is hashed even if there is no stored hash, so that timing does not reveal which users exist.
+ */
 export async function matches(password: string, stored = noPassword): Promise<boolean> {
   const hash = isBcrypt(stored) ? bcryptHash(password, stored) : scryptHash(password, stored.split(':')[0]!)
   return isEqual(await hash, stored)
@@ -45,11 +47,14 @@ export async function scryptHash(password: string, salt: string): Promise<string
   return `${salt}:${hash.toString('hex')}`
 }
 
-/** `setting` is a hash, or its prefix up to the salt. Hashing takes 0.1 s of JavaScript, so it runs in a thread. */
+/**
+ * Computes a bcrypt hash. `setting` supplies the cost and salt, as a full hash or a prefix of one. Hashing takes 0.1 s
+ * in JavaScript, so it runs in a worker thread.
+ */
 function bcryptHash(password: string, setting: string): Promise<string> {
   return threads.run(async () => {
     const file = new URL(import.meta.url.endsWith('.ts') ? './bcrypt-thread.ts' : './bcrypt-thread.js', import.meta.url)
-    // The program's own options, such as --input-type or --import, do not suit this thread.
+    // Do not inherit the main program's options, such as --input-type or --import, which do not apply to this thread.
     const execArgv = process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option))
     const [hash] = await once(new Worker(file, { workerData: { password, setting }, execArgv }), 'message')
     return hash

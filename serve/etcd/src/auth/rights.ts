@@ -1,4 +1,7 @@
-/** What a caller may do: the union of its etcd roles and, for a server user, its ACL rules. */
+/**
+ * What a caller may do: the union of its etcd roles and, if it is a user of the server's Redis-style ACL, its ACL
+ * rules.
+ */
 
 import type { User, Users } from '@orbitkv/access'
 import { GrpcError } from '@orbitkv/grpc'
@@ -42,7 +45,7 @@ export class Rights {
     if (!this.isAdmin) throw new Refusal(failures.permissionDenied(), this.name, 'the request needs the root role')
   }
 
-  /** The grants must cover the whole range, whichever keys exist. */
+  /** Throws unless the grants cover the whole range, regardless of which keys currently exist in it. */
   assert(access: Access, range: KeyRange): void {
     if (!this.isAdmin) this.assertInterval(access, intervalOf(range))
   }
@@ -60,7 +63,10 @@ export class Rights {
   }
 }
 
-/** GET allows reading; SET with DEL allows writing. Only exact and `prefix*` patterns describe a range. */
+/**
+ * Translates a user's Redis ACL rules into etcd grants. Permission for GET gives read access, and permission for both
+ * SET and DEL gives write access. Key patterns other than exact keys and `prefix*` are ignored.
+ */
 export function aclGrants(user: User, { catalogue }: Users): Grant[] {
   return user.selectors.flatMap(({ commands, keysText }) => {
     const allows = (name: string): boolean => {

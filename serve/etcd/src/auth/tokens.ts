@@ -2,8 +2,8 @@
  * Login tokens. A token is `name.expiry.signature`. The signature uses the shard's secret and covers the user's password
  * hashes, so a token survives restarts and leader changes, but not a change of password.
  *
- * As in etcd, using a token extends it. Clients keep sending the same text, so the later expiry is a record in the shard,
- * written at most twice a lifetime.
+ * As in etcd, using a token extends its life. Clients keep sending the original token, so the extended expiry is stored
+ * in a record on the shard. That record is written at most twice per token lifetime.
  */
 
 import { createHash, createHmac } from 'node:crypto'
@@ -36,7 +36,7 @@ export class Tokens {
     return this.#sign(name, this.#clock.now() + lifetimeMs)
   }
 
-  /** Returns the user's name. The token must have been unexpired at `startedAt`. */
+  /** Verifies a token and returns its user's name. The token must not have expired by `startedAt`. */
   verify(token: string, startedAt: number): string {
     const [encodedName = '', expiry] = token.split('.', 2)
     const name = Buffer.from(encodedName, 'base64url').toString()

@@ -1,9 +1,9 @@
 /**
- * Compact, automatic compaction and Defragment.
+ * Implements the Compact and Defragment RPCs, and automatic compaction.
  *
  * A compaction takes effect for new requests at once. The store drops the history some seconds later, because running
- * watches read the log a moment behind its end and must not be cancelled for that. It waits longer for a read
- * that takes several calls.
+ * watches read the log a moment behind its end and must not be cancelled for that. History that a paged read still
+ * needs is kept longer (see `hold`).
  */
 
 import type { Shard } from '@orbitkv/shard'
@@ -11,7 +11,7 @@ import { failures } from '../wire/failures.ts'
 import { isOutOfSpace, type State } from './state.ts'
 
 const graceMs = 5000
-/** Longer than the time for which a client may stop reading before its call is reset. */
+/** How long a paged read may pin its revision. It exceeds the time after which a stalled client's call is reset. */
 const holdMs = 150_000
 const samplesPerRetention = 10
 
@@ -25,7 +25,7 @@ export class Compaction {
   readonly #state: State
   readonly #retentionMs: number
   readonly #samples: Sample[] = []
-  /** The compaction whose history is dropped next. */
+  /** The compaction that is waiting for `graceMs` to pass before its history is dropped. */
   #pending: Sample | undefined
   #dropped = -1
   readonly #holds = new Map<number, Sample>()
@@ -37,7 +37,7 @@ export class Compaction {
     this.#retentionMs = retentionMs
   }
 
-  /** Keeps a revision readable until `release`, for at most `holdMs`. */
+  /** Keeps a revision readable, for at most `holdMs`. Returns an id to pass to `release`. */
   hold(revision: number): number {
     // The id is unique across leaders, since a listener may present a hold from an earlier leader.
     const hold = this.#shard.epoch * 2 ** 32 + this.#nextHold++
@@ -49,7 +49,9 @@ export class Compaction {
     if (hold !== undefined) this.#holds.delete(hold)
   }
 
-  /** Returns a promise only if the store is full. */
+  /**
+   * Compacts the history before a revision. This is synchronous unless the store is full, when it returns a promise.
+   */
   compact(revision: number): Promise<void> | undefined {
     if (revision <= this.#state.metadata.compactRevision) throw failures.compacted()
     this.#state.assertReadable(revision)

@@ -1,4 +1,7 @@
-/** Watch events, read from the store's committed log in pages. The caller holds the cursor, so any leader can continue. */
+/**
+ * Reads watch events from the store's committed log, in pages. The caller keeps track of its position, so a watch can
+ * continue under any leader.
+ */
 
 import { hasCode, MiB } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
@@ -11,13 +14,13 @@ export interface EventQuery {
   readonly from: number
   /** The keys to watch. If absent, all keys. */
   readonly interval?: Interval
-  /** Sorted and disjoint, within `interval`. A leader of an older version ignores them. */
+  /** A finer filter: sorted, disjoint intervals within `interval`. A leader running an older version ignores it. */
   readonly intervals?: readonly Interval[]
   readonly withPrevious: boolean
 }
 
 export interface EventPage {
-  /** Whole revisions, in order. */
+  /** The events, in order. A revision is never split across pages. */
   readonly events: readonly Event[]
   /** The first revision that the page does not cover. */
   readonly next: number
@@ -45,7 +48,7 @@ export class EventLog {
     this.#state = state
   }
 
-  /** Waits up to a second for the revision to exist. */
+  /** Returns the next page of events. Waits up to a second if revision `query.from` does not exist yet. */
   async poll(query: EventQuery): Promise<EventPage> {
     if (this.#state.revision < query.from) await this.#nextWrite()
     if (this.#committed < query.from) await this.#shard.commit()

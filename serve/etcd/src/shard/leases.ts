@@ -14,7 +14,10 @@ import { randomId, type State } from './state.ts'
 const ttlSecondsMin = 2
 const ttlSecondsMax = 9e9
 const expiriesPerTickMax = 1000
-/** Keeps a revoke within the engine's batch limits; a larger one takes several revisions. */
+/**
+ * Size limit for one batch of a revoke, which keeps it within the engine's limits. A lease with more keys than fit is
+ * revoked over several revisions.
+ */
 const revokeBytesMax = 48 * MiB
 const recordOverheadBytes = 64
 
@@ -70,7 +73,7 @@ export class Leases {
     this.#byId.delete(id)
   }
 
-  /** A TTL of 0 tells the client that the lease is gone. */
+  /** Renews a lease. A TTL of 0 in the response tells the client that the lease no longer exists. */
   keepAlive(ID: bigint): BodyOf<'leaseKeepAlive'> {
     const lease = this.#byId.get(ID)
     if (lease === undefined) return { ID, TTL: 0 }
@@ -98,7 +101,7 @@ export class Leases {
     return Array.from(this.#byId, ([id, { ttlSeconds }]) => ({ id, ttlSeconds }))
   }
 
-  /** In order of expiry. */
+  /** Lists the lease ids in order of expiry. */
   list(): BodyOf<'leaseLeases'> {
     return { leases: [...this.#byId].sort(([, a], [, b]) => a.deadlineMs - b.deadlineMs).map(([ID]) => ({ ID })) }
   }

@@ -1,4 +1,4 @@
-/** Status, alarms and HashKV. */
+/** The shard's side of the Status, Alarm and HashKV RPCs. */
 
 import { crc32 } from 'node:zlib'
 import { TimeSlice } from '@orbitkv/runtime'
@@ -10,13 +10,16 @@ import { KeyValue } from '../wire/kv.ts'
 import type { BodyOf, RequestOf } from '../wire/methods.ts'
 import { type Alarm, isOutOfSpace, type State } from './state.ts'
 
-/** Kubernetes enables watch progress requests from this version on. */
+/** The etcd version that we report. Kubernetes enables watch progress requests from this version on. */
 export const apiVersion = '3.5.13'
 
 export class Maintenance {
   readonly #shard: Shard
   readonly #state: State
-  /** Whether the last write that needed space was refused. Unlike an alarm raised by hand, this clears itself. */
+  /**
+   * Whether the last write that needed space failed for lack of it. This is reported as a NOSPACE alarm, but unlike an
+   * alarm raised through the API, it clears when such a write next succeeds.
+   */
   #isFull = false
 
   constructor(shard: Shard, state: State) {
@@ -28,7 +31,7 @@ export class Maintenance {
     if (this.#state.metadata.alarms.includes('CORRUPT')) throw failures.corrupt()
   }
 
-  /** Runs a write that needs space. */
+  /** Runs a write that needs disk space, and records whether the store was full. Throws while NOSPACE is activated. */
   grow<Result>(write: () => Result): Result {
     if (this.#state.metadata.alarms.includes('NOSPACE')) throw failures.noSpace()
     try {
@@ -71,7 +74,7 @@ export class Maintenance {
     }
   }
 
-  /** The CRC-32 of the keys that are live at a revision. Other requests run between its slices. */
+  /** Computes the CRC-32 of all keys and values at a revision. Yields regularly, so that other requests can run. */
   async hash(requested: number): Promise<BodyOf<'hashKv'>> {
     const state = this.#state
     const revision = requested > 0 ? requested : state.revision

@@ -1,4 +1,7 @@
-/** The metrics of a replica's store: under etcd's names for its `/metrics`, and under OrbitKV's for the node's. */
+/**
+ * A replica's store metrics. The etcd `/metrics` endpoint uses etcd's metric names, and the node's own endpoint uses
+ * OrbitKV's.
+ */
 
 import { Durations, type Family, histogramOf } from '@orbitkv/metrics'
 import type { Shard } from '@orbitkv/shard'
@@ -18,7 +21,9 @@ function histogram(name: string, help: string, durations: Durations): Family {
   return { name, type: 'histogram', help, samples: histogramOf(durations) }
 }
 
-/** The node adds these to its series of the same names, which describe its other stores. */
+/**
+ * Returns the etcd store's metrics for the node's endpoint, where they are added to those of the node's other stores.
+ */
 export function storeFamilies(store: Store): Family[] {
   const { diskBytes, keysLive, indexBytes, syncs, writeFailure } = store.stats()
   const keys = store.owner.scansToCount ? keysLive : store.owner.count(kvKeyspace)
@@ -49,7 +54,10 @@ export class StoreMetrics {
     shard.store.observeSyncs((ms) => this.#syncs.add(1000 * ms))
   }
 
-  /** Call after a write. The writes of one turn share a commit, which is timed from the first. */
+  /**
+   * Measures commit latency. Call it after each write. Writes in the same event loop iteration share one commit, which
+   * is timed from the first of them.
+   */
   timeCommit(): void {
     const { clock } = this.#shard
     const commit = this.#shard.commit()

@@ -32,7 +32,9 @@ interface Parts extends ReadParts {
   readonly compaction: Compaction
 }
 
-/** Operations that need only the committed state, except when they change an alarm. */
+/**
+ * Operations that any replica can serve from its committed state. The exception is `alarm` when it changes an alarm.
+ */
 export function readOperations({ state, pages, maintenance, accessVersion }: ReadParts) {
   return {
     range(request: RangeRequest & MayPage, rights: Rights) {

@@ -1,6 +1,6 @@
 /**
- * Reads that take several calls. The listener carries the position, so any leader can go on; this leader also keeps the
- * revision from being dropped until the read has ended.
+ * Large reads that are split over several calls. The listener sends the position to continue from with each call, so
+ * any leader can continue the read. The current leader also protects the read's revision from compaction until it ends.
  */
 
 import { TimeSlice } from '@orbitkv/runtime'
@@ -11,7 +11,10 @@ import type { Compaction } from './compaction.ts'
 import { type RangePart, type RangeRest, ReadBudget, readRange, scanRange } from './range.ts'
 import type { State } from './state.ts'
 
-/** Set by a listener that can continue a read from its `rest`. A leader of release 0.1.0 ignores it and returns everything. */
+/**
+ * `mayPage` is set by a listener that accepts a partial result, and can continue from that result's `rest`. A leader
+ * running release 0.1.0 ignores the flag and returns everything.
+ */
 export interface MayPage {
   readonly mayPage?: boolean
 }
@@ -22,7 +25,9 @@ export interface PageRequest extends RangeRest {
 }
 
 export interface EncodedPart extends Omit<RangePart, 'kvs'> {
-  /** A RangeResponse with only `kvs`, which is cheaper to hold and to send between nodes than the keys. */
+  /**
+   * An encoded RangeResponse with only `kvs` set. It is cheaper to keep and to send between nodes than decoded keys.
+   */
   readonly page: Uint8Array
 }
 
@@ -31,7 +36,7 @@ export class PagedReads {
   readonly #state: State
   readonly #compaction: Compaction | undefined
 
-  /** Without `compaction`, as on a follower, a read holds nothing and its `rest` has no `hold`. */
+  /** A follower passes no `compaction`. Its reads then do not pin their revision, and their `rest` has no `hold`. */
   constructor(shard: Shard, state: State, compaction?: Compaction) {
     this.#shard = shard
     this.#state = state
@@ -51,7 +56,7 @@ export class PagedReads {
     await slice.next()
     this.#shard.signal.throwIfAborted()
     this.#compaction?.release(hold)
-    // Another replica may have served the first part.
+    // This replica may be behind the one that served the first part.
     if (scan.revision > this.#state.revision) throw failures.noLeader()
     const { kvs, more, count, rest } = scanRange(this.#state, scan, new ReadBudget(), slice)
     const part = { page: RangeResponse.encode({ kvs }), more, count }

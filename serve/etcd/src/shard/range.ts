@@ -1,8 +1,8 @@
 /**
- * Range: filters, sorting, limit and count.
+ * Implements the Range RPC on the shard: filters, sorting, limit and count.
  *
- * A read that is given a time slice may stop early. Its result then has a `rest`, from which the listener goes on at the
- * same revision (api/ranges.ts).
+ * A read that is given a `TimeSlice` may stop early, so as not to block the event loop. Its result then has a `rest`
+ * field, from which the listener continues at the same revision (api/ranges.ts).
  */
 
 import { KiB } from '@orbitkv/base'
@@ -34,14 +34,16 @@ export class ReadBudget {
   }
 }
 
-/** A request in key order whose `limit` is literal: 0 means no further key, and Infinity all keys. */
+/**
+ * A range request that is read in key order. Unlike in etcd, a `limit` of 0 means no keys, and Infinity means all keys.
+ */
 export type Scan = RangeRequest
 
 export interface RangeRest {
   readonly scan: Scan
-  /** Set if the keys have yet to be sorted and limited as this request asks. */
+  /** The original request. Set if the listener must sort the collected keys and apply the limit. */
   readonly sortAs?: RangeRequest
-  /** Keeps the revision readable; see `Compaction.hold`. */
+  /** The id of the pin that keeps the revision readable. See `Compaction.hold`. */
   readonly hold?: number | undefined
 }
 
@@ -62,7 +64,7 @@ const comparators: Readonly<Partial<Record<string, Comparator>>> = {
   VALUE: (a, b) => Buffer.compare(a.value, b.value),
 }
 
-/** Undefined for key order. */
+/** Returns the comparator for a request's sort options, or undefined if it sorts by key. */
 export function comparatorOf({ sort_target, sort_order }: RangeRequest): Comparator | undefined {
   const compare = comparators[sort_target]
   return compare !== undefined && sort_order === 'DESCEND' ? (a, b) => compare(b, a) : compare
@@ -127,7 +129,7 @@ function countRange(reader: KeyReader, scan: Scan, slice: TimeSlice | undefined)
   return { kvs: [], more: false, count, rest: { scan: { ...scan, key: next, count_only: true } } }
 }
 
-/** The part of a scan from one of its keys on. */
+/** Narrows a scan so that it resumes at `key`, in the scan's direction. */
 function startingAt(scan: Scan, key: Uint8Array): Scan {
   return scan.sort_order === 'DESCEND' ? { ...scan, range_end: Buffer.concat([key, Buffer.of(0)]) } : { ...scan, key }
 }

@@ -1,4 +1,6 @@
-/** The records of the etcd shard. Spec: docs/formats/etcd-v2.md. Only this file knows their bytes. */
+/**
+ * Encodes and decodes the records of the etcd shard. No other file knows their layout. Spec: docs/formats/etcd-v2.md
+ */
 
 import { copyBytes } from '@orbitkv/bytes'
 import {
@@ -21,7 +23,7 @@ const leaseIndexKeyspace = 162
 const documentKeyspace = 163
 const tokenKeyspace = 164
 
-/** 0 f64 create revision | 8 f64 mod revision | 16 f64 version | 24 i64 lease | 32.. value */
+/** Layout of a stored value: 0 f64 create revision | 8 f64 mod revision | 16 f64 version | 24 i64 lease | 32.. value */
 const headerBytes = 32
 
 export function keyValueChange(kv: KeyValue): Change {
@@ -106,13 +108,13 @@ export function readDocument<Document>(owner: ShardOwner, name: DocumentName, at
   return record && JSON.parse(copy(record, record.valueStart, record.valueBytes).toString())
 }
 
-/** Without `expiresAt`, deletes the record. */
+/** Builds the change that stores a token's extended expiry. Without `expiresAt`, the change deletes that record. */
 export function tokenChange(digest: Uint8Array, expiresAt?: number): Change {
   if (expiresAt === undefined) return deleteChange(tokenKeyspace, digest)
   return putChange(tokenKeyspace, digest, int64Bytes(BigInt(expiresAt)))
 }
 
-/** 0 if the token has not been extended. */
+/** Returns a token's extended expiry, or 0 if the token has not been extended. */
 export function readTokenExpiry(owner: ShardOwner, digest: Uint8Array, at: At): number {
   const record = owner.get(tokenKeyspace, digest, 0, digest.length, at)
   return record === undefined ? 0 : readNumber(record)

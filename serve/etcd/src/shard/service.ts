@@ -1,8 +1,9 @@
 /**
- * The etcd service of a shard. It is rebuilt from the store after each role change.
+ * The etcd service, which runs on the shard that holds the etcd data. It is rebuilt from the store whenever the replica
+ * becomes the leader or a follower.
  *
- * Strong calls run on the leader, and the shard host holds each reply, errors included, until all that the operation saw
- * has committed. Other calls run on any replica, read what it has committed, and need no majority.
+ * Strongly consistent calls run on the leader. The shard host delays each reply, including an error, until everything
+ * that the operation saw has committed. Other calls run on any replica, read its committed state, and need no majority.
  */
 
 import type { AccessRegistry } from '@orbitkv/access'
@@ -40,8 +41,8 @@ export interface ShardRequest {
 }
 
 /**
- * A GrpcError travels as data, because the router keeps only the message of a foreign error. `user` is the caller's name,
- * and `reason` says why it was refused; release 0.1.0 sends neither.
+ * The shard's reply. A GrpcError is returned as data in `failure`, because the router would keep only the message of a
+ * thrown one. `user` is the caller's name, and `reason` says why the caller was refused. Release 0.1.0 sends neither.
  */
 export type ShardReply = { readonly user?: string | undefined } & (
   | { readonly header: ResponseHeader }
@@ -52,7 +53,7 @@ export interface EtcdServiceOptions {
   readonly registry: AccessRegistry
   readonly retentionMs?: number
   readonly random?: RandomUint32
-  /** The size to which a store of this size can grow, for the metrics. */
+  /** Returns the size to which the store can grow, given its current size. Used only for metrics. */
   readonly quotaBytes?: (usedBytes: number) => number
 }
 
@@ -101,8 +102,8 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
     metrics.timeCommit()
   }
 
-  // Every acknowledged write has committed, so a Range need not wait for the others. The metadata and the accounts are
-  // read from memory, which is ahead of the committed state after a change.
+  // A Range can read the committed state without waiting for pending writes, since none of those is acknowledged. The
+  // exception is a pending change to the metadata or accounts: those are read from memory, which already reflects it.
   const isRead = ({ operation }: ShardRequest): boolean =>
     operation === 'range' && documents.isCommitted && state.owner.isCurrent
   return {
@@ -124,7 +125,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
   }
 }
 
-/** Tells whether certain writes, and the log that the leader inherited, have committed. */
+/** Tracks whether the writes passed to `noteWrite`, and the log that the leader inherited, have all committed. */
 class CommitTracker {
   readonly #shard: Shard
   #pending: Promise<void> | undefined
@@ -154,7 +155,10 @@ function follow(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest
   return { call: (request) => run(shard, request, () => replicaScope(shard, options, metrics)) }
 }
 
-/** Built for each call, since a follower is not notified when the users or the metadata change. */
+/**
+ * Builds the scope for a read of a replica's committed state. It is rebuilt for each call, because a follower is not
+ * notified when the users or the metadata change.
+ */
 function replicaScope(shard: Shard, { registry }: EtcdServiceOptions, metrics: StoreMetrics, own?: Maintenance): Scope {
   const state = State.ofReplica(shard.store)
   if (state === undefined) throw failures.noLeader()

@@ -1,8 +1,9 @@
 /**
  * The store as etcd sees it: revisions, metadata, reads and writes.
  *
- * Invariant: an etcd revision is the store's revision plus a fixed base. So each change of keys is one batch of its own,
- * and everything else (leases, metadata, users) is written as housekeeping, which takes no revision.
+ * Invariant: an etcd revision is the store's revision plus a fixed base. Each etcd revision is therefore written as
+ * exactly one batch. Everything else (leases, metadata, users) is written in housekeeping batches, which do not advance
+ * the revision.
  */
 
 import { assert, hasCode } from '@orbitkv/base'
@@ -28,7 +29,7 @@ export type Alarm = 'NOSPACE' | 'CORRUPT'
 
 export interface Metadata {
   readonly format: number
-  /** In decimal. */
+  /** The cluster id, as a decimal string. */
   readonly clusterId: string
   readonly tokenSecret: string
   readonly revisionBase: number
@@ -44,21 +45,24 @@ export interface ScanOptions {
   readonly revision?: number
 }
 
-/** Keys as they are stored, or as a transaction has changed them. */
+/** Reads keys, either from the store or through a transaction's pending changes. */
 export interface KeyReader {
   scan(range: KeyRange, options: ScanOptions): Iterable<KeyValue>
-  /** Counts the keys of a range. Given a time slice, it may stop early and return the key to continue at as `next`. */
+  /** Counts the keys of a range. Given a `TimeSlice`, it may stop early and return the key to continue at as `next`. */
   count(range: KeyRange, revision: number, slice?: TimeSlice): { count: number; next?: Uint8Array }
 }
 
-/** An index with ranks counts without a scan, but must correct for each later change, so it is used only this far back. */
+/**
+ * How many revisions back a count may use the index's ranks. Ranks give a count without a scan, but the result must be
+ * corrected for every later change, so older revisions are scanned instead.
+ */
 const rankedRevisionsMax = 4096
 
 export function isOutOfSpace(error: unknown): boolean {
   return hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full') || hasCode(error, 'engine.index_full')
 }
 
-/** A positive int64. */
+/** Returns a random positive int64. */
 export function randomId(random: RandomUint32): bigint {
   return (BigInt(random() >>> 1) << 32n) | BigInt(random()) | 1n
 }
@@ -75,15 +79,17 @@ export function newMetadata(random: RandomUint32): Metadata {
 export class State implements KeyReader {
   readonly owner: ShardOwner
   readonly clusterId: bigint
-  /** `latest` for the state that the leader changes; `published` for the committed one, which can only be read. */
+  /**
+   * Which state is read: `latest` includes the leader's uncommitted writes, and `published` is committed and read-only.
+   */
   readonly at: At
-  /** Called after each new revision and each change of a document. */
+  /** Called after each new revision, and after each change to a JSON document (the metadata or the accounts). */
   onWrite: (what: 'keys' | 'document') => void = () => {}
   readonly #store: Store
   /** Shared with the State that `committed` returns. */
   readonly #shared: { metadata: Metadata; readonly hasRanks: boolean }
 
-  /** The leader's state. It initializes an empty store. */
+  /** Opens the leader's writable state, and initializes the store if it is empty. */
   static open(store: Store, random: RandomUint32): State {
     const stored = readDocument<Metadata>(store.owner, 'meta', latest)
     const state = State.#of(store, latest, stored ?? newMetadata(random))
@@ -91,7 +97,7 @@ export class State implements KeyReader {
     return state
   }
 
-  /** The committed state of any replica, with its metadata as of this call. Undefined for an empty store. */
+  /** Opens any replica's committed state, with the metadata as of this call. Returns undefined for an empty store. */
   static ofReplica(store: Store): State | undefined {
     const stored = readDocument<Metadata>(store.owner, 'meta', published)
     return stored && State.#of(store, published, stored)
@@ -103,7 +109,7 @@ export class State implements KeyReader {
       throw etcdErrors.newer_format({ what: store.path, found: format, known: formatVersion })
     const { oldestRevision, backend } = store.stats()
     const state = new State(store, at, { metadata, hasRanks: backend === 'mmap' })
-    // An offline compaction or a restore may have dropped history that Compact did not.
+    // An offline compaction or a restore may have dropped history beyond the last Compact request.
     if (oldestRevision > 0 && state.fromStore(oldestRevision) > compactRevision) {
       state.hideHistory(state.fromStore(oldestRevision))
     }
@@ -118,12 +124,12 @@ export class State implements KeyReader {
     this.#shared = shared
   }
 
-  /** The committed keys, with this state's metadata. */
+  /** Returns a read-only view of the committed keys that shares this state's metadata. */
   committed(): State {
     return new State(this.#store, published, this.#shared)
   }
 
-  /** Raises the compaction revision without a write. The next `updateMetadata` stores it. */
+  /** Raises the compaction revision in memory only. The next `updateMetadata` stores it. */
   hideHistory(compactRevision: number): void {
     this.#shared.metadata = { ...this.metadata, compactRevision }
   }

@@ -1,4 +1,4 @@
-/** Txn. As in etcd, every comparison, nested ones included, sees the state before the transaction. */
+/** Implements the Txn RPC. As in etcd, every comparison, even a nested one, sees the state before the transaction. */
 
 import { noBytes } from '../key-range.ts'
 import { failures } from '../wire/failures.ts'
@@ -13,7 +13,10 @@ import { WriteSet } from './write-set.ts'
 
 type LeaseCheck = Pick<Leases, 'assertAttachable'>
 
-/** With `pages`, the ranges of a transaction that writes nothing may be left incomplete. */
+/**
+ * Runs a transaction. If `pages` is given and the transaction writes nothing, a large range may return only its first
+ * part, for the listener to continue.
+ */
 export function runTxn(state: State, leases: LeaseCheck, request: TxnRequest, pages?: PagedReads): BodyOf<'txn'> {
   const succeeded = new Set<TxnRequest>()
   const writes = new WriteSet(state)
@@ -50,7 +53,7 @@ export function runTxn(state: State, leases: LeaseCheck, request: TxnRequest, pa
   return response
 }
 
-/** The order of these checks decides which error a client sees, and is etcd's. */
+/** Checks that the operations can be applied. The order of the checks matches etcd's, so clients see the same error. */
 function assertApplicable(state: State, leases: LeaseCheck, operations: readonly RequestOp[]): void {
   for (const { request_put: put } of operations) {
     if (put === undefined) continue
@@ -60,7 +63,7 @@ function assertApplicable(state: State, leases: LeaseCheck, operations: readonly
   for (const { request_range: range } of operations) if (range?.revision) state.assertReadable(range.revision)
 }
 
-/** Inner responses carry only a revision. */
+/** Adds the header of a response nested in a Txn. Such a header carries only a revision. */
 function withHeader<Body>(body: Body, revision: number): Body & { header: ResponseHeader } {
   return { ...body, header: { cluster_id: 0n, member_id: 0n, revision, raft_term: 0 } }
 }
@@ -92,14 +95,14 @@ function differenceOf(kv: KeyValue, compare: Compare): number {
   return 0
 }
 
-/** A transaction and all those nested in either of its branches. */
+/** Lists a transaction and all the transactions nested in either of its branches. */
 export function flattenTxn(txn: TxnRequest, into: TxnRequest[] = []): TxnRequest[] {
   into.push(txn)
   for (const { request_txn } of [...txn.success, ...txn.failure]) if (request_txn) flattenTxn(request_txn, into)
   return into
 }
 
-/** As in etcd, such a transaction may be answered from any replica. */
+/** Whether every operation is a serializable Range. As in etcd, any replica may then answer the transaction. */
 export function isSerializable({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request_range }) => request_range?.serializable === true)
 }

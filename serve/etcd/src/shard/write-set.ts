@@ -1,4 +1,7 @@
-/** The pending changes of one revision. Its reads see them; the store gets all of them at `commit`, or none. */
+/**
+ * Collects the changes of one revision. Reads through the set see them, and `commit` writes them to the store
+ * atomically.
+ */
 
 import { type Change, deleteChange } from '@orbitkv/engine'
 import { contains, intervalOf, type KeyRange, keyBytes, keyText } from '../key-range.ts'
@@ -13,7 +16,7 @@ export class WriteSet implements KeyReader {
   readonly budget = new ReadBudget()
   readonly #state: State
   readonly #changes: Change[] = []
-  /** Undefined marks a deleted key. */
+  /** The pending value of each changed key. Undefined marks a deleted key. */
   readonly #pending = new Map<string, KeyValue | undefined>()
 
   constructor(state: State) {

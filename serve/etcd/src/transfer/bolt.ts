@@ -8,7 +8,7 @@
  *   meta page       16 u32 magic | 20 u32 version | 24 u32 page bytes | 32 u64 root | 48 u64 free list | 56 u64 pages
  *                   | 64 u64 transaction | 72 u64 FNV-1a of 16..72
  *
- * A key offset counts from its element, and a value follows its key. The reader trusts no number in the file.
+ * A key offset is relative to its element, and a value follows its key. The reader validates every offset and length.
  */
 
 import type { DiskFile } from '@orbitkv/runtime'
@@ -32,12 +32,14 @@ const pageType = { branch: 1, leaf: 2, meta: 4, freeList: 16 }
 const bucketFlag = 1
 const headerBytes = 16
 const elementBytes = 16
-/** A bucket's value starts with its root page and a sequence. With root 0, its only leaf follows. */
+/**
+ * A bucket's value starts with its root page id and a sequence number. If the id is 0, the only leaf follows inline.
+ */
 const bucketHeaderBytes = 16
 const metaBytes = 80
 const checksumOffset = 72
 const writtenPageBytes = 4096
-/** bbolt takes the page size of the system. */
+/** The page sizes to try. bbolt uses the page size of the system that created the file. */
 const pageSizes = [4096, 8192, 16_384, 32_768, 65_536]
 const depthMax = 64
 
@@ -53,7 +55,7 @@ export function isBolt(file: DiskFile): boolean {
   return start.length === 4 && start.readUInt32LE() === magic
 }
 
-/** Errors: `etcd.bad_snapshot`. */
+/** Reads the buckets of a bbolt file. Throws `etcd.bad_snapshot` if the file is damaged. */
 export class BoltReader {
   readonly #file: DiskFile
   readonly #meta: Meta
@@ -76,7 +78,7 @@ export class BoltReader {
     return this.#buckets.has(name)
   }
 
-  /** In key order. A missing bucket is empty. */
+  /** Iterates over a bucket's entries in key order. A missing bucket is treated as empty. */
   *entries(name: string, { reverse = false } = {}): Generator<Entry> {
     const bucket = this.#buckets.get(name)
     if (bucket === undefined) return
@@ -137,7 +139,7 @@ interface Child extends Entry {
   readonly id: number
 }
 
-/** Fills an empty file. The entries of each bucket must be in key order. */
+/** Writes a bbolt database to an empty file. The entries of each bucket must be in key order. */
 export function writeBolt(file: DiskFile, buckets: Readonly<Record<string, Iterable<Entry>>>): void {
   const freeListId = 2
   let pageCount = 0
@@ -168,7 +170,7 @@ export function writeBolt(file: DiskFile, buckets: Readonly<Record<string, Itera
     return { key: Buffer.from(entries[0]?.key ?? ''), value: Buffer.alloc(0), id }
   }
 
-  /** Returns the root page. */
+  /** Writes a B+tree and returns the id of its root page. */
   function writeTree(entries: Iterable<Entry>, flags = 0): number {
     let level = Array.from(nodesOf(entries), (node) => writeNode(pageType.leaf, node, flags))
     while (level.length > 1) level = Array.from(nodesOf(level), (node) => writeNode(pageType.branch, node, 0))
@@ -201,7 +203,7 @@ function bytesOf({ key, value }: Entry): number {
   return elementBytes + key.length + value.length
 }
 
-/** Groups entries into nodes of about a page. bbolt requires two entries in each node but the root. */
+/** Groups entries into nodes of about a page. bbolt requires at least two entries in each node but the root. */
 function* nodesOf<Item extends Entry>(entries: Iterable<Item>): Generator<Item[]> {
   let previous: Item[] = []
   let node: Item[] = []

@@ -1,4 +1,7 @@
-/** The contents of an etcd API at one revision: reading them through the API or from a shard, and loading an empty shard. */
+/**
+ * Copies the contents of an etcd server (keys, leases and accounts) at one revision. The contents are read through the
+ * etcd API or directly from a shard, and are loaded into an empty shard.
+ */
 
 import { assert, MiB } from '@orbitkv/base'
 import type { Change } from '@orbitkv/engine'
@@ -21,7 +24,7 @@ import { newMetadata, State } from '../shard/state.ts'
 import { type KeyValue, RangeRequest } from '../wire/kv.ts'
 import type { RequestOf, rpc } from '../wire/methods.ts'
 
-/** Part of the contents. A lease appears no later than the first key attached to it. */
+/** One chunk of the keys, leases and accounts. A lease appears no later than the first key attached to it. */
 export interface Page {
   revision: number
   leases: { id: bigint; ttlSeconds: number }[]
@@ -30,7 +33,10 @@ export interface Page {
   accounts?: StoredAccounts | undefined
 }
 
-/** For a source that requires a login but does not return its users. The copy must not start without authentication. */
+/**
+ * The accounts to use if the source requires a login but does not return its users. Authentication is enabled, so that
+ * the copy does not start out open to everyone.
+ */
 export const lockedAccounts: StoredAccounts = { ...noAccounts, isEnabled: true }
 
 export type Source = <Name extends 'range' | 'leaseLeases' | 'leaseTimeToLive'>(
@@ -44,7 +50,9 @@ const pageKeysMax = 10_000
 /** The keys of one revision, in key order. There is at least one page, which may be empty. */
 export type KeyPages = AsyncIterable<Pick<Page, 'revision' | 'kvs'>>
 
-/** By default the keys are read with limited ranges, which any etcd serves. */
+/**
+ * Reads the keys and leases of a source. By default the keys come from Range calls with a limit, which any etcd serves.
+ */
 export async function* readContents(source: Source, keys: KeyPages = readKeys(source)): AsyncGenerator<Page> {
   const seen = new Set([0n])
   async function newLeases(ids: readonly bigint[]): Promise<Page['leases']> {
@@ -52,7 +60,7 @@ export async function* readContents(source: Source, keys: KeyPages = readKeys(so
     for (const id of ids) {
       if (seen.has(id)) continue
       seen.add(id)
-      // A lease that has ended since reports 0, so its keys expire as soon as they are served.
+      // A lease that has ended since its keys were read reports a TTL of 0, so the copied keys expire at once.
       leases.push({ id, ttlSeconds: (await source('leaseTimeToLive', { ID: id, keys: false })).grantedTTL })
     }
     return leases
@@ -80,7 +88,7 @@ async function* readKeys(source: Source): KeyPages {
   }
 }
 
-/** A page that turns out too large is read again with fewer keys. */
+/** Reads one page of keys. If the response is too large, retries with a smaller limit. */
 function readPage(source: Source, request: RangeRequest): Promise<Infer<typeof rpc.range.response>> {
   return source('range', request).catch((error: unknown) => {
     if (!(error instanceof GrpcError) || error.status !== status.resourceExhausted || request.limit === 1) throw error
@@ -88,7 +96,7 @@ function readPage(source: Source, request: RangeRequest): Promise<Infer<typeof r
   })
 }
 
-/** The committed contents of a shard, which another process may be writing. */
+/** Reads the committed contents of a shard, even while another process is writing to it. */
 export function* readShard(store: Store): Generator<Page> {
   const state = State.ofReplica(store)
   if (state === undefined) throw etcdErrors.source_failed({ source: store.path, reason: 'it has no etcd data' })
@@ -121,8 +129,8 @@ export interface Loaded {
   readonly keys: number
   readonly leases: number
   /**
-   * Above the source's by one and the bump, and compacted there. Without a bump, a watcher that had seen everything
-   * continues; all others must list again.
+   * The revision of the copy: the source's revision plus 1 plus `bumpRevision`. The copy is compacted at this revision.
+   * Without a bump, a watcher that had seen every event can resume. All other watchers must list their keys again.
    */
   readonly revision: number
   /** Undefined if the source did not provide its accounts. */
@@ -134,7 +142,7 @@ export interface LoadOptions {
   readonly bumpRevision?: number | undefined
 }
 
-/** `loaded` with one more page. */
+/** Returns the totals in `loaded`, updated to include one more page. */
 export function withPage(loaded: Loaded, page: Page, { bumpRevision = 0 }: LoadOptions): Loaded {
   return {
     keys: loaded.keys + page.kvs.length,
@@ -146,7 +154,10 @@ export function withPage(loaded: Loaded, page: Page, { bumpRevision = 0 }: LoadO
 
 export const nothingLoaded: Loaded = { keys: 0, leases: 0, revision: 1 }
 
-/** Keys keep their revisions, versions and leases. After a failure the store must be discarded. */
+/**
+ * Loads pages into an empty store. Keys keep their revisions, versions and leases. After a failure the store must be
+ * discarded.
+ */
 export async function loadContents(
   store: Store,
   pages: AsyncIterable<Page>,
@@ -164,7 +175,7 @@ export async function loadContents(
     await store.flush()
     loaded = withPage(loaded, page, options)
   }
-  // The metadata takes a revision of its own, so that a watch from there sees none of the load as events.
+  // Write the metadata as a separate revision, so that a watch from that revision gets no events for the loaded keys.
   const revisions = { revisionBase: loaded.revision - (owner.revision + 1), compactRevision: loaded.revision }
   owner.endBatch()
   owner.write([documentChange('meta', { ...newMetadata(random), ...revisions })])

@@ -1,8 +1,9 @@
 /**
- * etcd's database, which is also its snapshot format, as pages of contents and back. Spec: docs/formats/etcd-v2.md
+ * Reads and writes etcd's bbolt database file, which is also its snapshot format. The data is exchanged as `Page`
+ * objects (contents.ts). Spec: docs/formats/etcd-v2.md
  *
- * The bucket `key` holds every retained change under its revision: u64 revision | `_` | u64 index within it, big-endian,
- * followed by `t` for a deletion.
+ * The bucket `key` holds every retained change. Each entry's key is: u64 revision | `_` | u64 index within the
+ * revision. The numbers are big-endian, and a `t` follows for a deletion.
  */
 
 import { bool, bytes, int53, int64, type Message, message, nested, repeated, string } from '@orbitkv/grpc'
@@ -27,10 +28,13 @@ const Role = message({ name: string(1), permissions: repeated(nested(2, Permissi
 
 const revisionKeyBytes = 17
 const separator = 0x5f
-/** Both exist once etcd has compacted. During a compaction, the first is ahead of the second. */
+/**
+ * The `meta` keys that record etcd's compaction revision. Both exist once etcd has compacted. During a compaction, the
+ * first is ahead of the second.
+ */
 const compactionKeys = ['scheduledCompactRev', 'finishedCompactRev']
 
-/** Errors: `etcd.bad_snapshot`. */
+/** Reads the leases, accounts and live keys of an etcd database. Throws `etcd.bad_snapshot` if it is invalid. */
 export function* readDatabase(file: DiskFile): Generator<Page> {
   const bolt = new BoltReader(file)
   if (!bolt.hasBucket('key') || !bolt.hasBucket('meta')) {
@@ -46,7 +50,7 @@ export function* readDatabase(file: DiskFile): Generator<Page> {
   for (const kvs of paged(liveKeys(bolt))) yield { revision, leases: [], kvs }
 }
 
-/** The newest change of each key, unless it is a deletion. */
+/** Yields the newest version of each key, skipping the keys whose newest change is a deletion. */
 function* liveKeys(bolt: BoltReader): Generator<KeyValue> {
   const seen = new Set<string>()
   for (const { key, value } of bolt.entries('key', { reverse: true })) {
@@ -103,8 +107,8 @@ interface Spooled {
 }
 
 /**
- * Fills an empty file with a database that is compacted at its revision. etcd orders keys by revision, so they wait in the
- * empty file `scratch` until all have been read.
+ * Writes an etcd database, compacted at its newest revision, to the empty `file`. etcd orders keys by revision, so they
+ * are buffered in the empty file `scratch` until all have been read and can be sorted.
  */
 export async function writeDatabase(
   { file, scratch }: { readonly file: DiskFile; readonly scratch: DiskFile },

@@ -1,4 +1,7 @@
-/** Snapshot files: reads ours and etcd's, and writes etcd's. Both kinds end with a SHA-256 of the rest. */
+/**
+ * Reads snapshot files in OrbitKV's or etcd's format, and writes them in etcd's. Both formats end with a SHA-256 of the
+ * preceding bytes.
+ */
 
 import { createHash } from 'node:crypto'
 import { MiB } from '@orbitkv/base'
@@ -16,7 +19,10 @@ export interface SnapshotFileOptions {
 
 const archiveSignatures = ['\x1f\x8b', 'PK\x03\x04', '\x28\xb5\x2f\xfd', 'BZh', '\xfd7zXZ']
 
-/** No page is returned before the checksum has been verified. Errors: `etcd.bad_snapshot`, `etcd.newer_format`. */
+/**
+ * Reads a snapshot in either format. The checksum is verified before any page is returned. Throws `etcd.bad_snapshot`
+ * or `etcd.newer_format`.
+ */
 export async function* readSnapshotFile(file: DiskFile, options: SnapshotFileOptions = {}): AsyncGenerator<Page> {
   const start = readBytes(file, 0, snapshotMagic.length).toString('latin1')
   if (start === snapshotMagic) return yield* decodeSnapshot(() => chunksOf(file))
@@ -36,7 +42,10 @@ export async function* readSnapshotFile(file: DiskFile, options: SnapshotFileOpt
   yield* readDatabase(file)
 }
 
-/** Fills an empty file with what `etcdutl snapshot restore` reads, and syncs it. `scratch` is another empty file. */
+/**
+ * Writes a snapshot for `etcdutl snapshot restore` to an empty file, and syncs it. `scratch` is another empty file,
+ * used as temporary space.
+ */
 export async function writeEtcdSnapshot(
   files: { readonly file: DiskFile; readonly scratch: DiskFile },
   pages: AsyncIterable<Page>,

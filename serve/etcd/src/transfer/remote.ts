@@ -1,4 +1,4 @@
-/** Reads the contents of a running etcd. It only reads. */
+/** Reads the keys, leases and accounts of a running etcd, without changing anything on it. */
 
 import type { ConnectionOptions } from 'node:tls'
 import { GrpcClient, GrpcError, type Method, status } from '@orbitkv/grpc'
@@ -18,8 +18,9 @@ export interface RemoteEtcd {
 const requestTimeoutMs = 60_000
 
 /**
- * Given an empty `scratch` file, it takes a snapshot, which pins its revision and has the users. Without one, or without the
- * right to a snapshot, it reads ranges. Error: `etcd.source_failed`.
+ * Reads the contents of a remote etcd. If an empty `scratch` file is given, a snapshot is downloaded into it. A
+ * snapshot is unaffected by compaction and includes the users. Without the file, or without permission to take a
+ * snapshot, the keys are read with Range calls instead. Throws `etcd.source_failed`.
  */
 export async function* readRemote(remote: RemoteEtcd, signal: AbortSignal, scratch?: DiskFile): AsyncGenerator<Page> {
   const { url, tls, login } = remote
@@ -29,7 +30,10 @@ export async function* readRemote(remote: RemoteEtcd, signal: AbortSignal, scrat
     client.call(method, request as never, AbortSignal.timeout(requestTimeoutMs))
   const source = ((name, request) => call<unknown, unknown>(rpc[name], request)) as Source
   let needsLogin = login !== undefined
-  /** A client with a certificate does not log in, so a refusal may be the only sign that the source has users. */
+  /**
+   * Ignores an error that means an optional RPC is denied or unimplemented. A denial also shows that the source
+   * requires authentication, which may be the only sign of that for a client that uses a certificate.
+   */
   function ifUnavailable(error: unknown): undefined {
     if (!(error instanceof GrpcError)) throw error
     // Older versions of etcd report a missing right with the status UNKNOWN.

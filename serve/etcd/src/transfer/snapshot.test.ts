@@ -1,4 +1,4 @@
-/** Snapshots in our format and in etcd's. tests/etcd/transfer.test.ts checks the second against etcd itself. */
+/** Snapshots in OrbitKV's format and in etcd's. tests/etcd/transfer.test.ts checks the latter against a real etcd. */
 
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'

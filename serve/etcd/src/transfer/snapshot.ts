@@ -44,7 +44,7 @@ export async function* encodeSnapshot(pages: AsyncIterable<Page>): AsyncGenerato
   yield hash.digest()
 }
 
-/** Reads the file twice: no page is returned before the checksum has been verified. */
+/** Decodes a snapshot. The file is read twice, so that the checksum is verified before any page is returned. */
 export async function* decodeSnapshot(open: () => AsyncIterable<Buffer>): AsyncGenerator<Page> {
   const end = await verifyChecksum(open(), checkHeader)
   const reader = new FrameReader(StoredPage, responseBytesMax)

@@ -1,8 +1,10 @@
 /**
- * One pass over the log, shared by all watchers of a listener that are behind the feed.
+ * The catch-up delivers past events to watchers that are too far behind to join the live feed (feed.ts). All such
+ * watchers of a listener share one pass over the log.
  *
- * Pages are read for the watcher that is furthest behind, and the others join in when the pass reaches them. Every fourth
- * page is read for the one that is furthest ahead, so that a short catch-up does not wait for a long one.
+ * Pages are read for the watcher that is furthest behind, and the others join when the pass reaches their revision.
+ * Every fourth page is read for the watcher that is furthest ahead, so that a short catch-up does not wait for a long
+ * one.
  */
 
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
@@ -81,7 +83,7 @@ export class CatchUp {
       }
       return
     }
-    // The filter may not cover a watcher that was added since.
+    // Leave out watchers added during the read, because the filter may not have covered their keys.
     const readers = new Set(watchers.filter(({ next }) => next >= from && next <= page.next))
     const isWaiting = (watcher: Latecomer): boolean => readers.has(watcher) && this.#watchers.has(watcher)
     const refused = (watcher: Latecomer): void => {

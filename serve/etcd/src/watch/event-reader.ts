@@ -1,15 +1,17 @@
 /**
- * Reads pages of events for the feed and the catch-up. It waits while there is no leader, so watches stay open.
+ * Reads pages of watch events from the shard, for feed.ts and catch-up.ts. It waits while there is no leader, so
+ * watches stay open.
  *
- * Invariant: a page is returned only after every stream has been authorized against the users and roles as they were when
- * it was read, or later. So no stream gets an event that was written after it lost the right to it.
+ * Invariant: a page is returned only after every stream has been authorized against users and roles that are at least
+ * as recent as the page. A stream therefore never gets an event that was written after it lost the right to read that
+ * key.
  */
 
 import { type Backend, isLeaderless, type Output } from '../api/backend.ts'
 import type { EventQuery } from '../shard/event-log.ts'
 
 export interface AuthorizedStream {
-  /** Ends the stream if its caller has lost a right that it uses. Rejects if the check cannot be made. */
+  /** Ends the stream if its caller may no longer read a watched range. Rejects if the check cannot be made. */
   reauthorize(): Promise<void>
 }
 
@@ -20,7 +22,7 @@ export class EventReader {
   readonly #backend: Backend
   readonly #streams = new Set<AuthorizedStream>()
   readonly #unchecked = new Set<AuthorizedStream>()
-  /** Stays undefined under a leader of release 0.1.0. */
+  /** The last version of the users and roles that the shard reported. A leader running release 0.1.0 reports none. */
   #accessVersion: string | undefined
   #checking: Promise<void> | undefined
 
@@ -28,7 +30,7 @@ export class EventReader {
     this.#backend = backend
   }
 
-  /** Call for each watcher of a stream, with the version of the rights that allowed it. */
+  /** Registers a stream. Call it for each new watcher, with the version of the users and roles that authorized it. */
   add(stream: AuthorizedStream, accessVersion: string): void {
     this.#streams.add(stream)
     if (accessVersion !== this.#accessVersion) this.#unchecked.add(stream)
@@ -39,7 +41,9 @@ export class EventReader {
     this.#unchecked.delete(stream)
   }
 
-  /** Resolves to undefined if no leader has answered for a while. Call again if the page is still needed. */
+  /**
+   * Reads a page. Resolves to undefined if no leader has answered for a while, in which case the caller may try again.
+   */
   async read(query: EventQuery): Promise<Output<'events'> | undefined> {
     try {
       const page = await this.#backend.call('events', query, 'server')

@@ -1,8 +1,9 @@
 /**
- * One long poll of the shard's log, shared by all subscribers of a listener that are up to date.
+ * The feed delivers new events to all the up-to-date watchers of a listener, from one shared long poll of the shard's
+ * log.
  *
- * Nothing is buffered here. A subscriber that cannot take a page is dropped and comes back through the catch-up, so it
- * delays nobody.
+ * Nothing is buffered here. A subscriber that cannot accept a page is dropped, so it never delays the others. It reads
+ * the missed events through catch-up.ts and then subscribes again.
  */
 
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
@@ -19,7 +20,7 @@ export class Feed {
   readonly #index = new IntervalMap<Subscriber>()
   #wantingPrevious = 0
   #next = 0
-  /** The revision read so far, which is ahead of `#next` while a page is being dispatched. */
+  /** The first revision that has not been read yet. It is ahead of `#next` while a page is being dispatched. */
   #readTo = 0
   #isRunning = false
 
@@ -33,7 +34,10 @@ export class Feed {
     return this.#next
   }
 
-  /** Returns false if the subscriber is behind the feed. An idle feed starts at `revision`, a recent committed one. */
+  /**
+   * Adds a subscriber, or returns false if it is behind the feed. If the feed is idle, it starts after `revision`,
+   * which must be a recent committed revision.
+   */
   subscribe(subscriber: Subscriber, revision: number): boolean {
     if (!this.#isRunning) this.#next = this.#readTo = revision + 1
     if (subscriber.next < this.#readTo) return false

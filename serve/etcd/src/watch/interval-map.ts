@@ -1,6 +1,7 @@
 /**
- * Finds the items whose interval contains a key. Each item is filed under the prefix that all its keys share, so single
- * keys and prefixes, which is what clients watch, cost one hash lookup per distinct prefix length.
+ * Finds the items whose interval contains a key. Each item is indexed by the prefix that all keys in its interval
+ * share. Clients mostly watch single keys and prefixes, and for those a search costs one hash lookup per distinct
+ * prefix length.
  */
 
 import { contains, type Interval } from '../key-range.ts'

@@ -1,4 +1,7 @@
-/** A watcher as the feed and the catch-up see it, and how one page of events reaches many of them. */
+/**
+ * The interface through which feed.ts and catch-up.ts deliver events to a watcher, and the function that distributes
+ * one page of events among many watchers.
+ */
 
 import type { TimeSlice } from '@orbitkv/runtime'
 import type { Output } from '../api/backend.ts'
@@ -6,7 +9,7 @@ import { type Interval, keyText } from '../key-range.ts'
 import { type Event, KeyValue, ResponseHeader } from '../wire/kv.ts'
 import type { IntervalMap } from './interval-map.ts'
 
-/** The number of matches that count as one step of a time slice. */
+/** Matching an event to this many watchers counts as one unit of work in deciding when to yield to the event loop. */
 const matchesPerStep = 16
 
 export interface Subscriber {
@@ -14,7 +17,7 @@ export interface Subscriber {
   readonly withPrevious: boolean
   /** Every event before this revision has been delivered. While subscribed, the feed's own position may be ahead of it. */
   next: number
-  /** Returns false if it cannot take the events now. */
+  /** Delivers events. Returns false if the subscriber cannot accept them now. */
   offer(events: readonly Event[], header: ResponseHeader): boolean
   /** Called when the subscriber is dropped. It must continue from `next`. */
   dropped(error?: unknown): void
@@ -22,14 +25,19 @@ export interface Subscriber {
 
 export interface Recipients<Item extends Subscriber> {
   readonly index: IntervalMap<Item>
-  /** Checked just before each offer, since subscribers come and go between time slices. */
+  /**
+   * Whether the subscriber still wants events. Checked just before each offer, since it may leave while dispatch
+   * yields.
+   */
   isWaiting(subscriber: Item): boolean
   /** Whether the page has the previous values. */
   readonly withPrevious: boolean
   refused(subscriber: Item): void
 }
 
-/** Offers each subscriber its events of a page, and advances those that accept them to the end of the page. */
+/**
+ * Offers each subscriber the events of a page that match its range. A subscriber that accepts advances past the page.
+ */
 export async function dispatch<Item extends Subscriber>(
   page: Output<'events'>,
   recipients: Recipients<Item>,

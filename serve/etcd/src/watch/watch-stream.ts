@@ -1,6 +1,6 @@
 /**
- * One Watch stream and its watchers. A watcher is subscribed to the feed, catching up, or paused until the client has
- * read what it was sent.
+ * One Watch stream and its watchers. Each watcher is in one of three states: receiving live events (feed.ts), reading
+ * past events (catch-up.ts), or paused until the client has read what it was sent.
  *
  * Invariants: each watcher gets its events once, in order, in whole revisions. A progress notification for a revision
  * follows every event up to it and precedes every later one.
@@ -30,13 +30,13 @@ export type WatchOutput = Pick<StreamCall<WatchResponse>, 'send' | 'isFull' | 'd
 interface Watcher extends Latecomer {
   readonly id: bigint
   readonly options: Pick<WatchCreateRequest, 'filters' | 'fragment' | 'progress_notify'>
-  /** No event since the last periodic progress check. */
+  /** Whether the watcher has had no event since the last periodic progress check. */
   isQuiet: boolean
 }
 
 const noWatchId = -1n
 const eventOverheadBytes = 64
-/** The steps of a time slice that one request counts as. */
+/** One request counts as this many units of work in deciding when to yield to the event loop. */
 const stepsPerRequest = 8
 const refusalNames: Readonly<Record<number, string>> = {
   [status.invalidArgument]: 'InvalidArgument',
@@ -49,7 +49,7 @@ export class WatchStream implements AuthorizedStream {
   readonly #output: WatchOutput
   #caller: Caller
   readonly #watchers = new Map<bigint, Watcher>()
-  /** The watchers that are not subscribed to the feed. */
+  /** The watchers that are catching up or paused, and so are not subscribed to the live feed. */
   readonly #behind = new Set<Watcher>()
   #nextId = 0n
   /** The newest header seen; set before the first watcher exists. */
@@ -66,7 +66,7 @@ export class WatchStream implements AuthorizedStream {
     this.#caller = caller
   }
 
-  /** Runs until the call ends: watchers outlive the last request. */
+  /** Serves the stream until the call ends. Its watchers keep running after the client has sent its last request. */
   async run(requests: AsyncIterable<WatchRequest> | Iterable<WatchRequest>): Promise<void> {
     try {
       await new Promise((resolve, reject) => {

@@ -1,4 +1,4 @@
-/** Watch behaviour for which etcd 3.4 is no reference: progress, compaction, slow clients and role changes. */
+/** Watch behaviour that cannot be compared with etcd 3.4: progress, compaction, slow clients and leader changes. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
