@@ -49,7 +49,9 @@ export class AcceptGate {
     if (native !== undefined && listening >= 0) this.#reserved = native.duplicate(listening)
   }
 
-  /** Call after each accept, with Node's handle for the connection. */
+  /**
+   * Pauses the listener if descriptors are running out. Call it after each accept, with the connection's Node handle.
+   */
   accepted(handle: object | null | undefined): void {
     if (this.#reserved < 0 || this.#timer !== undefined || descriptorOf(handle) < this.#numberMax) return
     this.#server.close()
@@ -57,7 +59,7 @@ export class AcceptGate {
     warn()
   }
 
-  /** Call before closing the server. */
+  /** Stops polling and closes the duplicate socket. Call it before closing the server. */
   close(): void {
     clearInterval(this.#timer)
     if (this.#reserved >= 0) fs.closeSync(this.#reserved)
@@ -81,7 +83,7 @@ export class AcceptGate {
   }
 }
 
-/** -1 if the handle has no descriptor. */
+/** Returns a Node handle's file descriptor, or -1 if it has none. */
 function descriptorOf(handle: object | null | undefined): number {
   const fd = (handle as { fd?: unknown } | undefined)?.fd
   return typeof fd === 'number' ? fd : -1

@@ -3,12 +3,14 @@
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
 import { MiB } from '@orbitkv/base'
 
-/** Environment data is inherited by threads that start later. */
+/**
+ * The key of a flag in worker_threads' environment data. Threads that start later inherit it, and do not warn again.
+ */
 const warnedKey = 'orbitkv: warned about the missing addon'
 
 const loadedBytesQuietMax = 128 * MiB
 
-/** Called with the size of a store that is held in memory because its disk cannot map files. */
+/** Warns if a large store is held in memory because its disk cannot map files. `bytes` is the size of the store. */
 export function noteLoadedStore(bytes: number): void {
   if (bytes > loadedBytesQuietMax) warnWithoutAddon('the addon is turned off')
 }

@@ -1,5 +1,6 @@
 /**
- * The time since the machine started, suspension included: `CLOCK_BOOTTIME` on Linux, where `performance.now` stops.
+ * The time since the machine started, including time spent suspended. On Linux this is `CLOCK_BOOTTIME`, whereas
+ * `performance.now` stops during a suspension.
  *
  * Node offers that clock only as `os.uptime`, which reads a file and has steps of 10 ms. A suspension moves the wall
  * clock away from the monotonic one, so the uptime is read only when those two have moved apart.
@@ -15,7 +16,7 @@ export interface TimeSources {
   readonly uptimeMs: () => number
 }
 
-/** The result never goes back, and misses at most 15 ms of a suspension. */
+/** Creates the clock. It never goes backwards, and undercounts a suspension by at most 15 ms. */
 export function bootClock({ monotonicMs, wallMs, uptimeMs }: TimeSources): () => number {
   let skewMs = Number.NEGATIVE_INFINITY
   let offsetMs = Number.NEGATIVE_INFINITY

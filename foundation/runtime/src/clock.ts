@@ -1,5 +1,5 @@
 /**
- * Time and timers. Code below `apps` never calls Date.now, performance.now or setTimeout; it is given a Clock.
+ * Time and timers. Code outside `apps/` never calls Date.now, performance.now or setTimeout; it is given a Clock.
  *
  * Implementations: `realClock` here, and `SimulatedClock` (simulated/clock.ts), which advances only on request.
  */
@@ -13,11 +13,11 @@ export interface Clock {
   now(): number
   /** Fractional milliseconds from an arbitrary origin. Never decreases; use it to measure durations. */
   monotonic(): number
-  /** Like `monotonic`, but keeps counting while the machine is suspended. Read leases need this. */
+  /** Like `monotonic`, but keeps counting while the machine is suspended, so that a leader's lease expires on time. */
   sinceBoot?(): number
-  /** Calls `run` once after `delayMs`. The timer keeps the process alive only if it is `awaited`. */
+  /** Calls `run` once after `delayMs`. The timer keeps the process alive only with the `keepsAlive` option. */
   after(delayMs: number, run: () => void, options?: TimerOptions): Timer
-  /** Yields to the event loop: resolves in a later turn, after pending work has run. No time needs to pass. */
+  /** Yields to the event loop: resolves in a later iteration, after pending work has run. No time needs to pass. */
   turn(): Promise<void>
   /** Resolves after `ms`. Unlike a timer, it keeps the process alive. */
   sleep(ms: number): Promise<void>
@@ -31,7 +31,10 @@ export interface TimerOptions {
   readonly keepsAlive: boolean
 }
 
-/** For a timer that settles a promise which a caller awaits, such as a retry or a deadline. Cancel it when the wait ends. */
+/**
+ * Options that keep the process alive. Use them for a timer that a caller is waiting on, such as a retry delay or a
+ * deadline, and cancel the timer when the wait ends.
+ */
 export const awaited: TimerOptions = { keepsAlive: true }
 
 export const realClock: Clock = {

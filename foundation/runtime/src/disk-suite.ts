@@ -45,14 +45,14 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
 
     const at = (file: string): string => posix.join(folder, file)
 
-    /** A file with these contents, left open. */
+    /** Creates a file with these contents and leaves it open. */
     const create = (file: string, contents: Uint8Array) => {
       const opened = disk.open(at(file), 'create')
       opened.write(contents, 0, contents.length, 0)
       return opened
     }
 
-    /** On the memory disk, the first mapping aliases the file. Holding it makes later mappings private copies. */
+    /** On the memory disk, the first mapping shares the file's buffer. Taking it here makes later mappings copies. */
     const mapItself = (file: DiskFile): Mapping | undefined =>
       disk.kind === 'memory' ? file.map(0, file.size()) : undefined
 

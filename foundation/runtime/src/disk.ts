@@ -109,11 +109,15 @@ export function mappingsSeeWrites({ kind }: Disk): boolean {
 export const mapAlignmentBytes = 65_536
 
 export interface Mapping {
-  /** A private mapping: a stray write neither reaches the file nor crashes the process. Detached by `release`. */
+  /**
+   * The mapped bytes. The mapping is private, so a stray write neither reaches the file nor crashes the process.
+   * `release` detaches the buffer.
+   */
   readonly bytes: Uint8Array
   /**
-   * How many bytes are resident in memory, of the whole mapping or of a part that starts at a multiple of
-   * `mapAlignmentBytes`. If the system cannot tell, all count as resident. Takes a few milliseconds per 64 MiB.
+   * Counts the bytes that are resident in memory, in the whole mapping or in a part of it. `start` must be a multiple
+   * of `mapAlignmentBytes`. If the system cannot tell, all bytes count as resident. Takes a few milliseconds per 64
+   * MiB.
    */
   residentBytes(start?: number, length?: number): number
   /** An access hint for the whole mapping or a part of it. The data is unchanged. */
@@ -121,5 +125,8 @@ export interface Mapping {
   release(): void
 }
 
-/** `prefault` maps cached pages off the event loop, saving readers the page faults. It reads nothing from the disk. */
+/**
+ * An access hint. `prefault` maps already cached pages in the background, which saves readers the page faults. It reads
+ * nothing from the disk.
+ */
 export type MapAdvice = 'prefault' | 'normal' | 'random' | 'sequential' | 'will-need' | 'cold' | 'page-out'

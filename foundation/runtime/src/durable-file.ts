@@ -1,9 +1,11 @@
-/** Writing small files so that a power cut leaves either the old contents or the new. */
+/** Writes small files so that a power loss leaves either the old contents or the new. */
 
 import { dirname } from 'node:path'
 import type { Disk } from './disk.ts'
 
-/** Where the next contents of a file are written. A crash may leave it behind. */
+/**
+ * The temporary path to which a file's new contents are written before the rename. A crash may leave this file behind.
+ */
 export function stagedPathOf(path: string): string {
   return `${path}.new`
 }

@@ -10,7 +10,7 @@ export class HeapMapping implements Mapping {
   readonly #end: () => void
   #released = false
 
-  /** `end` must detach the buffer of `bytes`. */
+  /** `end` is called on release, and must detach the buffer of `bytes`. */
   constructor(path: string, bytes: Uint8Array<ArrayBuffer>, end = (): void => detach(bytes.buffer)) {
     this.#path = path
     this.bytes = bytes
@@ -32,7 +32,7 @@ export class HeapMapping implements Mapping {
     this.#end()
   }
 
-  /** Called before each operation. */
+  /** Throws if the mapping can no longer be used. Called before each operation. */
   protected check(): void {
     if (this.#released) throw diskErrors.closed({ path: this.#path })
   }

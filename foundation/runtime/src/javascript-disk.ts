@@ -45,7 +45,7 @@ export class JavaScriptDisk extends RealFolders {
 class JavaScriptFile extends RealFile {
   protected override writeTo(fd: number, source: Uint8Array, start: number, length: number, offset: number): void {
     let done = 0
-    // Each round writes at least one byte or throws.
+    // Each iteration writes at least one byte or throws.
     while (done < length) done += fs.writeSync(fd, source, start + done, length - done, offset + done)
   }
 

@@ -1,5 +1,5 @@
 /**
- * Locking without the addon: each holder creates an empty file whose name identifies it,
+ * File locking without the native addon. Each holder creates an entry, an empty file whose name identifies the holder:
  * `<path>.held-<pid>-<start>-<boot>-<pid namespace>-<thread>-<count>-<kernel thread>`.
  *
  * Node has no lock that the kernel releases, so an entry can outlive its holder. With one shared file, two processes
@@ -67,7 +67,9 @@ export function refuseIfHeld(path: string, own?: string): void {
   }
 }
 
-/** Callers match on `disk.locked`, so only the text and the details differ. */
+/**
+ * Builds the error for a holder whose state cannot be checked. It keeps the code `disk.locked`, which callers match on.
+ */
 function unverifiedHolder(path: string, { pid }: Holder): OrbitError {
   const text =
     '{path} is held by process {pid}, which cannot be checked from here (it may be in another container); ' +
@@ -85,8 +87,8 @@ export function hasHolder(path: string): boolean {
 }
 
 /**
- * Removes the entries of these locks on the operator's word that their holders have stopped, and returns their paths.
- * Throws `disk.locked`, with nothing removed, if any holder is known to be running.
+ * Removes the entries of these locks once an operator has confirmed that their holders have stopped, and returns the
+ * entries' paths. Throws `disk.locked`, with nothing removed, if any holder is known to be running.
  */
 export function removeUnverifiedLocks(paths: readonly string[]): string[] {
   try {
@@ -103,7 +105,7 @@ export function removeUnverifiedLocks(paths: readonly string[]): string[] {
   }
 }
 
-/** The directory that a lock file stands for, if any (see `Disk.lock`). */
+/** Returns the directory that is locked along with this file, if any (see `Disk.lock`). */
 export function lockedDirectory(path: string): string | undefined {
   return basename(path) === 'lock' ? dirname(path) : undefined
 }

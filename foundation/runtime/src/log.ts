@@ -1,4 +1,4 @@
-/** How a component reports events. Whoever starts it decides what is shown and where. */
+/** The logging callback that components receive. Whoever starts a component decides what is shown and where. */
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error'
 

@@ -1,4 +1,4 @@
-/** The in-memory disk: the contract suite, and that buffers are reused only when it is safe. */
+/** Runs the contract suite on the in-memory disk, and checks that its buffers are reused only when that is safe. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

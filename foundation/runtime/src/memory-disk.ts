@@ -17,14 +17,14 @@ import { comfortBytes } from './memory-info.ts'
 
 const contentBytesMin = 4096
 /**
- * A file that outgrows this gets a segment-sized buffer, whose pages are allocated on first access. The size stays below
- * 64 MiB, at which each allocation would trigger a full garbage collection.
+ * A file that outgrows this size gets a buffer as large as a log segment, whose pages are allocated on first access.
+ * That buffer is just under 64 MiB, the size at which each allocation would trigger a full garbage collection.
  */
 const smallBytesMax = MiB
 const spareCapacityBytes = 64 * MiB - 64 * KiB
 /**
- * Segment-sized buffers kept for reuse: each compaction takes what the last one freed. Faulting in new pages costs as
- * much as writing them.
+ * How many large buffers of removed files are kept for reuse, so that a compaction can take what the previous one
+ * freed. Reuse matters because faulting in new pages costs as much as writing them.
  */
 const sparesMax = 2
 
@@ -144,7 +144,7 @@ class Content {
   #lentTo: Mapping | undefined
   #isRemoved = false
 
-  /** `path` is the name at creation. */
+  /** `path` is the file's name when it was created. It is used only in errors. */
   constructor(path: string, spares: Spares) {
     this.#path = path
     this.#spares = spares

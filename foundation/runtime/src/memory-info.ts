@@ -13,7 +13,7 @@ export function memoryBytes(): number {
   return limit > 0 && limit < total ? limit : total
 }
 
-/** The default allowance for data that could be read again from disk: an eighth of the available memory. */
+/** The default memory limit for caching data that could be read again from disk: an eighth of the available memory. */
 export function comfortBytes(): number {
   return Math.floor(memoryBytes() / 8)
 }

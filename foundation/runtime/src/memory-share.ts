@@ -10,7 +10,7 @@ import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
 const storesFraction = 1 / 2
 const counterKey = 'orbitkv.openStores'
 
-/** Worker threads inherit it from the thread that starts them. */
+/** The number of open stores in the process, in shared memory. A worker thread inherits it from its parent thread. */
 const openStores = (getEnvironmentData(counterKey) ?? new Int32Array(new SharedArrayBuffer(4))) as Int32Array
 setEnvironmentData(counterKey, openStores)
 

@@ -23,7 +23,7 @@ const host = '127.0.0.1'
 const turns = 20
 
 describe('connections that are read together', { skip, timeout: 120_000 }, () => {
-  /** Two connections that both have unread data. `received` is called with the first delivery. */
+  /** Opens two connections that both have unread data. `first` is called on the first delivery, with the other one. */
   async function twoAtOnce(first: (other: Connection) => void): Promise<{ texts: string[]; other: Connection }> {
     const accepted: Connection[] = []
     const texts: string[] = []

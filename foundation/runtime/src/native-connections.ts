@@ -46,8 +46,8 @@ export function openNativeSockets(): boolean {
 }
 
 /**
- * Runs `run` after the current batch of reads is delivered, or else at the end of this event loop turn. Many turns carry
- * a single request, for which a separate `setImmediate` would be a large share of the cost.
+ * Runs `run` after the current batch of reads is delivered, or else at the end of this event loop iteration. Many
+ * iterations handle a single request, for which a separate `setImmediate` would be a large share of the cost.
  */
 export function afterDelivery(run: () => void): void {
   if (isDelivering) afterwards.push(run)
@@ -76,7 +76,7 @@ function deliver(count: number): void {
   }
 }
 
-/** Rethrows in a later turn, so that the other connections of the batch are served first. */
+/** Rethrows in a later event loop iteration, so that the other connections of the batch are served first. */
 function throwLater(error: unknown): void {
   setImmediate(() => {
     throw error
@@ -168,7 +168,7 @@ export class NativeConnection implements Connection {
     else if (!this.#isPaused && this.#held === undefined) this.#peerEnded()
   }
 
-  /** The peer closed or half-closed. Only a write could tell which. */
+  /** Handles the peer's EOF. The peer may have closed or only half-closed, and only a write could tell which. */
   #peerEnded(): void {
     const isOwed = this.#isEnding ? this.pendingBytes > 0 : this.onEnd !== undefined
     if (this.#hasPeerEnded || !isOwed) {

@@ -25,9 +25,9 @@ export class NativeDisk extends RealFolders {
   }
 
   /**
-   * Takes a kernel lock that is released with the file's last descriptor. A holder without the addon creates an entry
-   * file instead (lock-entries.ts), so that is checked after locking. The other side creates its entry and then checks
-   * the kernel lock, so at least one of two concurrent contenders sees the other.
+   * Takes a kernel lock, which is released when the file's last descriptor is closed. A process without the addon locks
+   * by creating an entry file instead (lock-entries.ts), so this method checks for entries after locking. That process
+   * checks the kernel lock after creating its entry, so at least one of two concurrent contenders sees the other.
    */
   override lock(path: string): DiskLock {
     const fd = openOrCreateDescriptor(path)
@@ -53,7 +53,7 @@ export class NativeDisk extends RealFolders {
 
   override isLocked(path: string): boolean {
     if (!fs.existsSync(dirname(path))) return false
-    // Elsewhere a probe takes the directory's lock for a moment, which could turn a writer away.
+    // Check the directory only on Linux. Elsewhere the check briefly takes the lock, which could make a writer fail.
     const directory = process.platform === 'linux' ? lockedDirectory(path) : undefined
     try {
       return this.#hasKernelLock(path) || hasHolder(path) || (directory !== undefined && this.#hasKernelLock(directory))
@@ -132,7 +132,8 @@ class NativeFile extends RealFile {
   }
 
   protected override mapFrom(fd: number, offset: number, length: number): Mapping {
-    // A file is usually mapped after it has been written, so release the write window. Later writes use pwrite.
+    // A file is usually mapped after it has been written, so release the mapping used for small writes
+    // (write-window.ts). Later writes use pwrite.
     this.#window.release()
     return new NativeMapping(this.#native, this.path, this.#native.map(fd, offset, length))
   }

@@ -13,7 +13,7 @@ export interface NetworkHarness {
   readonly network: Network
   /** A host to listen on. */
   readonly host: string
-  /** Sends never complete immediately, so each is followed by a drain. */
+  /** Set if sends never complete immediately on this network, so that each is followed by `onDrain`. */
   readonly sendsLater?: boolean
   /** Creates a client that can half-close and keep reading. Absent if the network has no half-close. */
   readonly halfOpen?: (address: Address) => Duplex
@@ -21,7 +21,7 @@ export interface NetworkHarness {
   pass<Result>(promise: Promise<Result>): Promise<Result>
 }
 
-/** More than the socket buffers hold. */
+/** A reply size that exceeds what the socket buffers hold. */
 export const replyBytes = 8 * 1024 * 1024
 
 /** One end of a connection, with what it received. */

@@ -15,14 +15,14 @@ export interface Network {
   listen(address: Address, onConnection: (connection: Connection) => void, options?: ListenOptions): Promise<Listener>
   connect(address: Address): Promise<Connection>
   /**
-   * Runs `run` after the data received so far has been delivered, and no later than the end of this event loop turn. That
-   * is the time to flush replies to many clients. If absent, use `setImmediate`.
+   * Runs `run` after the data received so far has been delivered, and no later than the end of this event loop
+   * iteration. That is the best time to flush replies to many clients. If absent, use `setImmediate`.
    */
   readonly afterDelivery?: (run: () => void) => void
 }
 
 export interface ListenOptions {
-  /** Listeners share the address and split its connections. Without `supportsSharedPorts` only the first can listen. */
+  /** Lets several listeners bind the same address and split its connections. Needs `supportsSharedPorts`. */
   readonly isShared?: boolean
 }
 
@@ -35,13 +35,16 @@ export interface Listener {
 export interface Connection {
   readonly remote: Address
   readonly local: Address
-  /** The owner must set this before its first await. `bytes[start, end)` is valid only during the call. */
+  /**
+   * Receives incoming data. `bytes[start, end)` is valid only during the call. Set this handler as soon as the
+   * connection is handed over, before any `await`.
+   */
   onData: (bytes: Uint8Array, start: number, end: number) => void
   /** Called once when the stream is closed by either side or by an error. */
   onClose: (error?: Error) => void
   /**
-   * The peer has half-closed and may be waiting for replies. The handler has one second to send them and call `end`.
-   * Without a handler, the stream closes immediately.
+   * Called when the peer has half-closed and may be waiting for replies. The handler has one second to send them and
+   * call `end`. Without a handler, the stream closes immediately.
    */
   onEnd?: () => void
   /** Called when `pendingBytes` returns to 0 after a send that could not complete. */

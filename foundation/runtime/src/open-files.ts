@@ -10,7 +10,10 @@ import { isErrno } from './disk-failure.ts'
 /** The reserved descriptor; -1 if it is not held. */
 let kept = -1
 
-/** The kernel assigns the lowest free number, so a new descriptor's number estimates how many are in use. */
+/**
+ * Estimates how many more files can be opened. The kernel assigns the lowest free number, so a new descriptor's number
+ * approximates how many are in use.
+ */
 export function openFilesLeft(): number {
   const max = openFilesMax()
   if (max === Number.POSITIVE_INFINITY) return max
@@ -23,7 +26,7 @@ export function openFilesLeft(): number {
   }
 }
 
-/** Infinite if the limit is unknown, which it is on every system but Linux. */
+/** The process's limit on open files. Infinite if unknown, as it is on every system but Linux. */
 function openFilesMax(): number {
   try {
     const match = /^Max open files +(\d+)/m.exec(fs.readFileSync('/proc/self/limits', 'latin1'))

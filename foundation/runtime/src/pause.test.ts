@@ -1,4 +1,4 @@
-/** Which waits keep the process alive. */
+/** Tests which kinds of wait keep the process alive. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

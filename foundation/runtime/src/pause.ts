@@ -1,4 +1,4 @@
-/** The wait between two attempts of an operation that a caller awaits and can abort. */
+/** An abortable delay, for use between retries of an operation that a caller is waiting for. */
 
 import { awaited, type Clock } from './clock.ts'
 

@@ -1,4 +1,4 @@
-/** Time and randomness without an import of Node, for code that also runs in browsers. */
+/** Time and randomness for code that also runs in browsers. This file imports no Node module. */
 
 import type { Clock, TimerOptions } from './clock.ts'
 
@@ -8,11 +8,11 @@ export { realRandomUint32 } from './randomness.ts'
 // Prefer Node's own functions to the globals, which jsdom and fake timers replace.
 const timers = globalThis.process?.getBuiltinModule?.('node:timers') ?? globalThis
 
-/** As in clock.ts, which imports Node. */
+/** A copy of `awaited` in clock.ts, which cannot be imported here because it imports Node modules. */
 export const awaited: TimerOptions = { keepsAlive: true }
 
 export const portableClock: Pick<Clock, 'monotonic' | 'after' | 'sleep'> & {
-  /** Calls `run` once the work that is ready has had its turn. Browsers throttle timers, so it is a microtask there. */
+  /** Calls `run` after pending work, with `setImmediate`. In browsers, which throttle timers, it uses a microtask. */
   defer(run: () => void): void
 } = {
   monotonic: () => performance.now(),

@@ -1,23 +1,26 @@
 /**
- * Signs of life from atomic work, which cannot yield to the event loop however long it takes. They let a cluster tell a
- * worker that is busy from one that is stuck. Work that can yield uses a `TimeSlice` instead.
+ * Progress reports from long atomic operations, which cannot yield to the event loop. The reports let a cluster tell a
+ * busy worker from a stuck one. Work that can yield uses a `TimeSlice` instead.
  *
- * The loops that read, write or sort any number of records call `noteProgress`, so their callers need not.
+ * Every loop that reads, writes or sorts an unbounded number of records calls `noteProgress`, so its callers need not.
  */
 
-/** At about a microsecond per step, listeners run about every millisecond. */
+/** Steps between two calls of the listeners. At about a microsecond per step, that is about one millisecond. */
 export const stepsPerProgressReport = 1024
 
 const listeners = new Set<() => void>()
 let stepsLeft = stepsPerProgressReport
 
-/** A step is one record, or a KiB of data. */
+/** Reports that work is progressing. One step is one record, or one KiB of data. */
 export function noteProgress(steps = 1): void {
   stepsLeft -= steps
   if (stepsLeft <= 0) report()
 }
 
-/** Listens to this thread's work. The listener runs in the middle of it, so it must not throw or use a store. */
+/**
+ * Subscribes to this thread's progress reports, and returns a function that unsubscribes. The listener runs in the
+ * middle of an operation, so it must not throw or use a store.
+ */
 export function onProgress(listener: () => void): () => void {
   listeners.add(listener)
   return () => void listeners.delete(listener)

@@ -42,7 +42,7 @@ test('the native disk is tested, unless it was switched off', () => {
   assert.ok(hasNative || process.env['ORBIT_NATIVE'] === '0' || process.platform === 'win32', nativeProblem)
 })
 
-/** A child process that runs `script` with `disk` and `folder` in scope, and reports lines on its standard output. */
+/** Starts a child process that runs `script` with `disk` and `folder` in scope. Its standard output is piped to us. */
 function startChild(script: string, kind: boolean, folder: string): ChildProcess {
   const text = `
     import { realDisk } from ${module}
@@ -372,7 +372,8 @@ describe('the page cache', { skip: !hasNative || !isLinux }, () => {
         context.skip('this file system keeps the file in memory, or does not report residency')
         return
       }
-      // The call starts a read, which a fast disk may complete before the call returns. One miss is therefore enough.
+      // `readResident` starts a disk read, which a fast disk may finish before the call returns. So retry, and require
+      // only one miss.
       let isRefused = false
       for (let tries = 0; tries < 1000 && !isRefused; tries++) {
         await file.dropCached(0, bytes.length)

@@ -11,8 +11,9 @@ import { JavaScriptDisk } from './javascript-disk.ts'
 import { NativeDisk } from './native-disk.ts'
 
 /**
- * `native: true` requires the addon (`disk.failed` if it does not load) and `native: false` disables it. By default the
- * addon is used if it loads. If it does not, a warning goes to stderr once per process, unless ORBIT_NATIVE=0 is set.
+ * Creates the disk. `native: true` requires the addon (`disk.failed` if it does not load) and `native: false` disables
+ * it. By default the addon is used if it loads. If it does not, a warning goes to stderr once per process, unless
+ * ORBIT_NATIVE=0 is set.
  */
 export function realDisk(options: { native?: boolean } = {}): Disk {
   if (options.native === false) return new JavaScriptDisk()

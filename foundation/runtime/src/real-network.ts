@@ -40,7 +40,7 @@ export const backlogConnections = 511
 /** The idle time before TCP keep-alive probes start. */
 export const keepAliveDelayMs = 300_000
 
-/** Half-open is allowed so that pending replies can be sent before we close. */
+/** Socket options for accepted connections. Half-open is allowed so that pending replies can be sent before closing. */
 export const acceptOptions = {
   allowHalfOpen: true,
   noDelay: true,
@@ -186,7 +186,7 @@ abstract class SocketConnection implements Connection {
     this.socket.destroy()
   }
 
-  /** The peer closed or half-closed. */
+  /** Handles the peer's EOF, which may be a close or a half-close. */
   #peerEnded(): void {
     const isOwed = this.#hasEnded ? this.pendingBytes > 0 : this.onEnd !== undefined
     if (!isOwed) {
@@ -229,7 +229,7 @@ export class PublicConnection extends SocketConnection {
     })
   }
 
-  /** Copies, so that it never holds the caller's bytes. */
+  /** Sends a copy of the bytes, so the caller can always reuse its buffer. */
   send(bytes: Uint8Array, start: number, end: number): boolean {
     if (!this.socket.writable) return true
     this.socket.write(Buffer.from(bytes.subarray(start, end)), this.#written)
@@ -238,7 +238,7 @@ export class PublicConnection extends SocketConnection {
   }
 }
 
-/** Reads into the shared buffer, writes without a copy. */
+/** A connection that reads into the shared buffer and writes without copying. */
 class TunedConnection extends SocketConnection {
   #isWaiting = false
 
@@ -296,7 +296,7 @@ function adoptHandles(
       server.emit('error', new Error(`accept failed with system error ${status}`))
       return
     }
-    // Do this first, since the next steps may fail for lack of descriptors.
+    // Report the handle first, so that the listener can pause even if the next steps fail for lack of descriptors.
     onHandle(accepted)
     accepted.setNoDelay(true)
     let connection: Connection
@@ -320,7 +320,10 @@ function tunedConnection(accepted: AcceptedHandle): TunedConnection {
   return connection
 }
 
-/** Node's handle cannot release its descriptor, so this duplicates the descriptor and closes the handle. */
+/**
+ * Hands an accepted socket to the addon. Node's handle cannot give up its descriptor, so this duplicates the descriptor
+ * and closes the handle.
+ */
 function nativeConnection(accepted: AcceptedHandle): Connection {
   if (native === undefined || accepted.fd === undefined || accepted.fd < 0) return tunedConnection(accepted)
   const socket = socketOf(accepted, { manualStart: true })
@@ -329,7 +332,8 @@ function nativeConnection(accepted: AcceptedHandle): Connection {
     socket.setKeepAlive(true, keepAliveDelayMs)
     const { local, remote } = addressesOf(socket)
     descriptor = native.duplicate(accepted.fd)
-    // Close first, so that the duplicate can move to the freed number.
+    // Close Node's descriptor first. The addon then moves the duplicate to the lowest free number, which keeps
+    // descriptor numbers low. `AcceptGate` reads them as an estimate of how many descriptors are in use.
     socket.destroy()
     return new NativeConnection(descriptor, remote, local)
   } catch (error) {
@@ -350,7 +354,7 @@ function addressesOf(socket: net.Socket): { remote: Address; local: Address } {
   }
 }
 
-/** Returning true tells Node to keep reading. */
+/** Passes the data in the shared read buffer to the connection. Returns true, which tells Node to keep reading. */
 function deliver(connection: SocketConnection | undefined, length: number): boolean {
   connection?.onData(readBuffer, 0, length)
   return true

@@ -1,4 +1,4 @@
-/** Long jobs share one slice per turn, fairly between groups. */
+/** Long jobs share one time budget per event loop iteration, and it is divided fairly between groups. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

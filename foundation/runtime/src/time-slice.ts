@@ -1,14 +1,15 @@
 /**
- * Cooperative scheduling of long work, such as a large reply, so that it delays other requests by one slice at most.
+ * Cooperative scheduling of long work, such as building a large reply. The work runs in slices of `sliceMs`, so it
+ * delays other requests by at most that long.
  *
- * All jobs on a clock share one slice per turn of the event loop, however many there are. One waiting job resumes per
- * turn: the groups (connections) take turns, and so do the jobs within a group.
+ * All jobs that use the same clock share one slice per event loop iteration, however many jobs there are. One waiting
+ * job resumes per iteration. Groups (connections) are served round-robin, and so are the jobs within a group.
  */
 
 import type { Clock } from './clock.ts'
 
 const sliceMs = 2
-/** Also ends a slice where time stands still, as in a simulation. */
+/** A slice also ends after this many steps, so that jobs yield even under a simulated clock that does not advance. */
 export const sliceStepsMax = 8192
 /** A job may always take this many steps, so short work never waits and never reads the clock. */
 const stepsPerCheck = 64
@@ -24,7 +25,10 @@ export class TimeSlice {
     this.#group = group
   }
 
-  /** Counts steps, such as records, and the bytes that they handle. If true, await `next` before going on. */
+  /**
+   * Records work done, as steps (such as records) and the bytes that they handled. Returns true if the time slice is
+   * used up, in which case the caller must await `next` before continuing.
+   */
   isOver(bytes = 0, stepCount = 1): boolean {
     this.#uncheckedSteps += stepCount + bytes / bytesPerStep
     if (this.#uncheckedSteps < stepsPerCheck) return false
@@ -33,7 +37,7 @@ export class TimeSlice {
     return this.#scheduler.spend(steps)
   }
 
-  /** Resolves when it is this job's turn. */
+  /** Yields to the event loop, and resolves when this job may run again. */
   next(): Promise<void> {
     return this.#scheduler.wait(this.#group)
   }
@@ -52,9 +56,9 @@ function schedulerOf(clock: Clock): Scheduler {
 
 class Scheduler {
   readonly #clock: Clock
-  /** In the order in which the groups are served. */
+  /** The waiting jobs of each group. Groups are served in the order of the map. */
   readonly #waiting = new Map<unknown, (() => void)[]>()
-  /** Undefined until the first job of a turn runs. */
+  /** When the current slice ends. Undefined until the first job of an event loop iteration runs. */
   #deadlineMs: number | undefined
   #steps = 0
 

@@ -215,7 +215,7 @@ else {
         const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
           connection.onData = (bytes, start, end) => void connection.send(bytes.slice(start, end), 0, end - start)
         })
-        // This size keeps the fragments from lining up with records.
+        // A proxy that splits the stream into 997-byte fragments, a size that does not line up with TLS records.
         const between = net.createServer({ noDelay: true }, (near) => {
           const far = net.connect({ port: listener.address.port, host: '127.0.0.1', noDelay: true })
           near.on('data', (bytes: Buffer) => {

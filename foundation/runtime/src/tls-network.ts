@@ -23,7 +23,7 @@ import {
   supportsSharedPorts,
 } from './real-network.ts'
 
-/** Whether clients must present a certificate. `optional` accepts none, but rejects an invalid one. */
+/** Whether clients must present a certificate. `optional` allows a client without one, but rejects an invalid one. */
 export type ClientCertificates = 'none' | 'optional' | 'required'
 
 /** Reports a failed handshake. The reason contains no key material. */
@@ -36,7 +36,7 @@ const tooManyHandshakes = 'too many handshakes are in progress'
 export interface TlsOptions {
   /** The certificate and its chain, in PEM. */
   readonly certificate: string
-  /** In PEM. */
+  /** The private key, in PEM. */
   readonly key: string
   /** The CAs trusted to sign the peer's certificate, in PEM. Defaults to the system's list. */
   readonly authorities?: string
@@ -48,7 +48,10 @@ export interface TlsNetwork extends Network {
   use(options: TlsOptions): void
 }
 
-/** Throws `network.tls_unusable`. The third argument is accepted for compatibility and has no effect. */
+/**
+ * Creates a TLS network. Throws `network.tls_unusable` if the key or certificates are invalid. The third argument is
+ * accepted for compatibility and has no effect.
+ */
 export function createTlsNetwork(
   options: TlsOptions,
   onFailure: HandshakeFailed = () => {},
@@ -219,7 +222,7 @@ function reasonOf(error: unknown): string {
   return (error as NodeJS.ErrnoException).code ?? error.message
 }
 
-/** Loaded on first use, so that an embedded store starts without it. */
+/** Loads node:tls on first use, so that an embedded store starts without it. */
 function loadTls(): typeof tls {
   return process.getBuiltinModule('node:tls')
 }

@@ -2,7 +2,8 @@
  * Avoids a system call per small write by copying into a shared mapping (the window) of the file near the last write. The
  * bytes are in the page cache just as after `pwrite`: they survive a process crash, and a sync covers them.
  *
- * Bringing in a new page by a fault costs several times more than by a write, so zeros are written a few pages ahead.
+ * Creating a page in the page cache costs several times more through a page fault than through a system call, so zeros
+ * are written a few pages ahead with `pwrite`.
  *
  * Invariants:
  * 1. A write to a mapping can only fail with a fatal signal. So the window covers only allocated blocks, on file systems
@@ -17,19 +18,23 @@ import type { NativeBinding } from '@orbitkv/native'
 import { mapAlignmentBytes } from './disk.ts'
 import { writeZeros } from './zeros.ts'
 
-/** From about one page, a system call is cheaper than the page faults. */
+/**
+ * The largest write that goes through the mapping. From about one page up, a system call is cheaper than the faults.
+ */
 const writeBytesMax = 4096
 const windowBytes = 1024 * 1024
 /** Zeros are written up to the next multiple of this. After a sync, one small write may cause this much writeback. */
 const clearedBytes = 64 * 1024
-/** The Linux magic numbers of ext2/3/4, XFS and tmpfs. */
+/**
+ * The file systems that keep allocated blocks reserved for their file, by Linux magic number: ext2/3/4, XFS and tmpfs.
+ */
 const keepingFileSystems: readonly number[] = [0xef53, 0x58465342, 0x01021994]
 
 const none = new Uint8Array(0)
 
 let hasWarned = false
 
-/** Warns once per process, since only speed is affected. */
+/** Warns that the mapping failed. Only speed is affected, so this warns once per process. */
 function warnOnce(error: unknown): void {
   if (hasWarned) return
   hasWarned = true
@@ -95,7 +100,7 @@ export class WriteWindow {
     this.#freshFrom = to
   }
 
-  /** If mapping fails, returns false and disables the window for this file. */
+  /** Remaps the window to cover `offset`. If mapping fails, returns false and disables the window for this file. */
   #move(fd: number, offset: number): boolean {
     this.#unmap()
     this.#from = offset - (offset % mapAlignmentBytes)

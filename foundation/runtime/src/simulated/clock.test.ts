@@ -1,4 +1,4 @@
-/** Tests of the simulated clock: order, cancelling, wall steps. */
+/** Tests of the simulated clock: timer order, cancellation, and jumps of the wall clock. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -84,7 +84,7 @@ export class SimulatedClock implements Clock {
     return this.#advanceWith(ms, turn)
   }
 
-  /** Like `advanceAwaiting`, but runs only promises between timers, which saves an event loop turn for each. */
+  /** Like `advanceAwaiting`, but runs only promises between timers, which saves one event loop iteration per timer. */
   advanceSettling(ms: number): Promise<void> {
     return this.#advanceWith(ms, afterPromises)
   }
@@ -149,7 +149,7 @@ function isBefore(a: Entry, b: Entry): boolean {
   return a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.order < b.order)
 }
 
-/** One turn of the event loop: pending promises and immediates run. */
+/** Waits for one iteration of the event loop, in which pending promises and immediates run. */
 function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

@@ -21,7 +21,7 @@ export interface Fault {
   readonly nth?: number
   /** Matches only paths with this suffix. By default all paths match. */
   readonly pathEnd?: string
-  /** `failed` is EIO. */
+  /** The `disk.*` error to throw. `failed` simulates EIO. */
   readonly error: 'full' | 'failed' | 'read_only' | 'too_many_open_files'
   /** For writes, the number of bytes written before the error. Default 0. */
   readonly partialBytes?: number

@@ -15,9 +15,9 @@ import type { FileImage } from './disk-image.ts'
 
 /** The disk operations available to an open file. */
 export interface FileContext {
-  /** Throws once the power has been cut. */
+  /** Throws if the disk has crashed since the file was opened. */
   check(operation: string): void
-  /** Throws if a fault is due for this operation. */
+  /** Throws if an injected fault is due for this operation. */
   step(operation: DiskOperation): void
   isDead(): boolean
   read(target: Uint8Array, start: number, length: number, offset: number): number

@@ -25,11 +25,11 @@ interface Change {
   readonly offset: number
   /** The number of bytes affected from `offset`. A truncation affects everything after it. */
   readonly length: number
-  /** Undefined means zeros. */
+  /** The bytes written. Undefined means zeros. */
   readonly data: Uint8Array | undefined
   readonly sizeAfter: number
   readonly isCut: boolean
-  /** A sync that covered this change failed. The page cache considers it clean, so later syncs skip it. */
+  /** Set if a sync that covered this change failed. The page cache then considers it clean, so later syncs skip it. */
   abandoned: boolean
 }
 
@@ -262,7 +262,10 @@ export class FileImage {
     return sectors
   }
 
-  /** Picks the on-disk size, the size after one of the uncommitted changes, or a block boundary in between. */
+  /**
+   * Picks the file's size after a crash: its on-disk size, the size after an uncommitted change, or a block boundary in
+   * between.
+   */
   #sizeAfterCrash(lastKept: Change | undefined, firstLost: Change | undefined, random: Random): number {
     const sizes = [lastKept === undefined ? this.#diskSize : lastKept.sizeAfter]
     const from = lastKept?.order ?? 0

@@ -86,7 +86,10 @@ export class Names {
     this.#changes = this.#changes.filter((change) => !included.has(change))
   }
 
-  /** Simulates a power loss. `keep` decides each change in turn, except those that depend on a lost one. */
+  /**
+   * Simulates a power loss. `keep` decides whether each change survives. A change that depends on a lost one is lost
+   * too.
+   */
   crash(keep: (order: number) => boolean): void {
     const lost = new Slots()
     for (const change of this.#changes) {

@@ -1,6 +1,6 @@
 /** A sparse byte array for disk-image.ts. Pages that were never written, or only with zeros, use no memory. */
 
-/** Small enough to allocate cheaply, and large enough that a test file needs only a few. */
+/** The page size: small enough to allocate cheaply, and large enough that a test file needs only a few pages. */
 const pageBytes = 16_384
 
 const zeroPage = Buffer.alloc(pageBytes)
@@ -73,7 +73,7 @@ export class Pages {
     }
   }
 
-  /** Becomes a copy of `other`. */
+  /** Replaces the contents with a copy of `other`. */
   copyFrom(other: Pages): void {
     this.#pages.clear()
     for (const [page, bytes] of other.#pages) this.#pages.set(page, bytes.slice())

@@ -1,4 +1,4 @@
-/** The simulated disk: the suite, what survives its power cuts, and its faults. */
+/** Tests of the simulated disk: the contract suite, what survives a power loss, and fault injection. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

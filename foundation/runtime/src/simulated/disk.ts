@@ -37,7 +37,7 @@ export interface SimulatedDiskOptions {
 }
 
 export interface SyncHold {
-  /** Syncs that have begun and wait for `release`. */
+  /** The number of syncs that have begun and are waiting for `release`. */
   readonly waiting: number
   /** Completes the held syncs in the order in which they began, and ends the hold. */
   release(): void
@@ -45,7 +45,7 @@ export interface SyncHold {
 
 const defaultCapacityBytes = 2 ** 40
 
-/** The limit of ext4 with 4 KiB blocks. */
+/** The maximum file size, which is that of ext4 with 4 KiB blocks. */
 const fileBytesMax = 2 ** 44
 
 interface PendingOperation {
@@ -59,7 +59,7 @@ export class SimulatedDisk implements Disk {
   readonly kind = 'simulated'
   /** If true, a file's `sync` reports success but makes nothing durable, as if fdatasync were missing. */
   syncLies = false
-  /** If true, `trySync` works unless syncs are held. */
+  /** If true, the blocking `trySync` is supported, except while `holdSyncs` is in effect. */
   syncsInline = false
   /** If false, `readResident` always returns -1, as if nothing were cached. */
   readsAreResident = true
@@ -81,7 +81,9 @@ export class SimulatedDisk implements Disk {
   readonly #pending = new Set<PendingOperation>()
   #held: PendingOperation[] | undefined
   #order = 0
-  /** Incremented by each crash, which invalidates the files and locks of earlier generations. */
+  /**
+   * Counts crashes. A file or lock is valid only while this has the value that it had when the file or lock was opened.
+   */
   #life = 0
   #usedBytes = 0
 

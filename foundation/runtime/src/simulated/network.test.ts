@@ -144,7 +144,7 @@ test('a full window makes send wait, and its buffer is read only when the window
   assert.equal(client.connection.send(bytes, 0, bytes.length), false)
   clock.advance(100)
   assert.equal(client.connection.pendingBytes, 10)
-  // This detects a caller that modifies its pending bytes.
+  // Modify the queued bytes. The receiver must see the change, which is how tests catch callers that do this.
   bytes.fill(120)
   server.connection.resume()
   clock.advance(100)

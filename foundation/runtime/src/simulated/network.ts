@@ -74,7 +74,7 @@ export class SimulatedNetwork implements Network {
     }
   }
 
-  /** Partitions two hosts until `heal`. Data sent meanwhile arrives then, unless it has timed out. */
+  /** Partitions two hosts. Data sent during the partition arrives after `heal`, unless the connection has timed out. */
   part(a: string, b: string): void {
     this.#partitions.add(`${a} ${b}`).add(`${b} ${a}`)
   }
@@ -210,10 +210,10 @@ class SimulatedConnection implements Connection {
   readonly local: Address
   readonly remote: Address
   readonly #link: Link
-  /** Sent by our peer, not delivered here yet, in order. */
+  /** Segments that the peer has sent and that have not been delivered yet, in order. */
   readonly #arriving: Chunk[] = []
   #arrivingBytes = 0
-  /** Accepted by `send` and waiting for window space. */
+  /** Data that `send` has accepted and that is waiting for space in the flow-control window. */
   readonly #waiting: Waiting[] = []
   readonly #delivered: Uint8Array
   #lastDueMs = 0
@@ -314,7 +314,7 @@ class SimulatedConnection implements Connection {
       const most = Math.min(first.end - first.start, room, settings.pieceBytesMax)
       const isWhole = random.below(settings.cutsOneIn) < settings.cutsOneIn - 1
       const chunkBytes = isWhole ? most : random.between(1, most)
-      // Not `slice`, which does not copy a Buffer.
+      // Copy with the constructor, because `slice` does not copy a Buffer.
       peer.arrive(new Uint8Array(first.bytes.subarray(first.start, first.start + chunkBytes)))
       first.start += chunkBytes
       this.pendingBytes -= chunkBytes
