@@ -15,7 +15,7 @@ const outboxKeyspace = 388
 const eventsKeyspace = 390
 const indexKeyspace = 392
 
-/** How many values `run` reads from the store, of one keyspace or of all. */
+/** Counts the values that `run` reads from the store, in keyspace `only` if it is given. */
 async function valuesRead({ owner }: Store, run: () => Promise<unknown>, only?: number): Promise<number> {
   const { get, range } = owner
   let count = 0
@@ -59,7 +59,8 @@ for (const seed of seedsFor('aged orders', { kept: [], fresh: 1 })) {
 }
 
 test('look-ups and recovery do not read more as orders finish and are archived', async (t) => {
-  // Real ticks would add credit for upkeep, and so make the age of the checkpoint depend on the machine's speed.
+  // Clock ticks trigger background writes, so with a real clock the checkpoint's age would depend on the machine's
+  // speed.
   const clock = new SimulatedClock()
   const options = { instruments, clock, archive: memoryArchive(), archiveIntervalMs: 3_600_000 }
   const embedded = await Embedded.open(t, options, { clock })
@@ -77,14 +78,14 @@ test('look-ups and recovery do not read more as orders finish and are archived',
     for (const [kind, id] of Object.entries(ids)) {
       const lookUp = async () =>
         assert.equal((await orders.get({ instrument: 'A', id })) !== undefined, kind === 'archived')
-      // The look-up reads one block of each sorted run, and the receipts.
+      // The look-up reads one block of each sorted run of the index, and the chunk with the archived order's stub.
       assert.ok((await valuesRead(store, lookUp)) <= 5, kind)
     }
     await orders.close()
     const reopen = async () => {
       embedded.orders = await openOrders(store, options)
     }
-    // Chunks of 300 events. About five events for each open order are read at most, each twice.
+    // Each chunk has 300 events. Recovery reads at most about five events per open order, and reads each twice.
     assert.ok((await valuesRead(store, reopen, eventsKeyspace)) <= chunksReadMax)
     await churn.assertOpen(embedded.orders)
   }

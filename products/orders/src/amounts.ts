@@ -1,15 +1,15 @@
 /**
- * Exact amounts: integers in units of 10^-scale.
+ * Exact prices and quantities, as integers in units of 10^-scale.
  *
- * Invariant: an amount is a number if it is a safe integer, and a bigint only otherwise. So `===`, `<` and a `Map` work on
- * any two amounts, and common ones never allocate.
+ * Invariant: an amount is a number if it is a safe integer, and a bigint only otherwise. So `===`, `<` and `Map` keys
+ * work on any two amounts, and typical amounts never allocate.
  */
 
 import { scaleMax } from '@orbitkv/records'
 
 export type Amount = number | bigint
 
-/** The largest magnitude that a command may name. */
+/** The largest absolute value of an amount in a command. */
 export const amountMax = 2n ** 128n - 1n
 
 const safeMax = Number.MAX_SAFE_INTEGER
@@ -37,7 +37,7 @@ export function isMultiple(amount: Amount, step: Amount): boolean {
   return BigInt(amount) % BigInt(step) === 0n
 }
 
-/** The same value at another scale, or undefined if that scale is too coarse for it. */
+/** Converts an amount to another scale. Returns undefined if that scale has too few decimals to express it. */
 export function rescale(amount: Amount, from: number, to: number): Amount | undefined {
   if (from === to) return amount
   if (from < to) return multiply(amount, powersOfTen[to - from] ?? 10n ** BigInt(to - from))

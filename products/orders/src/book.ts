@@ -1,9 +1,11 @@
 /**
  * The orders of one shard, and the transactions that change them.
  *
- * Open orders are in memory (open/); the store holds them as events (chunks.ts) and a checkpoint (checkpoint.ts).
- * Finished orders and executions are read from the store (kept.ts).
- * Invariant: memory equals the store at `revision`: the newest state on a leader, a committed one on a follower.
+ * Open orders are held in memory (open/), and stored as events (chunks.ts) plus a checkpoint (checkpoint.ts). Finished
+ * orders and executions are read from the store (kept.ts).
+ *
+ * Invariant: the in-memory state matches the store at `revision`. That is the newest revision on a leader, and a
+ * committed one on a follower.
  */
 
 import { assert } from '@orbitkv/base'
@@ -32,15 +34,15 @@ export class Book {
   readonly batch = new WriteBatch()
   readonly events = new EventBuffer()
   revision: number
-  /** Whether every node that may get this shard's data reads the current format. */
+  /** Whether every node that may receive this shard's data can read the current storage format. */
   isUpgraded: () => boolean = () => true
-  /** Called for each instrument whose `pending` events have just been appended. */
+  /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
   onEvents: (instrument: Instrument) => void = () => {}
   readonly #touched: Instrument[] = []
   readonly #created: Instrument[] = []
   #isWriting = false
 
-  /** Loads the open orders and builds their indexes, unless the caller does that in steps. */
+  /** Loads the instruments and their open orders. With `loadsOrders: false`, the caller runs `loadOrders` itself. */
   constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, { loadsOrders = true } = {}) {
     this.owner = owner
     this.revision = owner.revision
@@ -72,12 +74,14 @@ export class Book {
     return orderAt(instrument, row)
   }
 
-  /** Whether the instrument's records must still be written in format version 1. */
+  /** Whether the instrument's records must still be written in storage format 1, because older nodes may read them. */
   writesV1({ counters }: Instrument): boolean {
     return counters.format === 1 && !this.isUpgraded()
   }
 
-  /** Writes the changes that `change` makes and the writes of `alongside` as one atomic batch. */
+  /**
+   * Runs `change` as a transaction. Its changes, and any writes that `alongside` makes, are stored as one atomic batch.
+   */
   write<Result>(change: () => Result, alongside?: (tx: Transaction) => unknown): Result {
     assert(!this.#isWriting, 'transactions do not nest')
     this.#isWriting = true
@@ -98,7 +102,10 @@ export class Book {
     }
   }
 
-  /** Adds the instrument to the transaction and returns its mutable counters. Its first write upgrades its stored format. */
+  /**
+   * Adds the instrument to the current transaction and returns its mutable counters. Once all nodes are upgraded, this
+   * also switches the instrument to the current storage format.
+   */
   touch(instrument: Instrument): Counters {
     if (instrument.before !== undefined) return instrument.counters
     assert(this.#isWriting, 'changes belong to a transaction')
@@ -110,8 +117,8 @@ export class Book {
   }
 
   /**
-   * Applies the placement that was written at `events.next`. The hashes are the low 32 bits of the user's and the client
-   * order id's keys.
+   * Adds a new order to the book, from the `placed` event at offset `event` in `events`. The hashes are the low 32 bits
+   * of the index keys of the user and the client order id.
    */
   place(instrument: Instrument, event: number, userHash: number, clientHash: number): void {
     const { view } = this.events
@@ -122,7 +129,7 @@ export class Book {
     counters.open++
   }
 
-  /** Applies the event that is written at `events.next` to its order's row. */
+  /** Updates or removes the open order in `row`, from the event at offset `event` in `events`. */
   change(instrument: Instrument, event: number, row: number): void {
     const { view } = this.events
     const { open } = instrument
@@ -151,7 +158,7 @@ export class Book {
     instrument.adopt(JSON.parse(json))
   }
 
-  /** Makes the last checks of an event and adds it to the transaction. If a check throws, nothing has changed. */
+  /** Runs the final checks on an event and adds it to the transaction. If a check throws, nothing has changed. */
   #admit(instrument: Instrument, event: number, row: number): Counters {
     endEvent(this.events.view, event)
     if (this.writesV1(instrument)) this.#assertFitsV1(instrument, event, row)

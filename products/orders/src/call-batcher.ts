@@ -1,4 +1,4 @@
-/** Gathers the single commands of one turn of the event loop into one batch for each shard. */
+/** Collects the commands that are submitted individually during one event loop turn into one batch per shard. */
 
 import { fromPlainError } from '@orbitkv/routing'
 import { type Ack, type Command, limits, type Result } from './types.ts'
@@ -31,7 +31,7 @@ export class CallBatcher {
     return ack
   }
 
-  /** Sends the waiting commands. Every other call does this first, so that calls take effect in order. */
+  /** Sends the queued commands. `Orders` calls this before any other request, so that calls take effect in order. */
   flush(): void {
     if (this.#byShard.size === 0) return
     const batches = [...this.#byShard.values()]

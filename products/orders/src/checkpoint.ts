@@ -1,9 +1,12 @@
 /**
- * The checkpoint of one instrument: its open orders in priority order, in parts. Spec: docs/formats/orders-v2.md
+ * Writes an instrument's checkpoint: its open orders in priority order, split into parts. Spec:
+ * docs/formats/orders-v2.md
  *
- * It is written a part at a time while trading goes on, so it is a fuzzy snapshot. That does no harm, because
- * every change since it began has an event, and an event holds the whole order.
- * Invariant: the instrument's record names a checkpoint only when all its parts are stored, and the previous one stays until then.
+ * Trading continues between parts, so a checkpoint is a fuzzy snapshot. That is safe because recovery replays every
+ * event since the checkpoint began, and each event holds the whole order.
+ *
+ * Invariant: the instrument's record points to a checkpoint only once all its parts are stored. The previous checkpoint
+ * is kept until then.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -14,14 +17,17 @@ import { recordOf } from './open/rows.ts'
 import { lengthOf, recordBytesMax } from './record.ts'
 import { copyWords, deleteRange, deleteValue, type Key, keyOf, keyspaces, putValue } from './schema.ts'
 
-/** Recovery replays up to this many events for each open order. Fewer would rewrite open orders more often. */
+/**
+ * A checkpoint is due once there are this many events per open order since the last one. A lower value would shorten
+ * recovery but rewrite the open orders more often.
+ */
 const lagEventsPerOrder = 4
 const lagEventsMin = 256
 const partBytes = 48 * KiB
 const typicalRecordBytes = 96
 /**
- * Spreads a checkpoint over about half an event for each open order. At the rate of the other background jobs, it would
- * double the latency of every batch while it runs.
+ * Checkpoint bytes count this many times against the background work budget (upkeep.ts). This spreads a checkpoint of N
+ * open orders over about N / 2 events. At the normal rate, it would double the latency of every batch while it runs.
  */
 const costPerByte = 4
 /** The fixed cost of a transaction, expressed in bytes. */
@@ -45,7 +51,10 @@ export class CheckpointWriter {
     this.#instrument = instrument
   }
 
-  /** Writes a part, if a checkpoint is due. Returns the cost, in bytes: 0 if there is nothing to do. */
+  /**
+   * Writes the next part, if a checkpoint is due or in progress. Returns the cost in bytes, or 0 if there is nothing to
+   * do.
+   */
   step(): number {
     const { sequence, checkpointed, checkpointParts, open } = this.#instrument.counters
     const hasV1Pages = checkpointParts === 0 && checkpointed > 0

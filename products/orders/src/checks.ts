@@ -1,4 +1,4 @@
-/** Checks of what callers pass. Each throws `orders.bad_request`. */
+/** Validation of callers' arguments. Each check throws `orders.bad_request`. */
 
 import { nearest } from '@orbitkv/base'
 import type { TextInput } from './draft.ts'
@@ -38,7 +38,10 @@ const resultFields = ['state', 'filled', 'remaining', 'createdAt', 'updatedAt', 
 /** Whether a value is, or was copied from, an order or an acknowledgement that the store returned. */
 export const isReturned = (value: object): boolean => (value as { state?: unknown }).state !== undefined
 
-/** Refuses a field that would be ignored. A returned order may be passed back whole, and undefined stands for absent. */
+/**
+ * Rejects an unknown field, unless its value is undefined. The fields of an order that the store returned are allowed,
+ * so that callers can pass such an order back as it is.
+ */
 export function assertKnownField(value: object, field: string, known: readonly string[]): void {
   if (known.includes(field) || (value as Record<string, unknown>)[field] === undefined) return
   if (isReturned(value) && (resultFields.includes(field) || termFields.includes(field))) return

@@ -1,9 +1,10 @@
 /**
- * Encodes events and packs them into chunks. A command stores nothing else. Spec: docs/formats/orders-v2.md
+ * The binary encoding of events, and of chunks: stored values that hold a series of events. Commands are stored only as
+ * events. Spec: docs/formats/orders-v2.md
  *
- * Each event holds the whole order after it, so replaying events rebuilds the book. The event history, the queue
- * for the archive (outbox) and the stubs of archived events (receipts) are all chunks. An event is identified
- * by its offset in a view.
+ * Each event holds the order's complete new state, so replaying events rebuilds the book. The event history, the queue
+ * for the archive (outbox) and the stubs of archived events (receipts) are all stored as chunks. The functions here
+ * address an event by its offset in a `DataView`.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -29,7 +30,10 @@ import { codeOf, copyWords, equalWords, formatVersion, getU48, padded, readText,
 import { type EventType, type Execution, eventTypes, limits, type OrderEvent } from './types.ts'
 
 export const chunkEventsMax = 400
-/** Leaves room in a 64 KiB value for the existing receipts that a chunk may be appended to (outbox.ts). */
+/**
+ * The maximum size of a chunk. It is below the 64 KiB value limit because archiving may append a chunk's stubs
+ * (receipts) to existing ones (outbox.ts).
+ */
 export const chunkBytesMax = 54 * KiB
 /** The offset of a chunk's first event, after its header. */
 export const firstEvent = 8
@@ -41,7 +45,7 @@ const offsets = {
   sequence: 4,
   headerBytes: 10,
   tradeIdBytes: 11,
-  // Only in the events of fills and partial cancels.
+  // The remaining fields exist only in the events of fills and partial cancels.
   price: 12,
   quantity: 20,
   executedAt: 28,
@@ -52,10 +56,15 @@ export const shortHeaderBytes = offsets.price
 export const eventBytesMax = offsets.tradeId + limits.tradeIdBytesMax + 2 * highBytes + recordBytesMax
 const wideFlag = 1
 const receiptFlag = 2
-/** A marker, not an event: it identifies the archive batch of the receipts that follow it. */
+/**
+ * The type code of a marker entry, which is not an event. It gives the archive batch of the stubs (receipts) after it.
+ */
 const batchMarker = 0xff
 
-/** Writes a chunk's header and returns its end. It differs from version 1, where no chunk starts with six zeros. */
+/**
+ * Writes a chunk's header and returns its end offset. The header starts with six zero bytes, which distinguishes it
+ * from a chunk in format version 1.
+ */
 export function writeChunkHeader(view: DataView, at: number): number {
   setU48(view, at, 0)
   view.setUint16(at + 6, formatVersion, true)
@@ -80,12 +89,12 @@ export const finishesOrder = (view: DataView, event: number): boolean => isFinis
 export const hasAmounts = (view: DataView, event: number): boolean => headerBytesOf(view, event) > shortHeaderBytes
 /** The time of an execution. The event must have amounts. */
 export const executedAtOf = (view: DataView, event: number): number => getU48(view, event + offsets.executedAt)
-/** False for the fills of version 1, which recorded no executions and so have no execution time. */
+/** Whether the event records an execution. False for fills in format version 1, which did not record executions. */
 export const isExecution = (view: DataView, event: number): boolean =>
   hasAmounts(view, event) && executedAtOf(view, event) !== 0
 /**
- * Whether the event is kept for ever, as finishing events and executions are: whole until it is archived, then as a
- * receipt.
+ * Whether the event is kept permanently, which is true of executions and of events that finish an order. Such an event
+ * is stored in full until it is archived, and as a stub (receipt) afterwards.
  */
 export const isKept = (view: DataView, event: number): boolean => finishesOrder(view, event) || isExecution(view, event)
 
@@ -107,12 +116,12 @@ export function takenOf(view: DataView, event: number, what: 'price' | 'quantity
 export interface Taken {
   readonly price: Amount
   readonly quantity: Amount
-  /** The time of an execution, and otherwise 0. */
+  /** The time of the execution, or 0 if the event is not an execution. */
   readonly executedAt: number
   readonly trade?: { readonly tradeId: TextInput; readonly counterpart: number } | undefined
 }
 
-/** Writes an event's header, and returns where its order goes. `endEvent` completes it. */
+/** Writes an event's header and returns the offset for its order record. Call `endEvent` after writing the record. */
 export function beginEvent(view: DataView, event: number, type: EventType, sequence: number, taken?: Taken): number {
   view.setUint16(event + offsets.type, codeOf(eventTypes, type) + 1, true)
   setU48(view, event + offsets.sequence, sequence)
@@ -149,7 +158,7 @@ export function endEvent(view: DataView, event: number): number {
   return end
 }
 
-/** Copies a chunk's finishing events and executions, without its header. Returns the end offset. */
+/** Copies a chunk's permanent events (see `isKept`) to `target`, without the chunk header. Returns the end offset. */
 export function copyKept(chunk: DataView, target: DataView, at: number): number {
   for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event))
     if (isKept(chunk, event)) at = copyWords(chunk, event, endOf(chunk, event), target, at)
@@ -171,7 +180,7 @@ export function writeReceipt(source: DataView, event: number, target: DataView, 
   return end
 }
 
-/** Writes a marker whose sequence number is the archive batch. Returns the marker's end. */
+/** Writes a batch marker, with the archive batch's id in the sequence number field. Returns the end offset. */
 export function writeBatchMarker(view: DataView, at: number, batch: number): number {
   view.setUint16(at + offsets.length, shortHeaderBytes, true)
   view.setUint16(at + offsets.type, batchMarker, true)

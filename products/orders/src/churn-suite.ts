@@ -27,7 +27,7 @@ export class Churn {
     this.#names = names
   }
 
-  /** One batch, which amends as many orders as it cancels. */
+  /** Runs one batch that places and cancels orders, and amends as many orders as it cancels. */
   async step(orders: Pick<Orders, 'execute'>, placements: number, cancels: number) {
     const random = this.#random
     const price = () => String(random.between(1, 50))
@@ -55,7 +55,7 @@ export class Churn {
     }
   }
 
-  /** Compares the open orders and their totals. */
+  /** Checks the store's open orders and their totals against the recorded ones. */
   async assertOpen(orders: Orders, consistency: 'strong' | 'eventual' = 'strong') {
     const found = []
     for (const user of ['u0', 'u1', 'u2'])
@@ -71,7 +71,7 @@ export class Churn {
     }
   }
 
-  /** Repeats some placements, and looks their orders up. */
+  /** Checks that random earlier placements are still detected as duplicates, and that their orders can be found. */
   async assertRemembered(orders: Orders, count: number) {
     for (let i = 0; i < count; i++) {
       const { command, ack, price } = this.#random.pick(this.all)

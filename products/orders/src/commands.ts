@@ -88,7 +88,7 @@ function readTerms(
   if (draft.type === 'place' && isReturned(command)) draft.id = draft.version = undefined
 }
 
-/** Faster than a search of `orderFields`. */
+/** Recognises the most common members of `orderFields`. The switch is faster than searching the array. */
 function isCommonField(field: string): boolean {
   switch (field) {
     case 'type':

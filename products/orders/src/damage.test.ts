@@ -1,4 +1,4 @@
-/** A stored value that cannot be read fails the orders or the instrument that need it, and nothing else. */
+/** Tests that an unreadable stored value affects only the orders or the instrument that depend on it. */
 
 import assert from 'node:assert/strict'
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
@@ -24,7 +24,7 @@ async function trade(orders: Orders, instrument: string, prefix: string, rounds:
   }
 }
 
-/** In A and B, order 1 is open and the others have finished. A is first in the store. */
+/** Creates instruments A and B, each with order 1 open and all other orders finished. A comes first in the store. */
 async function setUp(t: TestContext) {
   const clock = new SimulatedClock()
   const errors: string[] = []
@@ -49,7 +49,7 @@ async function setUp(t: TestContext) {
     await store.flush()
   }
   await seal()
-  /** Flips a bit in the file. The same call repairs it. */
+  /** Returns a function that flips a bit of a stored value in its log file. Calling it again undoes the damage. */
   const flipper = (keyspace: number, index: number): (() => void) => {
     const value = Array.from(store.owner.range(keyspace, {}), (record) =>
       Buffer.concat([copyKey(record), copyValue(record)]),

@@ -1,8 +1,8 @@
-/** The difference between two views of the best levels. */
+/** Computes the difference between two snapshots of the best price levels. */
 
 import type { Depth, Level } from './types.ts'
 
-/** The levels that are new or changed, and with quantity 0 those that have left the view. */
+/** Returns the levels that are new or changed. A level that is missing from `after` is returned with quantity 0. */
 export function depthChanges(before: Depth, after: Depth): Depth {
   return { sequence: after.sequence, bids: changes(before.bids, after.bids), asks: changes(before.asks, after.asks) }
 }

@@ -21,7 +21,7 @@ export interface CommandBatch {
   reject(error: PlainError): void
 }
 
-/** An `Ack` that is valid until the next command. */
+/** A mutable `Ack`. The executor reuses it, so it is valid only until the next command. */
 export class Outcome {
   id = 0
   state: OrderState = 'open'
@@ -34,7 +34,10 @@ export class Outcome {
   sellVersion = 0
 }
 
-/** Undefined stands for a field that is absent. The executor checks the ranges of numbers. */
+/**
+ * A decoded command that has not been validated yet. Absent numbers are undefined, and the executor checks their
+ * ranges.
+ */
 export class CommandDraft {
   type: CommandType | undefined = undefined
   instrument = ''
@@ -64,7 +67,7 @@ export class CommandDraft {
 const absent = -1
 const invalid = -2
 
-/** Well-formed UTF-8 without NUL, padded with zeros to a whole number of words. */
+/** A text field of a command: well-formed UTF-8 without NUL, padded with zeros to a multiple of four bytes. */
 export class TextInput {
   readonly field: string
   readonly bytesMax: number
@@ -138,7 +141,7 @@ export class DecimalInput {
     return this.scale !== absent
   }
 
-  /** The value in units of a scale. Undefined if it is absent, malformed or has more decimals than the scale. */
+  /** Returns the value in units of 10^-scale, or undefined if it is absent, malformed or has too many decimals. */
   unitsAt(scale: number): Amount | undefined {
     return this.scale < 0 ? undefined : rescale(this.digits, this.scale, scale)
   }
@@ -162,7 +165,7 @@ export class DecimalInput {
     }
     while (end > pointAt + 1 && source[end - 1] === zero) end--
     let digits = 0
-    // The sum is inexact only above 2^53, and never falls below that again, so the check after it is safe.
+    // `digits` loses precision only above 2^53 and never decreases, so the check below detects any rounding.
     for (let i = first; i < end; i++) if (i !== pointAt) digits = digits * 10 + (source[i]! - zero)
     if (digits <= Number.MAX_SAFE_INTEGER) this.digits = first === start ? digits : 0 - digits
     else this.digits = amountOf(BigInt(String.fromCharCode(...source.subarray(start, end)).replace('.', '')))

@@ -1,4 +1,4 @@
-/** The order store on an open store in this process: a shard host with one shard. */
+/** The embedded order store. It runs the order service as a single shard on a store that is open in this process. */
 
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { hostStore, type ShardHost } from '@orbitkv/shard'
@@ -15,10 +15,10 @@ export interface EmbeddedOptions extends OrdersOptions {
   readonly clock?: Clock
 }
 
-/** Two books on one store would give out the same ids. */
+/** The stores whose orders are open. Opening one twice would assign the same order ids twice. */
 const openStores = new WeakSet<Store>()
 
-/** Loads the open orders. Fails with `orders.bad_config` or `orders.already_open`. */
+/** Opens the order store and loads its open orders. Fails with `orders.bad_config` or `orders.already_open`. */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
   const definition = ordersService(options, store.valueBytesMax)
@@ -56,9 +56,9 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   }
 
   /**
-   * Runs commands and a transaction on the store's own keys as one atomic write: for example a trade and the balances that
-   * it moves. `settle` is synchronous and runs after the commands. If it throws, or a command is rejected, nothing changes.
-   * It is not called if every command is a duplicate, so repeating the whole call is safe.
+   * Runs commands and a transaction on the store's own keys as one atomic write: for example a trade and the balances
+   * that it moves. `settle` is synchronous and runs after the commands. If it throws, or a command is rejected, nothing
+   * changes. It is not called if every command is a duplicate, so repeating the whole call is safe.
    */
   async transact(
     commands: readonly Command[],

@@ -51,14 +51,17 @@ export const ordersErrors = defineErrors('orders', {
   },
 })
 
-/** Whether an error rejects one command. Any other may have come in the middle of a change, so it fails the whole batch. */
+/**
+ * Whether an error rejects only one command. Any other error may have interrupted a change, so it fails the whole
+ * batch.
+ */
 export const isRejection = (error: unknown): error is OrbitError =>
   error instanceof OrbitError && error.code.startsWith('orders.')
 
 export const isUnreadable = (error: unknown): error is OrbitError =>
   error instanceof OrbitError && /^(engine\.(corrupt|table_failed)$|disk\.|orders\.unreadable$)/.test(error.code)
 
-/** Names the instrument in a failure to read its records. Throws any other error. */
+/** Converts a read failure into `orders.unreadable` for this instrument. Rethrows any other error. */
 export function asUnreadable(instrument: string, error: unknown): OrbitError {
   if (!isUnreadable(error)) throw error
   if (error.code === 'orders.unreadable') return error

@@ -1,6 +1,6 @@
 /**
- * Buffers a transaction's events until they are written as chunks. Each event is followed by the record that it
- * replaces, for rollback.
+ * Buffers a transaction's events until they are written to the store in chunks. An event that changes an order is
+ * followed by the order's previous record, for rollback.
  */
 
 import { KiB } from '@orbitkv/base'
@@ -22,7 +22,7 @@ import { eventsAsV1 } from './v1.ts'
 
 export class EventBuffer {
   view: DataView = new DataView(new ArrayBuffer(64 * KiB))
-  /** A copy of `view.byteLength`, which V8 does not inline. */
+  /** Caches `view.byteLength`, because V8 does not inline that getter. */
   #capacity = this.view.byteLength
   #end = 0
 
@@ -71,7 +71,10 @@ export class EventBuffer {
     }
   }
 
-  /** Format version 1 also copies finishing events to the outbox in the same batch. */
+  /**
+   * Writes a chunk in format version 1. That format also copies order-finishing events to the archive's queue (outbox)
+   * in the same batch.
+   */
   #putV1(batch: WriteBatch, instrument: Instrument, key: Key, events: readonly number[]): void {
     const kept = events.filter((event) => isKept(this.view, event))
     putValue(batch, keyspaces.events, key, eventsAsV1(this.view, events, instrument))

@@ -1,7 +1,8 @@
 /**
- * Long polls for the next event of an instrument, or of one user in it. A poll ends after a few seconds at most.
+ * Long polls that wait for an instrument's next event, optionally for one user only. A poll lasts a few seconds at
+ * most.
  *
- * The events of other users do not wake a poll, and need not be read when it ends.
+ * A poll for one user is not woken by other users' events, and its caller can skip them without reading them.
  */
 
 import { second } from '@orbitkv/base'
@@ -14,7 +15,10 @@ import { limits } from './types.ts'
 
 const waitMsMax = 3 * second
 const waitersMax = 10_000
-/** Replaces the user's hash in a poll for all users. A hash collision only causes needless wake-ups. */
+/**
+ * The key of polls for all users. Other polls are keyed by a hash of the user, where a collision only causes a spurious
+ * wake-up.
+ */
 const anyUser = -1
 const hashMask = 0x3fff_ffff
 
@@ -38,8 +42,8 @@ export class EventWaiters {
   }
 
   /**
-   * The caller must have seen all events so far. Resolves to a sequence number up to which the new events are
-   * irrelevant to it, or to 0.
+   * Waits for the next matching event or a timeout. The caller must have read all events so far. Resolves to a sequence
+   * number up to which it can skip the new events, or to 0 if it can skip none.
    */
   async wait(instrument: string, user: string | undefined): Promise<number> {
     if (this.#isClosed) return 0

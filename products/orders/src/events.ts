@@ -1,4 +1,7 @@
-/** The event history: for each instrument, chunks of events under the sequence number of their last one. */
+/**
+ * Reads and trims an instrument's event history. Events are stored in chunks, each keyed by the sequence number of its
+ * last event.
+ */
 
 import { KiB } from '@orbitkv/base'
 import type { Book } from './book.ts'
@@ -22,7 +25,7 @@ import { type EventPage, type EventQuery, limits, type OrderEvent } from './type
 import { chunkOf } from './v1.ts'
 
 const pageEventsMax = 1000
-/** Limits the work of a page for one user. The events of other users are skipped without decoding. */
+/** Limits the events scanned for a page that is filtered by user. Other users' events are skipped without decoding. */
 const scannedEventsMax = 20_000
 const trimStepBytes = 128 * KiB
 const user = new TextInput('user', limits.userBytesMax)
@@ -49,9 +52,9 @@ export function readEvents({ owner, instruments }: Book, query: EventQuery): Eve
 }
 
 /**
- * Deletes some of the chunks that lie wholly before the newest `eventCount` events, and that recovery does not need.
- * Their finishing events and executions move to the outbox, unless they are archived. Returns the cost, in bytes: 0 if
- * there is nothing to do.
+ * Deletes some old chunks of the history, keeping the newest `eventCount` events and all that recovery needs.
+ * Executions and order-finishing events that are not yet archived move to the archive's queue (the outbox). Returns the
+ * cost in bytes, or 0 if there is nothing to do.
  */
 export function trimEvents(book: Book, instrument: Instrument, eventCount: number): number {
   const { sequence, trimmed, checkpointed } = instrument.counters

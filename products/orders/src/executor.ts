@@ -1,7 +1,8 @@
 /**
- * Runs commands on a shard's leader. A call is one batch of the log. Its commands succeed or fail one by one, unless it is atomic.
+ * Runs commands on a shard's leader. Each call is written to the log as one batch. Its commands succeed or fail
+ * individually, unless the call is atomic.
  *
- * Invariant: a command makes every check, and writes its event, before it hands the event to the book.
+ * Invariant: a command passes all its checks, and its event is fully encoded, before the event is applied to the book.
  */
 
 import { toPlainError } from '@orbitkv/routing'
@@ -75,7 +76,10 @@ export class Executor {
     this.#lookahead = new Lookahead(book.instruments)
   }
 
-  /** Throws, and changes nothing, if the store refuses the batch or an atomic one has a rejection. */
+  /**
+   * Runs a batch of commands. Throws and changes nothing if the store refuses the write, or if a command of an atomic
+   * batch is rejected.
+   */
   run(batch: CommandBatch, { atomic = false, alongside }: RunOptions = {}): void {
     this.#transact(() => {
       const lookahead = this.#lookahead
@@ -84,7 +88,7 @@ export class Executor {
     }, alongside)
   }
 
-  /** Cancels at most one batch of orders, and returns how many. */
+  /** Cancels up to `batchCommandsMax` matching orders, and returns how many it cancelled. */
   cancelAll({ user, instrument: name, side }: OrderFilter): number {
     const { instruments } = this.#book
     if (side !== undefined && !sides.includes(side)) throw badSide()
@@ -103,12 +107,13 @@ export class Executor {
         for (const { instrument, rows } of holdingsOf(this.#book, name, user)) cancel(instrument, rows())
       else cancel(instruments.loaded(name!), instruments.loaded(name!).open.bestRows(side, limits.batchCommandsMax))
     })
-    // An unloaded instrument fails the call only after the last batch, so that every other order is cancelled first.
+    // If an instrument failed to load, report that only in the last batch, so that all other orders are cancelled
+    // first.
     if (name === undefined && count < limits.batchCommandsMax) instruments.assertAllLoaded()
     return count
   }
 
-  /** Expires at most one batch of the orders whose time has come. */
+  /** Expires up to `batchCommandsMax` orders whose expiry time has passed. */
   expireDue(): void {
     const { instruments, owner } = this.#book
     const due: Instrument[] = []
@@ -234,7 +239,10 @@ export class Executor {
     }
   }
 
-  /** The row of an order that the command may change. */
+  /**
+   * Returns the in-memory row of an open order. Throws if the order is missing, finished or not at the expected
+   * version.
+   */
   #openRow(
     instrument: Instrument,
     found: Found,
@@ -354,8 +362,8 @@ export class Executor {
   }
 
   /**
-   * Writes an event with the order's next state and version, but its old amounts. Returns the offset of the order
-   * record.
+   * Writes an event that holds a copy of the order with its next state and version, leaving the amounts for the caller
+   * to update. Returns the offset of the copy.
    */
   #advance(
     instrument: Instrument,
@@ -399,13 +407,16 @@ export class Executor {
     assertNotHalted(instrument)
   }
 
-  /** Must be the last check, so that only accepted commands count towards the rate. */
+  /** Applies the user's rate limit. This must be the last check, so that only accepted commands count towards it. */
   #checkRate({ name, rules: { ordersPerSecondMax: max } }: Instrument, keyOfUser: number): void {
     if (!this.#rates.admit(keyOfUser, max, this.#nowMs)) throw ordersErrors.rate_limit({ max, instrument: name })
   }
 }
 
-/** An order at a negative price can be executed there, also after the rules have changed. */
+/**
+ * Parses a fill's price. It may be negative if the rules allow that, or if the order was placed at a negative price
+ * under earlier rules.
+ */
 function executionPrice({ open, rules }: Instrument, row: number, { price }: CommandDraft): Amount {
   return rules.price.parse(price, rules.price.min < 0 || open.priceAt(row) < 0)
 }

@@ -1,4 +1,6 @@
-/** The APIs for matchers and gateways: snapshots, the depth feed, per-user event streams, and changes to instruments. */
+/**
+ * The APIs for matchers and gateways: snapshots, the depth feed, per-user event streams, and changes to instruments.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

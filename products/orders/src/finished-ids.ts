@@ -1,8 +1,8 @@
-/** A sparse bitmap of the ids of the orders that finish in the events that recovery replays. */
+/** A sparse bitmap of order ids. Recovery uses it to skip the orders that finish later in the replayed events. */
 
 /** A word of this many bits is a V8 small integer on every platform. */
 const wordBits = 30
-/** Stays below the size limit of a `Map`. Omitting an id only slows recovery. */
+/** Keeps the bitmap below the size limit of a `Map`. Further ids are dropped, which only slows recovery. */
 const wordsMax = 2 ** 23
 
 export class FinishedIds {

@@ -1,8 +1,9 @@
 /**
- * The golden stores of docs/formats/orders-v2.md, and the migration from version 1.
+ * Tests the golden stores of docs/formats/orders-v2.md, and the migration from format version 1.
  *
- * Release 0.1.0 wrote `orders-v1-aged`. Each fixture has a checkpoint, receipts, finished orders and a batch that the
- * archive took without confirming it. `expected.json.gz` has what the writer reported, and the commands of version 1.
+ * Release 0.1.0 wrote `orders-v1-aged`. Each fixture has a checkpoint, stubs of archived orders (receipts), finished
+ * orders, and a batch that the archive stored but did not confirm. `expected.json.gz` holds the results that the
+ * writing program saw and, for version 1, the commands that it ran.
  */
 
 import assert from 'node:assert/strict'
@@ -177,7 +178,7 @@ test('at cluster version 1, a leader writes the bytes that the release writes, a
     assert.deepEqual(valuesOf(store, keyspace), valuesOf(released, keyspace))
   for (const keyspace of [keyspaces.checkpoints, keyspaces.index, keyspaces.settings])
     assert.equal(store.owner.count(keyspace), 0)
-  // The key, the number, the format, the scales, the name and the counters up to `archived`.
+  // Compare only the key, number, format, scales, name, and the counters up to `archived`.
   const recordsOf = (from: Store) => valuesOf(from, keyspaces.instruments).map((hex) => hex.slice(0, 2 * (4 + 72)))
   assert.deepEqual(recordsOf(store), recordsOf(released))
   await released.close()

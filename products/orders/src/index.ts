@@ -1,4 +1,4 @@
-/** The order store: its service, the calls that reach it, and its archives. */
+/** The order store: its shard service, its client API and its archives. */
 
 export * from './archive/index.ts'
 export { Book } from './book.ts'

@@ -23,26 +23,29 @@ const unstored = 0xffff_0000
 const counterOffsets = {
   /** The sequence number of the newest event. */
   sequence: 42,
-  /** Events up to this one are deleted. */
+  /** The history has been deleted up to this sequence number. */
   trimmed: 48,
   open: 54,
-  /** Finished orders that are not archived. */
+  /** The number of finished orders that are not archived yet. */
   finished: 60,
-  /** Finishing events and executions up to this sequence number have been replaced by receipts. */
+  /**
+   * Executions and order-finishing events up to this sequence number are archived, and have been replaced by stubs
+   * (receipts).
+   */
   archived: 66,
   /** The last event of the batch that is being archived, or 0. */
   archiving: 72,
   /** The checkpoint includes all events up to this one. */
   checkpointed: 78,
-  /** Executions that are not archived. */
+  /** The number of executions that are not archived yet. */
   executions: 88,
-  /** The archive has confirmed the finishing events and executions up to this sequence number. */
+  /** The archive has confirmed that it holds the finished orders and executions up to this sequence number. */
   confirmed: 94,
-  /** The number of parts of the checkpoint. 0 if there is none, or if it consists of pages of version 1. */
+  /** The number of parts in the checkpoint. It is 0 if there is no checkpoint, or one in format version 1. */
   checkpointParts: 100,
   /**
-   * Finishing events and executions up to this sequence number are in the outbox, or are receipts. Later ones are only
-   * in the history.
+   * Executions and order-finishing events up to this sequence number are archived or in the archive's queue (the
+   * outbox). Later ones are only in the event history.
    */
   outboxed: 106,
 } as const
@@ -66,9 +69,9 @@ export function slotOfInstrument(name: string): number {
 
 export class Instrument {
   readonly name: string
-  /** The random seed for hashing users, client order ids and trade ids. No result depends on it. */
+  /** The random seed for hashing users, client order ids and trade ids. Its value is not visible in any result. */
   readonly seed: number
-  /** The scales of the instrument's first rules, which all its records in format version 1 use. */
+  /** The numbers of decimals in the instrument's original rules. All its records in format version 1 use them. */
   readonly firstScales: Scales
   readonly open: OpenOrders
   readonly index: KeptIndex
@@ -80,7 +83,10 @@ export class Instrument {
    * cancelled.
    */
   refusal: Error | undefined
-  /** Set while a transaction has changed the instrument: its previous counters, and the offsets of its new events. */
+  /**
+   * While the current transaction is changing this instrument, `before` holds its previous counters and `pending` holds
+   * the offsets of its new events.
+   */
   before: Counters | undefined
   readonly pending: number[] = []
   readonly #configured: InstrumentRules | undefined
@@ -117,7 +123,10 @@ export class Instrument {
     return this.settings.rules ?? this.#configured
   }
 
-  /** The rules, compiled for the scales of the open orders. If there is a `refusal`, they allow every amount at those scales. */
+  /**
+   * The rules, compiled for the scales of the open orders. If the rules are missing or invalid (`refusal` is set), this
+   * returns permissive ones that allow every amount at those scales.
+   */
   get rules(): Rules {
     const { priceScale, quantityScale } = this.open
     if (this.#rules?.price.scale === priceScale && this.#rules.quantity.scale === quantityScale) return this.#rules
@@ -142,7 +151,7 @@ export class Instrument {
     this.open.widen(priceScale, quantityScale)
   }
 
-  /** The keyspace that holds the finishing event or execution with this sequence number. */
+  /** Returns the keyspace that now holds the execution or order-finishing event with this sequence number. */
   keyspaceOf(sequence: number): number {
     const { archived, outboxed } = this.counters
     return sequence <= archived ? keyspaces.receipts : sequence <= outboxed ? keyspaces.outbox : keyspaces.events
@@ -200,8 +209,8 @@ export class Instruments {
   }
 
   /**
-   * Throws `orders.unknown_instrument` unless the instrument is stored, has configured rules, or is being given the rules
-   * `coming`.
+   * Returns the stored instrument, or a new unstored one that uses the configured rules. `coming` are rules that the
+   * caller is about to set. Throws `orders.unknown_instrument` if a new instrument has neither.
    */
   named(name: string, coming?: InstrumentRules): Instrument {
     const stored = this.#byName.get(name)
@@ -214,7 +223,7 @@ export class Instruments {
     return new Instrument(name, { seed: realRandomUint32(), firstScales }, configured, this.#rows)
   }
 
-  /** As `named`, for work on its orders. Also throws `orders.unreadable`. */
+  /** Like `named`, but also throws `orders.unreadable` if the instrument's orders could not be loaded. */
   loaded(name: string, coming?: InstrumentRules): Instrument {
     const instrument = this.named(name, coming)
     if (this.unloaded.size > 0 && this.unloaded.has(instrument)) throw this.unloaded.get(instrument)
@@ -258,7 +267,7 @@ export class Instruments {
 
   /** Applies an instrument record that was loaded or replicated. */
   adopt({ bytes, valueStart, valueBytes }: Stored): void {
-    // Version 1 leaves out trailing zeros.
+    // Format version 1 omits trailing zeros, so pad the record to its full size.
     const record = Buffer.alloc(Math.max(valueBytes, recordBytes[formatVersion]!))
     record.set(bytes.subarray(valueStart, valueStart + valueBytes))
     const instrument = this.#byNumber.get(record.readUInt32LE(offsets.number)) ?? this.#create(record)

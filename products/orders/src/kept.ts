@@ -1,10 +1,10 @@
 /**
- * Reads the events that are kept for ever: those that finish an order, and executions. They are stored in full, in the
- * history or the outbox, until they are archived, and receipts after that. Every method throws `orders.unreadable`
- * rather than miss one.
+ * Reads the events that are kept permanently: executions, and events that finish an order. Until such an event is
+ * archived, it is stored in full in the history or the archive's queue (the outbox). Afterwards only a stub (receipt)
+ * remains. If a read fails, every method throws `orders.unreadable` rather than omit an event.
  *
- * The index gives sequence numbers. An event is in the first chunk whose key is not below its number, and is recognised
- * there by what it holds, since version 1 does not store the numbers themselves.
+ * The index yields sequence numbers. An event is in the first chunk whose key is at least its sequence number. Within
+ * the chunk it is matched by content, because format version 1 does not store the sequence number of each event.
  */
 
 import type { Book } from './book.ts'
@@ -27,7 +27,9 @@ import { keysFrom, numberInKey } from './schema.ts'
 import type { Execution, Order } from './types.ts'
 import { chunkOf } from './v1.ts'
 
-/** A finishing event or execution in a stored chunk. Valid until the store is next used. */
+/**
+ * The location of an execution or order-finishing event in a stored chunk. It is valid until the store is next used.
+ */
 export interface KeptEvent {
   readonly view: DataView
   readonly event: number
@@ -63,12 +65,15 @@ export class KeptEvents {
     return this.#first(instrument, sequences, (view, order) => idOf(view, order) === id && isFinished(view, order))
   }
 
-  /** The event that finished the order with this client order id. For a new id, it nearly always reads nothing from the store. */
+  /**
+   * Finds the event that finished the order with this client order id. For an unused id, the Bloom filters nearly
+   * always avoid reading the store.
+   */
   byClientId(instrument: Instrument, key: number, user: TextInput, clientOrderId: TextInput): KeptEvent | undefined {
     return this.#mayContain(instrument, key) ? this.#byClientId(instrument, key, user, clientOrderId) : undefined
   }
 
-  /** The fill of a trade's buy order. */
+  /** Finds a trade by its id, and returns the fill event of its buy order. */
   byTradeId(instrument: Instrument, tradeId: TextInput): KeptEvent | undefined {
     const key = tradeKey(instrument.seed, tradeId.view, 0, tradeId.length)
     if (!this.#mayContain(instrument, key)) return undefined
@@ -87,7 +92,7 @@ export class KeptEvents {
     return found.slice(0, limit)
   }
 
-  /** The orders of a user that finished before an event, newest first. */
+  /** Returns a page of the user's orders that finished before sequence number `before`, newest first. */
   history(
     instrument: Instrument,
     user: TextInput,
@@ -137,8 +142,8 @@ export class KeptEvents {
   }
 
   /**
-   * Yields the matching events of each chunk that has one of the sequence numbers. The numbers must be ascending or
-   * descending.
+   * For each chunk that contains one of the sequence numbers, yields its matching events. The numbers must be sorted,
+   * in either direction.
    */
   *#matchesByChunk(instrument: Instrument, sequences: readonly number[], matches: Match): Generator<KeptEvent[]> {
     const stored = (instrument.before ?? instrument.counters).sequence

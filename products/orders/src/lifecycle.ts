@@ -4,7 +4,10 @@ import type { CommandType, OrderState } from './types.ts'
 
 export type Transition = Exclude<CommandType, 'place' | 'trade'>
 
-/** For each command, the next state if some quantity remains, and if none does. Reducing by the whole remainder cancels. */
+/**
+ * For each command, the next state if some quantity remains (`partly`) and if none does (`wholly`). The executor treats
+ * a `reduce` of the whole remainder as a `cancel`.
+ */
 type Transitions = Readonly<Record<Transition, { readonly partly?: OrderState; readonly wholly?: OrderState }>>
 
 const from = (state: OrderState): Transitions => ({

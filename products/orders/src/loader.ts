@@ -1,5 +1,6 @@
 /**
- * Keeps a service's book up to date with its store, in steps, so that a large book does not stop the node's event loop.
+ * Loads a shard's order book from its store and, on a follower, keeps it up to date. The work is split into short
+ * steps, so that a large book does not block the event loop.
  *
  * Invariant: while `pending` is set, nothing else uses the book's orders.
  */
@@ -17,7 +18,7 @@ const retryMs = 10 * second
 
 export class Loader {
   book!: Book
-  /** Set until the book is up to date. After a failure it stays, rejected, until `tick` loads the book again. */
+  /** The load or update in progress, if any. After a failure, the rejected promise stays here until `tick` retries. */
   pending: Promise<void> | undefined
   readonly #shard: Shard
   readonly #rules: ReadonlyMap<string, InstrumentRules>
@@ -25,7 +26,7 @@ export class Loader {
   #isWhole = false
   #retryAtMs = Number.POSITIVE_INFINITY
 
-  /** `onCurrent` is called whenever the book has caught up: on a leader, once. */
+  /** `onCurrent` is called each time the book has caught up with the store. On a leader, that happens only once. */
   constructor(shard: Shard, rules: ReadonlyMap<string, InstrumentRules>, onCurrent: (book: Book) => void) {
     this.#shard = shard
     this.#rules = rules
@@ -33,8 +34,8 @@ export class Loader {
   }
 
   /**
-   * The book, if the shard's next role can reuse it. A book with an unloaded instrument is not reused, so that the load is
-   * retried.
+   * The book, if it can be reused after the shard changes role (leader or follower). It must be fully loaded and hold
+   * only committed state. If any instrument failed to load, the book is discarded so that the load is retried.
    */
   get reusable(): Book | undefined {
     const { book } = this
@@ -42,7 +43,10 @@ export class Loader {
     return this.#isWhole && isCommitted && book.instruments.unloaded.size === 0 ? book : undefined
   }
 
-  /** Updates a book that has only committed state, or loads a new one. The first step runs before this returns. */
+  /**
+   * Brings the book `from` up to date, or loads a new one if it is undefined. `from` must hold only committed state.
+   * The first step runs synchronously.
+   */
   update(from: Book | undefined): void {
     const steps = this.#steps(from)
     if (!steps.next().done) this.#goOn(steps)
@@ -79,7 +83,8 @@ export class Loader {
     if (from !== undefined) this.book = from
     while (!this.#isWhole || !(yield* follow(this.book))) {
       yield* this.#load()
-      // Only this service writes a leader's orders, and the log beyond the book may not be published yet.
+      // A leader has nothing to catch up on, since only this service writes its orders. The log after the book's
+      // revision may also not be visible to readers yet.
       if (this.#shard.role === 'leader') break
     }
     this.#onCurrent(this.book)
@@ -108,8 +113,8 @@ export class Loader {
   }
 
   /**
-   * Format version 1 has no index, so all its finished orders are loaded. Flushing their index entries meanwhile bounds
-   * the memory.
+   * Flushes index entries during a load, to bound memory. Format version 1 has no stored index, so loading it creates
+   * in-memory entries for all its finished orders.
    */
   #indexLoaded(instrument: Instrument): void {
     const shard = this.#shard
@@ -119,7 +124,7 @@ export class Loader {
       new IndexWriter(this.book, instrument).flush(flushEntries)
       shard.commit().catch((error: unknown) => shard.reportError(error))
     } catch (error) {
-      // A store that is full or read-only still opens.
+      // Ignore a refused write, so that the orders of a full or read-only store can still be opened.
       if (!(error instanceof OrbitError)) throw error
     }
   }

@@ -1,4 +1,4 @@
-/** A large book loads in steps, so that its node goes on answering. */
+/** Tests that a large book loads in steps, so that its node stays responsive. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -120,7 +120,7 @@ test('a follower that takes over while version 1 is being indexed knows every cl
   first.host.router.clusterVersion = second.host.router.clusterVersion = 1
   first.store.lead(1)
   first.host.attach(0, first.store, { role: 'leader', epoch: 1 })
-  // More index entries than fit in one sorted run.
+  // These orders produce more index entries than one flush can take.
   const placements = Array.from({ length: 22_000 }, (_, index) => placement(`c${index}`))
   for (let start = 0; start < placements.length; start += 200) {
     const some = placements.slice(start, start + 200)
@@ -128,8 +128,8 @@ test('a follower that takes over while version 1 is being indexed knows every cl
   }
   await ship(first.store, second.store)
 
-  // The first replica saw the events with their sequence numbers. The second loads the outbox of version 1, which lacks
-  // them.
+  // The first replica saw the events with their sequence numbers. The second loads them from the archive's queue in
+  // format version 1, which has no sequence numbers.
   first.store.follow()
   first.host.attach(0, first.store, { role: 'follower', epoch: 2 })
   second.store.lead(2)

@@ -1,9 +1,9 @@
 /**
- * Reads commands a few dozen ahead, and prefetches the memory that they will use.
+ * Decodes a few dozen commands ahead of execution, and prefetches the memory that they will use.
  *
- * In a large book a command follows about fifteen pointers to memory that is not cached, and would wait for each in turn.
- * Here the same pointers are followed for all commands at once, one step at a time, so that the waits overlap. It only
- * reads, and a wrong guess costs nothing but time.
+ * In a large book, a command follows about fifteen pointers that miss the CPU cache, and would stall on each in turn.
+ * This module follows those pointers for all the commands together, one level at a time, so that the misses overlap. It
+ * only reads, so a wrong guess costs nothing but time.
  */
 
 import type { HashTable } from '@orbitkv/records'
@@ -27,14 +27,14 @@ export class Upcoming {
   /** Undefined if the instrument was not stored and loaded when the command was read. */
   instrument: Instrument | undefined = undefined
   /**
-   * The index keys of a command without an id, set by `bind`. They start as fractions so that V8 treats the fields as
-   * doubles.
+   * The index keys of the user and the client order id, which `bind` sets for a command without an order id. They start
+   * as fractions so that V8 stores the fields as doubles.
    */
   userKey = 0.5
   clientKey = 0.5
   /** The hash of the order's id, or of a placement's price. */
   hash = 0
-  /** The row of the order that it changes, or the account of a placement. */
+  /** The row of the order that the command changes or, for a placement, the user's entry in `Accounts`. */
   entry = 0
   /** The price level of a placement. */
   level = 0
@@ -92,7 +92,9 @@ export class Lookahead {
 
 const addSlot = ({ slots, mask }: HashTable, hash: number): void => prefetch.add(slots, (hash << 1) & mask)
 
-/** The first entry with a hash, or 0. */
+/**
+ * Returns the table's first entry with this hash, or 0. It does not compare keys, so the entry may be the wrong one.
+ */
 function guess({ slots, mask }: HashTable, hash: number): number {
   let at = (hash << 1) & mask
   while (slots[at + 1] !== 0 && slots[at] !== hash) at = (at + 2) & mask

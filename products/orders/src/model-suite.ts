@@ -1,4 +1,7 @@
-/** The order store as a list of plain objects, and random commands for it. Amounts here are small numbers of lots. */
+/**
+ * A reference model of the order store, as a list of plain objects, and a generator of random commands. Quantities here
+ * are small numbers of lots.
+ */
 
 import type { Random } from '@orbitkv/base'
 

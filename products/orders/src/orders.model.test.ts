@@ -1,4 +1,4 @@
-/** The order store against a plain model, under random batches, rule changes, archiving and reopening. */
+/** Compares the order store with a reference model under random batches, rule changes, archiving and reopening. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -116,7 +116,7 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
       if (random.chance(10)) await orders.configure(instrument, rulesOf(instrument, random.pick(['1', '0.5', '0.001'])))
       if (model.halted.delete(instrument)) await orders.resume(instrument)
       else if (random.chance(20) && model.halted.add(instrument)) await orders.halt(instrument)
-      // The index writes its runs only as time passes.
+      // With so few orders, the index is flushed only after time has passed.
       if (random.chance(10)) await clock.advanceAwaiting(11_000)
       if (random.chance(15)) await orders.archiveNow()
       if (random.chance(15)) await embedded.reopen(options)

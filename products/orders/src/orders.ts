@@ -1,4 +1,4 @@
-/** The order store as its callers see it, embedded or behind a server: routes each call to the instrument's shard. */
+/** The client API of the order store, both embedded and in a server. It routes each call to the instrument's shard. */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { type CallOptions, clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
@@ -56,7 +56,9 @@ export interface StreamOptions {
 
 const archiveMsMax = 3_600_000
 const regroupingsMax = 3
-/** While the best levels do not change, a feed still reports its sequence number after this many polls. */
+/**
+ * If events leave the best levels unchanged, the depth feed still reports its sequence number once in this many polls.
+ */
 const quietPollsMax = 100
 
 /** The commands of a batch that belong to one shard. */
@@ -70,8 +72,8 @@ export class Orders {
   readonly #singles: CallBatcher
 
   /**
-   * With a clock, single commands share a batch with all others of the same event loop turn; without one, only with those of
-   * the same task.
+   * Individual commands are batched automatically. With a clock, a batch collects the commands of one event loop turn.
+   * Without one, it is sent in the next microtask.
    */
   constructor(router: Router, clock?: Clock) {
     this.#router = router
@@ -89,12 +91,12 @@ export class Orders {
     return this.#single('amend', amendment)
   }
 
-  /** A partial cancel. */
+  /** Cancels part of an order's remaining quantity. */
   reduce(reduction: Reduction): Promise<Ack> {
     return this.#single('reduce', reduction)
   }
 
-  /** Fills one order. Between two orders of the store, use `trade`. */
+  /** Fills one order. To fill a buy order and a sell order against each other, use `trade`. */
   fill(fill: Fill): Promise<Ack> {
     return this.#single('fill', fill)
   }
@@ -116,7 +118,10 @@ export class Orders {
     return this.#single(command?.type, command)
   }
 
-  /** Runs the commands of each instrument in order. Unless it is atomic, each has a result of its own, also when its shard fails. */
+  /**
+   * Runs a batch of commands, in order within each instrument. Unless the batch is atomic, each command gets its own
+   * result or error, even if its shard fails.
+   */
   async execute(commands: readonly Command[], options?: ExecuteOptions): Promise<Result[]> {
     assertKnownFields(options, ['atomic'])
     const { atomic = false } = options ?? {}
@@ -158,7 +163,10 @@ export class Orders {
       .slice(0, query.limit ?? 1000)
   }
 
-  /** A page of an instrument's open orders in priority order, with the sequence number to follow its events from. */
+  /**
+   * Returns a page of an instrument's open orders in priority order, and the sequence number after which to read
+   * events.
+   */
   async snapshot(query: SnapshotQuery, options?: ReadOptions): Promise<SnapshotPage> {
     assertKnownFields(query, ['instrument', 'cursor', 'limit'])
     this.#assertUpgraded('a snapshot')
@@ -189,8 +197,9 @@ export class Orders {
   }
 
   /**
-   * The best levels, and then their changes: a level replaces the one at its price, and quantity 0 removes it. A slow
-   * reader gets several changes as one. An empty change comes every few idle seconds.
+   * Yields the best price levels, and then changes to them. Each changed level replaces the one at its price, and
+   * quantity 0 removes it. Changes are merged if the reader is slow. While the book is idle, an empty change is yielded
+   * every few seconds.
    */
   async *depthChanges(query: DepthQuery, { signal }: StreamOptions = {}): AsyncGenerator<Depth> {
     assertKnownFields(query, ['instrument', 'levels'])
@@ -209,13 +218,15 @@ export class Orders {
     }
   }
 
-  /** Adds an instrument or replaces its rules, in place of the configured ones. Undefined returns to those. */
+  /** Adds an instrument, or overrides its configured rules. Passing undefined restores the configured rules. */
   async configure(instrument: string, rules: InstrumentRules | undefined): Promise<void> {
     this.#assertUpgraded('changing an instrument')
     await this.#call(instrument, { kind: 'configure', instrument, rules }, { idempotent: true })
   }
 
-  /** Until `resume`, also after a restart, the instrument's orders can only be reduced, cancelled or expire. */
+  /**
+   * Halts trading until `resume`, even across restarts. Meanwhile, orders can only be reduced, cancelled or expired.
+   */
   halt(instrument: string): Promise<void> {
     return this.#setHalted(instrument, true)
   }
@@ -224,7 +235,9 @@ export class Orders {
     return this.#setHalted(instrument, false)
   }
 
-  /** The rules in force, or undefined for an instrument that has lost its rules. */
+  /**
+   * Returns the rules in force, or undefined if the instrument is stored but no rules are configured for it any more.
+   */
   async rules(instrument: string, options?: ReadOptions): Promise<InstrumentRules | undefined> {
     this.#assertUpgraded('reading the rules')
     return this.#call(instrument, { kind: 'rules', instrument }, reading(options))
@@ -241,7 +254,10 @@ export class Orders {
     return this.#call(query?.instrument, { kind: 'events', query, wait: false }, reading())
   }
 
-  /** Pages of events, across leader changes. The first comes at once, and an empty one every few idle seconds. */
+  /**
+   * Yields pages of events, continuing across leader changes. The first page comes at once. While there are no events,
+   * an empty page comes every few seconds.
+   */
   async *pages(query: EventQuery, { signal }: StreamOptions = {}): AsyncGenerator<EventPage> {
     let page = await this.history(query)
     while (!signal?.aborted) {
@@ -251,7 +267,7 @@ export class Orders {
     }
   }
 
-  /** Stored events, then new ones as they commit. Ends when the signal is aborted. */
+  /** Yields the stored events, and then new ones as they commit. Ends when the signal is aborted. */
   async *events(query: EventQuery, options?: StreamOptions): AsyncGenerator<OrderEvent> {
     for await (const page of this.pages(query, options)) yield* page.events
   }
@@ -261,7 +277,7 @@ export class Orders {
     await this.#callSome(undefined, { kind: 'archive' }, { idempotent: true, timeoutMs: archiveMsMax })
   }
 
-  /** Throws if calls are no longer taken. */
+  /** Lets a subclass reject calls, for example after it is closed, by throwing. */
   protected assertOpen(): void {}
 
   /** Sends the queued single commands, so that later calls do not overtake them. */
@@ -300,8 +316,8 @@ export class Orders {
   #single(type: CommandType, terms: Pick<Command, 'instrument'>): Promise<Ack> {
     try {
       this.assertOpen()
-      // The method overrides the `type` of a known command. An unknown one, such as `stop`, is rejected rather than
-      // ignored.
+      // A valid `type` in the argument is overridden by the method that was called. An unknown one, such as `stop`, is
+      // rejected rather than ignored.
       const given = (terms as Partial<Command> | undefined)?.type
       if (given !== undefined && !commandTypes.includes(given)) throw badType()
       assertInstrumentName(terms?.instrument)
@@ -344,7 +360,10 @@ export class Orders {
     }
   }
 
-  /** Leaves out, and reports, the commands that no shard can take. */
+  /**
+   * Groups the commands by shard. A command with an invalid instrument name, or one that needs a cluster upgrade, is
+   * passed to `refuse` instead.
+   */
   #groupByShard(commands: readonly Command[], refuse: (index: number, error: OrbitError) => void): Map<number, Group> {
     const byShard = new Map<number, Group>()
     const byInstrument = new Map<string, Group>()
@@ -380,7 +399,7 @@ export class Orders {
     return (await this.#router.callSlot<Value>(slotOfInstrument(instrument), serviceName, request, options)).value
   }
 
-  /** Calls the instrument's shard, or without one every shard. */
+  /** Calls the instrument's shard, or every shard if no instrument is given. */
   async #callSome<Value>(
     instrument: string | undefined,
     request: OrdersRequest,
@@ -390,7 +409,8 @@ export class Orders {
     this.beginCall()
     return this.#router.withSlotMap((map, timeoutMs) => {
       const calls = map.shards.map(async (shard) => {
-        // A shard that has been split since refuses the call, so that no instrument is missed.
+        // Send the expected slot ranges. A shard that split after this map was read rejects the call, so no instrument
+        // is missed.
         const slots = map.rangesOf(shard).flatMap(({ first, last }) => [first, last])
         return (await this.#router.call<Value>(shard, serviceName, request, { timeoutMs, ...options, slots })).value
       })

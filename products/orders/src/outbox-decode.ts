@@ -1,4 +1,4 @@
-/** Decodes outbox chunks into the archive's rows. It needs no book, so it runs on any thread. */
+/** Decodes stored events into the orders and executions to archive. It needs no `Book`, so it can run on any thread. */
 
 import { endOf, finishesOrder, firstEvent, isExecution, orderOf, readExecution } from './chunks.ts'
 import { readOrder } from './record.ts'

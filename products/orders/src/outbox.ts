@@ -1,11 +1,14 @@
 /**
- * Tracks the finishing events and executions (kept events) that await archiving, and then replaces them with receipts.
- * Spec: docs/formats/orders-v2.md
+ * Tracks the events that await archiving (executions and order-finishing events), and replaces them with short stubs,
+ * called receipts, once they are archived. Spec: docs/formats/orders-v2.md
  *
- * They wait in the history. The keyspace `outbox` has only those of trimmed chunks, and those of version 1.
- * A batch is planned, read, confirmed once the archive has it, and retired (replaced by receipts) in steps. Each method
- * that writes is a transaction.
- * Invariant: batches follow the order of events, so all kept events up to `archived` are receipts and no later one is.
+ * Waiting events normally stay in the event history. The `outbox` keyspace holds only those that were trimmed from the
+ * history or written in format version 1.
+ *
+ * A batch is planned, read, confirmed once the archive has it, and then retired (replaced by receipts) in steps. Each
+ * method that writes is one transaction.
+ *
+ * Invariant: batches are archived in event order, so exactly the events up to `archived` have been retired.
  */
 
 import { assert, KiB } from '@orbitkv/base'
@@ -45,14 +48,11 @@ export interface Span {
   readonly last: number
 }
 
-/**
- * The store spends memory on each key, so a chunk of receipts is filled to this size, and a smaller one is appended to
- * later.
- */
+/** The target size of a chunk of receipts. Each key costs the store memory, so fewer and larger chunks are better. */
 const receiptsBytesMin = 32 * KiB
 /**
- * Only a chunk up to this size is appended to, so that the receipts of one more chunk fit: in format version 1, up to
- * 400 times 148 bytes.
+ * New receipts are appended to a stored chunk only if it is at most this large. That leaves room for the receipts of
+ * one more chunk of events, which take up to 400 times 148 bytes in format version 1.
  */
 const continuedBytesMax = 6 * KiB
 const retireStepBytes = 256 * KiB
@@ -73,8 +73,8 @@ export class Outbox {
   }
 
   /**
-   * The batch that is being archived. Without one, starts a batch out of at most `eventsMax` events, at least a chunk.
-   * Undefined if there is none that ends at or before `lastMax`.
+   * Returns the range of the batch that is being archived. If there is none, starts a batch of at most `eventsMax`
+   * events, but at least one chunk. Returns undefined if no batch ends at or before `lastMax`.
    */
   plan(instrument: Instrument, eventsMax: number, lastMax = u48Max): Span | undefined {
     assert(!this.isRetiring(instrument), 'one batch is retired before the next is planned')
@@ -95,8 +95,8 @@ export class Outbox {
   }
 
   /**
-   * Copies the finishing events and executions in about `bytesMax` of a batch into one chunk. Pass `next` as `after` to
-   * continue.
+   * Scans about `bytesMax` bytes of a batch, and copies the events to archive into one chunk. To continue, pass the
+   * returned `next` as `after`.
    */
   read(
     instrument: Instrument,
@@ -118,7 +118,9 @@ export class Outbox {
     return { chunk: scratch.slice(0, end), next: last }
   }
 
-  /** Records that the archive has the batch, so that it is not sent again once part of it has been replaced by receipts. */
+  /**
+   * Records that the archive has the batch, so that it is not sent again once part of it has been replaced by receipts.
+   */
   confirm(instrument: Instrument, { last }: Span): void {
     assert(instrument.counters.archiving === last, 'only the planned batch is confirmed')
     this.#book.write(() => {
@@ -152,7 +154,7 @@ export class Outbox {
     for (const { keyspace, record } of this.#unarchived(instrument, after, confirmed)) {
       const chunk = chunkOf(record, keyspace, instrument)
       const { byteLength } = chunk
-      // The receipts of one chunk stay together, where the index looks for them.
+      // Keep the receipts of one chunk of events in the same value, because an index look-up reads only one value.
       if (!isEmpty && (end >= receiptsBytesMin || end + byteLength > chunkBytesMax)) {
         this.#putReceipts(instrument, end)
         end = writeBatchMarker(receipts, firstEvent, confirmed)
@@ -175,7 +177,10 @@ export class Outbox {
     this.#putReceipts(instrument, end)
   }
 
-  /** Begins a chunk of receipts, with the newest stored ones if they are few. Returns its end. */
+  /**
+   * Starts a chunk of receipts in the buffer, and returns its end offset. If the last stored chunk of receipts is
+   * small, it is copied in and deleted, so that the two are combined.
+   */
   #continueReceipts(instrument: Instrument): number {
     const { number, counters } = instrument
     const start = writeChunkHeader(this.#receipts, 0)
@@ -201,15 +206,17 @@ export class Outbox {
     putValue(this.#book.batch, keyspaces.receipts, [number, counters.archived], value)
   }
 
-  /** The first or last key of the chunks that are not archived, in a range. */
+  /**
+   * Returns the sequence number key of the first unarchived chunk in a range, or of the last one if `reverse` is set.
+   */
   #edge(instrument: Instrument, after: number, last: number, reverse: boolean): number | undefined {
     for (const { record } of this.#unarchived(instrument, after, last, reverse)) return numberInKey(record)
     return undefined
   }
 
   /**
-   * The chunks in a range that starts at `archived` or later. Chunks from the history also have events that are never
-   * archived.
+   * Yields the unarchived chunks in a range, from the outbox and the history. `after` must be at least `archived`.
+   * Chunks from the history also contain events that are never archived.
    */
   *#unarchived(
     instrument: Instrument,

@@ -1,6 +1,6 @@
 /**
- * Queries on a book. Their cost is proportional to their result, or to the user's open orders in the instruments
- * concerned.
+ * Queries on a book. The cost of each is proportional to the size of its result, or to the number of the user's open
+ * orders in the instruments that it searches.
  */
 
 import { formatUnits } from '@orbitkv/records'
@@ -32,16 +32,18 @@ import {
   type SnapshotQuery,
 } from './types.ts'
 
-/** The row of an open order, the event that finished one, or undefined. */
+/** The result of a look-up: the row of an open order, the last event of a finished order, or undefined. */
 export type Found = number | KeptEvent | undefined
 
-/** What `Book.find` returns for a finished order: all of it, or the archive batch that has it. */
+/**
+ * The result of `Book.find` for a finished order. It has the full order or, once archived, the id of its archive batch.
+ */
 export type FinishedOrder = Pick<Order, 'id' | 'version' | 'state' | 'user' | 'clientOrderId'> &
   ({ readonly order: Order } | { readonly order?: undefined; readonly batch: number })
 
 const draft = new CommandDraft()
 
-/** The order that a command names. With a user in it, the orders of others are not found. */
+/** Finds the order that a command refers to. If the command specifies a user, only that user's orders match. */
 export function findOrder(book: Book, instrument: Instrument, { id, user, clientOrderId }: CommandDraft): Found {
   if (id === undefined && !clientOrderId.isGiven) throw badRequest('an order', 'named by either id or clientOrderId')
   if (user.isGiven || clientOrderId.isGiven) assertText(user)
@@ -80,7 +82,9 @@ export function findByClientId(
   )
 }
 
-/** These two give the buffer and the offset of a found order's record, for the accessors of record.ts. */
+/**
+ * `viewOfFound` and `orderOfFound` return the buffer and offset of the order's record, for the accessors of record.ts.
+ */
 export const viewOfFound = (found: number | KeptEvent, { open }: Instrument): DataView =>
   typeof found === 'number' ? open.rows.view : found.view
 export const orderOfFound = (found: number | KeptEvent): number =>
@@ -137,7 +141,10 @@ function userOf(user: unknown): TextInput {
   return draft.user
 }
 
-/** The instruments in which a user has open orders, sorted by name. It searches the named instrument, or else all loaded ones. */
+/**
+ * Returns a user's open orders grouped by instrument, sorted by name. It searches the named instrument, or all loaded
+ * instruments if `name` is undefined.
+ */
 export function holdingsOf(
   book: Book,
   name: string | undefined,
@@ -184,7 +191,10 @@ export function depthOf({ open, counters }: Instrument, levelCount: number): Dep
   return { sequence: counters.sequence, bids: read('buy'), asks: read('sell') }
 }
 
-/** The cursor holds all that the next page needs, so that any replica can continue the snapshot. */
+/**
+ * Returns a page of open orders in priority order. The cursor holds all the state, so any replica can serve the next
+ * page.
+ */
 export function snapshotOf(instrument: Instrument, { cursor, limit = 1000 }: SnapshotQuery): SnapshotPage {
   integerIn('limit', limit, 1, limits.pageOrdersMax)
   const { sequence, position } =

@@ -1,4 +1,7 @@
-/** A token bucket for each user and instrument. It lives in the leader's memory and starts full after a restart or a change of the rate. */
+/**
+ * A token bucket for each user and instrument. It lives in the leader's memory and starts full after a restart or a
+ * change of the rate.
+ */
 
 import { second, TokenBucket } from '@orbitkv/base'
 

@@ -1,9 +1,9 @@
 /**
- * The order record: the same bytes in memory, in events and in checkpoints. Spec: docs/formats/orders-v2.md
+ * The binary order record, which is identical in memory, in events and in checkpoints. Spec: docs/formats/orders-v2.md
  *
- * A record carries its own scales, so it stays valid when the tick gets finer. A receipt, the stub that stays in
- * the store once an order is archived, is a record without its first `liveBytes`; the accessors of the other fields
- * work on both. `at` is always where the whole record would start.
+ * A record stores its own scales (numbers of decimals), so it stays valid when the tick size gets smaller. Once an
+ * order is archived, the store keeps only a receipt: the record without its first `liveBytes` bytes. The accessors of
+ * the remaining fields work on both forms, because `at` is always the offset at which the full record would start.
  */
 
 import { formatUnits } from '@orbitkv/records'
@@ -55,7 +55,10 @@ export class Amounts {
   price: Amount = 0
   unfilled: Amount = 0
   filled: Amount = 0
-  /** If `placedQuantity` is 0, the order is from format version 1 and this is a hash of its terms (v1.ts). */
+  /**
+   * The original price and quantity. If `placedQuantity` is 0, the order came from format version 1, and `placedPrice`
+   * holds a hash of its original terms instead (v1.ts).
+   */
   placedPrice: Amount = 0
   placedQuantity: Amount = 0
 }
@@ -95,7 +98,7 @@ export const hasUser = (view: DataView, at: number, { view: text, length }: Text
   userBytesOf(view, at) === length && equalWords(view, at + offsets.user, text, 0, length)
 export const hasClientOrderId = (view: DataView, at: number, { view: text, length }: TextInput): boolean =>
   clientOrderIdBytesOf(view, at) === length && equalWords(view, clientOrderIdStartOf(view, at), text, 0, length)
-/** Absent data is treated as empty. */
+/** Whether the order's `data` equals this text. Absent data is treated as empty. */
 export const hasData = (view: DataView, at: number, { view: text, length }: TextInput): boolean =>
   dataBytesOf(view, at) === Math.max(length, 0) && equalWords(view, dataStartOf(view, at), text, 0, length)
 
@@ -134,7 +137,7 @@ export function setId(view: DataView, at: number, id: number): void {
   setU48(view, at + offsets.priority, id)
 }
 
-/** A signed integer of 192 bits: its low 64 in one place, and the rest in another. */
+/** Reads a signed 192-bit integer whose low 64 bits are at offset `low` and whose upper 128 bits are at `high`. */
 export function getWide(view: DataView, low: number, high: number): Amount {
   const upper = (view.getBigInt64(high + 8, true) << 64n) | view.getBigUint64(high, true)
   return amountOf((upper << 64n) | view.getBigUint64(low, true))
@@ -156,7 +159,10 @@ export function amountAt(view: DataView, at: number, offset: (typeof amountOffse
   return getWide(view, at + offset, textEndOf(view, at) + amountOffsets.indexOf(offset) * highBytes)
 }
 
-/** This and the next functions convert to `scales`, which must be able to express the record's amounts. */
+/**
+ * `priceOf`, `unfilledOf` and `readAmounts` convert to the given scales, which must have enough decimals for the
+ * record's amounts.
+ */
 export const priceOf = (view: DataView, at: number, { priceScale }: Scales): Amount =>
   rescale(amountAt(view, at, offsets.price), priceScaleOf(view, at), priceScale)!
 export const unfilledOf = (view: DataView, at: number, { quantityScale }: Scales): Amount =>

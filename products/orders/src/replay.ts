@@ -13,7 +13,9 @@ import { idOf, lengthOf } from './record.ts'
 import { instrumentInKey, jsonOf, keyOf, keysFrom, keyspaces, type Stored, u48Max, viewOf } from './schema.ts'
 import { chunkOf, visitPage } from './v1.ts'
 
-/** Work that yields whenever the event loop should get a turn. A load yields the instrument that it is reading. */
+/**
+ * A long task that yields wherever it can pause for the event loop. A load yields the instrument that it is reading.
+ */
 export type Steps<Result = void> = Generator<Instrument | undefined, Result>
 
 const stepBytes = 256 * KiB
@@ -37,7 +39,10 @@ export function loadInstruments({ owner, instruments }: Book): void {
   for (const record of owner.range(keyspaces.instruments, {})) instruments.adopt(record)
 }
 
-/** Fills an empty book from a revision, or from a state that does not change. An unreadable instrument is left out whole. */
+/**
+ * Loads the open orders into an empty book, as of revision `at`. Without `at`, the store's orders must not change
+ * during the load. An unreadable instrument is skipped entirely and recorded in `instruments.unloaded`.
+ */
 export function* loadOrders(book: Book, at?: number): Steps {
   const { instruments } = book
   const budget = new Budget()
@@ -124,7 +129,9 @@ function* loadInstrument({ owner }: Book, instrument: Instrument, at: number | u
   yield* readEvents(keyspaces.events, Math.max(indexed, archived, outboxed), note)
 }
 
-/** Applies what another replica has written and committed. Returns false if the book must be loaded anew. */
+/**
+ * Brings a follower's book up to date with the committed writes. Returns false if the book must be reloaded instead.
+ */
 export function* follow(book: Book): Steps<boolean> {
   for (;;) {
     const progress = followStep(book)
@@ -139,18 +146,18 @@ function followStep(book: Book): 'current' | 'paused' | 'lost' {
   const budget = new Budget()
   try {
     for (const { revision, records } of owner.changes(book.revision)) {
-      // The record of a new instrument is written after its other values.
+      // A new instrument's record comes after its other values in the batch, so those are applied last.
       const later: (Stored & { keyspace: number })[] = []
       for (const record of records) {
         const { keyspace, kind } = record
-        // Slots have left the shard.
+        // Some hash slots, and their instruments, have moved to another shard.
         if (kind === 'delete-range' && keyspace === keyspaces.instruments) return 'lost'
         if (kind !== 'put') continue
         if (keyspace === keyspaces.instruments) instruments.adopt(record)
         else if (changesMemory(keyspace, record)) later.push({ keyspace, ...copyRecord(record) })
       }
       for (const record of later) apply(book, record.keyspace, record)
-      // A batch of the order store has a revision of its own, so the next step can resume after it.
+      // Each batch of the order store has its own revision, so the next step can resume after this one.
       if (later.length > 0 && budget.spend(later.reduce((sum, { valueBytes }) => sum + valueBytes, overheadBytes))) {
         book.revision = revision
         return 'paused'

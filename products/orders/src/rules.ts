@@ -22,7 +22,10 @@ export interface InstrumentRules {
   readonly openOrdersMax?: number
   /** The limit on each user's placements and amendments. Bursts of that size are allowed. */
   readonly ordersPerSecondMax?: number
-  /** Decimals that an amount may have, such as the price of a fill. Default: those of tick and lot. */
+  /**
+   * The number of decimals that a price or quantity may have, such as a fill's price. Default: as many as `tick` and
+   * `lot`.
+   */
   readonly priceScale?: number
   readonly quantityScale?: number
 }
@@ -44,14 +47,16 @@ export function assertInstrumentName(name: unknown): asserts name is string {
 
 type Spelling = (rule: string) => string
 
-/** Throws `orders.bad_config`. `spell` gives a rule's name as the user wrote it. */
+/**
+ * Validates a rule set, and throws `orders.bad_config`. `spell` maps a rule's name to the user's spelling, for errors.
+ */
 export function parseRuleSet(ruleSet: RuleSet, spell?: Spelling): Map<string, InstrumentRules> {
   const entries = entriesOf(ruleSet)
   for (const [name, rules] of entries) checkRules(name, rules, spell)
   return new Map(entries)
 }
 
-/** Throws `orders.bad_config` if there are none. */
+/** Returns the rules by instrument name. Throws `orders.bad_config` if the set is empty. */
 export function entriesOf(ruleSet: RuleSet): [name: string, rules: InstrumentRules][] {
   const entries = typeof ruleSet === 'object' && ruleSet !== null ? Object.entries(ruleSet) : []
   if (entries.length === 0) throw ordersErrors.bad_config({ problem: 'instruments must name at least one instrument' })
@@ -114,7 +119,7 @@ interface Bounds {
   readonly max: Amount
 }
 
-/** Reads the prices or the quantities of one instrument. */
+/** Parses, checks and formats either the prices or the quantities of one instrument. */
 class Measure {
   readonly what: 'price' | 'quantity'
   readonly scale: number
@@ -131,8 +136,8 @@ class Measure {
   }
 
   /**
-   * Accepts any value that can be stored, whatever the current steps and limits. By default, a sign is accepted only if
-   * `min` is negative.
+   * Converts a decimal to integer units. It accepts any value that can be stored, and leaves the step and limits to
+   * `check`. By default, a negative value is accepted only if `min` is negative.
    */
   parse(input: DecimalInput, isSigned: boolean = this.min < 0): Amount {
     if (input.scale < 0 || (input.digits < 0 && !isSigned)) {

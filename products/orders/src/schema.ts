@@ -55,7 +55,7 @@ export const instrumentInKey = ({ bytes, keyStart }: Stored): number => readBigE
 /** The first 48-bit number in a key. */
 export const numberInKey = ({ bytes, keyStart }: Stored): number => readBigEndian(bytes, keyStart + 4, keyStart + 10)
 
-/** The keys of an instrument from a number on. */
+/** The range of an instrument's keys whose first 48-bit number is at least `number`. */
 export function keysFrom(instrument: number, number: number): { gte: Uint8Array; lt: Uint8Array } {
   return { gte: keyOf(instrument, number), lt: keyOf(instrument + 1) }
 }
@@ -128,7 +128,10 @@ export function codeOf<Value>(values: readonly Value[], value: Value): number {
 
 export const padded = (bytes: number): number => (bytes + 3) & ~3
 
-/** Copies whole four-byte words, and returns their end in the target. At a record's size, a native copy is slower. */
+/**
+ * Copies whole four-byte words, and returns the end offset in the target. For data as small as an order record, this
+ * loop is faster than a native copy.
+ */
 export function copyWords(source: DataView, start: number, end: number, target: DataView, at: number): number {
   for (let from = start; from < end; from += 4, at += 4) target.setInt32(at, source.getInt32(from, true), true)
   return at

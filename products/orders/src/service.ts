@@ -1,4 +1,6 @@
-/** The order service of one shard. The leader executes and archives; followers keep a copy in memory for eventual reads. */
+/**
+ * The order service of one shard. The leader executes and archives; followers keep a copy in memory for eventual reads.
+ */
 
 import { KiB, second } from '@orbitkv/base'
 import type { Call } from '@orbitkv/routing'
@@ -40,7 +42,7 @@ import { Upkeep } from './upkeep.ts'
 
 export const serviceName = 'orders'
 
-/** The value size that the largest chunk, checkpoint part and index block need. */
+/** The store must allow values of this size, to hold the largest event chunk, checkpoint part and index block. */
 const valueBytesNeeded = 64 * KiB
 
 export interface OrdersOptions {
@@ -49,11 +51,11 @@ export interface OrdersOptions {
   readonly archive?: Archive | undefined
   /** Default: 5 s. */
   readonly archiveIntervalMs?: number | undefined
-  /** How many of each instrument's newest events are kept at least. Default: 10 million. */
+  /** The minimum number of recent events to keep for each instrument. Default: 10 million. */
   readonly eventsKept?: number | undefined
 }
 
-/** Runs in the transaction of an atomic batch. Only a caller on the shard's thread can pass one. */
+/** A callback that runs inside an atomic batch's transaction. Only a caller on the shard's thread can pass one. */
 export type Settlement = (tx: Transaction, acks: readonly Ack[]) => unknown
 
 interface ExecuteRequest {
@@ -100,13 +102,16 @@ interface Settings {
   readonly archive: Archive | undefined
   readonly archiveIntervalMs: number
   readonly eventsKept: number
-  /** Books that hold only committed state outlive a role change, so that a failover does not load them again. */
+  /**
+   * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
+   * without uncommitted state is saved.
+   */
   readonly books: WeakMap<Store, Book>
 }
 
 /**
- * `valueBytesMax` is the stores' limit. Throws `orders.bad_config`; invalid rules cause that only if no instrument has valid
- * ones.
+ * Defines the order service for a shard host. `valueBytesMax` is the stores' limit on value size. Throws
+ * `orders.bad_config` for invalid options, but tolerates invalid rules as long as one instrument has valid ones.
  */
 export function ordersService(
   options: OrdersOptions,
@@ -155,12 +160,12 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#loader.update(store.owner.revision === store.publishedRevision ? kept : undefined)
   }
 
-  /** Resolves once the book is in memory. Calls wait for that. */
+  /** Resolves once the book is in memory. Calls that arrive earlier wait until then. */
   async loaded(): Promise<void> {
     await this.#loader.pending
   }
 
-  /** The first invalid rule of the configuration. Its instrument takes no new orders. */
+  /** The error for the first instrument whose configured rules are invalid. That instrument accepts no new orders. */
   get conflict(): Error | undefined {
     return this.#settings.problems[0]
   }
@@ -195,7 +200,7 @@ export class OrdersService implements Service<OrdersRequest> {
     if (reusable !== undefined) this.#settings.books.set(this.#shard.store, reusable)
   }
 
-  /** Undefined on a follower, and while the book loads. */
+  /** Returns the service's metrics, or undefined on a follower and while the book is loading. */
   stats(): OrdersStats | undefined {
     const executor = this.#executor
     if (executor === undefined) return undefined
@@ -236,7 +241,10 @@ export class OrdersService implements Service<OrdersRequest> {
     if (this.#book.revision !== store.owner.revision) this.#loader.update(this.#book)
   }
 
-  /** Waits for the commit itself: a leader's memory is ahead of what has committed, and the host delays only strong replies. */
+  /**
+   * Runs an eventually consistent read. A leader's book may hold uncommitted changes, and the shard host waits for the
+   * commit only before strong replies, so this method waits for it instead.
+   */
   async #runEventual(request: OrdersRequest): Promise<unknown> {
     const value = await this.#run(request)
     if (this.#book.revision > this.#shard.store.publishedRevision) await this.#shard.commit()

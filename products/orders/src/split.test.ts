@@ -41,7 +41,7 @@ for (const cutAfterMs of [undefined, 30]) {
       }
       await cluster.untilHealthy()
       await trade(8)
-      // A follower takes over with the book that it has kept.
+      // A follower becomes leader and reuses the book that it has in memory.
       cluster.leaderOf(1)!.crash()
       await clock.sleep(5000)
       cluster.heal()

@@ -1,4 +1,6 @@
-/** Compares a command's fields with the stored order, to recognise retries and to reject fields that would be ignored. */
+/**
+ * Compares a command's fields with the stored order, to recognise retries and to reject fields that would be ignored.
+ */
 
 import { add } from './amounts.ts'
 import { badRequest } from './checks.ts'
@@ -49,7 +51,10 @@ export function isSameTrade(command: CommandDraft, { view, event, order }: KeptE
   )
 }
 
-/** Refuses the terms that the command would ignore, unless they describe its order as it is or as it was placed. */
+/**
+ * Rejects order fields that the command would ignore, such as a price on a cancel, unless they match the order's
+ * current or original values.
+ */
 export function assertNoIgnoredTerms(command: CommandDraft, view: DataView, at: number): void {
   const { type, side, expiresAt, data, price, quantity } = command
   if (side !== undefined && side !== sideOf(view, at)) throw ignored('side', command)
@@ -70,7 +75,7 @@ const isOneOf = (input: DecimalInput, scale: number, values: readonly unknown[])
 const ignored = (field: string, { type }: CommandDraft): Error =>
   badRequest(field, `left out or that of the order, since ${type} does not act on it`)
 
-/** Refuses the fields that mean nothing to the command's type. */
+/** Rejects fields that do not apply to the command's type, such as a `tradeId` on a placement. */
 export function assertNoForeignFields(command: CommandDraft): void {
   const field = foreignFieldOf(command)
   if (field !== undefined) throw badRequest(field, `left out of ${command.type}`)

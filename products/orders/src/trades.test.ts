@@ -136,7 +136,8 @@ test('amounts of 128 bits, their totals and signed prices are exact, also after 
 test('a client order id with any other term is refused, after amendments and archiving too', async (t) => {
   const { orders } = await Embedded.open(t, { instruments: anyInstrument, archive: memoryArchive() })
   const placed = placement('a', { expiresAt: 2 ** 44, data: 'x' })
-  // Version 1 missed some of these: it compared a 16-bit hash, which covered only 32 bits of the expiry.
+  // Format version 1 missed some of these differences: it compared a 16-bit hash that covered only 32 bits of the
+  // expiry.
   const others = [
     { side: 'sell' },
     { price: '7' },

@@ -1,4 +1,7 @@
-/** Commands, results and queries: plain data. Prices and quantities are decimal strings; times are milliseconds since 1970. */
+/**
+ * Commands, results and queries: plain data. Prices and quantities are decimal strings; times are milliseconds since
+ * 1970.
+ */
 
 import type { PlainError } from '@orbitkv/routing'
 
@@ -24,7 +27,7 @@ export const limits = {
 
 export interface Order {
   readonly instrument: string
-  /** Unique within the instrument: the sequence number of its `placed` event. */
+  /** The order's id, which is the sequence number of its `placed` event. It is unique within the instrument. */
   readonly id: number
   readonly clientOrderId: string
   readonly user: string
@@ -49,17 +52,19 @@ export interface Order {
 export interface Placement {
   readonly instrument: string
   readonly user: string
-  /** Unique for one user in one instrument, for ever. */
+  /** The caller's id for the order. It is unique per user and instrument, and can never be reused. */
   readonly clientOrderId: string
   readonly side: Side
   readonly price: string
   readonly quantity: string
   readonly expiresAt?: number | undefined
-  /** Terms that only the matcher knows, such as a time in force. The store keeps the text and does not act on it. */
+  /**
+   * Free text for the caller's matching engine, such as a time in force. The store keeps it but does not interpret it.
+   */
   readonly data?: string | undefined
 }
 
-/** Names an order by `id`, or by `user` and `clientOrderId`. With `user`, the orders of others are not found. */
+/** Identifies an order by `id`, or by `user` and `clientOrderId`. If `user` is given, only that user's orders match. */
 export interface OrderRef {
   readonly instrument: string
   readonly id?: number | undefined
@@ -92,7 +97,7 @@ export interface Fill extends Target {
 /** Fills a buy and a sell order, or neither. */
 export interface Trade {
   readonly instrument: string
-  /** Unique in one instrument, for ever. Repeating a trade changes nothing. */
+  /** The caller's id for the trade. It is unique within the instrument for ever. Repeating a trade changes nothing. */
   readonly tradeId: string
   readonly buyId: number
   readonly sellId: number
@@ -114,7 +119,10 @@ export type Command =
   | ({ readonly type: 'cancel' | 'expire' } & Target)
 
 export interface ExecuteOptions {
-  /** All commands or none: the first rejection fails the call, with the command's position as `details.index`. */
+  /**
+   * If true, either all commands take effect or none does. The first rejection fails the call, and `details.index`
+   * gives that command's position.
+   */
   readonly atomic?: boolean | undefined
 }
 
@@ -125,7 +133,9 @@ export interface Ack {
   readonly version: number
   /** The sequence number of the command's event. */
   readonly sequence: number
-  /** True if the command repeats an earlier placement or trade. `state` and `version` are then the order's current ones. */
+  /**
+   * True if the command repeats an earlier placement or trade. `state` and `version` are then the order's current ones.
+   */
   readonly duplicate: boolean
   /** The sell order of a trade. Its event follows that of the buy order. */
   readonly sell?: Pick<Order, 'id' | 'state' | 'version'>
@@ -159,8 +169,9 @@ export interface SnapshotQuery {
 }
 
 /**
- * Open orders in priority order: bids and then asks, best price first, oldest first at one price. Later pages may show
- * later changes. The pages and the events after `sequence`, each of which replaces its order, give the exact book.
+ * A page of open orders in priority order: bids and then asks, best price first, and oldest first within a price. Later
+ * pages may include changes made after the snapshot began. To get the exact book, read all pages and then apply the
+ * events after `sequence`, replacing each order with the one in the event.
  */
 export interface SnapshotPage {
   /** The sequence number at which the snapshot began. It is the same in all pages. */
@@ -179,7 +190,7 @@ export interface OrderHistoryQuery {
   readonly limit?: number | undefined
 }
 
-/** Finished orders, archived or not, the last to finish first. */
+/** A page of finished orders, archived or not, with the most recently finished first. */
 export interface OrderHistoryPage {
   readonly orders: Order[]
   /** Undefined after the last page. */
@@ -197,7 +208,7 @@ export interface Execution {
   readonly price: string
   readonly quantity: string
   readonly executedAt: number
-  /** Absent for a `fill` command. */
+  /** The id of the trade. Absent if the execution came from a `fill` command. */
   readonly tradeId?: string
 }
 
@@ -214,7 +225,7 @@ export interface Level {
   readonly orders: number
 }
 
-/** Best prices first. */
+/** The best price levels of both sides, best price first. */
 export interface Depth {
   /** The sequence number of the last event that the levels include. */
   readonly sequence: number
@@ -240,7 +251,7 @@ export interface OrderEvent {
   readonly type: EventType
   /** The order as it is after the event. */
   readonly order: Order
-  /** The price of a fill or a partial cancel, which also have `quantity`. */
+  /** `price` and `quantity` are present for a fill or a partial cancel, and describe that change. */
   readonly price?: string
   readonly quantity?: string
   /** Present if the event is a fill by a trade. */
@@ -265,7 +276,7 @@ export interface InstrumentInfo {
   readonly name: string
   readonly sequence: number
   readonly openOrders: number
-  /** Finished orders that are not archived. */
+  /** The number of finished orders that are not archived yet. */
   readonly archiveBacklog: number
   /** Present while the instrument is halted. */
   readonly halted?: true

@@ -1,8 +1,9 @@
 /**
- * A leader's background writes: checkpoints, the index, and trimming the history.
+ * Schedules a leader's background writes: checkpoints, index flushes and merges, and trimming of the event history.
  *
- * Each event earns credit, and before each batch the jobs run short steps until the credit is spent. So they keep up at any
- * rate, and no batch waits long. A job that fails is retried later, and delays neither commands nor other jobs.
+ * Each event earns credit, measured in bytes of work. Before each batch of commands, the jobs run in short steps until
+ * the credit is spent. Background work therefore keeps pace with any command rate, and no batch waits long. A failed
+ * job is retried later, and delays neither commands nor other jobs.
  */
 
 import { KiB, minute, OrbitError, second } from '@orbitkv/base'
@@ -14,9 +15,14 @@ import { trimEvents } from './events.ts'
 import { flushEntries, flushEntriesMin, IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
 
-/** Enough for typical orders. With orders of the largest size, trimming lags by a few percent until the load drops. */
+/**
+ * This credit is enough for typical orders. With orders of the maximum size, trimming lags by a few percent until the
+ * load drops.
+ */
 const creditBytesPerEvent = 768
-/** The minimum credit for each tick. If events have earned less since the previous tick, the tick adds the difference. */
+/**
+ * The minimum credit for each tick. If events have earned less since the previous tick, the tick adds the difference.
+ */
 const creditBytesPerTick = 1024 * KiB
 const creditBytesMax = 8192 * KiB
 /** After this long without a flush, an instrument's in-memory index entries are written even if they are few. */
@@ -35,7 +41,7 @@ export class Upkeep {
   readonly #book: Book
   readonly #eventsKept: number
   readonly #jobs = new Map<Instrument, readonly Job[]>()
-  /** Instruments that may have work, in the order in which they get their turn. */
+  /** The instruments that may have work to do, in round-robin order. */
   readonly #queue = new Set<Instrument>()
   #creditBytes = 0
   #earnedBytes = 0
@@ -55,7 +61,7 @@ export class Upkeep {
     this.#creditBytes = Math.min(creditBytesMax, this.#creditBytes + bytes)
   }
 
-  /** Catches up while there are few commands. */
+  /** Tops up the credit and runs the jobs, so that they also make progress when there are few commands. */
   tick(): void {
     const nowMs = this.#shard.clock.monotonic()
     if (nowMs >= this.#reviewAtMs) {
@@ -67,7 +73,7 @@ export class Upkeep {
     this.work()
   }
 
-  /** Spends the credit. Each step is a transaction. */
+  /** Runs job steps until the credit is spent or no work is left. Each step is a transaction. */
   work(): void {
     const book = this.#book
     this.#nowMs = this.#shard.clock.monotonic()

@@ -1,9 +1,9 @@
 /**
- * Converts records from and to format version 1 as they are read and written. Spec: docs/formats/orders-v1.md
+ * Converts records between storage format version 1 and the current format. Spec: docs/formats/orders-v1.md
  *
- * Its values are read for as long as they exist. They are written only while a cluster may still have a node of release
- * 0.1.0; `assertFitsV1` then refuses what they cannot hold. The amounts of version 1 have the instrument's first
- * scales.
+ * Version 1 values are converted whenever they are read. They are written only while the cluster may still have a node
+ * of release 0.1.0, and `assertFitsV1` then rejects data that they cannot hold. Amounts in version 1 always use the
+ * instrument's original scales (`firstScales`).
  */
 
 import { type Amount, rescale } from './amounts.ts'
@@ -90,7 +90,10 @@ export function fingerprintOf(side: Side, price: number, quantity: number, expir
 
 // ---- reading
 
-/** A stored chunk of events, outbox or receipts in the current format. Valid as long as the record is. */
+/**
+ * Returns a stored chunk of events in the current format, converting it if necessary. The view is valid as long as the
+ * record is.
+ */
 export function chunkOf(record: Stored, keyspace: number, { firstScales }: Origin): DataView {
   const value = viewOf(record)
   if (isCurrentChunk(value)) return value
@@ -99,8 +102,8 @@ export function chunkOf(record: Stored, keyspace: number, { firstScales }: Origi
 }
 
 /**
- * Numbers the events so that the last one has the sequence number in the key. In the outbox, only their order is then
- * correct.
+ * Converts a version 1 chunk, which stores no sequence numbers, by numbering its events consecutively up to `last`. A
+ * chunk in the archive's queue (the outbox) omits events, so there only the order of the numbers is correct.
  */
 function upgradeEvents(chunk: DataView, last: number, scales: Scales): DataView {
   const view = new DataView(new ArrayBuffer(2 * chunk.byteLength + recordBytesMax))
@@ -143,7 +146,7 @@ function upgradeReceipts(value: DataView, last: number, scales: Scales): DataVie
   return new DataView(view.buffer, 0, end)
 }
 
-/** Visits the open orders of a page as current records, each valid until the next. */
+/** Visits the orders in a version 1 checkpoint page, converted to the current format. Each is valid until the next. */
 export function visitPage(page: DataView, { firstScales }: Origin, visit: (view: DataView, at: number) => void): void {
   for (let at = 8 + 12 * page.getUint16(6, true); at < page.byteLength; at += page.getUint32(at, true)) {
     upgradeOrder(page, at + 4, at + page.getUint32(at, true), firstScales, scratch, 0)
@@ -165,7 +168,7 @@ function upgradeOrder(source: DataView, start: number, end: number, scales: Scal
   amounts.price = getU53(source, start + v1.price)
   amounts.unfilled = getU53(source, start + v1.unfilled)
   amounts.filled = getU53(source, start + v1.filled)
-  // Only an order that has not changed still shows the terms that it was placed with.
+  // Format version 1 stores only a hash of the original terms, so they are known only if the order has never changed.
   amounts.placedPrice = version === 1 ? amounts.price : source.getUint16(start + v1.fingerprint, true)
   amounts.placedQuantity = version === 1 ? amounts.unfilled : 0
   writeAmounts(view, at, scales, amounts)
@@ -185,7 +188,10 @@ const getU53 = (view: DataView, at: number): number => view.getUint32(at, true) 
 
 export const needsUpgrade = (what: string): Error => ordersErrors.upgrade_pending({ what })
 
-/** Throws `orders.upgrade_pending`. `levelTotal` is what the order's price level would hold, at the event's scale. */
+/**
+ * Throws `orders.upgrade_pending` if format version 1 cannot hold the event. `levelTotal` is the total quantity that
+ * the order's price level would have afterwards, at the event's scale.
+ */
 export function assertFitsV1(view: DataView, event: number, levelTotal: Amount, { firstScales }: Origin): void {
   const order = orderOf(view, event)
   if (dataBytesOf(view, order) > 0) throw needsUpgrade('the field data')
@@ -240,7 +246,7 @@ export function eventsAsV1(source: DataView, events: readonly number[], { number
   return new Uint8Array(view.buffer, 0, end)
 }
 
-/** Encodes the receipts of one archive batch as a value of version 1. */
+/** Encodes the stubs of archived orders (receipts) from one archive batch as a value in format version 1. */
 export function receiptsAsV1(chunk: DataView, { firstScales }: Origin): Uint8Array {
   const view = new DataView(new ArrayBuffer(chunk.byteLength))
   let end = 6

@@ -1,4 +1,7 @@
-/** Where finished orders and executions go. An archive belongs to one store or cluster. */
+/**
+ * The interface of an archive: external storage for finished orders and executions. Each archive belongs to one store
+ * or cluster.
+ */
 
 import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
@@ -20,24 +23,26 @@ export interface ArchiveLocation {
 }
 
 export interface Archive {
-  /** Adds what is missing, and resolves only after reading all of it back unchanged. */
+  /** Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. */
   store(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<void>
   find(location: ArchiveLocation, signal: AbortSignal): Promise<Order | undefined>
   close(): void | Promise<void>
   /**
-   * How long after `store` a power cut may still lose a batch. Default: 0. The order store keeps its copy that long,
-   * and then deletes it only if `contains` returns true. The two methods may then get batches with different
-   * boundaries.
+   * How long after `store` resolves a power cut may still lose a batch. Default: 0. The order store keeps its own copy
+   * for that long, and then deletes it only if `contains` returns true. `contains` may receive the same rows divided
+   * into different batches than `store` did.
    */
   holdMs?(signal: AbortSignal): Promise<number>
   contains?(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<boolean>
-  /** The most orders and executions for one call of `store`, and for one batch. Default: 5,000 each. */
+  /**
+   * The maximum number of orders and executions in one call of `store` (`round`) and in one batch. Default: 5,000 each.
+   */
   readonly sizesMax?: { readonly round: number; readonly batch: number }
 }
 
 /** The interface that the archive's worker thread calls. */
 export interface Backend extends Pick<Archive, 'store' | 'close' | 'holdMs' | 'contains'> {
-  /** Returns those of the orders that the archive has, in any order. */
+  /** Looks up several orders. Returns the ones that the archive has, in any order. */
   findAll(locations: readonly ArchiveLocation[], signal: AbortSignal): Promise<Order[]>
 }
 

@@ -1,10 +1,14 @@
 /**
- * Moves finished orders and executions to the archive, on a shard's leader and beside trading. It only copies bytes.
+ * Moves finished orders and executions to the archive. It runs on a shard's leader, concurrently with trading, and
+ * copies events without decoding them.
  *
- * 1. Commit where a batch ends. 2. Store and verify the batch. 3. Replace its events with short stubs (receipts).
- * After a crash or a failover the committed batch is sent again unchanged, which the archive deduplicates.
+ * For each batch it (1) commits the sequence number at which the batch ends, (2) stores the batch in the archive and
+ * verifies it, and (3) replaces the batch's events with short stubs, called receipts. After a crash or a failover, the
+ * same batch is sent again and the archive deduplicates it.
  *
- * An archive that does not sync its writes gets the events `holdMs` earlier, and step 2 only checks that it still has them.
+ * An archive that does not sync its writes is sent the events `holdMs` in advance, and step 2 only checks that it still
+ * has them.
+ *
  * Invariant: no event is replaced by a receipt before the archive has it durably.
  */
 
@@ -19,15 +23,15 @@ import type { Archive, ArchiveBatch } from './archive.ts'
 import { Held } from './held.ts'
 import { consumesBatches, lazyBatch } from './stored-batch.ts'
 
-/** These are small because a program's own archive decodes each round on the trading thread. */
+/** The default limits are small because a user-supplied archive decodes its batches on the trading thread. */
 const sizesMaxDefault = { round: 5000, batch: 5000 }
 const roundInstrumentsMax = 1000
 const bytesPerTurn = 256 * KiB
 const retryMsMax = 30 * second
 
-/** One pass over the backlog, which may take several rounds. */
+/** One pass over the events that await archiving. It may take several rounds, each of which calls `send` once. */
 interface Pass {
-  /** The next batch of an instrument, which ends at `lastMax` or before. Undefined if there is none. */
+  /** Returns the range of an instrument's next batch, ending at or before `lastMax`, or undefined if there is none. */
   plan(instrument: Instrument, eventsMax: number, lastMax: number): Span | undefined
   send(batches: readonly ArchiveBatch[]): Promise<void>
   complete(instrument: Instrument, span: Span): void | Promise<void>
@@ -63,11 +67,13 @@ export class Archiver {
   tick(): void {
     if (this.#running !== undefined || this.#shard.clock.monotonic() < this.#dueAtMs) return
     const isFailing = this.failure !== undefined
-    // An outage is logged once; the metrics show that it lasts.
+    // Log only the first failure of an outage. The metrics show whether it continues.
     this.run().catch((error: unknown) => isFailing || this.#shard.reportError(error))
   }
 
-  /** Archives the orders that have finished so far. If the archive has a `holdMs`, they stay in the store for that long. */
+  /**
+   * Archives the orders that have finished so far. If the archive has a `holdMs`, they stay in the store for that long.
+   */
   async run(): Promise<void> {
     while (this.#running !== undefined) await this.#running
     const attempt = this.#attempt()
@@ -99,7 +105,8 @@ export class Archiver {
     const { clock, signal } = this.#shard
     const archive = this.#archive
     for (const instrument of outbox.waiting()) await this.#retire(instrument)
-    // Orders that finish meanwhile wait for the next run, so that batches stay large and every instrument gets its turn.
+    // Orders that finish meanwhile wait for the next run, so that batches stay large and every instrument gets its
+    // turn.
     const targets = new Map(outbox.waiting().map((instrument) => [instrument, instrument.counters.sequence]))
     if (targets.size === 0) return
     const holdMs = (await archive.holdMs?.(signal)) ?? 0
@@ -153,7 +160,10 @@ export class Archiver {
     throw ordersErrors.archive_unavailable({ reason: 'it lacks rows that it had accepted; they will be sent again' })
   }
 
-  /** Runs a pass over each instrument up to its target. An unreadable instrument does not delay the others. */
+  /**
+   * Runs a pass over each instrument, up to its target sequence number. An unreadable instrument is added to `failures`
+   * and does not delay the others.
+   */
   async #walk(targets: Map<Instrument, number>, pass: Pass, failures: Error[]): Promise<void> {
     const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
     const isTransferable = consumesBatches(this.#archive)
@@ -186,7 +196,7 @@ export class Archiver {
     }
   }
 
-  /** Reads the finishing events and executions in a span, which may have none. */
+  /** Reads a span's executions and order-finishing events as chunks. The result may be empty. */
   async #read(instrument: Instrument, { after, last }: Span): Promise<Uint8Array<ArrayBuffer>[]> {
     const chunks: Uint8Array<ArrayBuffer>[] = []
     while (after < last) {

@@ -1,6 +1,6 @@
 /**
- * One of the archive's tables in ClickHouse: creates or extends it where the user may, and finds out what an insert into it
- * guarantees. It reads only system tables that need no grant. Spec: docs/formats/orders-archive-v2.md
+ * Creates or migrates an archive table in ClickHouse, if the database user has the rights, and determines how durable
+ * its inserts are. It reads only system tables that need no grant. Spec: docs/formats/orders-archive-v2.md
  */
 
 import { messageOf } from '@orbitkv/base'
@@ -18,15 +18,21 @@ export interface Schema {
 }
 
 export interface Guarantees {
-  /** Identifies the server. Undefined if all servers show the same rows. */
+  /** Identifies the server that holds the table. Undefined if the table is replicated, shared or distributed. */
   readonly server: string | undefined
   readonly isReplicated: boolean
-  /** An acknowledged insert survives a power cut, and in a replicated table the loss of a minority of the replicas. */
+  /**
+   * Whether an acknowledged insert survives a power cut and, in a replicated table, the loss of a minority of the
+   * replicas.
+   */
   readonly isDurable: boolean
   readonly insertSettings: Readonly<Record<string, string>>
 }
 
-/** ClickHouse syncs nothing by default. A merge or a fetch replaces synced parts, so its result must be synced too. */
+/**
+ * The table settings that turn on fsync, which is off by default. Merges and fetches from other replicas replace synced
+ * parts, so their output must be synced too.
+ */
 const syncSettings = [
   'fsync_after_insert',
   'fsync_part_directory',
@@ -34,7 +40,10 @@ const syncSettings = [
   'min_compressed_bytes_to_fsync_after_fetch',
 ]
 const syncClause = syncSettings.map((name) => `${name} = 1`).join(', ')
-/** This many probes are enough to notice a balancer that picks between two servers at random. */
+/**
+ * How many times to ask which server is answering. This is enough to detect a load balancer that picks between two
+ * servers at random.
+ */
 const serverProbes = 8
 const quorumWaitMsMax = 20_000
 
@@ -49,7 +58,10 @@ export async function columnNamesOf(sql: Sql, table: string): Promise<Set<string
   return new Set((await sql.rows(query)).flat())
 }
 
-/** Fails with `orders.archive_unavailable`, which names the statement if someone with more rights must run one. */
+/**
+ * Creates or migrates the table, and returns what its inserts guarantee. Fails with `orders.archive_unavailable`. If a
+ * statement is refused, the error quotes it for an administrator to run.
+ */
 export async function prepareTable(sql: Sql, schema: Schema): Promise<Guarantees> {
   const table = schema.name
   const servers = new Set<string>()
@@ -111,7 +123,10 @@ function needsStatement(problem: string, statement: string, cause: unknown): Err
   return unavailable(`${problem} (${messageOf(cause).trim()}); have an administrator run: ${statement}`, cause)
 }
 
-/** Overrides a setting only if the user's profile has an unsuitable value, since a profile may forbid changes. */
+/**
+ * Chooses the settings for synchronous inserts and, in a replicated table, quorum inserts. A setting is overridden only
+ * if the user's profile has an unsuitable value, since a profile may forbid changes.
+ */
 async function insertSettingsFor(
   sql: Sql,
   isReplicated: boolean,

@@ -1,4 +1,7 @@
-/** The rows of one relation in a ClickHouse table. An order or execution counts as stored once it has been read back. */
+/**
+ * Reads and writes the ClickHouse table of orders or of executions. A row counts as stored only once it has been read
+ * back.
+ */
 
 import { type Clock, pause } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
@@ -14,12 +17,15 @@ export interface Connection {
 }
 
 const sqlTypes = { text: 'String', optional: 'String', integer: 'UInt64', decimal: 'Decimal(38, 18)' }
-/** Holds all decimals of a row, separated by spaces, if one has too many digits for its own column. */
+/**
+ * The overflow column. If any decimal of a row has too many digits for its own column, this one holds all the row's
+ * decimals, separated by spaces.
+ */
 const wideColumn = 'wide_amounts'
 const tooWide = /^-?\d{21}/
 /** Keeps a query below ClickHouse's limit of 256 KiB. */
 const queryIdsMax = 10_000
-/** Waits before reading again what is missing, since a balancer may have chosen a replica that is behind. */
+/** The delays between attempts to read missing rows. A load balancer may have chosen a replica that is behind. */
 const rereadDelaysMs = [20, 100, 400, 1500]
 const escapes: Readonly<Record<string, string>> = { '\t': '\\t', '\n': '\\n', '\r': '\\r' }
 const special = /[\\'\t\n\r]/g
@@ -63,7 +69,8 @@ export class ClickHouseTable<Row extends object> {
     try {
       const { isReplicated } = await this.prepare(signal)
       const missing = await this.missing(rows, signal)
-      // A replicated table gets all rows again: a row on one replica does not prove that its insert reached a quorum.
+      // In a replicated table, insert even the rows that were found: a row on one replica does not prove that its
+      // insert reached a quorum.
       const added = isReplicated ? rows : missing
       if (added.length === 0) return
       await this.#inserts.add(Buffer.from(added.map((row) => this.#lineOf(row)).join('')))
@@ -77,7 +84,7 @@ export class ClickHouseTable<Row extends object> {
     }
   }
 
-  /** Fails with `orders.archive_mismatch`. */
+  /** Returns the rows that the table lacks. Fails with `orders.archive_mismatch` if a stored row differs. */
   async missing(rows: readonly Row[], signal: AbortSignal): Promise<Row[]> {
     return missingFrom(this.#relation, await this.#select(rows.map(this.#relation.keyOf), signal), rows)
   }
@@ -129,14 +136,17 @@ export class ClickHouseTable<Row extends object> {
   #rowOf(values: string[]): Row {
     const wide = values.at(-1) === '' ? undefined : values.at(-1)!.split(' ')
     for (const [position, index] of this.#decimalIndexes.entries()) {
-      // Some versions pad decimals with zeros.
+      // Some ClickHouse versions pad decimals with trailing zeros.
       values[index] = wide?.[position] ?? values[index]!.replace(/(\.\d*[1-9])0+$|\.0+$/, '$1')
     }
     return rowOf(this.#relation, values)
   }
 }
 
-/** WHERE conditions that together select these rows. Towards the size limit of a query, an instrument counts as ten ids. */
+/**
+ * Yields WHERE conditions that together select these keys, each short enough for one query. An instrument's name counts
+ * as ten ids towards `queryIdsMax`.
+ */
 function* conditionsFor(keys: readonly RowKey[], idColumn: string): Generator<string> {
   let matches: string[] = []
   let room = queryIdsMax

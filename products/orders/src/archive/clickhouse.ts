@@ -1,11 +1,12 @@
 /**
- * An archive in two ClickHouse tables, from version 18.16 on, so without query parameters or deduplication tokens.
+ * An archive in two ClickHouse tables. It supports ClickHouse 18.16 and later, so it cannot use query parameters or
+ * deduplication tokens.
  *
- * If a table does not sync its inserts, reading a row back says nothing about a power cut, so `holdMs` has the order
- * store keep its copy and check again later.
+ * If a table does not sync its inserts, a row that was read back can still be lost in a power cut. `holdMs` then tells
+ * the order store to keep its own copy and check again later.
  *
- * A row may be inserted twice: by a retry, or late by a leader that has been replaced. ReplacingMergeTree removes the
- * repetition in a merge, and `FINAL` hides it until then.
+ * A row may be inserted twice, by a retry or by a leader that has been replaced. ReplacingMergeTree removes the
+ * duplicate in a merge, and `FINAL` hides it until then.
  */
 
 import { Readable } from 'node:stream'
@@ -21,7 +22,10 @@ import { executionRelation, orderRelation } from './columns.ts'
 export interface ClickHouseOptions {
   readonly url: string
   readonly database?: string | undefined
-  /** Created if it is missing, as is the same name with `_executions`. Default: `orders`. */
+  /**
+   * The table of orders. Executions go to the same name plus `_executions`. Both are created if missing. Default:
+   * `orders`.
+   */
   readonly table?: string | undefined
   readonly username?: string | undefined
   readonly password?: string | undefined
@@ -30,14 +34,14 @@ export interface ClickHouseOptions {
 }
 
 const requestMsMax = 30 * second
-/** The time that ClickHouse itself allows for a new part to reach the disk: its `old_parts_lifetime`. */
+/** The default equals `old_parts_lifetime`, the time that ClickHouse itself allows for new data to reach the disk. */
 const holdMsDefault = 8 * minute
 
 const ordersOf = (batches: readonly ArchiveBatch[]): Order[] => batches.flatMap((batch) => batch.orders)
 const executionsOf = (batches: readonly ArchiveBatch[]): Execution[] =>
   batches.flatMap((batch) => batch.executions ?? [])
 
-/** Does not connect yet. Fails with `orders.bad_config` or `orders.package_missing`. */
+/** Opens the archive without connecting yet. Fails with `orders.bad_config` or `orders.package_missing`. */
 export async function openClickHouse(options: ClickHouseOptions, clock: Clock): Promise<Backend> {
   assertClickHouseOptions(options)
   const { url, database = 'default', table = 'orders', username = 'default', password = '' } = options

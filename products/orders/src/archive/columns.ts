@@ -1,4 +1,7 @@
-/** The two tables of an archive, orders and executions, as both archives store them. Spec: docs/formats/orders-archive-v2.md */
+/**
+ * The columns of the archive's two tables, orders and executions. ClickHouse and Parquet use the same definitions.
+ * Spec: docs/formats/orders-archive-v2.md
+ */
 
 import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
@@ -15,7 +18,7 @@ export interface Relation<Row> {
   /** The first two columns, an instrument and a number, are the key. */
   readonly columns: readonly Column<Row>[]
   keyOf(row: Row): RowKey
-  /** Fields that are not stored. */
+  /** Fields that have the same value in every archived row, and so are not stored. */
   readonly constants: Partial<Row>
 }
 
@@ -65,7 +68,7 @@ export const executionRelation: Relation<Execution> = {
 
 export const textOfKey = ({ instrument, id }: RowKey): string => `${instrument} ${id}`
 
-/** `values` are in the order of the columns. */
+/** Builds a row object from its values, which are in column order. */
 export function rowOf<Row>({ columns, constants }: Relation<Row>, values: readonly unknown[]): Row {
   const row: Record<string, unknown> = { ...constants }
   for (let index = 0; index < columns.length; index++) {
@@ -77,7 +80,10 @@ export function rowOf<Row>({ columns, constants }: Relation<Row>, values: readon
   return row as Row
 }
 
-/** Throws `orders.archive_mismatch` if the archive has another row under the key of one that is expected. */
+/**
+ * Returns the expected rows that were not found. Throws `orders.archive_mismatch` if a row was found with an expected
+ * key but different contents.
+ */
 export function missingFrom<Row extends object>(
   relation: Relation<Row>,
   found: readonly Row[],

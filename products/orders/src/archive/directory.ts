@@ -1,6 +1,6 @@
 /**
- * Stores archive files unmodified in a directory. The object store's directory backend appends checksums, which Parquet
- * readers reject.
+ * Stores archive files as plain files in a directory. The object store's own directory backend cannot be used, because
+ * it appends checksums that Parquet readers reject.
  */
 
 import { dirname } from 'node:path'
@@ -17,7 +17,7 @@ export function directoryFiles(disk: Disk, directory: string): ArchiveFiles {
     async head(key) {
       const path = `${directory}/${key}`
       if (!disk.exists(path)) return undefined
-      // Its writer may have been killed before it had synced the name.
+      // The process that wrote the file may have been killed before it synced the directory.
       await disk.syncDirectory(dirname(path))
       return true
     },

@@ -1,18 +1,21 @@
 /**
- * Tracks what was sent, and when, to an archive that does not sync its writes. This state is only in memory: a new
- * leader resends everything, the archive deduplicates it, and the wait starts again.
+ * An archive that does not sync its writes can lose recent ones, so the store keeps its own copy of the events for
+ * `holdMs` after sending them. `Held` records when events were sent, to tell when that time has passed.
+ *
+ * The times are only in memory. A new leader resends all unarchived events, the archive deduplicates them, and the wait
+ * starts again.
  */
 
 import type { Instrument } from '../instruments.ts'
 
 export class Held {
   /**
-   * What was sent and when, oldest first. An instrument has at most one mark for each round within `holdMs`, and one older
-   * mark.
+   * For each instrument, the last sequence number and the time of each send, oldest first. `sentBy` trims a list to the
+   * sends of the last `holdMs` and one older send.
    */
   readonly #marks = new Map<Instrument, { sequence: number; atMs: number }[]>()
 
-  /** The last event that has been sent. */
+  /** The sequence number of the last event that has been sent to the archive. */
   sentUpTo(instrument: Instrument): number {
     return Math.max(instrument.counters.archived, this.#marks.get(instrument)?.at(-1)?.sequence ?? 0)
   }
@@ -22,7 +25,7 @@ export class Held {
     this.#marks.get(instrument)!.push({ sequence, atMs })
   }
 
-  /** For each instrument, the last event that had been sent by this time. */
+  /** Returns, for each instrument, the last sequence number that had been sent by `atMs`. Discards earlier marks. */
   sentBy(atMs: number): Map<Instrument, number> {
     const sequences = new Map<Instrument, number>()
     for (const [instrument, marks] of this.#marks) {

@@ -1,6 +1,6 @@
 /**
- * Coalesces a worker's inserts into one table, from all shards, to at most one a second. Each insert becomes a part
- * that ClickHouse must merge, and it refuses inserts when parts come faster than that.
+ * Combines the rows that a worker's shards add to one table into at most one insert a second. Each insert creates a
+ * data part that ClickHouse must merge, and ClickHouse refuses inserts if parts are created faster than it merges them.
  */
 
 import { second } from '@orbitkv/base'
@@ -11,7 +11,7 @@ const insertIntervalMs = 1 * second
 export class InsertQueue {
   readonly #clock: Clock
   readonly #insert: (parts: readonly Uint8Array[]) => Promise<unknown>
-  /** The rows of the next insert. Each shard waits for its rows before it adds more, which bounds their size. */
+  /** The rows of the next insert. Their size is bounded because each shard waits for its insert before adding more. */
   #next: { parts: Uint8Array[]; done: Promise<void> } | undefined
   #previous: Promise<unknown> = Promise.resolve()
   #dueAtMs = 0
@@ -21,7 +21,7 @@ export class InsertQueue {
     this.#insert = insert
   }
 
-  /** Resolves or rejects with the insert that carries these rows. */
+  /** Queues rows for the next insert, and resolves or rejects when that insert does. */
   add(rows: Uint8Array): Promise<void> {
     if (this.#next === undefined) {
       const parts: Uint8Array[] = []

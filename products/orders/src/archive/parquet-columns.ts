@@ -1,4 +1,6 @@
-/** The values of a Parquet column, gathered in the encoding of its page so that none becomes an object. */
+/**
+ * Builders for Parquet columns. Values are written directly in their page encoding, so none is allocated as an object.
+ */
 
 import { assert, KiB } from '@orbitkv/base'
 import { formatUnits } from '@orbitkv/records'
@@ -21,7 +23,7 @@ class Page {
     return this.bytes.subarray(0, this.end)
   }
 
-  /** Makes room for one more value, and returns where it goes. */
+  /** Makes room for one more value, and returns the offset at which to write it. */
   protected begin(bytesMax: number): number {
     if (this.end + bytesMax > this.bytes.length) {
       const larger = Buffer.allocUnsafeSlow(4 * (this.end + bytesMax))

@@ -1,8 +1,8 @@
 /**
- * Writes columns as a Parquet file of one row group, with one page for each.
+ * Writes a table as a Parquet file with one row group and one data page per column.
  *
- * hyparquet-writer does the headers, the footer and Snappy. Its own column writer takes each value as an object, which costs
- * more than all the rest of archiving.
+ * hyparquet-writer provides the headers, the footer and Snappy compression. Its column writer is not used, because it
+ * takes each value as an object, which costs more than all the rest of archiving.
  */
 
 import type { ColumnChunk, PageHeader, SchemaElement } from 'hyparquet'
@@ -11,10 +11,10 @@ import { loadPackage } from './archive.ts'
 import { DictionaryColumn, IntegerColumn, type ParquetColumn } from './parquet-columns.ts'
 import type { ParquetTable } from './parquet-tables.ts'
 
-/** Returns undefined for a table without rows. */
+/** Encodes a table as a Parquet file. Returns undefined if the table has no rows. */
 export type Encode = (table: ParquetTable) => Uint8Array | undefined
 
-/** Fails with `orders.package_missing`. */
+/** Imports hyparquet-writer and returns the encoder. Fails with `orders.package_missing`. */
 export async function loadEncoder(): Promise<Encode> {
   const library = await loadPackage('hyparquet-writer', () => import('hyparquet-writer'))
   const { writePageHeader } = await import('hyparquet-writer/src/datapage.js')

@@ -1,4 +1,4 @@
-/** The Parquet files that are written from stored events, as a reader sees them. */
+/** Tests the Parquet files that are written from stored events, by reading them back. */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'

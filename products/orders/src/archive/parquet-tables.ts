@@ -57,7 +57,10 @@ function addEvents(instrument: string, chunk: DataView, orders: OrderColumns, ex
   }
 }
 
-/** `byField` has a column for each field of the relation. `rows` are added to them. */
+/**
+ * Appends `rows` to the columns in `byField`, which has one for each field, and returns the columns by their stored
+ * names.
+ */
 function tableOf<Row>({ columns }: Relation<Row>, byField: object, rows: readonly Row[]): ParquetTable {
   const table = new Map<string, ParquetColumn>()
   for (const { name, field } of columns) {
@@ -68,7 +71,7 @@ function tableOf<Row>({ columns }: Relation<Row>, byField: object, rows: readonl
   return table
 }
 
-/** Amounts are strings, since common readers turn Parquet's DECIMAL into floats. */
+/** The columns of the orders file. Amounts are strings, since common readers turn Parquet's DECIMAL into floats. */
 class OrderColumns {
   readonly instrument = new DictionaryColumn()
   readonly id = new IntegerColumn()

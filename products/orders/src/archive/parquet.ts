@@ -1,4 +1,7 @@
-/** An archive of Parquet files in an object store or a directory. A batch always has the same object keys, so a retry adds nothing. */
+/**
+ * An archive of Parquet files in an object store or a directory. A batch always has the same object keys, so a retry
+ * adds nothing.
+ */
 
 import { realClock } from '@orbitkv/runtime'
 import { type Archive, type ArchiveBatch, type Backend, groupBy, loadPackage } from './archive.ts'
@@ -8,10 +11,13 @@ import { joinedLookUps } from './look-ups.ts'
 import { loadEncoder } from './parquet-file.ts'
 import { tablesOf } from './parquet-tables.ts'
 
-/** Files that are read or written at a time. */
+/** The maximum number of batches that are read or written concurrently. */
 const concurrencyMax = 8
 
-/** Runs on the caller's thread, and closes the object store when it is closed. Fails with `orders.package_missing`. */
+/**
+ * Opens a Parquet archive that runs on the caller's thread. Closing the archive closes `objects`. Fails with
+ * `orders.package_missing`.
+ */
 export async function parquetArchive(objects: ArchiveFiles): Promise<Archive> {
   const { store, findAll, close } = await openParquet(objects)
   return { store, find: joinedLookUps(findAll, realClock), close }
@@ -79,13 +85,19 @@ async function inGroups<Item, Value>(items: readonly Item[], run: (item: Item) =
   return values
 }
 
-/** As `Promise.all`, but it waits for all even after a failure, so that a retry overlaps no write. */
+/**
+ * Like `Promise.all`, but waits for every promise even after a failure, so that a retry cannot overlap an earlier
+ * write.
+ */
 async function allOf<Value>(pending: readonly (Value | Promise<Value>)[]): Promise<Value[]> {
   await Promise.allSettled(pending)
   return Promise.all(pending)
 }
 
-/** Lower-case letters are escaped too, so no instrument's folder is named `executions`. */
+/**
+ * The object key of a batch's orders. Lower-case letters are among the escaped characters, so no instrument's folder
+ * can be named `executions`.
+ */
 function objectKey(instrument: string, batch: number): string {
   const folder = instrument.replace(/[^A-Z0-9-]/g, (char) => `_${char.charCodeAt(0).toString(16)}`)
   return `${folder}/${String(batch).padStart(15, '0')}.parquet`

@@ -1,6 +1,6 @@
 /**
- * An archive batch in its stored encoding. It is decoded lazily, which for the built-in archives happens on their
- * thread.
+ * Archive batches that stay in their stored encoding until their rows are read. The built-in archives therefore decode
+ * them on the archive's worker thread.
  */
 
 import { decodeOutbox } from '../outbox-decode.ts'
@@ -18,7 +18,7 @@ export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id'> {
 const packedForms = new WeakMap<ArchiveBatch, PackedBatch>()
 const consumers = new WeakSet<object>()
 
-/** Marks a method of an archive that only passes its batches to a thread. */
+/** Marks an archive method that only forwards its batches to a worker thread, so their buffers can be transferred. */
 export function consumer<Value>(
   method: (batches: readonly ArchiveBatch[], signal: AbortSignal) => Promise<Value>,
 ): typeof method {
@@ -26,7 +26,10 @@ export function consumer<Value>(
   return method
 }
 
-/** False for a program's own archive, even one that wraps ours: it may read a batch after passing it on. */
+/**
+ * Whether a batch's buffers may be transferred to the archive. False for a user-supplied archive, even one that wraps a
+ * built-in one, because it may read a batch after passing it on.
+ */
 export const consumesBatches = ({ store, contains }: Archive): boolean =>
   consumers.has(store) && consumers.has(contains!)
 
@@ -50,7 +53,10 @@ export function lazyBatch(packed: PackedBatch): ArchiveBatch {
   return batch
 }
 
-/** The cheapest form in which to send a batch to another thread. A batch that a program has built is returned unchanged. */
+/**
+ * Returns a batch's encoded form, which is cheaper to send to another thread. A batch that user code built has none,
+ * and is returned unchanged.
+ */
 export const packedOf = (batch: ArchiveBatch): PackedBatch | ArchiveBatch => packedForms.get(batch) ?? batch
 
 export const unpacked = (batch: PackedBatch | ArchiveBatch): ArchiveBatch =>

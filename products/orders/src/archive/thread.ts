@@ -1,8 +1,8 @@
 /**
  * Runs an archive in a worker thread, so that decoding, encoding and look-ups take no time from trading.
  *
- * The thread keeps the process alive only while a call waits for it. If it dies, its calls fail and the next call starts
- * another.
+ * The thread keeps the process alive only while a call is waiting for it. If the thread dies, its calls fail and the
+ * next call starts a new one.
  */
 
 import { Worker } from 'node:worker_threads'
@@ -28,18 +28,20 @@ export type ThreadRequest =
 export type NumberedRequest = ThreadRequest & { readonly call: number }
 
 /**
- * ClickHouse gets one insert a second, so its rounds are large. Parquet batches are small, because a look-up reads a whole
- * one.
+ * Limits on the orders and executions in one `store` call (`round`) and in one batch. ClickHouse gets one insert a
+ * second, so its calls are large. Parquet batches are small, because a look-up reads a whole batch.
  */
 const sizesMax = { clickhouse: { round: 200_000, batch: 200_000 }, parquet: { round: 40_000, batch: 5000 } }
 
-/** Does not connect yet. Fails with `orders.bad_config` or `orders.package_missing`. */
+/** Opens a ClickHouse archive without connecting yet. Fails with `orders.bad_config` or `orders.package_missing`. */
 export function clickHouseArchive(options: ClickHouseOptions): Promise<Archive> {
   const { url, database, table, username, password, holdMs } = options
   return openInThread({ kind: 'clickhouse', options: { url, database, table, username, password, holdMs } })
 }
 
-/** Parquet files in a directory or under `s3://BUCKET/PREFIX`. Fails with `orders.package_missing`. */
+/**
+ * Opens an archive of Parquet files in a directory or under `s3://BUCKET/PREFIX`. Fails with `orders.package_missing`.
+ */
 export function parquetArchiveAt(target: string, s3: Partial<S3Config> = {}): Promise<Archive> {
   return openInThread({ kind: 'parquet', target, s3 })
 }
@@ -62,7 +64,7 @@ async function openInThread(target: ArchiveTarget): Promise<Archive> {
   }
 }
 
-/** The buffers of a message that the thread can take over without a copy. */
+/** Returns a message's transfer list: the buffers that can move to the worker thread without being copied. */
 function buffersOf([kind, , body]: ChannelMessage): ArrayBuffer[] {
   const request = body as ThreadRequest
   if (kind !== 'request' || !('batches' in request)) return []
@@ -113,7 +115,7 @@ class ArchiveThread {
         workerData: this.#target,
         // The program's own options, such as --input-type or --import, do not suit this thread.
         execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
-        // The addon opens and closes descriptors that Node does not know of.
+        // The native addon opens and closes file descriptors without going through Node.
         trackUnmanagedFds: false,
       },
     )

@@ -18,7 +18,7 @@ const { PRIORITY_BELOW_NORMAL } = constants.priority
 try {
   if (process.platform === 'linux' && getPriority() < PRIORITY_BELOW_NORMAL) setPriority(PRIORITY_BELOW_NORMAL)
 } catch {
-  // A sandbox may forbid it.
+  // A sandbox may forbid changing the priority.
 }
 
 const port = parentPort!

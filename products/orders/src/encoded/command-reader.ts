@@ -1,8 +1,9 @@
 /**
- * Reads the commands of an `ExecuteRequest` of orders.proto in place: a text is only its position in the request.
+ * Reads the commands of an `ExecuteRequest` (orders.proto) without copying. A string field is kept as its start and end
+ * offsets in the request.
  *
- * The node that checks a caller's rights and the shard that runs the commands both use this reader, so they cannot
- * disagree about what a request says.
+ * The node that authorizes the caller and the shard that runs the commands both use this reader, so they cannot
+ * interpret a request differently.
  */
 
 import { ordersErrors } from '../errors.ts'
@@ -37,7 +38,7 @@ const textFields = (['instrument', 'clientOrderId', 'user', 'price', 'quantity',
 const commandTag = 1 * 8 + delimited
 const atomicTag = 2 * 8 + varint
 
-/** Instrument names by a hash of their bytes, so that a command makes no string. */
+/** A cache of instrument names, indexed by a hash of their bytes, which avoids allocating a string per command. */
 const names = new Array<string>(1024).fill('')
 
 const malformed = (): Error => ordersErrors.bad_request({ field: 'the request', expected: 'valid protobuf' })
@@ -49,11 +50,11 @@ export class CommandReader {
   /** The position of the current command in the request, including its tag and length. */
   start = 0
   end = 0
-  /** The number of a field that `Command` does not have, or 0. */
+  /** The number of an unknown field in the current command, or 0 if there is none. */
   unknownField = 0
   /** A bit for each field that the command has. */
   #present = 0
-  /** By field number: the value of an integer, and the position of a text. */
+  /** These arrays are indexed by field number. They hold the values of integers and the offsets of strings. */
   readonly #integers = new Float64Array(fieldCount)
   readonly #starts = new Int32Array(fieldCount)
   readonly #ends = new Int32Array(fieldCount)
@@ -87,7 +88,7 @@ export class CommandReader {
     return this.has(field) ? this.#integers[field] : undefined
   }
 
-  /** Passes a text field to its input, if the command has it. */
+  /** Copies a string field into `input`, if the command has that field. */
   copy(field: number, input: { setBytes(source: Uint8Array, start: number, end: number): void }): void {
     if (this.has(field)) input.setBytes(this.bytes, this.#starts[field]!, this.#ends[field]!)
   }
@@ -110,7 +111,7 @@ export class CommandReader {
     let same = 0
     while (same < cached.length && cached.charCodeAt(same) === bytes[start + same]) same++
     if (same === cached.length && same === end - start) return cached
-    // A valid name is ASCII, and shorter than this.
+    // Valid names are ASCII and shorter than 64 bytes, so this conversion preserves them.
     names[hash] = String.fromCharCode(...bytes.subarray(start, Math.min(end, start + 64)))
     return names[hash]
   }
@@ -140,7 +141,7 @@ export class CommandReader {
     if (this.#at !== end) throw malformed()
   }
 
-  /** Reads the length of a text or message, which must end by `endMax`. */
+  /** Reads the length prefix of a string or message and returns its end offset, which must not exceed `endMax`. */
   #endOfField(endMax: number): number {
     const length = this.#uint31()
     if (length > endMax - this.#at) throw malformed()
@@ -180,7 +181,7 @@ export class CommandReader {
   }
 }
 
-/** The error for an unknown field. A newer client may depend on it, so it cannot be ignored. */
+/** The error for an unknown field. Such a field is rejected, because a newer client may depend on its effect. */
 export function unknownField(message: string, number: number): Error {
   return ordersErrors.bad_request({
     field: `field ${number} of ${message}`,

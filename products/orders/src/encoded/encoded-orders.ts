@@ -26,10 +26,10 @@ export class EncodedCommands {
   readonly isAtomic: boolean
   readonly instruments = new Set<string>()
   readonly namesOtherUser: boolean = false
-  /** A bit for each type that occurs; bit 0 is for invalid ones. */
+  /** A bit for each command type in the request. Bit 0 stands for invalid types. */
   readonly #types: number = 0
 
-  /** Throws `orders.bad_request`. */
+  /** Scans the request once to collect the metadata. Throws `orders.bad_request` if it is malformed or too long. */
   constructor(bytes: Uint8Array, sender: Sender) {
     const reader = new CommandReader(bytes)
     for (; reader.next(); this.count++) {
@@ -61,17 +61,22 @@ export class EncodedOrders {
     this.#router = router
   }
 
-  /** False while the cluster has nodes that only take commands as objects. */
+  /**
+   * Whether protobuf batches can be sent. False while the cluster has older nodes, which accept only command objects.
+   */
   get isAvailable(): boolean {
     return this.#router.clusterVersion >= clusterVersions.second
   }
 
-  /** Batches that share a pipeline take effect in submission order, also through failovers and splits. */
+  /** Creates a pipeline. Batches that share one take effect in submission order, even across failovers and splits. */
   pipeline(): Pipeline {
     return new Pipeline(this.#router)
   }
 
-  /** A shard's failure becomes the result of its commands. Only an atomic batch fails as a whole. */
+  /**
+   * Runs a batch and returns the encoded `ExecuteResponse`. If a shard fails, each of its commands gets that error as
+   * its result. Only an atomic batch fails as a whole.
+   */
   execute(commands: EncodedCommands, pipeline?: Pipeline): Promise<Uint8Array> {
     const start = (): Promise<Uint8Array> => this.#execute(commands, pipeline, regroupingsMax)
     return pipeline === undefined ? start() : pipeline.run(start)
@@ -117,7 +122,7 @@ export class EncodedOrders {
   }
 }
 
-/** Divides a request by instrument. `partIndexes` has the part of each command. */
+/** Splits a request into parts by instrument. `partIndexes[i]` is the part that holds command `i`. */
 function split(
   { bytes, sender }: EncodedCommands,
   partCount: number,

@@ -1,4 +1,4 @@
-/** Batches that stay protobuf from the socket to the executor and back. */
+/** The protobuf path: commands and results stay encoded between the socket and the executor. */
 
 export { EncodedCommands, EncodedOrders } from './encoded-orders.ts'
 export type { Pipeline } from './pipeline.ts'

@@ -1,11 +1,13 @@
 /**
  * Keeps the batches of one stream in order while several are in flight.
  *
- * The router retries each call by itself, so after a leader change a later batch could reach the new leader first. A batch
- * therefore names its predecessor while that is unanswered, and the shard refuses it unless it has just run that one. A
- * refused batch is sent again once all before it have been answered.
+ * The router retries each call independently, so after a leader change a later batch could reach the new leader first.
+ * A batch whose predecessor is unanswered therefore carries the predecessor's index, and the shard refuses the batch
+ * unless that is the last one it ran for the stream. A refused batch is sent again once all earlier ones have been
+ * answered.
  *
- * Invariant: a shard runs a batch only if all earlier ones for that shard are answered, or its predecessor has run there.
+ * Invariant: a shard runs a batch only if all earlier ones for that shard are answered, or its predecessor has run
+ * there.
  */
 
 import { assert, hasCode } from '@orbitkv/base'
@@ -20,7 +22,7 @@ export interface Turn {
   readonly after: number | undefined
 }
 
-/** Resolves to undefined if the shard refuses the batch as out of order. */
+/** Sends a batch to its shard. Resolves to undefined if the shard refuses it as out of order. */
 type Send<Value> = (turn: Turn) => Promise<Value | undefined>
 
 interface Sent {
@@ -36,7 +38,7 @@ const streamsMax = 10_000
 export class Pipeline {
   readonly #router: Pick<Router, 'slots'>
   readonly #stream = realRandomUint32() * 2 ** 20 + (realRandomUint32() >>> 12)
-  /** The newest batch of each shard that has one in flight. */
+  /** The most recently sent batch, for each shard that has batches in flight. */
   readonly #newest = new Map<number, Sent>()
   #sentCount = 0
   /** The version of the slot map that assigned the batches in flight to their shards. */
@@ -74,7 +76,10 @@ export class Pipeline {
     return reply
   }
 
-  /** Whether new batches must wait for those in flight: after a refusal or a new slot map, they would be refused or reordered. */
+  /**
+   * Whether new batches must wait until those in flight are answered. After a refusal or a slot map change, sending
+   * them at once would get them refused or reordered.
+   */
   get #mustDrain(): boolean {
     return this.#newest.size > 0 && (this.#wasRefused || this.#router.slots.version !== this.#mapVersion)
   }
@@ -103,10 +108,12 @@ export class Pipeline {
 
 /** The shard's side of a pipeline: refuses batches that arrive out of order. */
 export class TurnGate {
-  /** The last batch of each stream, least recently used first. */
+  /** The index of the last batch that ran in each stream, with the least recently used stream first. */
   readonly #lastIndexes = new Map<number, number>()
 
-  /** If true, the batch must run now. */
+  /**
+   * Returns whether the batch is next in its stream. If so, it is recorded as run, and the caller must run it at once.
+   */
   admits({ stream, index, after }: Turn): boolean {
     const lastIndexes = this.#lastIndexes
     if (after !== undefined && after !== lastIndexes.get(stream)) return false

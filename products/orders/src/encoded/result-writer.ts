@@ -7,7 +7,7 @@ import { type OrderState, states } from '../types.ts'
 
 const [varint, delimited] = [0, 2]
 const tag = (field: number, wireType: number): number => field * 8 + wireType
-/** The longest acknowledgement. It is below 128, so that its length takes one byte. */
+/** The maximum size of an encoded acknowledgement. It is below 128, so the length prefix takes one byte. */
 const ackBytesMax = 64
 const typicalAckBytes = 18
 const headerBytesMax = 6

@@ -1,4 +1,4 @@
-/** The shard's side of an encoded batch: protobuf commands go into the executor's draft, and its outcomes come out as bytes. */
+/** Runs a protobuf batch on its shard: decodes each command for the executor, and encodes each result. */
 
 import type { CommandBatch, CommandDraft } from '../draft.ts'
 import { ordersErrors } from '../errors.ts'
@@ -7,9 +7,9 @@ import { CommandReader, fields, unknownField } from './command-reader.ts'
 import { type Turn, TurnGate } from './pipeline.ts'
 import { ResultWriter } from './result-writer.ts'
 
-/** Who sent a batch. The sending node has checked their rights. */
+/** The authenticated sender of a batch. The node that forwards the batch has already checked their permissions. */
 export interface Sender {
-  /** The user of the commands that name none. */
+  /** The default user, for commands that do not specify one. */
   readonly user: Uint8Array
   /** An operator may address any user's order by its id alone. */
   readonly isOperator: boolean
@@ -29,7 +29,10 @@ interface BatchExecutor {
   run(batch: CommandBatch, options: ExecuteOptions): void
 }
 
-/** Keyed by executor, which lasts for one leadership term, so a new leader starts without stream state. */
+/**
+ * The ordering state of pipelined streams. It is keyed by executor, which lasts for one leadership term, so a new
+ * leader starts with none.
+ */
 const gates = new WeakMap<BatchExecutor, TurnGate>()
 
 /** Returns an `ExecuteResponse`, or undefined if the batch arrived out of order and did not run. */
@@ -77,7 +80,7 @@ class EncodedBatch extends ResultWriter implements CommandBatch {
     return true
   }
 
-  /** The draft keeps a trade's buy order in `id` and `version`. */
+  /** Reads the order ids and versions. For a trade, those of the buy order go into the draft's `id` and `version`. */
   #readOrders(command: CommandDraft): void {
     const reader = this.#reader
     const isTrade = command.type === 'trade'

@@ -1,9 +1,10 @@
 /**
- * Writes the runs of one instrument's index, on a leader: recent entries become a run, and four runs of about one size
- * become one. So the number of runs that a look-up searches is logarithmic in the number of entries.
+ * Flushes and merges an instrument's index of finished orders and executions (kept-index.ts), on the leader. In-memory
+ * entries are flushed to a sorted run, and four runs of similar size are merged into one. The number of runs that a
+ * look-up searches is therefore logarithmic in the number of entries.
  *
- * Every step is a transaction. A merge that is interrupted leaves a run that the manifest lists as unfinished; it is
- * deleted, and the merge begins again.
+ * Every step is a transaction. An interrupted merge leaves a run that the manifest lists as unfinished. That run is
+ * deleted, and the merge starts again.
  */
 
 /// <reference lib="es2024.collection" />
@@ -16,13 +17,16 @@ import type { IndexManifest } from './kept-index.ts'
 import type { RecentEntries } from './recent.ts'
 import { blockEntriesMax, entryBytes, type Run, RunCursor, RunWriter } from './run.ts'
 
-/** A run is written at this many recent entries, those of 4,096 finished orders. Sorting them takes about a millisecond. */
+/**
+ * The number of in-memory entries that triggers a flush. 4,096 finished orders produce this many, and sorting them
+ * takes about a millisecond.
+ */
 export const flushEntries = 12_288
-/** An idle instrument writes a run at this many recent entries. */
+/** The lower flush threshold for an instrument that has not flushed recently. */
 export const flushEntriesMin = 768
 /**
- * The most entries that a run takes from `others`, the longer list. It is below 2^16, and above the entry count of any
- * chunk.
+ * The most entries that one flush takes from `KeptIndex.others`, the longer of the two in-memory lists. It must be
+ * below 2^16 (see `addSorted`) and above the number of entries that one chunk of events can produce.
  */
 const listEntriesMax = 43_000
 const lagEventsMax = 16_384
@@ -42,9 +46,9 @@ const tierOf = ({ info }: Run): number => Math.floor(Math.log2(info.entries / fl
 export class IndexWriter {
   readonly #book: Book
   readonly #instrument: Instrument
-  /** The merges in progress, by tier. A large merge waits for the smaller ones that become due meanwhile. */
+  /** The merges in progress, by size tier. A large merge pauses while smaller ones run. */
   readonly #merges = new Map<number, Merge>()
-  /** The last manifest for which no merge was due. */
+  /** The last manifest that was checked for due merges. It need not be checked again. */
   #examined: IndexManifest | undefined
 
   constructor(book: Book, instrument: Instrument) {
@@ -52,7 +56,7 @@ export class IndexWriter {
     this.#instrument = instrument
   }
 
-  /** Writes a run if there are at least this many recent entries. Returns the cost, in bytes. */
+  /** Flushes the in-memory entries to a run if there are at least `countMin`. Returns the cost in bytes. */
   flush(countMin: number): number {
     const { names, others, manifest, recentCount } = this.#instrument.index
     if (recentCount < countMin) return 0
@@ -71,8 +75,8 @@ export class IndexWriter {
   }
 
   /**
-   * Advances `indexed` for an instrument that finishes few orders, so that recovery need not scan a long history.
-   * Returns the cost.
+   * Advances the manifest's `indexed` sequence number if it is far behind, as it can be when few orders finish.
+   * Recovery would otherwise scan a long history. Returns the cost in bytes.
    */
   flushIfLagging(): number {
     const { index, counters } = this.#instrument
@@ -97,8 +101,9 @@ export class IndexWriter {
   }
 
   /**
-   * The last sequence number before `sequence` at which a run may end. Within a chunk of version 1, replicas number the
-   * events differently, so a follower would drop recent entries that the run lacks.
+   * Returns the last sequence number before `sequence` at which a run may end. A run must not end inside a chunk in
+   * format version 1: replicas number its events differently, so a follower would drop in-memory entries that the run
+   * lacks.
    */
   #chunkEndBefore(sequence: number): number {
     const { number, counters } = this.#instrument
@@ -170,8 +175,8 @@ export class IndexWriter {
 
 /** Adds the oldest `count` entries, sorted by key and then newest first. */
 function addSorted(entries: RecentEntries, count: number, writer: RunWriter): void {
-  // Each element has a key in its upper 48 bits and the entry's distance from the newest below, so one native sort
-  // gives that order.
+  // Pack each key into the upper 48 bits and the entry's distance from the newest into the lower 16, so that one native
+  // sort gives the required order.
   const order = new BigUint64Array(count)
   const halves = new Uint32Array(order.buffer)
   for (let i = 0; i < count; i++) {
@@ -186,7 +191,7 @@ function addSorted(entries: RecentEntries, count: number, writer: RunWriter): vo
   }
 }
 
-/** Copies one block of the smallest entries to the writer. Returns false if the cursors ran out. */
+/** Merges up to one block of entries from the cursors into the writer. Returns false once all cursors are exhausted. */
 function copyBlock(cursors: readonly RunCursor[], writer: RunWriter): boolean {
   for (let count = 0; count < blockEntriesMax; count++) {
     let first = cursors[0]!

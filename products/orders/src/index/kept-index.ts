@@ -1,10 +1,12 @@
 /**
- * Finds an instrument's finishing events and executions (its kept events) by order id, client order id, user and trade
- * id, without holding them in memory.
+ * An index of the events that an instrument keeps permanently: executions, and events that finish an order. It finds
+ * them by order id, client order id, user or trade id, without holding them in memory.
  *
- * It is a small log-structured index from keys to sequence numbers: recent entries in memory, older ones in sorted runs
+ * It is a small LSM tree from keys to sequence numbers. Recent entries are in memory, and older ones are in sorted runs
  * in the store. index-writer.ts writes and merges the runs.
- * Invariant: the runs have the entries of all kept events up to `indexed`, and the recent lists those of all later ones.
+ *
+ * Invariant: the runs cover all kept events up to sequence number `indexed`, and the in-memory lists cover all later
+ * ones.
  */
 
 import type { TableMemory } from '@orbitkv/records'
@@ -48,7 +50,7 @@ export class KeptIndex {
     return this.names.size + this.others.size
   }
 
-  /** Indexes a finishing event or an execution. */
+  /** Adds the index entries for an execution or an event that finishes an order. */
   note(view: DataView, event: number): void {
     const { names, others } = this
     const order = orderOf(view, event)
@@ -63,13 +65,13 @@ export class KeptIndex {
     names.add(clientKeyOf(user, view, order), sequence)
   }
 
-  /** Removes the entries of later events, which must not have been flushed to a run. */
+  /** Removes the entries of the events after `sequence`. They must not have been flushed to a run. */
   dropAfter(sequence: number): void {
     this.names.dropAfter(sequence)
     this.others.dropAfter(sequence)
   }
 
-  /** Applies a manifest that has been stored. */
+  /** Switches to a newly stored manifest, and drops the in-memory entries that its runs now cover. */
   adopt(owner: ShardOwner, instrument: number, manifest: IndexManifest): void {
     const known = new Map(this.runs.map((run) => [run.info.number, run]))
     this.runs = manifest.runs.map((info) => known.get(info.number) ?? new Run(owner, instrument, info, this.#memory))
@@ -88,14 +90,14 @@ export class KeptIndex {
     for (let i = 0; i < runs.length; i++) runs[i]!.prefetch(key)
   }
 
-  /** Tests the key of a client order id or trade id. False means that no event has it. */
+  /** Whether any event may have this client order id key or trade id key. False positives are possible. */
   mayContain(key: number): boolean {
     const { runs } = this
     for (let i = 0; i < runs.length; i++) if (runs[i]!.mayContain(key)) return true
     return this.names.has(key)
   }
 
-  /** The newest `countMax` sequence numbers of a key that are below `before`, newest first. */
+  /** Returns up to `countMax` of the key's sequence numbers below `before`, newest first. */
   sequences(key: number, countMax = Number.POSITIVE_INFINITY, before = u48Max): number[] {
     let found = (key < nameKeysEnd ? this.names : this.others).sequences(key, before, countMax)
     if (found.length === countMax) return found

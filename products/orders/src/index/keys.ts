@@ -1,16 +1,17 @@
 /**
- * The keys of the index of finished orders and executions: 48-bit numbers, ordered by kind. Part of the format.
+ * The keys of the index of finished orders and executions. They are 48-bit numbers with a separate range for each kind,
+ * and are part of the storage format.
  *
- * Texts are hashed with the instrument's random seed, so that clients cannot choose ones that collide. A hash only gives
- * candidates, which the caller compares with the event itself.
+ * Strings are hashed with the instrument's random seed, so that clients cannot choose ones that collide. A matching
+ * hash only identifies a candidate, so the caller must check the event itself.
  */
 
 import { clientOrderIdBytesOf, clientOrderIdStartOf, offsets, userBytesOf } from '../record.ts'
 import { mix } from '../schema.ts'
 
 /**
- * Keys below this are hashes of client order ids and trade ids (name keys). Only these are often looked up and absent,
- * so only they get Bloom filters.
+ * Keys below this are name keys: hashes of client order ids and trade ids. Only name keys get Bloom filters, because
+ * only their look-ups usually find nothing.
  */
 export const nameKeysEnd = 2 ** 46
 const word = 2 ** 32
@@ -34,8 +35,8 @@ export const tradeKey = (seed: number, view: DataView, start: number, bytes: num
 export const orderKey = (id: number): number => 2 * nameKeysEnd + id
 
 /**
- * `userKeyOf` and `clientKeyOf` compute the keys of an order record. The hash of a client order id is seeded with its user's
- * key.
+ * `userKeyOf` and `clientKeyOf` compute the keys of an order record. The hash of a client order id is seeded with its
+ * user's key.
  */
 export const userKeyOf = (seed: number, view: DataView, at: number): number =>
   userKey(seed, view, at + offsets.user, userBytesOf(view, at))

@@ -1,9 +1,10 @@
 /**
- * The index's memtable, holding the entries that are not yet in a sorted run: a list in the order of their events, with
- * a chained hash table over it. Entries leave only at the two ends: the oldest when a run has them, the newest in a
+ * The index's memtable, which holds the entries that are not yet in a sorted run. It is a list in event order with a
+ * chained hash table over it. Entries are removed only at the ends: the oldest after a flush, and the newest in a
  * rollback.
  *
- * A look-up first chains the entries that were added since the last one, so a list that nobody searches is only appended to.
+ * New entries are linked into the hash table lazily, by the next look-up, so a list that is never searched costs only
+ * appends.
  */
 
 import type { TableMemory } from '@orbitkv/records'
@@ -36,7 +37,7 @@ export class RecentEntries {
     return this.#end - this.#start
   }
 
-  /** Index 0 is the oldest entry. */
+  /** Returns the key at an index, where 0 is the oldest entry. */
   keyAt(index: number): number {
     return this.#entries[2 * (this.#start + index)]!
   }
@@ -74,7 +75,7 @@ export class RecentEntries {
     return false
   }
 
-  /** The newest `countMax` sequence numbers of a key that are below `before`. */
+  /** Returns up to `countMax` of the key's sequence numbers below `before`, newest first. */
   sequences(key: number, before: number, countMax: number): number[] {
     const found: number[] = []
     for (let next = this.#newest(key | 0); next > this.#start; next = this.#older[next - 1]!) {
@@ -103,7 +104,10 @@ export class RecentEntries {
     return (mix(hash, 0) << 1) & (this.#heads.length - 1)
   }
 
-  /** The index plus one of the newest entry that may have a key with this hash, or 0. */
+  /**
+   * Returns the index, plus one, of the newest entry in the hash's bucket, or 0 if the bucket's filter rules out the
+   * key.
+   */
   #newest(hash: number): number {
     if (this.#chainedEnd < this.#end) this.#chain()
     const bucket = this.#bucketOf(hash)

@@ -1,9 +1,9 @@
 /**
  * A sorted run of the index in the store, ordered by key and then newest first. Spec: docs/formats/orders-v2.md
  *
- * Its blocks are stored under their last entries, so the store's own order finds them. Its client order ids and trade
- * ids also have a Bloom filter, which is read page by page when first needed. That filter is all that stays in memory:
- * under 2 bytes for each id.
+ * Each block is keyed by its last entry, so a range seek in the store finds the block for any entry. Client order ids
+ * and trade ids also have a Bloom filter, whose pages are loaded on demand. Only the filter stays in memory, at under 2
+ * bytes per id.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -33,16 +33,20 @@ const pageLines = 1 << pageShift
 const word = 2 ** 32
 
 /**
- * The false positive rate is 1 in 500 with 15 bits per key, and 1 in 200 with 12. Small runs get more bits, since most
- * filters that a placement tests are theirs, while large runs take most of the memory.
+ * Sizes the Bloom filter. The false positive rate is 1 in 500 with 15 bits per key, and 1 in 200 with 12. Small runs
+ * get 15 because they make up most of the filters that a placement tests. Large runs get 12 because they use most of
+ * the memory.
  */
 const lineCountOf = (names: number): number => Math.ceil((names * (names < 2 ** 20 ? 15 : 12)) / (8 * lineBytes))
-/** The line increases with the key, so that a filter is written in one pass. */
+/** Maps a key to its filter line. The mapping is monotonic, so sorted keys fill the filter in one pass. */
 const lineOf = (key: number, lineCount: number): number => ((key / nameKeysEnd) * lineCount) | 0
 const offsetOf = (line: number): number => (line & (pageLines - 1)) * lineBytes
 const nextBits = (bits: number): number => (Math.imul(bits, 0x2c1b3c6d) + 0x297a2d39) | 0
 
-/** An entry is big-endian: the key, then how far its sequence number is below 2^48 - 1. */
+/**
+ * An entry is two big-endian 48-bit numbers: the key, and 2^48 - 1 minus the sequence number, so that newer sorts
+ * first.
+ */
 const keyAt = (block: DataView, at: number): number => block.getUint16(at) * word + block.getUint32(at + 2)
 const sequenceAt = (block: DataView, at: number): number => u48Max - keyAt(block, at + 6)
 
@@ -77,7 +81,7 @@ export class Run {
     const page = this.#filterPages[number] ?? this.#readFilter(number)
     const at = offsetOf(line) >> 2
     let bits = key | 0
-    // Tests four bits at a time: leaving at the first missing bit would cost more in mispredicted branches.
+    // Test four bits at a time. Stopping at the first missing bit would cost more in mispredicted branches.
     for (let half = at; half < at + lineBytes / 4; half += 4) {
       const first = nextBits(bits)
       const second = nextBits(first)
@@ -90,7 +94,7 @@ export class Run {
     return true
   }
 
-  /** The newest `countMax` sequence numbers of a key that are below `before`. */
+  /** Returns up to `countMax` of the key's sequence numbers below `before`, newest first. */
   sequences(key: number, before: number, countMax: number): number[] {
     const found: number[] = []
     for (const block of this.blocksFrom(key, before - 1)) {
@@ -100,7 +104,9 @@ export class Run {
     return found
   }
 
-  /** The blocks from the one that would hold an entry, each valid until the next. */
+  /**
+   * Yields the run's blocks, starting with the one that would hold this entry. Each is valid until the next is read.
+   */
   *blocksFrom(key: number, sequence: number): Generator<DataView> {
     const { number } = this.info
     const gte = keyOf(this.#instrument, number, part.entries, key, u48Max - sequence)
@@ -118,7 +124,7 @@ export class Run {
     this.#filterPages.fill(undefined)
   }
 
-  /** An unreadable filter page matches every key, so the look-up falls back to reading blocks. */
+  /** Loads a filter page. A corrupt or missing page matches every key, so look-ups fall back to reading blocks. */
   #readFilter(number: number): Int32Array {
     const key = keyOf(this.#instrument, this.info.number, part.filter, number)
     // The size is rounded up to a power of two, so that another run can reuse the memory.

@@ -1,6 +1,6 @@
 /**
- * Each user's open orders in one instrument (an account). An account exists only while it has an order, which holds the
- * user's name.
+ * Groups an instrument's open orders by user. An account is the linked list of one user's orders. It exists only while
+ * it has an order, and the user's name is read from its first order.
  */
 
 import type { HashTable } from '@orbitkv/records'
@@ -9,11 +9,13 @@ import { equalWords } from '../schema.ts'
 import { prefetch } from './prefetch.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
-/** The word offsets within an account. In a free account, `head` links to the next free one. */
+/**
+ * `head`, `count` and `hash` are word offsets within an account. In a free account, `head` links to the next free one.
+ */
 const head = 0
 const count = 1
 const hash = 2
-/** With one unused word, no account crosses a cache line. */
+/** An account is padded to four words, so that it never crosses a cache line. */
 const accountWords = 4
 
 export class Accounts {

@@ -1,18 +1,21 @@
-/** The open orders that expire, as a binary heap. Each row knows its position, so that a cancel removes it at once. */
+/**
+ * A binary min-heap of open orders by expiry time. Each order's row stores its heap position, so a cancel can remove it
+ * without a search.
+ */
 
 import { expiryOf } from '../record.ts'
 import { link, type Rows, recordOf } from './rows.ts'
 
 export class Expiries {
   readonly #rows: Rows
-  /** The root is at 1. */
+  /** The rows in heap order. Index 0 is unused, and the root is at index 1. */
   readonly #heap: number[] = [0]
 
   constructor(rows: Rows) {
     this.#rows = rows
   }
 
-  /** The row that expires first, if its time has come; otherwise 0. */
+  /** Returns the row with the earliest expiry if that time has passed, or 0 otherwise. */
   due(nowMs: number): number {
     return this.#heap.length > 1 && this.#timeOf(this.#heap[1]!) <= nowMs ? this.#heap[1]! : 0
   }

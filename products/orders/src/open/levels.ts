@@ -1,7 +1,9 @@
 /**
- * The price levels of one instrument. Each has the total of its orders, and their rows in priority order.
+ * The price levels of one instrument. Each level has the total unfilled quantity at its price, and a queue of its
+ * orders' rows in time priority.
  *
- * A level is half a cache line in one array, and is identified by the index of its first word. 0 stands for no level.
+ * All levels are stored in one array, at half a cache line each. A level is identified by the index of its first word,
+ * and 0 means no level.
  */
 
 import { type HashTable, SortedList } from '@orbitkv/records'
@@ -19,10 +21,10 @@ import { link, type Rows, recordOf } from './rows.ts'
 const field = { price: 0, total: 2, count: 4, head: 5, tail: 6, flags: 7 } as const
 const levelWords = 8
 const sellFlag = 1
-/** Set after a row has joined in the middle of the queue, which only a rollback or a load does. */
+/** Marks a queue that must be sorted before it is read. Only a rollback or a load adds rows out of priority order. */
 const unsortedFlag = 2
 
-/** Neighbouring prices share a cache line of the table. */
+/** Hashes a price so that neighbouring prices share a cache line of the hash table. */
 export function hashOfPrice(price: Amount): number {
   const low = typeof price === 'number' ? price | 0 : Number(BigInt.asIntN(32, price))
   const high = typeof price === 'number' ? (price / 2 ** 32) | 0 : 0
@@ -31,17 +33,23 @@ export function hashOfPrice(price: Amount): number {
 
 export class Levels {
   readonly #rows: Rows
-  /** Levels by price, and for each side with the best price first. */
+  /** `table` finds a level by price. `#bids` and `#asks` keep the levels sorted, best price first. */
   readonly table: HashTable
   readonly #bids = new SortedList()
   readonly #asks = new SortedList()
   #words: Int32Array = new Int32Array(2 * levelWords)
-  /** The same memory, for the amounts. NaN stands for a bigint, which `#wideAmounts` has under the index of its word. */
+  /**
+   * A float view of `#words`, for prices and totals. NaN marks a bigint, which is stored in `#wideAmounts` under the
+   * same word index.
+   */
   #amounts = new Float64Array(this.#words.buffer)
   readonly #wideAmounts = new Map<number, bigint>()
   #end = levelWords
   #free = 0
-  /** The highest priority so far. A row above it is appended to its queue without reading the last row. */
+  /**
+   * The highest priority number (arrival sequence) seen so far. A row with a higher one can be appended without reading
+   * the queue's last row.
+   */
   #priorityMax = 0
 
   constructor(rows: Rows) {
@@ -86,7 +94,7 @@ export class Levels {
     return this.#words[level + field.head]!
   }
 
-  /** The row after which a new order joins the queue. */
+  /** The last row of the queue, after which a new order is appended. */
   last(level: number): number {
     return this.#words[level + field.tail]!
   }
@@ -137,7 +145,7 @@ export class Levels {
     this.#setAmount(level + field.total, add(subtract(this.total(level), oldUnfilled), unfilled))
   }
 
-  /** Converts all levels to finer scales. The rows keep their own. */
+  /** Converts all levels to scales with more decimals. Order records keep their own scales. */
   rescale(from: Scales, to: Scales): void {
     this.table.clear()
     for (const side of sides) {
@@ -210,7 +218,7 @@ export class Levels {
     return level
   }
 
-  /** The level is empty, so its total, count and tail are already 0. */
+  /** Frees an empty level. Its total, count and tail are already 0, so they need no reset. */
   #delete(level: number): void {
     const side = this.side(level)
     const price = this.price(level)

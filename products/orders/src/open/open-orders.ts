@@ -1,8 +1,10 @@
 /**
- * The open orders of one instrument in memory, by id, client order id, user, price and expiry.
+ * The open orders of one instrument in memory, indexed by id, client order id, user, price and expiry.
  *
- * Commands, rollbacks, loading and following all change them the same way: by putting the order's new record.
- * Invariant: the scales here are at least those of every row.
+ * Commands, rollbacks, recovery and replication all change an order in the same way, by supplying its complete new
+ * record.
+ *
+ * Invariant: `priceScale` and `quantityScale` (numbers of decimals) are at least those of every order's record.
  */
 
 import type { HashTable } from '@orbitkv/records'
@@ -30,7 +32,7 @@ import { Expiries } from './expiries.ts'
 import { Levels } from './levels.ts'
 import { link, prefetchWalks, type Rows, recordOf, type Walk } from './rows.ts'
 
-/** An order's place in the priority order of the whole book. It stays meaningful after the order has gone. */
+/** A cursor: an order's position in the priority order of the whole book. It stays valid after the order is removed. */
 export interface Position {
   readonly side: Side
   readonly price: Amount
@@ -40,7 +42,7 @@ export interface Position {
   readonly id: number
 }
 
-/** Neighbouring ids share a cache line of the table. */
+/** Hashes an order id so that neighbouring ids share a cache line of the hash table. */
 export const hashOfId = (id: number): number => (mix(id >>> 3, 0) << 3) | (id & 7)
 
 export class OpenOrders implements Scales {
@@ -119,13 +121,13 @@ export class OpenOrders implements Scales {
     this.size++
   }
 
-  /** Replaces an order's record. The new one must not be in `rows`. */
+  /** Replaces the record of the order in `row`. The new record must be in a buffer other than `rows`. */
   update(row: number, view: DataView, at: number): void {
     const { rows, levels } = this
     const old = recordOf(row)
     if (isFinished(view, at)) this.remove(row)
     else if (lengthOf(view, at) !== lengthOf(rows.view, old)) {
-      // The new row comes first, so that a full table leaves the order as it was.
+      // Insert before removing, so that the order is unchanged if the table is full.
       const userHash = userKeyOf(this.#seed, view, at) | 0
       this.insert(view, at, userHash, rows.words[row + link.clientHash]!)
       this.remove(row)
@@ -155,14 +157,17 @@ export class OpenOrders implements Scales {
     this.size--
   }
 
-  /** The rows of an account, oldest first. */
+  /** Returns the rows of one user's orders, oldest first. */
   rowsOf(account: number): number[] {
     const rows: number[] = []
     for (let row = this.accounts.first(account); row !== 0; row = this.rows.words[row + link.userNext]!) rows.push(row)
     return this.#oldestFirst(rows)
   }
 
-  /** The rows with the best prices of one side or both, oldest first. */
+  /**
+   * Takes up to `countMax` rows in price priority, from one side or from bids and then asks, and returns them oldest
+   * first.
+   */
   bestRows(side: Side | undefined, countMax: number): number[] {
     const rows: number[] = []
     for (const one of side === undefined ? sides : [side]) {
@@ -200,8 +205,8 @@ export class OpenOrders implements Scales {
   }
 
   /**
-   * Visits rows in priority order, after a position or from the start, until `visit` returns false. It leaves out the
-   * orders that were queued after event `sequence`. Returns whether it reached the end.
+   * Visits rows in priority order, after a position or from the start, until `visit` returns false. It skips orders
+   * that joined their price level after event `sequence`. Returns whether it reached the end.
    */
   scan(after: Position | undefined, sequence: number, visit: (row: number) => boolean): boolean {
     const { view, words } = this.rows
@@ -222,7 +227,10 @@ export class OpenOrders implements Scales {
     return goesOn
   }
 
-  /** Prefetches about `count` of the rows that `scan` will visit first. It walks several queues at once, each from both ends. */
+  /**
+   * Prefetches about `count` of the rows that `scan` will visit first. It walks the queues of several price levels at
+   * once, each from both ends.
+   */
   prefetchScan(after: Position | undefined, count: number): void {
     const { levels } = this
     const price = after && rescale(after.price, after.priceScale, this.priceScale)
@@ -231,7 +239,7 @@ export class OpenOrders implements Scales {
     levels.scan(after?.side ?? 'buy', price, (level) => {
       const length = levels.count(level)
       if (levels.price(level) === price) {
-        // How much of this queue remains is not known.
+        // The scan resumes inside this queue, so the number of rows left in it is unknown.
         walks.push({ row: this.byId(after!.id), link: link.levelNext, steps: left })
         return length <= count
       }

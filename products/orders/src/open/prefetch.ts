@@ -1,15 +1,15 @@
 /**
- * Brings scattered words into the processor's cache.
+ * Prefetches scattered words into the CPU cache.
  *
- * JavaScript has no prefetch instruction, so the words are really loaded. The processor overlaps the misses of loads only
- * if few instructions lie between them, so the addresses are collected first and then loaded in one short loop: about
- * 25 ns for each, against 200 ns for a miss on its own.
+ * JavaScript has no prefetch instruction, so ordinary loads are used. The CPU overlaps cache misses only if few
+ * instructions lie between the loads, so the addresses are collected first and then loaded in one short loop. That
+ * takes about 25 ns per word, against 200 ns for an isolated miss.
  */
 
 const wordsMax = 1024
 
 class Prefetch {
-  /** Uses every load, so that the compiler keeps it. */
+  /** Accumulates the loaded words, so that the compiler cannot optimise the loads away. */
   #sink = 0
   readonly #empty = new Int32Array(1)
   readonly #arrays = new Array<Int32Array>(wordsMax).fill(this.#empty)
@@ -29,7 +29,7 @@ class Prefetch {
     const count = this.#count
     let sink = this.#sink
     for (let i = 0; i < count; i++) sink ^= arrays[i]![indexes[i]!]!
-    // The arrays must not outlive their book.
+    // Drop the references, so that this global object does not keep a closed book's arrays alive.
     for (let i = 0; i < count; i++) arrays[i] = this.#empty
     this.#sink = sink
     this.#count = 0

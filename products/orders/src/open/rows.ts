@@ -1,9 +1,9 @@
 /**
- * The memory of a shard's open orders. A row is eight words of links followed by an order record, and is identified by the
- * index of its first word. 0 stands for no row.
+ * The allocator for a shard's open orders. Each order is a row: eight words of index links followed by the order
+ * record. A row is identified by the index of its first word, and 0 means no row.
  *
- * The rows lie in one buffer on huge pages. Its pages are taken only when they are used, so it grows in large steps and is
- * seldom copied.
+ * All rows are in one buffer on huge pages. Physical memory is allocated only as pages are used, so the buffer can grow
+ * in large steps and is seldom copied.
  */
 
 import { GiB, KiB, MiB } from '@orbitkv/base'
@@ -23,7 +23,7 @@ export const link = {
   userNext: 4,
   account: 5,
   clientHash: 6,
-  /** Its position in the expiry heap, or 0. */
+  /** The row's position in the expiry heap, or 0 if the order never expires. */
   expiry: 7,
 } as const
 
@@ -37,21 +37,21 @@ const bufferBytes = [16 * KiB, 256 * KiB, 2 * MiB, 64 * MiB, GiB, 4 * GiB - MiB]
 export const recordOf = (row: number): number => row * 4 + linkBytes
 const sizeClassOf = (recordBytes: number): number => Math.ceil((linkBytes + recordBytes) / sizeStepBytes)
 
-/** A common row lies in three cache lines. */
+/** Prefetches three cache lines, which cover a typical row. */
 export function prefetchRow(words: Int32Array, row: number): void {
   prefetch.add(words, row)
   prefetch.add(words, row + lineWords)
   prefetch.add(words, row + 2 * lineWords)
 }
 
-/** Up to `steps` rows of a list, from `row` on. */
+/** A traversal of a linked list of rows. It starts at `row` and follows `link` for up to `steps` rows. */
 export interface Walk {
   row: number
   readonly link: number
   readonly steps: number
 }
 
-/** Takes one step of every walk at a time, so that their misses overlap. */
+/** Prefetches the rows of several linked lists. It advances them in lockstep, so that their cache misses overlap. */
 export function prefetchWalks(words: Int32Array, walks: readonly Walk[]): void {
   for (let step = 0, goesOn = true; goesOn; step++) {
     goesOn = false
@@ -66,7 +66,7 @@ export function prefetchWalks(words: Int32Array, walks: readonly Walk[]): void {
 }
 
 export class Rows {
-  /** `add` may replace `words` and `view`. */
+  /** Two views of the row buffer. `add` replaces both when it grows the buffer. */
   words = new Int32Array(bufferBytes[0]! / 4)
   view: DataView = new DataView(this.words.buffer)
   /** Memory for the hash tables and filters of the shard's instruments. */

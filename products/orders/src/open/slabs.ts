@@ -37,7 +37,7 @@ export class Slabs implements TableMemory {
     return new Int32Array(this.#slab, this.#end - bytes, length)
   }
 
-  /** A copy of twice the length, which replaces the array. */
+  /** Returns a copy of the array with twice the length, and releases the original. */
   doubled(array: Int32Array): Int32Array {
     const larger = this.take(2 * array.length)
     larger.set(array)
