@@ -28,7 +28,10 @@ export interface DeadLetterFilter {
   readonly cursor?: string | undefined
 }
 
-/** Letters are grouped by actor, oldest first. A page with a cursor may have fewer than the limit, or none. */
+/**
+ * A page of dead letters, grouped by actor and oldest first for each. More may follow whenever `cursor` is present,
+ * even if the page is short or empty.
+ */
 export interface DeadLetterList {
   readonly letters: (DeadLetter & { readonly type: string; readonly actor: string })[]
   readonly cursor?: string | undefined
@@ -53,8 +56,8 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
     limit: checkInteger(limit, 'limit', 1, lettersMax),
   } as const
   const pages = await onEveryShard(router, 'listing dead letters', (call) => call<LettersReply>(request))
-  // A shard whose page was cut short may have more keys that sort before those of other shards, so the merged page ends
-  // at the lowest such cut.
+  // A shard that returned a partial page may have more keys that sort before other shards' rows. The merged page
+  // therefore ends at the lowest `last` key of those shards.
   const end = pages
     .flatMap(({ last }) => last ?? [])
     .sort()
@@ -67,17 +70,20 @@ export async function listDeadLetters(router: Router, filter: DeadLetterFilter =
   return { letters, cursor: rows.length > limit ? rows[limit - 1][0] : end }
 }
 
-/** Resends a letter as a new message. Resolves to false if there is no such letter, so a retry sends nothing twice. */
+/**
+ * Resends a dead letter as a new message and deletes it. Resolves to false if there is no such letter, so a retry
+ * cannot send it twice.
+ */
 export function resendDeadLetter(router: Router, actor: ActorName, letter: string): Promise<boolean> {
   return settle(router, 'resend', actor, letter)
 }
 
-/** Resolves to false if there is no such letter. */
+/** Deletes a dead letter. Resolves to false if there is no such letter. */
 export function dropDeadLetter(router: Router, actor: ActorName, letter: string): Promise<boolean> {
   return settle(router, 'drop', actor, letter)
 }
 
-/** The types that have stored actors, hosted or not, sorted by name. */
+/** Lists the types that have stored actors, sorted by name. This includes types that are no longer defined. */
 export async function storedTypes(router: Router): Promise<{ name: string; actors: number }[]> {
   const replies = await onEveryShard(router, 'counting actors', (call) => call<CensusReply>({ kind: 'census' }))
   const counts = new Map<string, number>()
@@ -85,7 +91,10 @@ export async function storedTypes(router: Router): Promise<{ name: string; actor
   return Array.from(counts, ([name, actors]) => ({ name, actors })).sort((a, b) => (a.name < b.name ? -1 : 1))
 }
 
-/** Deletes the actors of a type that is not hosted, and the messages to it. If it is interrupted, run it again. */
+/**
+ * Deletes the actors of a type that is no longer defined, and the undelivered messages to them. If it is interrupted,
+ * run it again.
+ */
 export async function purgeType(router: Router, name: string): Promise<{ actors: number; messages: number }> {
   const type = typeNameOf(name)
   const totals = { actors: 0, messages: 0 }
@@ -117,7 +126,8 @@ function onEveryShard<Result>(
   assertUpgraded(router, what)
   return router.withSlotMap((map) => {
     const results = map.shards.map((shard) => {
-      // A shard that has been split since refuses the call, so that no actor is missed.
+      // Send the expected slot ranges. A shard that split after this map was read rejects the call, so no actor is
+      // missed.
       const slots = map.rangesOf(shard).flatMap(({ first, last }) => [first, last])
       return run(
         async (request) => (await router.call<never>(shard, serviceName, request, { idempotent: true, slots })).value,

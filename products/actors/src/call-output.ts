@@ -1,4 +1,4 @@
-/** Following the streamed output of one call until the call ends. */
+/** Polls for the streamed output of one call until the call ends. */
 
 import type { Router } from '@orbitkv/routing'
 import { type EventStep, outputStep } from './feeds.ts'
@@ -7,8 +7,8 @@ import type { OutputReply } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
- * Yields the call's output until `result` settles, and an empty step every few idle seconds. Output is not stored, so a
- * failed poll loses some of it but never fails the call.
+ * Yields the call's output until `result` settles, and an empty item every few seconds while there is none. Output is
+ * not stored, so a failed poll can lose some of it, but never fails the call.
  */
 export async function* followOutput(
   router: Router,

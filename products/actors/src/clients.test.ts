@@ -1,4 +1,7 @@
-/** What clients see of an actor: admission, connections, streamed output, cancellation, and the cost of many subscribers. */
+/**
+ * What clients see of an actor: admission, connections, streamed output, cancellation, and the cost of many
+ * subscribers.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -1,9 +1,9 @@
 /**
- * The boundary between a shard (runtime/) and the users' code (runner/), which may be in another process.
+ * The interface between a shard (runtime/) and user code (runner/), which may run in another process.
  *
- * Only plain data crosses it, and users' values are text. The code reads through its host but never writes: a turn (one
- * run of a method or hook) returns its changes, and the shard stores them. So a turn can be dropped at any moment, with
- * nothing to undo.
+ * Only plain data crosses this boundary, with user values encoded as text. User code reads through a `TurnHost` but
+ * never writes. Instead, a turn (one run of a method or hook) returns its changes, and the shard stores them. A turn
+ * can therefore be abandoned at any moment, with nothing to undo.
  */
 
 import type { KeyListOptions, TypeInfo } from './api/types.ts'
@@ -11,7 +11,9 @@ import type { HostedType } from './hosted-type.ts'
 import type { ActorName } from './protocol.ts'
 import type { NewReminder } from './schedule.ts'
 
-/** The hosted definitions. A reload replaces them, so look a type up for each use. */
+/**
+ * The loaded actor definitions. Reloading the module replaces them, so look up a type each time instead of keeping it.
+ */
 export interface ActorCode {
   /** Whether the code runs in another process, so that the shard survives its crash. */
   readonly isIsolated: boolean
@@ -22,7 +24,10 @@ export interface ActorCode {
   get(type: string): HostedType
   describe(): TypeInfo[]
   open(start: InstanceStart): Instance
-  /** The text of each row's value; empty for a row that the view leaves out. */
+  /**
+   * Runs a view over a page of actors. Returns each actor's value as JSON text, or an empty string if the view omits
+   * it.
+   */
   view(start: ViewStart, keys: KeySource): string[] | Promise<string[]>
   /** Runs the type's `authenticate` on JSON text, and resolves to its result as JSON text. */
   authenticate(type: string, input: string): Promise<string>
@@ -36,16 +41,19 @@ export interface InstanceStart extends ActorName {
   readonly idleTimeoutMs: number
 }
 
-/** The part of an activation that lives with the user's code. It holds `ctx.memory`. */
+/** The part of an active actor that lives in the process of the user code. It holds `ctx.memory`. */
 export interface Instance {
   /** The definition at the time the instance was opened. */
   readonly type: HostedType
   /**
-   * `outdated`: a newer module has been loaded. `blocked`: its process is blocked, and another is free. `lost`: its process
-   * has ended.
+   * The instance is `outdated` if a newer module has been loaded, `blocked` if its process is stuck while another is
+   * free, and `lost` if its process has exited.
    */
   readonly status: 'current' | 'outdated' | 'blocked' | 'lost'
-  /** Returns or throws at once if the code is in this process and the method is synchronous. */
+  /**
+   * Runs a method or hook. It returns the result, or throws, synchronously if the code is in this process and the
+   * method is synchronous.
+   */
   run(start: TurnStart, host: TurnHost): TurnResult | RunningTurn
   /** Releases the instance. Turns in progress continue. */
   close(): void
@@ -68,7 +76,9 @@ export interface TurnStart {
 export interface RunningTurn {
   /** Rejects with the method's failure, or with `TurnLost`. */
   readonly finished: Promise<TurnResult>
-  /** Whether the turn is delayed by something other than its own code. That time does not count against its deadline. */
+  /**
+   * Whether the turn is delayed by something other than its own code. That time does not count against its deadline.
+   */
   readonly isHeldUp: boolean
   /** Aborts `ctx.signal` and ends the context. `finished` need not settle afterwards. */
   abort(reason: unknown): void
@@ -114,7 +124,7 @@ export interface EmittedEvent {
   readonly to?: string | undefined
 }
 
-/** The stored keys of the actors of one type. */
+/** Read access to the stored keys (`ctx.keys`) of the actors of one type. */
 export interface KeySource {
   /** Returns an empty string if the key does not exist. */
   getKey(id: string, key: string): string
@@ -127,18 +137,18 @@ export interface KeyRange extends KeyListOptions {
   readonly limit: number
 }
 
-/** What a turn can ask of its shard. */
+/** The operations that the shard provides to a running method or hook. */
 export interface TurnHost extends KeySource {
   now(): number
   /** The actor's connections, as JSON text. */
   connections(): string
   stream(text: string): void
   call(message: OutgoingMessage): Promise<string>
-  /** Lets other calls of the actor run. */
+  /** Releases the actor's lock, so that its other calls can run while a reentrant method waits. */
   suspend(): void
   /**
-   * Resolves once the turn holds the actor's lock again, with the current state if other calls have changed the state or the
-   * keys.
+   * Reacquires the actor's lock. Resolves to the current state if other calls changed the state or keys meanwhile, and
+   * otherwise to undefined.
    */
   resume(): Promise<{ readonly stored: StoredState | undefined } | undefined>
 }

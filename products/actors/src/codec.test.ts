@@ -1,4 +1,4 @@
-/** The text of states and keys: what each codec keeps exactly, and what it refuses. */
+/** Tests the encoding of states and keys: which values each codec preserves exactly, and which it rejects. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

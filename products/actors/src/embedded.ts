@@ -1,4 +1,4 @@
-/** Actors on one store in this process: a shard host with one shard. */
+/** Embedded actors: runs the actor service as a single shard on a store in this process. */
 
 import type { Clock } from '@orbitkv/runtime'
 import { hostStore } from '@orbitkv/shard'
@@ -19,13 +19,13 @@ export interface EmbedOptions extends Partial<ActorsConfig> {
 
 export type Embedded<OwnStore extends Store> = ActorGateway & {
   readonly store: OwnStore
-  /** For `orbitkv/actors/testing`. Throws `actors.closed`. */
+  /** Returns the shard's actor service, for `orbitkv/actors/testing`. Throws `actors.closed`. */
   service(): ActorService
   /** Waits for the calls in progress, deactivates every actor and closes the store. */
   close(): Promise<void>
 }
 
-/** Opens the store only once the definitions and settings are known to be valid. */
+/** Starts embedded actors. It validates the definitions and settings before it opens the store. */
 export async function embedActors<OwnStore extends Store>(
   openStore: () => Promise<OwnStore>,
   { actors, clock, onError, ...settings }: EmbedOptions,
@@ -35,7 +35,7 @@ export async function embedActors<OwnStore extends Store>(
     ...settings,
     registry,
     onDeadLetter: onError,
-    // Every other failure reaches a caller or ends as a dead letter.
+    // Report only failures of `onDisconnect`. The others reach a caller or end as dead letters.
     onFailure: (_, method, error) => method === 'onDisconnect' && onError(error),
   })
   const store = await openStore()

@@ -12,7 +12,10 @@ const checkoutFolders = ['foundation/', 'storage/', 'cluster/', 'products/', 'ap
   (name) => checkout + name,
 )
 
-/** Errors of the runtime keep their code. Whatever else the actor's code throws becomes `actors.method_failed`. */
+/**
+ * Wraps an exception from actor code in `actors.method_failed`. Errors with an `actors.*` or `routing.*` code are
+ * returned unchanged.
+ */
 export function failureOf(error: unknown, actor: ActorName, method: string): OrbitError {
   if (error instanceof OrbitError && /^(actors|routing)\./.test(error.code)) return error
   const { code, [Symbol.for('orbitkv.terminal')]: isTerminal } = Object(error)

@@ -1,6 +1,7 @@
 /**
- * A gateway's polls for the events of actors. Subscribers at the same position share one poll and its page, so an event costs
- * the shard one request per gateway. A slow subscriber falls behind and polls for itself; nothing is queued for it.
+ * Long-polls the shards for actors' events on behalf of a gateway's subscribers. Subscribers at the same position share
+ * one poll and its reply, so the shard serves one request per gateway rather than one per subscriber. A slow subscriber
+ * falls behind and polls separately, so nothing is buffered for it.
  */
 
 import type { Router } from '@orbitkv/routing'
@@ -10,7 +11,10 @@ import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import type { EventsReply, EventsRequest, OutputChunk } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
-/** An event or output chunk, with the cursor after it. Subscribers share it, so none may modify it. */
+/**
+ * One item of a subscription: an event, a chunk of streamed output, or neither if it only reports progress. `position`
+ * is the cursor after it. Subscribers share the object, so none may modify it.
+ */
 export interface EventStep {
   readonly position: string
   readonly event?: ActorEvent
@@ -52,7 +56,7 @@ export class Feeds {
     this.router = router
   }
 
-  /** Each `join` must be paired with a `leave`. */
+  /** Returns the actor's shared feed, and counts a reference to it. Each `join` must be paired with a `leave`. */
   join(actor: ActorName): Feed {
     const entry = this.#feeds.get(labelOf(actor)) ?? { feed: new Feed(this.router, actor), users: 0 }
     this.#feeds.set(labelOf(actor), entry)
@@ -82,7 +86,9 @@ export class Feed {
     return this.#poll({ kind: 'events', ...this.#actor, ...sender, ...cursor, waits: false })
   }
 
-  /** Hands the reader the page that follows this one. */
+  /**
+   * Polls for the page after this one and passes it to `reader`. Readers that wait at the same cursor share the poll.
+   */
   follow({ next, nextKey }: Page, reader: PageReader): void {
     if (this.#polls.get(nextKey)?.push(reader) !== undefined) return
     const readers = [reader]

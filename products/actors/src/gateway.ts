@@ -1,4 +1,4 @@
-/** The public operations on actors, over a router: checks arguments, calls the shards and merges their replies. */
+/** Implements the public `Actors` API on a router. It checks arguments, calls the shards and merges their replies. */
 
 import { day, second } from '@orbitkv/base'
 import {
@@ -58,7 +58,7 @@ export interface SenderOptions {
   readonly credentials?: Credentials | undefined
   /** The database user, for `authenticate`. */
   readonly user?: string | undefined
-  /** The client's secret for its connection. */
+  /** The secret that proves ownership of a connection. The connection's public id is a hash of it. */
   readonly connection?: string | undefined
 }
 
@@ -67,7 +67,10 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
   readonly timeout?: number | undefined
   /** How long the reply is kept for the idempotency key. */
   readonly idempotencyTtl?: number | undefined
-  /** The client generated the key itself, and this is the first attempt. */
+  /**
+   * Whether the client generated the idempotency key itself and this is its first attempt. If so, no reply is stored
+   * for a call that changes nothing.
+   */
   readonly isAutomaticKey?: boolean | undefined
   readonly ack?: Acknowledgement | undefined
 }
@@ -75,7 +78,7 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
 type TypeArgument = ActorType | string
 
 const { pageActorsMax, receiptMs } = actorLimits
-/** Added to a call's time in the mailbox and in its method, to allow for a failover and the commit. */
+/** Extra time in a call's default timeout, on top of its mailbox wait and run time, for a failover and the commit. */
 const routingMs = 10 * second
 const idempotencyKeyCharsMax = 1024
 
@@ -88,7 +91,10 @@ export class ActorGateway implements Actors {
   readonly #subscriptions = new Set<ActorSubscription>()
   #isClosed = false
 
-  /** `onlyShard` is the host of an embedded store. Calls to it need no routing, and their deadlines bound the wait. */
+  /**
+   * For embedded actors, `onlyShard` is the single shard's host. Calls without an explicit timeout go straight to it,
+   * and are bounded by the actor type's own deadlines.
+   */
   constructor(router: Router, code: ActorCode, onlyShard?: Endpoint) {
     this.#onlyShard = onlyShard
     this.#router = router
@@ -135,14 +141,15 @@ export class ActorGateway implements Actors {
   ): { readonly steps: AsyncGenerator<EventStep>; readonly result: Promise<unknown> } {
     const request = this.#request(type, id, method, args, options)
     const { idempotency, credentials, user } = request
-    // With this id, a retry reads the output of the call that it joins, but another caller with the same key cannot.
+    // The stream id derives from the idempotency key and the caller. A retry therefore reads the original call's
+    // output, but a different caller with the same key cannot.
     const streamId = digest(JSON.stringify([idempotency?.key ?? randomKey(), credentials, user]))
     const result = this.#send({ ...request, streamId }, options).then(decodeValue)
     result.catch(() => {})
     return { steps: followOutput(this.#router, { type: request.type, id }, streamId, result), result }
   }
 
-  /** Resolves to whether the call with this idempotency key was waiting or running. */
+  /** Cancels the call with this idempotency key. Resolves to whether that call was waiting or running. */
   async cancel(type: TypeArgument, id: string, options: GatewayCallOptions): Promise<boolean> {
     const idempotency = idempotencyOf(options)
     if (idempotency === undefined) throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: 'given' })
@@ -192,7 +199,10 @@ export class ActorGateway implements Actors {
     return Object.assign(this.#subscribe(type, id, options, connection), { actor })
   }
 
-  /** Yields events with their cursors. The first step has only a cursor, as do those that follow every few idle seconds. */
+  /**
+   * Yields an actor's events, each with its cursor. The first item has only a cursor, and so do the items that are sent
+   * every few seconds while there are no events.
+   */
   events(
     type: TypeArgument,
     id: string,
@@ -333,7 +343,8 @@ export class ActorGateway implements Actors {
     const wanted = after === undefined ? sorted : sorted?.filter((id) => compareIds(id, after) > 0)
     return this.#openRouter().withSlotMap(async (map, timeoutMs) => {
       const calls = Array.from(idsByShard(map, wanted), async ([shard, own]) => {
-        // A shard that has been split since refuses the call, so that no actor is missed.
+        // Send the expected slot ranges. A shard that split after this map was read rejects the call, so no actor is
+        // missed.
         const slots = map.rangesOf(shard).flatMap(({ first, last }) => [first, last])
         const options = { idempotent: true, slots, timeoutMs }
         return (await this.#router.call<QueryReply>(shard, serviceName, { ...request, ids: own }, options)).value
@@ -342,7 +353,7 @@ export class ActorGateway implements Actors {
     })
   }
 
-  /** Names an actor whose type need not be hosted any more. */
+  /** Validates an actor's type name and id, without requiring that the type is still defined. */
   #actor(type: TypeArgument, id: string): ActorName {
     this.#openRouter()
     return { type: typeNameOf(type), id: checkId(id) }
@@ -363,7 +374,10 @@ export class ActorGateway implements Actors {
   }
 }
 
-/** Connection ids are visible to others, so a client proves ownership with the secret from which the id is derived. */
+/**
+ * Builds the sender fields of a request. Connection ids are visible to other clients, so a client supplies a secret
+ * instead, and the id is its hash.
+ */
 function senderOf({ credentials, user, connection }: SenderOptions): Sender {
   const id = connection === undefined ? undefined : digest(checkId(connection, 'the secret of a connection'))
   return { credentials: credentialsOf(credentials), user, connection: id }
@@ -383,8 +397,8 @@ function idsByShard(map: SlotMap, ids: readonly string[] | undefined): Map<numbe
 }
 
 /**
- * A shard whose page was cut short may have more ids that sort before those of other shards, so the merged page ends at
- * the lowest such cut.
+ * Merges the shards' pages in id order. A shard that returned a partial page may have more ids that sort before other
+ * shards' rows, so the merged page ends at the lowest `last` id of those shards.
  */
 function mergePages(pages: readonly QueryReply[], limit: number): QueryReply {
   if (pages.length === 1) return pages[0]

@@ -15,7 +15,7 @@ interface RetryPolicy {
   readonly retryDelay: number
 }
 
-/** Plain data, so that it can come from another process. */
+/** An actor type's settings and method names as plain data, so that they can be sent between processes. */
 export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly hooks: readonly string[]
   readonly internal: boolean | readonly string[]
@@ -89,7 +89,7 @@ export class HostedType {
     return typeof reentrant === 'boolean' ? reentrant : reentrant.includes(method)
   }
 
-  /** How often a message or reminder for this method is tried. */
+  /** How many times a message or reminder for this method is tried. */
   attemptsOf(method: string): number {
     return this.manifest.retry[method]?.attempts ?? this.manifest.attempts
   }

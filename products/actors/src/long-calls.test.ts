@@ -1,4 +1,4 @@
-/** Long-running calls: retries that join them, cancellation, the concurrency limit, and what they store. */
+/** Long-running calls: retries that share their result, cancellation, the concurrency limit, and what they store. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

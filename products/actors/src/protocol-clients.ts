@@ -1,8 +1,10 @@
-/** The requests by which gateways follow an actor for their clients: events, streamed output and connections. */
+/**
+ * The requests that gateways send to shards for their clients' event subscriptions, streamed output and connections.
+ */
 
 import type { ActorName, Sender } from './protocol.ts'
 
-/** A long poll. `now` replies at once with the current position. */
+/** A long poll for an actor's events. With `after: 'now'`, the reply has only the current position. */
 export interface EventsRequest extends ActorName, Sender {
   readonly kind: 'events'
   readonly after: number | 'now' | 'start'
@@ -29,7 +31,7 @@ export interface StoredEvent {
   readonly name: string
   readonly time: number
   readonly data: string
-  /** The one connection that may see it. */
+  /** The id of the only connection that receives the event, if it is private. */
   readonly to?: string | undefined
 }
 
@@ -41,7 +43,10 @@ export interface OutputChunk {
   readonly text: string
 }
 
-/** A long poll for the output of one call. An empty `mark` reads from the start. */
+/**
+ * A long poll for the output of one call. `mark` is the cursor from the previous reply, or empty to read from the
+ * start.
+ */
 export interface OutputRequest extends ActorName {
   readonly kind: 'output'
   readonly call: string
@@ -54,17 +59,20 @@ export interface OutputReply {
   readonly mark: string
 }
 
-/** `connect` creates the connection, or takes it over if it exists. `release` ends it soon, unless it was taken over. */
+/**
+ * `connect` creates a connection, or takes over an existing one for a new `holder`. `release` ends it after a grace
+ * period, unless another holder has taken it over.
+ */
 export interface ConnectionRequest extends ActorName, Sender {
   readonly kind: 'connect' | 'release'
   readonly connection: string
-  /** Identifies the stream that carries the connection. */
+  /** Identifies the subscription that currently uses the connection. It changes when the client reconnects. */
   readonly holder: string
 }
 
 /**
- * Renews the connections that a gateway holds. The reply lists those that have ended, and is empty when the next renewal is
- * due.
+ * Renews the leases of a gateway's connections. If any have ended, the shard replies at once with their ids. Otherwise
+ * it delays an empty reply until the next renewal is due.
  */
 export interface RenewRequest extends ActorName {
   readonly kind: 'renew'

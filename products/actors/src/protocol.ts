@@ -14,9 +14,9 @@ export interface Idempotency {
   readonly key: string
   readonly retainMs: number
   /**
-   * The client generated the key and this is its first attempt, so a call that changes nothing stores no reply. A retry
-   * must omit this flag, or the delayed first attempt could take effect after the caller has seen the call change
-   * nothing.
+   * Whether the client generated the key and this is its first attempt. If so, no reply is stored for a call that
+   * changes nothing. A retry must omit this flag: otherwise the retry could report that nothing changed, and the
+   * delayed first attempt could still take effect afterwards.
    */
   readonly isAutomatic?: boolean | undefined
 }
@@ -28,7 +28,7 @@ export interface Sender {
   readonly connection?: string | undefined
 }
 
-/** Replies with the result's text. */
+/** Calls a method. The reply is its result as JSON text. */
 export interface CallRequest extends ActorName, Sender {
   readonly kind: 'call'
   readonly method: string
@@ -41,12 +41,12 @@ export interface CallRequest extends ActorName, Sender {
 }
 
 export interface Origin {
-  /** The actors that stay busy until this call returns, outermost first. */
+  /** The calling actors that stay locked until this call returns, outermost first. This is used to detect deadlocks. */
   readonly chain: readonly ActorName[]
   readonly depth: number
 }
 
-/** Replies with `true` or `false` as text. */
+/** Deletes an actor. The reply is the text `true` or `false`, for whether it existed. */
 export interface DeleteRequest extends ActorName {
   readonly kind: 'delete'
   readonly idempotency?: Idempotency | undefined
@@ -66,7 +66,7 @@ export interface Message {
   readonly time?: number
 }
 
-/** The oldest undelivered messages of one sender, in order. */
+/** Delivers one sender's oldest undelivered messages to this actor, in order. */
 export interface DeliverRequest extends ActorName {
   readonly kind: 'deliver'
   readonly sender: ActorName
@@ -95,7 +95,7 @@ export interface QueryRequest {
 
 export interface QueryReply {
   readonly rows: (readonly [id: string, value: string])[]
-  /** The last id that was looked at, if more follow. */
+  /** The last id that was scanned, if more follow. */
   readonly last: string | undefined
 }
 
@@ -104,7 +104,7 @@ export interface InspectRequest extends ActorName {
   readonly time: number | undefined
 }
 
-/** Replies with the actor's edges in the wait-for graph. */
+/** Asks for the actor's edges in the wait-for graph, for deadlock detection. */
 export interface WaitsRequest extends ActorName {
   readonly kind: 'waits'
 }
@@ -116,7 +116,7 @@ export interface WaitsReply {
   readonly callers: readonly ActorName[]
 }
 
-/** A page of the shard's dead letters, in the order of their keys. */
+/** Asks for a page of the shard's dead letters, in key order. */
 export interface LettersRequest {
   readonly kind: 'letters'
   readonly type: string | undefined
@@ -145,11 +145,11 @@ export interface CensusRequest {
 
 export type CensusReply = (readonly [type: string, actors: number])[]
 
-/** One step of deleting the actors of a type that is not hosted, and the messages that wait for them. */
+/** Runs one step of deleting the actors of a type that is no longer defined, and the undelivered messages to them. */
 export interface PurgeRequest {
   readonly kind: 'purge'
   readonly type: string
-  /** From the previous reply. */
+  /** The cursor from the previous reply, or undefined for the first step. */
   readonly cursor: string | undefined
 }
 

@@ -1,4 +1,4 @@
-/** What release 0.1.0 offered on the types of an exported `Registry`. */
+/** Tests that the actor types of an exported `Registry` still have the members that release 0.1.0 exposed. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -14,7 +14,7 @@ export class Registry implements ActorCode {
   readonly generation = 0
   readonly #types = new Map<string, LoadedType>()
 
-  /** The definitions among the exports of a module, directly or in arrays. */
+  /** Creates a registry from the actor definitions that a module exports, directly or in arrays. */
   static fromExports(exports: object): Registry {
     const values = [...new Set(Object.values(exports).flat())]
     return new Registry(values.filter((value) => Object(value)[Symbol.for('orbitkv.actor')] === true))

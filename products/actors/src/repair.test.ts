@@ -201,6 +201,6 @@ test('a retired type causes no writes, is counted, and can be purged with the me
     { name: 'counter', actors: 1 },
   ])
   assert.deepEqual(await purgeType(router, 'account'), { actors: 450, messages: 1 })
-  // The counter's state record, and its entry in the index of actors.
+  // The two remaining keys are the counter's state record and its entry in the index of actors.
   assert.equal(actors.store.stats().keysLive, 2)
 })

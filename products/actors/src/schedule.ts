@@ -1,4 +1,4 @@
-/** When a reminder fires: its options, and the time that follows each firing. */
+/** Validates a reminder's options, and computes its first and subsequent firing times. */
 
 import { day, isDate, messageOf, minute } from '@orbitkv/base'
 import { Cron } from 'croner'
@@ -7,14 +7,14 @@ import { checkInteger } from './api/reference.ts'
 import type { ReminderOptions } from './api/types.ts'
 import type { Reminder } from './storage/records.ts'
 
-/** A reminder before it is written, which is when it gets its sequence number. */
+/** A reminder that is not stored yet. It gets its sequence number when it is written. */
 export type NewReminder = Omit<Reminder, 'sequence'>
 
 const delayMsMax = 1000 * 365 * day
 const cronCharsMax = 256
 const fields = ['method', 'args', 'after', 'at', 'every', 'cron', 'timeZone', 'late', 'grace']
 
-/** Throws `actors.bad_argument`. */
+/** Creates a reminder from the options of `ctx.remind`. Throws `actors.bad_argument`. */
 export function reminderOf(method: string, options: ReminderOptions, now: number): NewReminder {
   const unknown = Object.keys(options).find((field) => !fields.includes(field))
   if (unknown !== undefined) throw badOption(unknown, `one of the options ${fields.join(', ')}`)
@@ -31,7 +31,7 @@ export function following(reminder: Reminder, now: number): Reminder | undefined
   return at === undefined ? undefined : { ...reminder, at, attempts: 0 }
 }
 
-/** Whether the late policy skips this occurrence. One whose first attempt was on time is always retried. */
+/** Whether this occurrence is too late to fire under `late: 'skip'`. Retries of a failed attempt are never skipped. */
 export function isSkipped({ late, grace = minute, at, attempts }: Reminder, now: number): boolean {
   return late === 'skip' && attempts === 0 && now - at > grace
 }
@@ -68,7 +68,8 @@ function timeAfter({ at, every, cron, timeZone }: Reminder, time: number): numbe
 function nextCronTime(cron: string, timeZone: string | undefined, time: number): number | undefined {
   const zone = timeZone === undefined ? { utcOffset: 0 } : { timezone: timeZone }
   const schedule = new Cron(cron, zone)
-  // While a local hour repeats at the end of daylight saving time, the next run may lie in its first pass.
+  // When a local hour repeats at the end of daylight saving time, croner may return a past time in its first
+  // occurrence. Advance until the result is in the future.
   for (let from = time; ; from += minute) {
     const next = schedule.nextRun(new Date(from))?.getTime()
     if (next === undefined || next > time) return next

@@ -1,4 +1,6 @@
-/** Following the events of an actor from any position and across leader changes, with or without a connection. */
+/**
+ * Subscriptions to an actor's events. They can start at any position, survive leader changes, and hold a connection.
+ */
 
 import { second } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime'
@@ -10,21 +12,27 @@ import type { Cursor, EventStep, Feed, Feeds, Page, PageReader } from './feeds.t
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
 import { callActor } from './runtime/environment.ts'
 
-/** While all events are for other connections, a subscriber still learns its position this often. */
+/**
+ * How often a subscriber is told its position while it has no events, for example because all are for other
+ * connections.
+ */
 const progressMs = second
 
 export type Steps = AsyncIterableIterator<EventStep>
 
 export interface FollowOptions {
   readonly from: string | undefined
-  /** If the sender has a connection, it stays open for as long as the steps are consumed. */
+  /** If the sender has a connection, it is kept open until the subscription ends. */
   readonly sender: Sender
   readonly wantsOutput: boolean
   /** The timeout of `onConnect`. */
   readonly timeoutMs: number
 }
 
-/** Throws `actors.bad_argument` at once. Ends with the signal's reason; a caller that stops early must abort it. */
+/**
+ * Returns an iterator over an actor's events and output. An invalid `from` throws `actors.bad_argument` synchronously.
+ * Aborting the signal ends the iterator with the signal's reason, and a caller that stops early must abort it.
+ */
 export function followEvents(feeds: Feeds, actor: ActorName, options: FollowOptions, signal: AbortSignal): Steps {
   const from = checkPosition(options.from)
   const after = from === 'start' ? from : from === undefined ? 'now' : Number(from)
@@ -35,7 +43,10 @@ export function randomKey(): string {
   return Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
 }
 
-/** Not a generator, whose several promises for each step would double the cost of an event. Await each `next` before another. */
+/**
+ * The iterator behind `followEvents`. It is not an async generator, because the extra promises per item would double
+ * the cost of an event. Await each `next` before calling it again.
+ */
 class Follower implements Steps, PageReader {
   readonly #feeds: Feeds
   readonly #actor: ActorName
@@ -46,7 +57,7 @@ class Follower implements Steps, PageReader {
   #feed!: Feed
   #page: Page | undefined
   #index = 0
-  /** The time of the last page from which it returned a step, for pacing progress reports. */
+  /** The timestamp of the last page that produced an item, for pacing progress reports. */
   #toldAt = 0
   #failure: { readonly reason: unknown } | undefined
   #resolve!: (step: IteratorResult<EventStep>) => void
@@ -116,7 +127,7 @@ class Follower implements Steps, PageReader {
       signal.removeEventListener('abort', abort)
       this.#feeds.leave(this.#actor)
     })
-    // Fix the position before connecting, so that the events of onConnect are delivered.
+    // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
     const page = await this.#feed.first(this.#start, sender)
     if (sender.connection !== undefined && this.#failure === undefined) await this.#connect(sender.connection)
     this.#page = page
@@ -128,7 +139,7 @@ class Follower implements Steps, PageReader {
     const { router } = this.#feeds
     const { sender, timeoutMs } = this.#options
     const name = { ...this.#actor, connection, holder: randomKey() }
-    // If this fails, the connection ends with its lease.
+    // If the release fails, the connection still ends when its lease expires.
     const release = (): void => void callActor(router, { kind: 'release', ...name }, {}).catch(() => {})
     await callActor(router, { kind: 'connect', ...sender, ...name }, { idempotent: true, timeoutMs })
     if (this.#failure !== undefined) return release()

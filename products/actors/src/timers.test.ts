@@ -81,7 +81,7 @@ test('cron follows its time zone across daylight saving', async (t) => {
   assert.deepEqual([await next('utc'), await next('berlin')], ['2024-01-01T09:30:00.000Z', '2024-01-01T08:00:00.000Z'])
   await world.downtime(Date.parse('2024-03-30T12:00Z') - world.clock.now(), [Alarm])
   assert.equal(await next('berlin'), '2024-03-31T07:00:00.000Z')
-  // The clock is in the second pass of the repeated local hour.
+  // Daylight saving time has just ended, and the clock is in the second occurrence of the repeated local hour.
   await world.downtime(Date.parse('2024-10-27T01:10Z') - world.clock.now(), [Alarm])
   const waitMs = Date.parse(await next('often')) - world.clock.now()
   assert.ok(waitMs > 0 && waitMs <= hour, `${waitMs} ms`)

@@ -1,4 +1,7 @@
-/** What the compiler accepts and refuses in definitions. `npm run types` checks this file; running it checks `defineActor`. */
+/**
+ * What the compiler accepts and refuses in definitions. `npm run types` checks this file; running it checks
+ * `defineActor`.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -1,4 +1,4 @@
-/** Embedded actors on a simulated clock and a disk in memory, which can be closed and opened again. */
+/** A test harness: embedded actors on a simulated clock and an in-memory disk. They can be closed and reopened. */
 
 import type { TestContext } from 'node:test'
 import { openLogEngine } from '@orbitkv/engine-log'
@@ -49,7 +49,7 @@ export class World {
     t.after(() => this.actors?.close())
   }
 
-  /** Closes the actors that are open. */
+  /** Opens embedded actors on the disk, after closing any that are already open. */
   async open(types: readonly ActorType[], { store = {}, ...settings }: Options = {}): Promise<OpenActors> {
     await this.actors?.close()
     const { clock } = this

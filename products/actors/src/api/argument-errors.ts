@@ -1,4 +1,7 @@
-/** The errors of errors.ts that the client also throws. They are separate to keep the rest out of browser bundles. */
+/**
+ * The actor errors that the remote client also throws. They are separate from errors.ts so that browser bundles do not
+ * include the other errors.
+ */
 
 import { defineErrors } from '@orbitkv/base'
 

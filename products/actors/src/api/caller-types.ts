@@ -1,4 +1,4 @@
-/** The public types of calling, following and administering actors, embedded or through a client. */
+/** The public types for calling, subscribing to and administering actors, either embedded or through a client. */
 
 import type { Arguments, Result } from './storable.ts'
 import type { ActorLease, ActorReference, ActorType, DeadLetter, StateOf } from './types.ts'
@@ -16,7 +16,7 @@ type InternalOf<Type> = Type extends { readonly internal?: infer Internal }
       : never
   : never
 
-/** The methods that can be called from outside. */
+/** A reference to an actor without its `internal` methods, which only other actors and reminders can call. */
 export type PublicReference<Type extends ActorType> = Omit<ActorReference<Type>, InternalOf<Type>>
 
 export type OutputOf<Type> = TypesOf<Type> extends { readonly output: infer Data } ? Data : unknown
@@ -29,15 +29,18 @@ export type EventOf<Type> =
       }[keyof Events & string]
     : ActorEvent
 
-/** Passed to `authenticate`. A function is called for each actor call, and each time a subscription reconnects. */
+/**
+ * Credentials for the actor type's `authenticate`. If this is a function, it is invoked for each actor call and each
+ * time a subscription reconnects.
+ */
 export type Credentials = string | (() => string | undefined)
 
 export interface OutputInfo {
   /** Identifies the call, to distinguish the output of concurrent calls. */
   readonly call: string
   /**
-   * The position in the call's output. It restarts at 0 if the call runs again, as after a failover: discard earlier output
-   * then.
+   * The chunk's index in the call's output. It restarts at 0 if the call runs again, for example after a failover. The
+   * receiver should then discard the call's earlier output.
    */
   readonly index: number
 }
@@ -45,11 +48,14 @@ export interface OutputInfo {
 export type OnOutput<Output = unknown> = (data: Output, info: OutputInfo) => void
 
 export interface ActorCallOptions<Output = unknown> {
-  /** A repeated call with this key gets the recorded reply or error, for at least ten minutes. */
+  /**
+   * Makes the call safe to repeat. For at least ten minutes, a call with the same key returns the recorded reply or
+   * error instead of running again.
+   */
   readonly idempotencyKey?: string
   /** How long the caller waits, in milliseconds. The call may still take effect afterwards. */
   readonly timeout?: number
-  /** Ends the wait, and cancels the call unless it has committed. */
+  /** Aborting this signal stops waiting for the result, and cancels the call unless it has already committed. */
   readonly signal?: AbortSignal | undefined
   readonly credentials?: Credentials | undefined
   /** Receives what the method passes to `ctx.stream`, before the call resolves. */
@@ -70,7 +76,10 @@ export interface QueryOptions extends ListOptions {
   readonly at?: Date | undefined
 }
 
-/** Actors sorted by the UTF-8 bytes of their ids. A page with a cursor may have fewer actors than the limit, or none. */
+/**
+ * A page of actors, sorted by the UTF-8 bytes of their ids. More may follow whenever `cursor` is present, even if the
+ * page is short or empty.
+ */
 export interface ActorPage<Row> {
   readonly actors: Row[]
   readonly cursor?: string | undefined
@@ -104,7 +113,7 @@ export interface ActorInfo {
   /** The state as stored, without migrations applied. */
   readonly state?: unknown
   readonly version?: number | undefined
-  /** Counts of keys, undelivered messages and waiting calls. */
+  /** `keys`, `outbox` and `mailbox` count the actor's stored keys, undelivered messages and waiting calls. */
   readonly keys: number
   readonly outbox: number
   readonly mailbox: number
@@ -123,7 +132,7 @@ export interface TypeInfo {
 }
 
 export interface ActorEvent {
-  /** Pass it as `from` to continue after this event. */
+  /** The event's id. Pass it as `from` to subscribe to the events after this one. */
   readonly id: string
   readonly name: string
   readonly data?: unknown
@@ -131,17 +140,22 @@ export interface ActorEvent {
 }
 
 export interface SubscribeOptions<Output = unknown> {
-  /** The id of an event, or `start` for the oldest that is kept. Default: now. */
+  /**
+   * Where to start: after the event with this id, or with `start` at the oldest stored event. Default: only new events.
+   */
   readonly from?: string | undefined
   readonly credentials?: Credentials | undefined
-  /** Receives the streamed output of all calls, in order with the events. It is called only while the events are iterated. */
+  /**
+   * Receives the streamed output of all calls, in order with the events. It is called only while the events are
+   * iterated.
+   */
   readonly onOutput?: OnOutput<Output> | undefined
 }
 
 export interface ActorSubscription<Event = ActorEvent> extends AsyncIterableIterator<Event>, AsyncDisposable {
-  /** Resolves once every later event will be delivered. */
+  /** Resolves once the subscription is active. Every event emitted after that is delivered. */
   readonly ready: Promise<void>
-  /** Pass it as `from` to continue after the events consumed so far. */
+  /** The current position. Pass it as `from` in a new subscription to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
   close(): void
 }
@@ -174,7 +188,10 @@ export interface DeadLetterPage {
 
 export type DeadLetterName = Pick<StoredDeadLetter, 'type' | 'actor' | 'id'>
 
-/** Messages and reminders whose attempts ran out. `resend` and `drop` resolve to whether the letter still existed. */
+/**
+ * Manages dead letters: messages and reminders that have failed permanently. `resend` and `drop` resolve to whether the
+ * letter still existed.
+ */
 export interface DeadLetters {
   list(options?: DeadLetterOptions): Promise<DeadLetterPage>
   /** Delivers the letter again as a new message, with its attempt count reset. */
@@ -189,7 +206,10 @@ export interface StoredType {
   readonly isHosted: boolean
 }
 
-/** The interface of both embedded and remote actors. If a type is given by name, `<typeof Definition>` supplies its types. */
+/**
+ * The interface of both embedded and remote actors. When you give an actor type by name, pass `typeof Definition` as
+ * the type argument to get typed methods and events.
+ */
 export interface Actors {
   get<Type extends ActorType>(
     type: Type['name'],

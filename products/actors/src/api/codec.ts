@@ -1,8 +1,9 @@
 /**
- * The text of a state or of a key's value. Spec: docs/formats/actors-v2.md
+ * Encodes an actor's state and its keys' values as text for storage. Spec: docs/formats/actors-v2.md
  *
- * Plain JSON is stored as it is, whatever the codec. Only a value with a Date, Map, Set, bigint or bytes becomes `~` and the
- * output of superjson. No JSON text starts with `~`, so a reader needs no definition.
+ * Plain JSON is stored unchanged, whatever the codec. A value that contains a Date, Map, Set, bigint or bytes is stored
+ * as `~` followed by the output of superjson. No JSON text starts with `~`, so decoding does not need the actor's
+ * definition.
  */
 
 import { messageOf } from '@orbitkv/base'
@@ -27,7 +28,7 @@ superjson.registerCustom<Uint8Array, string>(
   'Uint8Array',
 )
 
-/** Throws `actors.not_json` or `actors.too_large`, which name the value as `what`. */
+/** Encodes a value for storage. Throws `actors.not_json` or `actors.too_large`, with `what` describing the value. */
 export function encodeStored(value: unknown, what: string, codec: ActorCodec | undefined): string {
   if (codec !== 'superjson' || value === undefined) return encodeValue(value, what)
   let isExtended = false
@@ -43,12 +44,18 @@ export function decodeStored(text: string): unknown {
   return text[0] === marker ? superjson.parse(text.slice(1)) : decodeValue(text)
 }
 
-/** For display: a Date as ISO text, a Map as entries, a Set as a list, a bigint as digits and bytes as base64. */
+/**
+ * Converts stored text to plain JSON for display. A Date becomes ISO text, a Map a list of entries, a Set a list, a
+ * bigint a string of digits, and bytes base64.
+ */
 export function storedAsJson(text: string): string {
   return text[0] === marker ? JSON.stringify(JSON.parse(text.slice(1)).json) : text
 }
 
-/** The members of a value that superjson restores exactly. Undefined for any other value, including subclasses. */
+/**
+ * For a non-JSON value that superjson restores exactly, returns its members so that they can be checked too. Returns
+ * undefined for any other value, including instances of subclasses.
+ */
 function partsOf(value: unknown): unknown[] | undefined {
   if (typeof value === 'bigint') return []
   const prototype: unknown = Object.getPrototypeOf(value)

@@ -1,4 +1,6 @@
-/** `defineActor` validates a definition at once, so that its mistakes do not surface later in a call. */
+/**
+ * Implements `defineActor`, which validates a definition immediately so that mistakes do not surface later in a call.
+ */
 
 import { day, hour } from '@orbitkv/base'
 import { actorErrors } from './errors.ts'

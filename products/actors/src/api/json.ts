@@ -1,4 +1,4 @@
-/** Values as JSON text. Whatever JSON would change silently, such as a Date, a Map or NaN, is refused. */
+/** Encodes values as JSON text. It rejects values that JSON would silently alter, such as a Date, a Map or NaN. */
 
 import { encodeText } from '@orbitkv/bytes/portable'
 import { argumentErrors } from './argument-errors.ts'
@@ -15,7 +15,10 @@ interface Problem {
 /** Returns the members of a value that only a codec can store, such as a Map. Undefined for any other value. */
 type PartsOf = (value: unknown) => unknown[] | undefined
 
-/** Undefined becomes the empty text. Throws `actors.not_json` or `actors.too_large`, which name the value as `what`. */
+/**
+ * Encodes a value as JSON, and undefined as an empty string. Throws `actors.not_json` or `actors.too_large`, with
+ * `what` describing the value.
+ */
 export function encodeValue(value: unknown, what: string): string {
   if (value === undefined) return ''
   assertJson(value, what)
@@ -40,7 +43,7 @@ export function decodeValue(text: string): unknown {
   return text === '' ? undefined : JSON.parse(text)
 }
 
-/** Trailing undefined arguments are left out, as for optional parameters. */
+/** Encodes a call's arguments as a JSON array. Trailing undefined arguments are omitted, like optional parameters. */
 export function encodeArguments(args: readonly unknown[]): string {
   if (!Array.isArray(args)) throw argumentErrors.bad_argument({ name: 'args', expected: 'an array' })
   let count = args.length

@@ -1,4 +1,7 @@
-/** The fixed limits of actors; docs/actors-reference.md lists them. Those that can be set are in config.ts and in definitions. */
+/**
+ * The fixed limits of actors; docs/actors-reference.md lists them. Those that can be set are in config.ts and in
+ * definitions.
+ */
 
 import { day, hour, MiB, minute } from '@orbitkv/base'
 
@@ -6,19 +9,22 @@ export const actorLimits = {
   /** The length of an id, a key, or the name of a reminder or event. */
   nameBytesMax: 512,
   /**
-   * The size of a state, argument list, result, key's value or event. With its header it fits the store's default value
-   * limit.
+   * The size of a state, argument list, result, key's value or event. It leaves room for the record's header within the
+   * store's default value limit.
    */
   valueBytesMax: 1_000_000,
   valueDepthMax: 60,
-  /** Messages, events, reminders and keys that one call may write. Sequence numbers depend on it being at most 1,024. */
+  /**
+   * The total number of messages, events, reminders and keys that one call may write. It must not exceed 1,024, the
+   * number of sequence numbers available to one write.
+   */
   effectsMax: 1000,
   effectBytesMax: 16 * MiB,
   remindersMax: 10_000,
   outboxMax: 100_000,
   /** The total size of the arguments in all mailboxes of a shard. */
   mailboxBytesMax: 256 * MiB,
-  /** Calls of one type that wait on a shard because it is at its `concurrency`. */
+  /** How many calls of one type may wait on a shard because the type has reached its `concurrency` limit. */
   permitWaitersMax: 10_000,
   callDepthMax: 64,
   subscriptionsMax: 10_000,
@@ -27,7 +33,10 @@ export const actorLimits = {
   pageBytesMax: 4 * MiB,
   /** How long the reply to a call with an idempotency key is kept by default. */
   receiptMs: 10 * minute,
-  /** How long the reply to a nested call is kept, unless its caller's idempotency key sets the time. */
+  /**
+   * How long the reply to a nested call is kept. If the outer call has an idempotency key, that key's retention time
+   * applies instead.
+   */
   nestedReceiptMs: hour,
   /** How long an undelivered message and a dead letter are kept. */
   messageMs: 30 * day,

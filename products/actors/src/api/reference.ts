@@ -11,7 +11,7 @@ const credentialsCharsMax = 4096
 /** NUL separates the parts of a stored key, and a lone surrogate cannot be encoded as UTF-8. */
 const forbidden = /[\0\p{Surrogate}]/u
 
-/** An object with one function for each method of the type. */
+/** Creates a reference to an actor: an object with one function for each of the type's methods. */
 export function referenceTo<Reference>(
   type: ActorType,
   invoke: (method: string, args: unknown[]) => unknown,
@@ -33,7 +33,8 @@ export function proxyTo<Reference>(
   return new Proxy(
     {},
     {
-      // `await`, JSON and template literals look these names up on any object.
+      // `await`, `JSON.stringify` and template literals look up `then`, `toJSON` and the members of `Object.prototype`
+      // on any object, so those names must not become actor calls.
       get: (target, name) =>
         typeof name === 'string' && !(name in target) && /^(?!then$|toJSON$)[A-Za-z]/.test(name)
           ? (...args: unknown[]) => invoke(name, args)

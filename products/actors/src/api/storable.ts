@@ -32,7 +32,7 @@ export type MaybeUnstorable<Value, Codec, Path extends string, Depth extends unk
               [Key in keyof Value & string]-?: MaybeUnstorable<Value[Key], Codec, `${Path}.${Key}`, [...Depth, 0]>
             }[keyof Value & string]
 
-/** The paths at which every value of the type is unstorable as JSON. Rejecting these breaks no working program. */
+/** The paths at which the value can never be stored as JSON. Rejecting only these cannot break a working program. */
 export type SurelyUnstorable<Value, Path extends string, Depth extends unknown[] = []> = true extends
   | IsAny<Value>
   | IsTooDeep<Depth>
@@ -51,8 +51,8 @@ export type SurelyUnstorable<Value, Path extends string, Depth extends unknown[]
       : never
 
 /**
- * Has no effect if there are no problems. Otherwise it requires a missing field, whose name becomes the compiler's error
- * message.
+ * Turns a failed check into a compile error. If `Paths` is not `never`, this requires a property that no definition
+ * has, whose name makes the compiler's message describe the problem.
  */
 export type Refusal<Paths, Problem extends string> = [Paths] extends [never]
   ? unknown

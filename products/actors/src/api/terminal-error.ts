@@ -1,8 +1,8 @@
 /** The error that ends the retries of a message or reminder. */
 
 /**
- * Throw it from a method to make the message or reminder a dead letter without retries. A direct caller sees an ordinary
- * error.
+ * Throw it from a method to make the message or reminder a dead letter without retries. A direct caller sees an
+ * ordinary error.
  */
 export class TerminalError extends Error {
   override readonly name = 'TerminalError'

@@ -1,4 +1,7 @@
-/** The public types of defining actors, and those of calling them. Times are Unix milliseconds and durations are milliseconds. */
+/**
+ * The public types for defining actors. It also re-exports those for calling them. Times are Unix milliseconds, and
+ * durations are milliseconds.
+ */
 
 import type { StandardSchema } from '@orbitkv/store'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
@@ -26,7 +29,10 @@ export interface ActorKeys extends KeyReader {
   delete(key: string): void
 }
 
-/** Give exactly one of `after`, `at` and `cron`, or `every` alone or with `after` or `at`. */
+/**
+ * The schedule of a reminder. Give exactly one of `after`, `at` and `cron`, or give `every`, optionally with `after` or
+ * `at` for the first firing.
+ */
 export interface ReminderOptions {
   /** The method to call. Default: the name of the reminder. */
   readonly method?: string
@@ -38,7 +44,10 @@ export interface ReminderOptions {
   readonly cron?: string
   /** The time zone of `cron`. Default: UTC. */
   readonly timeZone?: string
-  /** What to do about missed times: fire `once` (the default), fire `all` of them, or `skip` those more than `grace` late. */
+  /**
+   * What to do about missed times: fire `once` (the default), fire `all` of them, or `skip` those more than `grace`
+   * late.
+   */
   readonly late?: 'once' | 'all' | 'skip'
   /** How late a reminder with `late: 'skip'` may still fire. Default: one minute. */
   readonly grace?: number
@@ -117,9 +126,15 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
   /** Aborted when the call ends, for example at its deadline or at a leader change. */
   readonly signal: AbortSignal
   now(): number
-  /** Calls another actor now. That call commits on its own, even if this one fails later. */
+  /**
+   * Returns a reference for calling another actor immediately. Such a call commits independently, even if this one
+   * fails later.
+   */
   call<Type extends ActorType>(type: Type, id: string): ActorReference<Type>
-  /** Sends a message if this call succeeds. It runs exactly once, in order with others from this sender. */
+  /**
+   * Returns a reference for sending one-way messages, which are sent only if this call succeeds. Each takes effect
+   * exactly once, in order with this actor's other messages to the same receiver.
+   */
   send<Type extends ActorType>(type: Type, id: string): MessageReference<Type>
   /** Sets or replaces the reminder of this name. */
   remind(...reminder: RemindArguments<Types>): void
@@ -168,7 +183,9 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   /** Returns the initial state of an actor that has no stored state. */
   readonly state: (id: string) => State
   readonly methods: M
-  /** Synchronous reads for queries. A view that returns undefined leaves its actor out. */
+  /**
+   * Synchronous read-only functions for `query`. If a view returns undefined, that actor is omitted from the results.
+   */
   readonly views?: V
   /** The version of the state's schema. Default: 1. */
   readonly version?: number
@@ -192,7 +209,7 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly concurrency?: number
   /** How long a call may run, and how long it may wait in the mailbox. Default: 30,000. */
   readonly timeout?: number
-  /** How often a message or reminder is tried before it becomes a dead letter. Default: 10. */
+  /** How many times a message or reminder is tried before it becomes a dead letter. Default: 10. */
   readonly attempts?: number
   /** The delay after the first failed attempt. It doubles with each attempt, up to one minute. Default: 100. */
   readonly retryDelay?: number
@@ -201,8 +218,8 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   /** How many events each actor keeps. Default: 1,000. */
   readonly eventsMax?: number
   /**
-   * Authenticates an external call or subscription, and throws to refuse it. Its result becomes `ctx.caller`. Declare it
-   * before `methods`, so that its type is inferred.
+   * Authenticates an external call or subscription, and throws to refuse it. Its result becomes `ctx.caller`. Declare
+   * it before `methods`, so that its type is inferred.
    */
   readonly authenticate?: (request: AuthenticationRequest) => Caller | PromiseLike<Caller>
   readonly onActivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
@@ -215,7 +232,7 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types>>, letter: DeadLetter) => unknown
 }
 
-/** The fields whose exact values matter to the types of callers. */
+/** The definition fields whose literal types are preserved, because callers' types depend on their exact values. */
 export interface Literals<Name, Internal, Codec> {
   readonly name: Name
   readonly internal?: Internal
@@ -233,8 +250,9 @@ export type DefinitionCheck<State, M, Types, Codec> = Refusal<
     : unknown)
 
 /**
- * Without a codec, a state that can never be stored makes every use of the definition a compile error. Reporting it in
- * `defineActor` itself would also reject generic states, which the compiler cannot evaluate.
+ * For a definition without a codec, makes every use of the definition a compile error if its state can never be stored
+ * as JSON. Reporting the error in `defineActor` itself would also reject generic states, which the compiler cannot
+ * evaluate.
  */
 export type StateCheck<State, Codec> = ActorCodec extends Codec
   ? Unusable<SurelyUnstorable<State, 'state'>>
@@ -246,7 +264,10 @@ type UnstorableInMethods<M> = {
     | MaybeUnstorable<Result<M[Name]>, 'json', `the result of ${Name}`>
 }[keyof M & string]
 
-/** Passes while `M` still accepts any name, as it does in the compiler's first pass, before the methods are inferred. */
+/**
+ * The declared reminders that have no method with matching arguments. The check passes while `M` still accepts any
+ * name, as it does in the compiler's first pass, before the methods are inferred.
+ */
 type UnmatchedReminders<Reminders, M> = string extends keyof M
   ? never
   : {
@@ -280,7 +301,7 @@ export type MessageReference<Type extends ActorType> = {
 export interface DeadLetter {
   readonly id: string
   readonly time: number
-  /** `message from TYPE/ID`, `message to TYPE/ID` or `reminder NAME`. */
+  /** What failed: `message from TYPE/ID`, `message to TYPE/ID` or `reminder NAME`. */
   readonly source: string
   readonly method: string
   readonly args: unknown[]

@@ -1,4 +1,7 @@
-/** The `ctx` that a method or hook receives. It checks arguments, and collects effects in its turn. */
+/**
+ * The `ctx` object that a method or hook receives. It validates arguments, and buffers key changes, messages, reminders
+ * and events until the method returns.
+ */
 
 import { decodeValue, encodeArguments, encodeValue } from '../api/json.ts'
 import { checkId, referenceTo, typeNameOf } from '../api/reference.ts'
@@ -101,7 +104,7 @@ export class Context implements ActorContext<unknown> {
   emit(name: string, data?: unknown, options?: EmitOptions): void {
     const { effects } = this.#turn
     checkId(name, 'the name of an event')
-    // A missing id must not turn a private event into a public one.
+    // Reject `to: undefined`, so that a missing connection id cannot turn a private event into a public one.
     const to = options !== undefined && 'to' in options ? checkId(options.to, 'to') : undefined
     effects.events.push({ name, data: effects.admit(encodeValue(data, 'an event')), to })
   }

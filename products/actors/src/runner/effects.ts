@@ -14,7 +14,10 @@ export class PendingEffects {
   #count = 0
   #bytes = 0
 
-  /** Whether the actor needs a state record, so that it is listed and can be deleted. */
+  /**
+   * Whether these effects store data under the actor. If so, it needs a state record even if its state is unchanged, so
+   * that it can be listed and deleted.
+   */
   get createsActor(): boolean {
     const setsReminder = [...this.reminders.values()].some((change) => change !== null)
     return setsReminder || this.events.length > 0 || [...this.keys.values()].some((text) => text !== '')

@@ -1,4 +1,7 @@
-/** What a process needs in order to run actor code for a shard elsewhere. Importing it loads no store. */
+/**
+ * The entry point for a process that runs actor code on behalf of a shard in another process. It imports no storage
+ * code.
+ */
 
 export { actorErrors } from '../api/errors.ts'
 export * from '../code.ts'

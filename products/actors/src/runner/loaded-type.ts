@@ -1,4 +1,4 @@
-/** An actor type with its functions, and the steps that run them outside a method: migrations and schemas. */
+/** An actor type together with its functions. It also runs the type's state migrations and schema validation. */
 
 import { isPromise, type OrbitError } from '@orbitkv/base'
 import type { StandardSchema } from '@orbitkv/store'

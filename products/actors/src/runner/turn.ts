@@ -1,8 +1,9 @@
 /**
- * A turn is one run of a method or hook. This half runs with the user's code; runtime/turn.ts is the shard's half.
+ * A turn is one run of a method or hook. This half runs in the process of the user code, and runtime/turn.ts is the
+ * shard's half.
  *
- * Invariants: the turn works on its own copy of the state; and it returns its changes only while it holds the actor's
- * lock, never while suspended.
+ * Invariants: a turn works on its own copy of the state. It returns its changes only while it holds the actor's lock,
+ * never while a reentrant method has released the lock to wait.
  */
 
 import { decodeStored } from '../api/codec.ts'
@@ -66,7 +67,7 @@ export class Turn {
   readonly #context: Context
   #isEnded = false
   #endReason: unknown
-  /** The state as the method first saw it. */
+  /** The encoded state as it was loaded, to detect whether the method has changed it. */
   #loadedText = ''
   #storedVersion: number | undefined
   #effects: PendingEffects | undefined
@@ -81,7 +82,7 @@ export class Turn {
     this.#context = new Context(this)
   }
 
-  /** Throws once the turn has ended. */
+  /** The turn's buffered side effects. Throws `actors.call_ended` once the turn has ended. */
   get effects(): PendingEffects {
     this.assertRunning()
     this.#effects ??= new PendingEffects()
@@ -118,7 +119,7 @@ export class Turn {
     const { isHook, method } = this.start
     const suspends = !isHook && !this.#isEnded && this.instance.type.isReentrant(method)
     const result = suspends ? this.#suspendFor(promise) : Promise.resolve(promise)
-    // A nested call that the method does not await must not end the process when it fails.
+    // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
     return result
   }
@@ -127,7 +128,7 @@ export class Turn {
     const finished = new Promise<TurnResult>((resolve, reject) => {
       this.#reject = reject
       const finish = async (value: unknown): Promise<void> => {
-        // The method may return during a wait that it did not await.
+        // The method may return without awaiting a `ctx.wait` or `ctx.call`. The lock must be reacquired first.
         while (this.#pause !== undefined) await this.#pause.ended
         if (!this.#isEnded) resolve(this.#finish(value))
       }
@@ -192,7 +193,10 @@ export class Turn {
     pause.end()
   }
 
-  /** Loads what other calls wrote while this turn waited. Throws `actors.conflict` if the turn has changes of its own. */
+  /**
+   * Reloads the state that other calls wrote while this turn waited. Throws `actors.conflict` if this turn has made
+   * changes too.
+   */
   #refresh(stored: StoredState | undefined): void {
     const context = this.#context
     const isChanged = this.#encodeState() !== this.#loadedText
@@ -209,7 +213,7 @@ export class Turn {
   #load(stored: StoredState | undefined): unknown {
     const { type, actor } = this.instance
     this.#storedVersion = stored?.version
-    // A new or migrated state is copied through its text, in case the function returns the same object each time.
+    // Copy a new or migrated state by encoding it, in case the user's function returns the same object each time.
     if (stored === undefined) this.#loadedText = type.encode(type.definition.state(actor.id), 'the state')
     else if (stored.version === type.version) this.#loadedText = stored.text
     else this.#loadedText = type.encode(type.migrate(actor.id, stored.version, stored.text), 'the migrated state')

@@ -10,7 +10,7 @@ import { failureOf } from '../failure.ts'
 import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
 
-/** Stops early once the values fill a page. */
+/** Returns each row's value as JSON text. It stops early, with fewer values than rows, once they fill a page. */
 export function runView(type: LoadedType, start: ViewStart, source: KeySource): string[] {
   const view = start.view === undefined ? undefined : type.view(start.view)
   const args = JSON.parse(start.args) as unknown[]

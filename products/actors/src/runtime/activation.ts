@@ -1,4 +1,7 @@
-/** An actor in memory: its mailbox, its attempts in progress, and its instance in the users' code. */
+/**
+ * An activation is an actor in memory. It holds the actor's mailbox, its attempts in progress (calls, messages,
+ * reminders and hooks), and its instance in the user code.
+ */
 
 import { actorErrors } from '../api/errors.ts'
 import type { ActorLease } from '../api/types.ts'
@@ -16,9 +19,12 @@ export interface ActivationOwner {
   readonly environment: Environment
   readonly totals: MailboxTotals
   permitsOf(type: HostedType): Permits
-  /** Returns a semaphore if the job's attempt must be recorded on disk before it runs. Such attempts run one at a time. */
+  /**
+   * Returns a semaphore if the job may have caused an earlier crash. Its attempt must then be recorded on disk before
+   * it runs, and the semaphore admits one such write at a time.
+   */
   markFirst(job: Job): Permits | undefined
-  /** Called when the activation has an attempt whose deadline must be watched. */
+  /** Called when an attempt becomes asynchronous, so that the owner starts checking its deadline. */
   onPending(activation: Activation): void
   onIdle(activation: Activation): void
 }
@@ -36,7 +42,7 @@ export class Activation {
   writes = 0
   /** When its last job ended. */
   usedAt = 0
-  /** Its neighbours in the list of idle activations. */
+  /** The previous and next entries in the LRU list of idle activations. */
   older: Activation | undefined
   newer: Activation | undefined
   #grantedAt = 0
@@ -70,8 +76,8 @@ export class Activation {
   }
 
   /**
-   * Returns the result as text. If the actor is idle and its method is synchronous and in this process, no promise is
-   * created.
+   * Runs a job and returns its result as text. A duplicate of a job in progress shares that job's result. No promise is
+   * created if the actor is idle and the method is synchronous and runs in this process.
    */
   submit(job: Job): string | Promise<string> {
     const first = job.guard && this.#byIdentity?.get(job.guard.identity)
@@ -80,7 +86,7 @@ export class Activation {
     return this.#attempts?.get(first) as Promise<string>
   }
 
-  /** Returns whether a job of this identity and caller was waiting or running. */
+  /** Cancels the waiting or running job with this identity and caller. Returns whether there was one. */
   cancel(identity: string, caller: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
     if (attempt === undefined || attempt.job.caller !== caller) return false
@@ -88,7 +94,7 @@ export class Activation {
     return true
   }
 
-  /** Replaces the instance with a new one of the current module. */
+  /** Closes the current instance, if any, and opens a new one from the currently loaded module. */
   open(): Instance {
     const { registry, node, shard, owner, config } = this.environment
     const { type, id } = this.address
@@ -113,7 +119,7 @@ export class Activation {
     let result: string | Promise<string>
     this.#jobs++
     try {
-      // Reentrant calls wait outside the mailbox, each with a copy of the state.
+      // Suspended reentrant calls are not in the mailbox, but each holds a copy of the state, so limit them too.
       if ((this.#attempts?.size ?? 0) - this.mailbox.waiters.length > config.mailboxMax) {
         throw actorErrors.mailbox_full({ actor: this.label, max: config.mailboxMax })
       }

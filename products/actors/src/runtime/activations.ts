@@ -1,4 +1,7 @@
-/** The activations of one shard: created on demand, removed when idle for long or when their number reaches the limit. */
+/**
+ * The in-memory actors (activations) of one shard. They are created on demand, and removed after the idle timeout or,
+ * least recently used first, when their number reaches the limit.
+ */
 
 import { routingErrors } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
@@ -12,14 +15,14 @@ import type { Job } from './job.ts'
 import type { MailboxTotals } from './mailbox.ts'
 import { Permits } from './permits.ts'
 
-/** Bounds the pause of one tick. */
+/** Limits how long one tick blocks the event loop. */
 const deactivationsPerTickMax = 2000
 /**
- * The scheduler starts at most this many jobs at once, so a job that crashed the process is among the first this many
- * after the restart.
+ * How many overdue jobs `markFirst` guards after a restart. It equals the number of timers that the scheduler starts at
+ * once from one queue, so that a job that crashed the process is among them.
  */
 const markedFirstMax = 256
-/** The most `onDeactivate` hooks to run during a drain, beyond those of the actors that were active when it began. */
+/** How many `onDeactivate` hooks a drain may run in addition to one for each actor that was active when it began. */
 const lateHooksMax = 1000
 
 export class Activations implements ActivationOwner {
@@ -30,8 +33,8 @@ export class Activations implements ActivationOwner {
   /** Activations with an asynchronous job. */
   readonly #pending = new Set<Activation>()
   /**
-   * Activations whose `onDeactivate` is running. They do not count against `activationsMax`, but have a separate limit of
-   * that size.
+   * Activations whose `onDeactivate` is running. They do not count against `activationsMax`, but have a separate limit
+   * of that size.
    */
   readonly #leaving = new Set<Activation>()
   readonly #deadlocks: DeadlockDetector
@@ -41,7 +44,7 @@ export class Activations implements ActivationOwner {
   #markedFirst = 0
   /** While draining: the actors whose `onDeactivate` has run, and the limit on their number. */
   #drain: { readonly deactivated: Set<string>; readonly hooksMax: number } | undefined
-  /** The ends of the list of idle activations. */
+  /** The ends of the LRU list of idle activations. */
   #oldest: Activation | undefined
   #newest: Activation | undefined
   #onDrained: (() => void) | undefined
@@ -60,7 +63,7 @@ export class Activations implements ActivationOwner {
     return this.#byType.get(type)?.get(id)
   }
 
-  /** `jobFor` must not throw. */
+  /** Activates the actor if necessary, and runs the job that `jobFor` builds. `jobFor` must not throw. */
   submit(actor: ActorName, jobFor: (activation: Activation) => Job): string | Promise<string> {
     const activation = this.find(actor) ?? this.#create(actor)
     this.#unlink(activation)
@@ -75,8 +78,9 @@ export class Activations implements ActivationOwner {
   }
 
   /**
-   * Actor code in this process can crash it before a failure is recorded. So after a restart, the first overdue jobs,
-   * one of which may have caused the crash, run one at a time, each recorded on disk before it starts.
+   * Guards against crash loops. Actor code in this process can crash it before a failure is recorded. After a restart,
+   * the first overdue messages and reminders may include the culprit, so they start one at a time, and each attempt is
+   * recorded on disk before it runs. Returns the semaphore for that, or undefined if the job does not need it.
    */
   markFirst({ mark }: Job): Permits | undefined {
     if (mark === undefined || mark.dueAt >= this.#startedAt || this.environment.registry.isIsolated) return undefined
@@ -112,8 +116,9 @@ export class Activations implements ActivationOwner {
   }
 
   /**
-   * Deactivates every actor as soon as it is idle, and resolves when none is left. Hooks may activate each other, so each
-   * actor's runs once. Messages and reminders that have not started are left to the next leader.
+   * Deactivates every actor as soon as it is idle, and resolves when none is left. An `onDeactivate` hook may
+   * reactivate other actors, so it runs at most once per actor. Messages and reminders that have not started are left
+   * to the next leader.
    */
   drain(): Promise<void> {
     return new Promise((resolve) => {

@@ -1,6 +1,6 @@
 /**
- * Decides whether a request from outside may reach an actor, and who its caller is. It runs on the actor's shard, so that the
- * decision follows the same module as the method, whichever node received the request.
+ * Authorizes external requests to an actor, and identifies their callers. It runs on the actor's shard, so it uses the
+ * same version of the module as the method, whichever node received the request.
  */
 
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
@@ -18,7 +18,7 @@ const callerBytesMax = 4096
 
 export class Admission {
   readonly #environment: Environment
-  /** Keyed by the input of `authenticate`. Sharing the promise keeps the calls of one sender in order. */
+  /** Cached results of `authenticate`, keyed by its input. Sharing one promise keeps a sender's calls in order. */
   readonly #callers = new Map<string, Promise<string>>()
   #clearedAtMs = 0
   #generation = 0
@@ -28,7 +28,10 @@ export class Admission {
     this.#environment = environment
   }
 
-  /** Runs `admitted` with the caller as JSON text, synchronously if the type has no `authenticate`. */
+  /**
+   * Rejects requests for internal methods, authenticates the sender, and then calls `admitted` with the caller as JSON
+   * text. It is synchronous if the type has no `authenticate`.
+   */
   admit<Reply>(
     request: ActorName & Sender & { readonly method?: string },
     admitted: (caller: string | undefined) => Reply | Promise<Reply>,

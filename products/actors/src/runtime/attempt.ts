@@ -1,11 +1,13 @@
 /**
- * One job, from its arrival at an actor to its outcome: it takes the actor's lock and a permit of its type's
- * concurrency limit, activates the actor, runs the turn and writes the result.
+ * An attempt runs one job (a call, message, reminder, hook or deletion) from its arrival at an actor to its outcome. It
+ * takes the actor's lock and a permit under the type's concurrency limit, activates the actor, runs the method or hook
+ * (a turn), and writes the result.
  *
- * Invariants: a turn starts and writes only while its attempt holds the lock; and the lock passes on when the write is
- * appended, not when it commits. That is safe because the shard host holds back each reply until then.
+ * Invariant: a turn starts and writes only while its attempt holds the lock. The lock is released when the write is
+ * appended to the log, not when it commits. That is safe because the shard host delays each reply until the commit.
  *
- * The steps are generators that yield a promise only when they must wait, so an embedded call usually needs none.
+ * The steps are generators that yield a promise only when they must wait, so an embedded call usually creates no
+ * promise.
  */
 
 import { assert } from '@orbitkv/base'
@@ -27,9 +29,12 @@ import { Turn } from './turn.ts'
 type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
 
 const { mailboxBytesMax, permitWaitersMax } = actorLimits
-/** How often a turn is restarted after another actor's code has crashed or blocked its process. */
+/** How many times a method is restarted after another actor's code has crashed or blocked its process. */
 const restartsMax = 10
-/** An attempt is recorded in the store once it has run this long. Shorter ones are not worth an extra write. */
+/**
+ * A message or reminder is marked as running in the store once it has run this long. For shorter attempts, the extra
+ * write is not worthwhile.
+ */
 const markAfterMs = 100
 
 export class Attempt {
@@ -37,7 +42,7 @@ export class Attempt {
   readonly job: Job
   /** Whether a duplicate of the job arrived meanwhile, or its turn was restarted. */
   hasCopies = false
-  /** Whether it has been admitted to run. */
+  /** Whether the attempt has acquired the actor's lock and a concurrency permit. */
   hasStarted = false
   turn: Turn | undefined
   readonly #environment: Environment
@@ -47,7 +52,7 @@ export class Attempt {
   #waitingSinceMs: number | undefined
   #isMarked = false
   #aborted: { readonly reason: unknown } | undefined
-  /** Fails the current wait. */
+  /** Rejects the promise that the attempt is currently waiting for. */
   #interrupt: ((reason: unknown) => void) | undefined
 
   constructor(activation: Activation, job: Job) {
@@ -74,13 +79,13 @@ export class Attempt {
     return step.done ? step.value : this.#drive(steps, step)
   }
 
-  /** Fails the job, whatever its method does later. */
+  /** Fails the job. If its method is still running, the method's result is discarded. */
   abort(reason: unknown): void {
     this.#aborted ??= { reason }
     this.#interrupt?.(reason)
   }
 
-  /** How long it has waited to start; 0 once it has started. */
+  /** How long the attempt has been waiting to start, or 0 once it has started. */
   waitedMs(nowMs: number): number {
     return nowMs - (this.#waitingSinceMs ?? nowMs)
   }
@@ -105,8 +110,8 @@ export class Attempt {
   }
 
   /**
-   * An attempt releases its concurrency permit while it waits for another actor or for its own actor's lock, to avoid a
-   * deadlock. This acquires one again, unless nested calls are still pending.
+   * Reacquires a concurrency permit, unless nested calls are still pending. To avoid deadlock, an attempt releases its
+   * permit while it waits for another actor or for its own actor's lock.
    */
   retakePermit(): Promise<void> | undefined {
     if (this.#permits === undefined || this.turn?.callees.length || this.#permits.tryTake(this)) return undefined
@@ -174,8 +179,8 @@ export class Attempt {
     const { config, shard } = this.#environment
     const chain = job.origin?.chain ?? []
     const index = chain.findIndex((actor) => labelOf(actor) === activation.label)
-    // Calling an actor of the chain deadlocks only while that actor awaits a nested call. Its call may have ended
-    // without awaiting this one.
+    // Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method
+    // may already have returned without awaiting this one.
     if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
     if (activation.mailbox.waiters.length >= config.mailboxMax) {
       throw actorErrors.mailbox_full({ actor: activation.label, max: config.mailboxMax })
@@ -207,7 +212,10 @@ export class Attempt {
     }
   }
 
-  /** Messages and reminders wait without a deadline. The scheduler limits their number. */
+  /**
+   * Waits for a concurrency permit. Messages and reminders wait without a deadline, since the scheduler limits their
+   * number.
+   */
   *#awaitPermit(permits: Permits): Steps {
     const { activation, job } = this
     const { totals } = activation.owner
@@ -233,7 +241,8 @@ export class Attempt {
       try {
         const { instance, isActive } = activation
         const current = isActive && instance?.status === 'current' ? instance : yield* this.#activate()
-        // A hook, or a call that ran while the interrupted turn was suspended, may have cancelled this reminder.
+        // Check again after an activation or a restart: a hook, or a call that ran meanwhile, may have cancelled the
+        // reminder that this job fires.
         const recorded = current === instance && restarts === 0 ? undefined : job.guard?.find()
         if (recorded !== undefined) return replay(recorded)
         if (job.kind === 'method') this.#hostedType()
@@ -254,7 +263,7 @@ export class Attempt {
   *#activate(): Steps<Instance> {
     const { activation } = this
     const { shard, observer } = this.#environment
-    // Reentrant turns may still use the memory of an outdated instance.
+    // Run the old instance's `onDeactivate`, unless suspended reentrant calls may still be using its `ctx.memory`.
     if (activation.isActive && [...activation.attempts].every(({ turn }) => turn === undefined)) {
       try {
         yield* this.#deactivate()
@@ -304,7 +313,8 @@ export class Attempt {
       return this.#write(job, turn, outcome)
     } catch (error) {
       turn.end(error)
-      // Without a key, the call promises to take effect at most once, and its nested calls may have committed.
+      // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
+      // cannot be restarted.
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
         throw this.#interrupted('its process ended after a nested call, and it has no idempotency key')
       }
@@ -347,7 +357,9 @@ export class Attempt {
     return result
   }
 
-  /** Records the failure and throws it, unless a duplicate of the job already has an outcome. */
+  /**
+   * Records the failure and throws it. If a duplicate of the job already has an outcome, that outcome is used instead.
+   */
   #fail(error: unknown): string {
     const { guard, mark } = this.job
     resume(this.#environment)
@@ -372,7 +384,10 @@ export class Attempt {
     this.#isMarked = isMarked
   }
 
-  /** A message or reminder for a missing method waits until a module with that method is deployed. */
+  /**
+   * Returns the actor's type, after checking that it has the job's method. For a message or reminder, a missing method
+   * is a retryable error, so that it waits until the method is deployed.
+   */
   #hostedType(): HostedType {
     const { activation, job } = this
     const type = this.#environment.registry.get(activation.address.type)

@@ -1,9 +1,10 @@
 /**
- * The connections of a shard's actors. A connection is a stored record, so it outlives activations and leaders. Whether its
- * client is still there is a lease in the leader's memory, which the client's gateway renews; renewals write nothing.
+ * The client connections to a shard's actors. A connection is a stored record, so it survives deactivation and leader
+ * changes. Its liveness is tracked by a lease in the leader's memory, which the client's gateway renews without any
+ * write.
  *
- * Invariants: the record is created in the batch of `onConnect` and deleted in that of `onDisconnect`, so each takes effect
- * once; and every record has a lease, which a new leader grants afresh.
+ * Invariants: the record is created atomically with the changes of `onConnect`, and deleted atomically with those of
+ * `onDisconnect`, so each hook takes effect once. Every record has a lease, and a new leader grants them all anew.
  */
 
 import { second } from '@orbitkv/base'
@@ -20,7 +21,7 @@ import { type Environment, isFailure, resume } from './environment.ts'
 import type { Guard, Job } from './job.ts'
 import { Waiters } from './waiters.ts'
 
-/** Long enough for a failover, and for a client to move from a silent node to another. */
+/** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
 const leaseMs = 15 * second
 /** How long a client has to reconnect after its gateway has lost it. */
 const graceMs = 3 * second
@@ -34,7 +35,7 @@ interface Lease {
   readonly address: ActorAddress
   readonly id: string
   expiresAtMs: number
-  /** The stream that carries the connection. A new leader does not know it. */
+  /** The subscription that currently uses the connection. It is unknown after a leader change. */
   holder?: string
   /** Set while `onDisconnect` waits or runs. */
   ending?: Promise<void> | undefined
@@ -44,7 +45,9 @@ export class Connections {
   readonly #environment: Environment
   readonly #activations: Activations
   readonly #leases = new Map<string, Lease>()
-  /** Paces the gateways, which renew again as soon as they have a reply. */
+  /**
+   * Delays the replies to renewals. This sets the renewal rate, since a gateway renews again as soon as it has a reply.
+   */
   readonly #renewals: Waiters
   #checkedAtMs = 0
   #isStopped = false
@@ -64,7 +67,9 @@ export class Connections {
     return lease !== undefined && lease.ending === undefined
   }
 
-  /** Rejects if `onConnect` fails. */
+  /**
+   * Creates the connection and runs `onConnect`, or takes over an existing connection. Rejects if `onConnect` fails.
+   */
   async connect(request: ConnectionRequest, caller: string | undefined): Promise<void> {
     const { connection: id, holder } = request
     const address = new ActorAddress(request)
@@ -111,7 +116,7 @@ export class Connections {
     }
   }
 
-  /** Leaves the connections to the next leader. */
+  /** Stops expiring leases. The connections stay stored, for the next leader. */
   stop(): void {
     this.#isStopped = true
     this.#renewals.wakeAll()
@@ -134,7 +139,10 @@ export class Connections {
     throw actorErrors.overloaded({ max: perActorMax, what: `connections to ${labelOf(address)}` })
   }
 
-  /** Never rejects. A hook that fails still ends the connection; one that could not run is tried again. */
+  /**
+   * Ends a connection whose lease has expired, and never rejects. The connection ends even if `onDisconnect` fails. If
+   * the hook could not run at all, it is retried later.
+   */
   async #end(lease: Lease): Promise<void> {
     const { shard, records, registry } = this.#environment
     const { address, id } = lease

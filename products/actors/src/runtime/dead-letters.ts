@@ -1,4 +1,4 @@
-/** Messages and reminders that were given up: storing, listing, resending and dropping them. */
+/** Stores, lists, resends and drops dead letters: messages and reminders that have failed permanently. */
 
 import type { OrbitError } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
@@ -12,13 +12,16 @@ import { encodeRecord, type Headers, type Stored } from '../storage/records.ts'
 import { addMessage } from './effects.ts'
 import type { Environment } from './environment.ts'
 
-/** The method of the message that runs `onDeadLetter`. No definition can use this name. Its argument is the letter's id. */
+/**
+ * The reserved method name of the message that runs `onDeadLetter`. It is not valid in a definition. The message's
+ * argument is the dead letter's id.
+ */
 export const hookMessage = 'onDeadLetter()'
 
 const { messageMs, pageBytesMax } = actorLimits
 const argumentsOmitted = ' (the arguments are left out: the dead letter would exceed valueBytesMax)'
 const undelivered = 'message to '
-/** Bounds the event loop stall of a listing by type that finds few letters. */
+/** Limits how long a listing blocks the event loop when few letters match its type filter. */
 const scannedMax = 10_000
 
 export interface GivenUp {
@@ -58,8 +61,8 @@ export function addDeadLetter(
     method,
     error,
   })
-  // A dead letter is longer than its message, so it may exceed the value limit. Refusing it would block all later
-  // messages for good.
+  // A dead letter is larger than its message, so it may exceed the store's value limit. A failed write would block all
+  // later messages for ever, so omit the stack trace, and then the arguments, to make it fit.
   const whole = [headerWith({ code, message, stack: traceOf(cause) }), headerWith({ code, message })].find(
     (header) => encodeRecord(header, args).length <= shard.store.valueBytesMax,
   )

@@ -1,8 +1,10 @@
 /**
- * Finds cycles between independent calls, such as A calling B while B calls A. (A cycle within one chain of calls is
- * refused on arrival.) A nested call that has waited for long follows the wait-for graph from its actor, across shards.
+ * Detects deadlocks between independent calls, such as A calling B while B calls A. (A cycle within one chain of calls
+ * is rejected on arrival.) When a nested call has waited too long, the detector searches the wait-for graph from its
+ * actor, across shards.
  *
- * Every actor of a cycle may find it. Only the one with the lowest name among those with a waiting call refuses that call.
+ * Every actor in a cycle may detect it, so the victim is chosen deterministically. Among the actors where a call of the
+ * cycle is waiting, the one with the lowest name rejects that call.
  */
 
 import type { Shard } from '@orbitkv/shard'
@@ -63,7 +65,7 @@ export class DeadlockDetector {
   }
 }
 
-/** The cycle starts and ends with the first actor. */
+/** Builds the deadlock error. Its message repeats the first actor at the end, as in `a -> b -> a`. */
 export function deadlock(cycle: readonly ActorName[]): Error {
   return actorErrors.deadlock({ cycle: [...cycle, cycle[0]].map(labelOf).join(' -> ') })
 }

@@ -1,4 +1,4 @@
-/** Turns the changes of a call into records of its batch. */
+/** Converts a call's changes (state, keys, messages, reminders and events) into the writes of one batch. */
 
 import { minute } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
@@ -62,8 +62,9 @@ export function addMessage(batch: Batch, records: Records, sender: ActorAddress,
 }
 
 /**
- * Keeps undelivered messages, receipts and inbox positions, which exactly-once delivery and retries need. Connections also
- * stay.
+ * Deletes an actor's state, keys, reminders, events and dead letters. Its latest events stay briefly for current
+ * subscribers. Undelivered messages, recorded replies and the last sequence number from each sender are kept, because
+ * exactly-once delivery and retries need them. Connections are also kept.
  */
 export function deleteActor(
   batch: Batch,
@@ -126,7 +127,10 @@ function addEvents(
   for (const key of records.keys(keyspaces.events, expired)) batch.delete('events', key)
 }
 
-/** An actor's events have consecutive numbers, above those of any deleted actor of its name. */
+/**
+ * Assigns sequence numbers to new events. An actor's events are numbered consecutively, above those of any deleted
+ * actor with the same name.
+ */
 function numbered(
   batch: Batch,
   records: Records,

@@ -46,7 +46,10 @@ export async function callActor<Value>(
   return (await router.callSlot<Value>(slotOfActor(request.id), serviceName, request, options)).value
 }
 
-/** Sends a call or deletion. The router retries it if it has an idempotency key. Retries are never flagged as automatic. */
+/**
+ * Sends a call or a deletion, which the router retries if it has an idempotency key. A retry clears `isAutomatic`, so
+ * that its reply is always recorded.
+ */
 export function sendCall(
   router: Router,
   request: CallRequest | DeleteRequest,
@@ -59,7 +62,7 @@ export function sendCall(
   return callActor(router, request, { ...options, idempotent: idempotency !== undefined, repeatedRequest })
 }
 
-/** Call before touching the store after an `await`. Throws if the shard has changed its role since. */
+/** Call this before using the store after an `await`. Throws if this node is no longer the shard's leader. */
 export function resume({ shard, owner }: Environment): void {
   shard.signal.throwIfAborted()
   owner.beginTurn()
@@ -68,7 +71,10 @@ export function resume({ shard, owner }: Environment): void {
 /** These errors persist until another definition is deployed, so messages and reminders wait instead of failing. */
 const awaitingDeployment = ['actors.unknown_type', 'actors.newer_state', 'actors.no_migration']
 
-/** Whether the call itself failed, rather than something that it depends on. Only such failures are recorded and counted. */
+/**
+ * Whether an error is a failure of the call itself, rather than of the store, the network or a missing deployment. Only
+ * such failures are recorded and count as attempts.
+ */
 export function isFailure(error: unknown): error is OrbitError {
   if (!(error instanceof OrbitError) || error.retry !== 'no') return false
   if (error.code === 'engine.value_too_large') return true

@@ -1,4 +1,7 @@
-/** Long polls for the events and streamed output of an actor. A subscription is only a position, so it survives a leader change. */
+/**
+ * Serves long polls for an actor's events and streamed output. The shard keeps no state for a subscription, since each
+ * poll carries its position, so subscriptions survive a leader change.
+ */
 
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -46,7 +49,7 @@ export class EventPolls {
 
   async pollOutput(request: OutputRequest): Promise<OutputReply> {
     const topic = topics.call(request, request.call)
-    // The call has ended, and its last waiting poll was abandoned.
+    // A poll that does not wait is the call's last. Release the earlier waiting poll, which the gateway has abandoned.
     if (!request.waits) this.#waiters.wake(topic)
     else if (this.#readOutput(request).output.length === 0) await this.#waiters.wait(topic)
     return this.#readOutput(request)
@@ -91,7 +94,10 @@ export class EventPolls {
     return { output: own.map(({ call, index, text }) => ({ call, index, text })), mark: this.#output.newestMark(label) }
   }
 
-  /** The last events of a deleted actor are returned only to subscribers that were already following it. */
+  /**
+   * Reads a page of events. A deleted actor's last events are returned only to subscribers that were already following
+   * it.
+   */
   #readEvents(address: ActorAddress, after: EventsRequest['after']): Pick<EventsReply, 'after' | 'events'> {
     if (after === 'now') return { after: this.#newestSequence(address), events: [] }
     const { gte, lt } = address.range()

@@ -4,15 +4,21 @@ import type { OrbitError } from '@orbitkv/base'
 import type { Origin, Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 
-/** Makes a job take effect once. It is checked before the job runs and again, synchronously, before the job's write. */
+/**
+ * Deduplicates a job, so that it takes effect once. `find` is checked before the job runs, and again just before its
+ * write if other jobs may have run meanwhile. The outcome is recorded in the same batch as the job's changes.
+ */
 export interface Guard {
-  /** The same in every attempt. The idempotency keys of nested calls derive from it. */
+  /** Identifies the job across all its attempts. The idempotency keys of its nested calls are derived from this. */
   readonly identity: string
-  /** A job with the same identity and fingerprint is a duplicate, which joins the attempt in progress. */
+  /**
+   * A second job with the same identity and fingerprint is a duplicate, and shares the result of the attempt in
+   * progress.
+   */
   readonly fingerprint?: string
   /** How long the replies of its nested calls are kept, if not the default. */
   readonly retainMs?: number
-  /** No duplicate of the job is known to exist, so an outcome that changed nothing need not be recorded. */
+  /** True if the job has no known duplicate, so that an outcome that changed nothing need not be recorded. */
   readonly isOptional?: boolean
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined

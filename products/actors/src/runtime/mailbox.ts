@@ -8,7 +8,7 @@ export interface Entrant {
 
 export interface Waiter<Who> {
   readonly who: Who
-  /** Whether this is a reentrant turn that resumes, rather than a call that has yet to start. */
+  /** Whether this is a suspended reentrant call that needs the lock back, rather than a call that has not started. */
   readonly isResuming: boolean
   readonly wake: () => void
 }
@@ -36,7 +36,10 @@ export class Mailbox<Who extends Entrant> {
     return this.holder === who
   }
 
-  /** Resolves with the lock held, or when `leave` is called. A resuming turn goes first, since its deadline is running. */
+  /**
+   * Queues for the lock. Resolves once `who` holds it, or when `leave` removes `who` from the queue. A resuming
+   * reentrant call goes ahead of new calls, since its deadline is already running.
+   */
   wait(who: Who, isResuming: boolean): Promise<void> {
     return new Promise((wake) => {
       const waiter = { who, isResuming, wake }

@@ -1,8 +1,9 @@
 /**
- * Messages between actors. A sender keeps them in its outbox and delivers them, in order, until the receiver confirms.
+ * Exactly-once messages between actors. The sender keeps them in its outbox, and resends them in order until the
+ * receiver confirms them.
  *
- * The receiver stores the last sequence number of each sender in the batch of the message's effects or dead letter, and
- * ignores numbers up to it. That record outlives any message that could still be delivered.
+ * The receiver stores the last sequence number from each sender, atomically with the message's effects or dead letter,
+ * and ignores numbers up to it. That record is kept for longer than a message can be resent.
  */
 
 import { day, OrbitError, second } from '@orbitkv/base'
@@ -27,12 +28,18 @@ import { postponementMs } from './scheduler.ts'
 
 const { messageMs, pageBytesMax } = actorLimits
 const messagesPerDeliveryMax = 100
-/** A receiver starts no further message of a delivery after this long, so that the sender's request does not time out. */
+/**
+ * The time budget for one delivery request. After it, the receiver starts no more of the request's messages, so that
+ * the sender does not time out.
+ */
 const deliveryMs = second
-/** The margin covers clocks that differ between nodes. */
+/** How long a receiver remembers a sender's last sequence number. The extra day allows for clock skew between nodes. */
 const inboxMs = messageMs + day
 
-/** Delivers the oldest messages of the timer's channel (one sender and receiver), and sets the timer for the rest. */
+/**
+ * Delivers the oldest messages of one channel (a pair of sender and receiver), and reschedules the channel's timer if
+ * more remain. Returns `parked` if the receiving method is not deployed.
+ */
 export async function deliverChannel(
   environment: Environment,
   timerKey: Buffer,
@@ -44,7 +51,8 @@ export async function deliverChannel(
   const { messages, areExpired } = oldestMessages(environment, address, peer)
   const method = areExpired ? undefined : messages.at(0)?.method
   const type = environment.registry.find(target.type)
-  // The receiver's node may already have the method, but this node will get the same module, so the message waits here.
+  // If this node's module lacks the method, wait for a reload. The receiver's node may already have the method, but
+  // this node will get the same module.
   if (method !== undefined && (type === undefined || !(type.hasMethod(method) || method === hookMessage))) {
     environment.onParked(`messages for method ${method} of type ${target.type}`)
     return 'parked'
@@ -91,7 +99,7 @@ function oldestMessages(
   return { messages, areExpired: areExpired ?? false }
 }
 
-/** Undefined if the receiver could not be reached or could not take the first message. */
+/** Sends messages to their receiver. Returns undefined if it was unreachable or could not accept the first message. */
 async function send(
   { shard, owner }: Environment,
   { type, id }: ActorName,
@@ -188,7 +196,7 @@ class Delivery implements Guard, AttemptMark {
     const { method, args } = this.#message
     if (method !== hookMessage) return { kind: 'method', method, args }
     const letter = findDeadLetter(this.#environment, this.#address, JSON.parse(args)[0])
-    // A letter that was resent or dropped meanwhile has no hook to run.
+    // If the letter has since been resent or dropped, the empty hook name makes the job do nothing.
     return { kind: 'hook', method: letter === undefined ? '' : 'onDeadLetter', args: JSON.stringify([letter]) }
   }
 

@@ -1,6 +1,7 @@
 /**
- * The recent output of `ctx.stream` on a shard, in memory only. It bridges the time between two polls, and lets a caller that
- * joins its running call read from the start. Past a limit the oldest is dropped, so a reader never slows a method down.
+ * Buffers a shard's recent `ctx.stream` output, in memory only. The buffer covers the gap between two polls, and lets a
+ * retry of a running call read its output from the start. When the buffer is full, the oldest output is dropped, so a
+ * slow reader never slows a method down.
  */
 
 import { MiB, minute } from '@orbitkv/base'
@@ -14,7 +15,7 @@ const keptMs = minute
 
 export interface BufferedChunk extends OutputChunk {
   readonly mark: string
-  /** The number of the actor's newest event when the chunk was sent. */
+  /** The sequence number of the actor's newest event when the chunk was sent, for ordering chunks among events. */
   readonly afterEvent: number
 }
 
@@ -48,8 +49,8 @@ export class OutputBuffer {
   }
 
   /**
-   * The chunks after a cursor. A cursor whose chunk was dropped, or that is from another leader, reads from the oldest
-   * chunk.
+   * Returns the chunks after a cursor. If the cursor's chunk was dropped, or the cursor is from another leader, it
+   * returns all the actor's buffered chunks.
    */
   after(label: string, mark: string): BufferedChunk[] {
     const chunks = this.#actors.get(label)?.chunks ?? []

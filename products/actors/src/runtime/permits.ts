@@ -1,6 +1,9 @@
-/** A semaphore whose waiters can leave. It limits how many calls of one type run at once. */
+/** A semaphore with priorities and cancellable waits. It limits how many calls of one actor type run at once. */
 
-/** Lower goes first: 0 for a turn that continues, 1 for a call, 2 for a message or reminder, which has no waiting caller. */
+/**
+ * Lower numbers go first: 0 for a method that resumes after a wait, 1 for a new call, and 2 for a message or reminder,
+ * for which no caller is waiting.
+ */
 export type Priority = 0 | 1 | 2
 
 interface Waiter {
@@ -9,7 +12,7 @@ interface Waiter {
 }
 
 export class Permits {
-  /** May change at a reload. */
+  /** The number of permits. It may change when the actor module is reloaded. */
   limit: number
   readonly #holders = new Set<object>()
   readonly #queues = [new Map<object, Waiter>(), new Map<object, Waiter>(), new Map<object, Waiter>()]
@@ -28,7 +31,7 @@ export class Permits {
     return this.#holders.has(who)
   }
 
-  /** Resolves with a permit, or when `leave` is called. */
+  /** Queues for a permit. Resolves once `who` holds one, or when `leave` removes `who` from the queue. */
   wait(who: object, priority: Priority): Promise<void> {
     const queue = this.#queues[priority]
     const earlier = queue.get(who)

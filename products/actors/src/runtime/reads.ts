@@ -1,4 +1,4 @@
-/** Queries, listings and inspection. Each reads one state of the shard, and none activates an actor. */
+/** Queries, listings and inspection. Each reads one consistent revision of the shard, and none activates an actor. */
 
 import { storedAsJson } from '../api/codec.ts'
 import { decodeValue } from '../api/json.ts'
@@ -81,7 +81,7 @@ function summariesOf(activations: Activations, type: string, rows: Rows): string
   )
 }
 
-/** Returns fewer values than rows if the values fill a page. */
+/** Returns each row's state, or the result of the view, as JSON text. It may stop early once the values fill a page. */
 function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): string[] | Promise<string[]> {
   const { registry, shard, owner } = environment
   const { type, view, args = '[]', time } = request
@@ -100,7 +100,7 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
     listKeys: (id, range) => listKeys(records, addressOf(id), range),
   }
   const run = async (): Promise<string[]> => {
-    // Once later writes follow it, a revision can be read only if it has been published.
+    // An uncommitted revision cannot be read once later writes follow it, so commit before another process reads it.
     if (registry.isIsolated && !owner.settled) await shard.commit()
     return registry.view({ type, view, args, rows }, keys)
   }
@@ -116,7 +116,10 @@ function idsOf(records: Records, { type, prefix, after, limit }: QueryRequest): 
   return keys.map((key) => key.toString('utf8', type.length + 1))
 }
 
-/** Throws `engine.compacted` if the state at that time is no longer kept. */
+/**
+ * Returns a reader of the shard at a past time, or of its current state. Throws `engine.compacted` if the state at that
+ * time is no longer kept.
+ */
 function recordsAt({ shard, owner, records }: Environment, time: number | undefined): Records {
   if (time === undefined) return records
   const snapshot = shard.store.snapshot({ at: new Date(time) })

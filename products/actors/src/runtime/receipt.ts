@@ -1,4 +1,7 @@
-/** The recorded reply of a call that has an idempotency key. */
+/**
+ * A receipt is the stored reply of a call that has an idempotency key. A repeated call gets it instead of running
+ * again.
+ */
 
 import { hash } from 'node:crypto'
 import type { OrbitError } from '@orbitkv/base'
@@ -50,8 +53,8 @@ export class Receipt implements Guard {
   }
 
   /**
-   * A delayed duplicate must not succeed after the caller saw the call fail. A nested call's failure is not recorded,
-   * so that its caller can retry it.
+   * Records the failure, so that a delayed duplicate cannot succeed after the caller saw the call fail. A nested call's
+   * failure is not recorded, so that its caller can retry it.
    */
   recordFailure(batch: Batch, error: OrbitError): void {
     if (this.#isNested) return

@@ -7,7 +7,7 @@ import { ActorAddress, channelTag, directoryKeyspace, keyspaces, parsePeer, rang
 import { deleteActor } from './effects.ts'
 import type { Environment } from './environment.ts'
 
-/** These bound the event loop stall of one step. */
+/** These limit how long one step of a purge blocks the event loop. */
 const actorsPerStep = 200
 const timersPerStep = 2000
 
@@ -25,8 +25,8 @@ export function census({ owner, records }: Environment): CensusReply {
 }
 
 /**
- * One step of a purge: first the actors, then the messages that wait for the type. Messages that the actors sent are still
- * delivered.
+ * Runs one step of a purge, which deletes the type's actors and then the undelivered messages to them. Messages that
+ * those actors sent are still delivered.
  */
 export function purge(environment: Environment, { type, cursor }: PurgeRequest): PurgeReply {
   if (environment.registry.find(type) !== undefined) throw actorErrors.still_hosted({ type })
@@ -40,7 +40,7 @@ function purgeActors(environment: Environment, type: string): PurgeReply {
   for (const key of keys) {
     const address = new ActorAddress({ type, id: key.toString('utf8', type.length + 1) })
     const batch = new Batch(environment)
-    // After a split, the index of actors still lists those that moved to the other shard.
+    // After a split, the index of actors may still list actors that moved to the other shard.
     if (records.has('states', address.prefix)) actors++
     else batch.unindex(directoryKeyspace, key)
     deleteActor(batch, records, address)

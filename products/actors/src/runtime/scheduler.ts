@@ -1,12 +1,13 @@
 /**
- * Runs timers when they are due, from the due index. Memory holds only those that are running, so neither startup nor
- * firing depends on how many are pending.
+ * Runs timers (reminders and message deliveries) when they are due, by scanning a stored index ordered by due time.
+ * Only running timers are in memory, so the cost of startup and of firing does not depend on how many are pending.
  *
- * Each type has two lanes, which are queues with their own limits: one for its reminders and one for the messages to
- * it. The scan skips the entries of a lane that is full or has used its share of the event loop turn, and returns to
- * them later, in order. So no backlog delays another lane.
+ * Each actor type has two lanes, which are queues with their own limits: one for its reminders and one for the messages
+ * to it. If a lane is full or has used its share of the event loop turn, the scan skips its entries and returns to them
+ * later, in order. A backlog in one lane therefore never delays another.
  *
- * Invariant: every entry before the cursor is running, parked, or at or after the start of its lane's backlog.
+ * Invariant: every index entry before the cursor is running, is parked (waiting for its method to be deployed), or is
+ * at or after the start of its lane's backlog.
  */
 
 import { day, second } from '@orbitkv/base'
@@ -16,18 +17,24 @@ import { channelTag, dueKeyspace, parseDueKey, reminderTag } from '../storage/ke
 import { keyOf, type Stored } from '../storage/records.ts'
 import { type Environment, resume } from './environment.ts'
 
-/** Replaces or removes the timer before it resolves, or parks it: a parked timer costs nothing until the next reload. */
+/**
+ * Runs a due timer. It resolves to `done` after rescheduling or deleting the timer, or to `parked` if the method is not
+ * deployed. A parked timer is left alone until the next module reload or daily rescan.
+ */
 export type RunTimer = (key: Buffer, timer: Stored<'timers'>) => Promise<'done' | 'parked'>
 
 interface Lane {
   running: number
   /** How many timers the lane has started in the current scan. */
   starts: number
-  /** The first entry that the scan skipped. */
+  /** The key of this lane's first index entry that the scan skipped, if any. */
   backlog: Buffer | undefined
 }
 
-/** The most running timers in a lane: ten full mailboxes of default size, so that one stuck actor cannot block the others. */
+/**
+ * The limit on running timers in a lane. It is ten times the default mailbox size, so that one stuck actor cannot fill
+ * the lane and block the others.
+ */
 const runningMax = 10_000
 const startsPerTurnMax = 256
 const entriesPerTurnMax = 4096
@@ -36,7 +43,7 @@ const sleepMsMax = second
 const errorPauseMs = second
 const postponeMsMin = 100
 const postponeMsMax = 10 * second
-/** Parked messages are looked at this often, so that they expire. */
+/** The interval for rescanning parked timers, so that messages for an undeployed method eventually expire. */
 const revisitMs = day
 const start = Buffer.alloc(0)
 
@@ -74,7 +81,7 @@ export class Scheduler {
     this.#wake(parseDueKey(dueKey).dueAt)
   }
 
-  /** Rescans the parked timers if the module has changed. */
+  /** Rescans the index from the start after a module reload, and once a day, to retry the parked timers. */
   tick(): void {
     const { registry, owner } = this.#environment
     if (this.#rewound.generation === registry.generation && owner.now() - this.#rewound.time < revisitMs) return
@@ -155,7 +162,7 @@ export class Scheduler {
     lane.backlog = undefined
   }
 
-  /** Returns false if the lane can take no more now. */
+  /** Adds an index entry to `due` unless it is already running. Returns false if the lane is at one of its limits. */
   #take(lane: Lane, dueKey: Buffer, due: [Lane, Buffer][]): boolean {
     const name = dueKey.toString('latin1')
     if (this.#running.has(name)) return true
@@ -188,7 +195,8 @@ export class Scheduler {
       resume(this.#environment)
       release()
       if (outcome === 'parked') return
-      // The timer may have been set again for the same millisecond, and skipped while it ran.
+      // The timer may have been rescheduled for the same millisecond, which gives it the same index key. Scans skipped
+      // that key while the timer was running, so schedule it again.
       if (owner.get(dueKeyspace, dueKey, 0, dueKey.length) !== undefined) this.onScheduled(dueKey)
       await shard.commit()
     } catch (error) {
@@ -209,7 +217,9 @@ export class Scheduler {
   }
 }
 
-/** The lane of an entry: its timer's tag, and the type whose method it runs. */
+/**
+ * Returns the name of an index entry's lane: the timer's kind (reminder or message), then the actor type that it calls.
+ */
 function laneOf(dueKey: Buffer): string {
   const [type, , suffix] = parseDueKey(dueKey).timerKey.toString('latin1', 2).split('\0', 3)
   return suffix.startsWith(channelTag) ? suffix : reminderTag + type

@@ -31,11 +31,14 @@ export interface ActorServiceOptions extends Partial<ActorsConfig> {
   readonly onDeadLetter?: (error: Error) => void
   /** Called when a method or hook fails, whether or not a caller sees the error. */
   readonly onFailure?: Environment['onFailure']
-  /** Called once per shard for reminders or messages that wait for a module with their type or method. */
+  /**
+   * Called when reminders or messages must wait because their type or method is not deployed. Each missing type or
+   * method is reported once per shard.
+   */
   readonly onParked?: Environment['onParked']
 }
 
-/** Throws `config.invalid`. */
+/** Defines the actor service for a shard host. Throws `config.invalid`. */
 export function actorService(options: ActorServiceOptions): ServiceDefinition<ActorService> {
   const {
     registry,
@@ -150,14 +153,18 @@ export class ActorService implements Service<ActorRequest> {
     return this.#activations.isIdle && this.#scheduler.isIdle
   }
 
-  /** When the next reminder or retry is due, or Infinity. For a test that sets the clock. */
+  /**
+   * When the next reminder or retry is due, or Infinity if there is none. Tests use it to advance a simulated clock.
+   */
   nextDueAt(): number {
     const { records, shard } = this.#environment
     const [key] = records.keys(dueKeyspace, { gte: dueKeyOf(shard.clock.now() + 1, Buffer.alloc(0)), limit: 1 })
     return key === undefined ? Number.POSITIVE_INFINITY : parseDueKey(key).dueAt
   }
 
-  /** Looks for due timers now. The scheduler would notice a step of the clock only within a second. */
+  /**
+   * Scans for due timers now. Otherwise the scheduler could take up to a second to notice that the clock has jumped.
+   */
   checkTimers(): void {
     this.#scheduler.onScheduled(dueKeyOf(0, Buffer.alloc(0)))
   }

@@ -1,9 +1,9 @@
 /**
- * A turn is one run of a method or hook. This is the shard's half, which serves the requests of the user's code. The
+ * A turn is one run of a method or hook. This is the shard's half, which serves the requests of the user code. The
  * other half is runner/turn.ts.
  *
- * Invariants: a nested call or streamed output leaves only after all that the turn has read is committed; and a turn that
- * has ended changes nothing, even if its code keeps running.
+ * Invariants: a nested call or streamed output leaves the shard only after everything that the turn has read is
+ * committed. A turn that has ended changes nothing, even if its code keeps running.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -28,7 +28,9 @@ import { type Environment, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { digest } from './receipt.ts'
 
-/** Makes the turn's own deadline expire first, since its error is more precise. */
+/**
+ * Added to a nested call's timeout, so that the calling method's own deadline expires first and gives a clearer error.
+ */
 const deadlineSlackMs = 1000
 
 export class Turn implements TurnHost {
@@ -51,7 +53,7 @@ export class Turn implements TurnHost {
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
   #outputs = 0
-  /** How often each distinct nested call was made. */
+  /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
   #nestedCounts: Map<string, number> | undefined
 
   constructor(attempt: Attempt, type: HostedType, job: Job) {
@@ -80,7 +82,10 @@ export class Turn implements TurnHost {
     return started
   }
 
-  /** The time that counts against its deadline. */
+  /**
+   * Returns the run time that counts against the deadline. It excludes delays that were not caused by the turn's own
+   * code.
+   */
   runningMs(nowMs: number): number {
     if (this.#running?.isHeldUp === false) this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
@@ -176,14 +181,16 @@ export class Turn implements TurnHost {
   }
 
   /**
-   * A repeated turn repeats its nested calls under the same keys, so they get their recorded replies. That includes reads:
-   * with another reply, the turn would make its later calls with other arguments, and those would take effect again.
+   * Derives a nested call's idempotency key. If the turn runs again, its nested calls get the same keys and so their
+   * recorded replies. Reads need this too: a different reply could change the arguments of later calls, which would
+   * then take effect a second time.
    */
   #idempotencyOf(call: string): Idempotency | undefined {
     const { shard, uniqueKey } = this.#environment
     const { guard } = this.#job
     const retainMs = guard?.retainMs ?? actorLimits.nestedReceiptMs
-    // A job without deduplication is not rerun after a nested call, so only a cluster's router can repeat that call.
+    // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
+    // call, so a standalone store (epoch 0) needs no key.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }
     const name = digest(call)
     this.#nestedCounts ??= new Map()

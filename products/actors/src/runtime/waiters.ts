@@ -18,7 +18,7 @@ export class Waiters {
     this.#clock = clock
   }
 
-  /** Throws `actors.overloaded`. */
+  /** Resolves when the topic is woken, or after `pollMs`. Throws `actors.overloaded` if too many polls are waiting. */
   wait(topic: string): Promise<void> {
     if (this.#count >= subscriptionsMax) throw actorErrors.overloaded({ max: subscriptionsMax, what: 'subscriptions' })
     const waiters = this.#byTopic.get(topic) ?? new Set()

@@ -1,7 +1,8 @@
 /**
- * The changes of one step, appended as one batch with a revision of its own. Build and write it synchronously.
+ * Collects writes to actor records, and appends them as one atomic batch with its own revision. Build and write a batch
+ * without awaiting in between.
  *
- * Invariant: every timer has exactly one entry in the due index.
+ * Invariant: every timer has exactly one entry in the due index, which orders timers by due time.
  */
 
 import { type Change, deleteChange, deleteRangeChange, putChange } from '@orbitkv/engine'
@@ -31,7 +32,7 @@ const empty = new Uint8Array(0)
 export class Batch {
   readonly #target: BatchTarget
   readonly #changes: Change[] = []
-  /** The last change of a timer wins. */
+  /** Pending timer changes by key. If a timer is set twice, the last change wins. */
   #timers: Map<string, TimerChange> | undefined
   #sequences = 0
 
@@ -79,13 +80,13 @@ export class Batch {
     this.#changes.push(deleteChange(keyspace, key))
   }
 
-  /** Undefined removes the timer. */
+  /** Sets a timer, or removes it if `timer` is undefined. `write` updates the due index to match. */
   setTimer(key: Buffer, timer: Timer | undefined, text = ''): void {
     this.#timers ??= new Map()
     this.#timers.set(key.toString('latin1'), { key, timer, text })
   }
 
-  /** If the store refuses the batch, throws its error and changes nothing. */
+  /** Appends the batch. If the store refuses it, this throws the store's error and changes nothing. */
   write(): void {
     const { owner } = this.#target
     const scheduled = this.#timers && [...this.#timers.values()].flatMap((change) => this.#applyTimer(change) ?? [])

@@ -3,8 +3,8 @@
  *
  *   u16 slot | type 00 | id 00 | suffix
  *
- * The two indexes are ordered across slots, so a split copies them whole and sweep.ts cleans them. An entry counts only while
- * its record exists.
+ * The keys of the two indexes (of actors, and of timers by due time) do not start with a slot. A shard split therefore
+ * copies both whole, and sweep.ts then removes the stale entries. An entry is valid only while its record exists.
  */
 
 import { slotOf } from '@orbitkv/routing'
@@ -21,20 +21,23 @@ export const keyspaces = {
   deadLetters: 359,
   connections: 362,
 } as const
-/** `type 00 id` of every actor that has a state. */
+/** The index of actors. It has the key `type 00 id` for every actor that has a stored state. */
 export const directoryKeyspace = 360
-/** `u64 time | timer key` of every timer. */
+/** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
 export const dueKeyspace = 361
 
-/** The first byte of a timer's suffix. */
+/** The first byte of a timer key's suffix, which tells a reminder from a channel of messages to one receiver. */
 export const reminderTag = 'r'
 export const channelTag = 'm'
 
-/** Sequence numbers that one revision can give out. */
+/** How many sequence numbers one batch (one revision) can assign. */
 export const sequencesPerRevision = 1024
 const slotBytes = 2
 const u64Bytes = 8
-/** Greater than any byte of UTF-8 text, and than the first byte of a number. */
+/**
+ * The suffix for the upper bound of a prefix range. It sorts after any byte of UTF-8 text and the first byte of any
+ * stored number.
+ */
 const beyond = Buffer.of(0xff)
 
 export function slotOfActor(id: string): number {

@@ -1,5 +1,5 @@
 /**
- * The values of actor records, and reading them. Spec: docs/formats/actors-v1.md and actors-v2.md
+ * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md and actors-v2.md
  *
  *   u8 format | header as JSON | 0a | the user's value as JSON, or nothing
  */
@@ -19,7 +19,7 @@ export interface Timer {
   /** The number of consecutive postponements. Each one lengthens the next delay. */
   readonly delays: number
   readonly reminder?: Reminder
-  /** An attempt of the reminder has begun. */
+  /** Set while an attempt to fire the reminder is in progress, so that a new leader counts that attempt as failed. */
   readonly isRunning?: true
 }
 
@@ -43,13 +43,19 @@ export interface Headers {
   readonly keys: null
   readonly timers: Timer
   readonly outbox: { readonly method: string; readonly time: number }
-  /** The last sequence number taken from a sender, and the failed attempts of the next message, which may be running. */
+  /**
+   * For one sender: the sequence number of the last processed message, the number of failed attempts of the next one,
+   * and whether an attempt is in progress.
+   */
   readonly inbox: { readonly sequence: number; readonly attempts: number; readonly isRunning?: true }
   readonly receipts: { readonly fingerprint: string; readonly error?: PlainError }
   readonly events: {
     readonly name: string
     readonly time: number
-    /** No event of this actor came before it. */
+    /**
+     * Marks the first event since the actor was created. A gap in the sequence numbers before it does not mean lost
+     * events.
+     */
     readonly isFirst?: true
     /** The only connection that receives it. */
     readonly to?: string | undefined
@@ -72,7 +78,10 @@ export interface Stored<Name extends Table> {
   readonly text: string
 }
 
-/** Returns 2 only for records that a reader of format 1 would misread: a superjson value, or an event for one connection. */
+/**
+ * Returns a record's format version. It is 2 only if a reader of format 1 would misread the record: for a superjson
+ * value, or an event for one connection.
+ */
 export function formatOf(header: Headers[Table], text: string): number {
   return text[0] === '~' || (typeof header === 'object' && Object(header).to !== undefined) ? 2 : 1
 }

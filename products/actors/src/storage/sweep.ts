@@ -1,4 +1,4 @@
-/** After a split: removes the index entries of the actors that went to the other shard. */
+/** Removes the index entries of the actors that moved to the other shard in a split. */
 
 import type { Shard } from '@orbitkv/shard'
 import { Batch, type BatchTarget } from './batch.ts'
