@@ -1,7 +1,7 @@
 /** Watches: which events they deliver, in which order, and how they end. */
 
 import assert from 'node:assert/strict'
-import { describe } from 'node:test'
+import { describe, mock } from 'node:test'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { deleteRangeChange, putChange } from '@orbitkv/engine'
 import type { Store, WatchChange, WatchEvent } from './index.ts'
@@ -184,6 +184,18 @@ describe('watch', () => {
     const quiet = next(watch, 1)
     clock.advance(400)
     assert.deepEqual(await quiet, ['progress @5'], 'a second after the change')
+  })
+
+  storeTest('sets one timer per progress interval while its consumer is stalled', async ({ store, clock }) => {
+    const watch = store.watch({ key: 'b', progress: 100 })
+    await store.put('b', '1')
+    const after = mock.method(clock, 'after')
+    clock.advance(1000)
+    assert.ok(after.mock.callCount() < 50, `${after.mock.callCount()} timers`)
+    assert.equal((await next(watch, 1)).at(-1), 'put b=1 @1.')
+    const quiet = next(watch, 1)
+    clock.advance(100)
+    assert.deepEqual(await quiet, ['progress @1'])
   })
 })
 

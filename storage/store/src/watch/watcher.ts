@@ -276,9 +276,12 @@ export class StoreWatcher implements Watcher, ScanMember {
     const waitMs = this.#lastEventMs + progressMs - clock.monotonic()
     this.#progressTimer?.cancel()
     this.#progressTimer = clock.after(Math.max(waitMs, 1), () => {
-      // A progress event is redundant while other events are buffered.
-      const isIdle = this.#reading === undefined && this.#head === this.#queue.length
-      if (isIdle && clock.monotonic() - this.#lastEventMs >= progressMs) this.#queueProgress()
+      if (clock.monotonic() - this.#lastEventMs >= progressMs) {
+        const isIdle = this.#reading === undefined && this.#head === this.#queue.length
+        // A progress event is redundant while other events are waiting, so check again after another interval.
+        if (isIdle) this.#queueProgress()
+        else this.#lastEventMs = clock.monotonic()
+      }
       this.notify()
       if (!this.#isEnded) this.#startProgress(progressMs)
     })
