@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { jsonOf, open, type Store, type Transaction, utf8 } from './index.ts'
+import { jsonOf, open, type Store, type Transaction, utf8, verifyStore } from './index.ts'
 import { smallSegments, storeTest } from './store-suite.ts'
 
 const wrong: readonly unknown[] = [null, 7, 'text', () => 1]
@@ -98,4 +98,12 @@ test('open rejects an invalid path or options', async () => {
   }
   const store = await open('/store', { ...smallSegments, disk: new SimulatedDisk(), clock: new SimulatedClock() })
   await store.close()
+})
+
+test('verifyStore takes the options that the store was opened with', async () => {
+  const options = { ...smallSegments, disk: new SimulatedDisk(), syncOnLoop: false, memoryShares: 2 }
+  const store = await open('/db', { ...options, backend: 'mmap' })
+  await store.put('k', 'v')
+  await store.close()
+  assert.deepEqual((await verifyStore('/db', options)).faults, [])
 })

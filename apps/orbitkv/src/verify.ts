@@ -26,7 +26,7 @@ const tableFiles: Readonly<Record<string, RegExp>> = {
  */
 export async function verifyStore(path: string, options: VerifyOptions = {}): Promise<VerifyReport> {
   const { disk = realDisk(), clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
-  const { progress, tiering, table, syncOnLoop: _, ...settings } = rest
+  const { progress, tiering, table, syncOnLoop: _sync, memoryShares: _shares, ...settings } = rest
   const values = openConfig.parse({ ...settings })
   const stoppedBy = (faults: readonly Fault[]): VerifyReport => {
     const unchecked = [`the rest of ${path}, which cannot be opened`]
