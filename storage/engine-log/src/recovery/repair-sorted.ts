@@ -91,7 +91,7 @@ async function salvageSegment(
     lost.push({ file: path, offset: recordsEnd, bytes: entry.bytes - sortedFooterBytes - recordsEnd })
   }
   if (faults.length === faultsBefore) {
-    if (target !== undefined) await copyFile(disk, path, bytes, size, targetPath(target, entry.number))
+    if (target !== undefined) await copyFile(disk, bytes, size, targetPath(target, entry.number))
     // Reset `madeRevision` (the oldest retained revision when the segment was written). Revisions lost with other files
     // will be assigned again, so it may no longer be true.
     return { ...entry, madeRevision: 0 }
@@ -176,13 +176,11 @@ function targetPath(target: string, number: number): string {
   return `${shardDirectoryOf(target)}/${segmentFileName(number, 'sorted')}`
 }
 
-async function copyFile(disk: Disk, from: string, bytes: Uint8Array, size: number, to: string): Promise<void> {
+async function copyFile(disk: Disk, bytes: Uint8Array, size: number, to: string): Promise<void> {
   const file = disk.open(to, 'create')
   try {
     file.write(bytes, 0, size, 0)
     await file.sync()
-  } catch (error) {
-    throw new Error(`copying ${from}`, { cause: error })
   } finally {
     file.close()
   }
