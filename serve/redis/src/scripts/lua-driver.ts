@@ -228,7 +228,7 @@ redis['\\0'] = function()
     if kind == 'function' or kind == 'userdata' or kind == 'thread' then return nil end
     return plain(value, 0)
   end, failed)
-  -- So that every kind of table is encoded, whatever the script asked of commands.
+  -- Return the result as RESP3, which can encode every kind of table, whichever protocol the script chose.
   raw.setresp(3)
   if isDone then return {protocol, value} end
   if type(value) ~= 'table' then return {0, 'ERR ' .. tostring(value)} end
