@@ -187,7 +187,7 @@ export const cliErrors = defineErrors('cli', {
   },
   source_address: {
     retry: 'no',
-    text: 'invalid Redis URL {source}: {problem}; expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
+    text: 'invalid Redis URL {source}: {problem}; expected redis://HOST[:PORT][/DATABASE], with an optional USER:PASSWORD@ before the host',
   },
   source_password: {
     retry: 'no',

@@ -1,6 +1,8 @@
 /** The address of the source Redis server. Its display form never includes the password. */
 
+import querystring from 'node:querystring'
 import { cliErrors } from '../../errors.ts'
+import { urlWithoutSecrets } from '../../secrets.ts'
 import type { DialAddress } from '../targets/resp.ts'
 
 export interface SourceAddress extends DialAddress {
@@ -14,12 +16,14 @@ const portDefault = 6379
 
 /** Parses a `redis://` or `rediss://` URL. `password` is used if the URL has none. Throws `cli.source_address`. */
 export function parseSourceAddress(text: string, password: string | undefined): SourceAddress {
-  const shown = text.replace(/\/\/[^@/]*@/, '//')
-  const refuse = (problem: string) => cliErrors.source_address({ source: shown, problem })
+  const refuse = (problem: string) => cliErrors.source_address({ source: urlWithoutSecrets(text), problem })
   if (!URL.canParse(text)) throw refuse('it cannot be parsed')
   const url = new URL(text)
   if (url.protocol !== 'redis:' && url.protocol !== 'rediss:') throw refuse(`${url.protocol}// is not redis://`)
   if (url.hostname === '') throw refuse('it has no host')
+  if (`${url.pathname}${url.search}${url.hash}`.includes('@')) {
+    throw refuse('a /, ? or # in the user name or password must be percent-encoded')
+  }
   const path = /^\/?(\d{0,5})$/.exec(url.pathname)
   if (path === null) throw refuse(`${url.pathname} is not a database number`)
   const database = Number(path[1] || '0')
@@ -30,8 +34,8 @@ export function parseSourceAddress(text: string, password: string | undefined): 
     host,
     port,
     isSecure: url.protocol === 'rediss:',
-    user: decodeURIComponent(url.username),
-    password: url.password === '' ? (password ?? '') : decodeURIComponent(url.password),
+    user: querystring.unescape(url.username),
+    password: url.password === '' ? (password ?? '') : querystring.unescape(url.password),
     database,
   }
 }

@@ -6,6 +6,7 @@
  */
 
 import { connect, isIP, type Socket } from 'node:net'
+import querystring from 'node:querystring'
 import { connect as connectSecure, type SecureContext } from 'node:tls'
 import { KiB, MiB, OrbitError, second } from '@orbitkv/base'
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -225,7 +226,7 @@ export function parseUrl(url: string): { host: string; port: number; user: strin
   return {
     host: hostname.replace(/^\[(.*)\]$/, '$1'),
     port: port === '' ? 7379 : Number(port),
-    user: decodeURIComponent(username),
+    user: querystring.unescape(username),
     isSecure: protocol === 'rediss:',
   }
 }
