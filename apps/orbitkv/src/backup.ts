@@ -40,8 +40,9 @@ export interface Backup {
   /** The id of the store that was backed up. `sequence` is the number of this backup among that store's backups. */
   readonly storeId: string
   readonly sequence: number
-  /** The newest revision in the backup. `time` is when it was written, in Unix milliseconds. */
+  /** The newest revision in the backup. */
   readonly revision: number
+  /** When that revision was written (not when the backup ran), in Unix milliseconds. */
   readonly time: number
   /** Bytes copied by this backup. `bytesTotal` also counts the files that it shares with earlier backups. */
   readonly bytesCopied: number

@@ -178,8 +178,8 @@ async function compare(
 }
 
 /**
- * Copies the batches at the end of a replica's log that it has not seen commit, since the cluster may have committed
- * them. Returns a description of the problem if the two logs then end at different positions.
+ * Copies the tail of a replica's log beyond its known commit position, because the cluster may have committed those
+ * batches. Returns a description of the problem if the two logs then end at different positions.
  */
 function shipTail(source: Engine, copy: Engine): string | undefined {
   for (;;) {

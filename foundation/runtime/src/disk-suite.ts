@@ -52,7 +52,10 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
       return opened
     }
 
-    /** On the memory disk, the first mapping shares the file's buffer. Taking it here makes later mappings copies. */
+    /**
+     * On the memory disk, only a file's first mapping shares its buffer. Create that mapping here, so that the test's
+     * own mappings are copies.
+     */
     const mapItself = (file: DiskFile): Mapping | undefined =>
       disk.kind === 'memory' ? file.map(0, file.size()) : undefined
 

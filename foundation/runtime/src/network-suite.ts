@@ -17,7 +17,9 @@ export interface NetworkHarness {
   readonly sendsLater?: boolean
   /** Creates a client that can half-close and keep reading. Absent if the network has no half-close. */
   readonly halfOpen?: (address: Address) => Duplex
-  /** Waits for a promise while time passes; fails when it stays pending. */
+  /**
+   * Awaits a promise, advancing the simulated clock if there is one. May reject if the promise does not settle in time.
+   */
   pass<Result>(promise: Promise<Result>): Promise<Result>
 }
 

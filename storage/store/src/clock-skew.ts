@@ -29,7 +29,7 @@ export class ClockSkew {
   readonly #isOn: boolean
   #recordedMs = 0
 
-  /** Advances the clock by the time that the store was closed. */
+  /** Advances the clock by the store's downtime: the time that passed while it was closed. */
   constructor(engine: Engine, clock: SteadyClock) {
     this.#clock = clock
     this.#isOn = engine.replication === undefined

@@ -31,8 +31,8 @@ const slicesMax = 32
  */
 const embeddedThrottling = { from: 1.02, to: 1.52 }
 /**
- * A server tolerates this multiple of `garbagePercentMax` (its bound), but at most two thirds of the way from that
- * percentage to 100%.
+ * A server's garbage bound, in percent, is `min(p * boundFactor, 100 - (100 - p) / boundFactor)`, where `p` is
+ * `garbagePercentMax`. The second term keeps the bound below 100%.
  */
 const boundFactor = 3
 /** A server's garbage bound is at least this multiple of `garbageBytesMin`, which makes 2 GiB by default. */

@@ -199,7 +199,7 @@ interface Findings {
 interface BoundParser extends Findings {
   readonly line: number
   next(window: Window, number: number): Mapped | undefined
-  /** Returns an equivalent parser for resuming at `line`, with a window that starts right after a record. */
+  /** Returns a parser with the same settings that resumes at `line`. Its input must start at a record boundary. */
   at(line: number): BoundParser
 }
 

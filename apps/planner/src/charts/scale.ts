@@ -112,7 +112,8 @@ function logTicks(
   const every = Math.max(1, Math.ceil(powers / tickCount))
   const values: number[] = []
   for (let power = lowPower; power <= highPower; power++) {
-    // Put ticks at exponents that are multiples of `every`. On a byte axis, every tenth is then KiB, MiB or GiB.
+    // Put ticks at exponents that are multiples of `every`. A byte axis uses base 2, so exponents 10, 20 and 30 are
+    // KiB, MiB and GiB.
     if (power % every === 0 || powers < every) values.push(Number((base ** power).toPrecision(12)))
     if (base === 10 && powers * 3 <= tickCount && power < highPower)
       values.push(...[2, 5].map((factor) => Number((factor * 10 ** power).toPrecision(12))))

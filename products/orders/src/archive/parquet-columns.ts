@@ -112,7 +112,10 @@ export class DictionaryColumn extends Page {
     return texts.page()
   }
 
-  /** The bit width, 8, and one bit-packed run: a varint with its number of groups, then eight indexes in each group. */
+  /**
+   * Encode the dictionary indexes in Parquet's RLE/bit-packed format: one byte for the bit width (always 8), a varint
+   * with the number of groups, then the indexes in groups of eight.
+   */
   override page(): Uint8Array {
     const groups = Math.ceil(this.count / 8)
     const header = [8]

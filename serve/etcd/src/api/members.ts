@@ -49,7 +49,10 @@ export class Members {
     this.#clock = clock
   }
 
-  /** Whether the shard has a leader. The loss of a leader may be noticed up to `pollMs` late, and a new one at once. */
+  /**
+   * Whether the shard has a leader. It can stay true for up to `pollMs` after the leader is lost, but becomes true as
+   * soon as a new leader is known.
+   */
   get hasLeader(): boolean {
     return this.cluster === undefined || (this.#leader ?? this.#readLeader()) !== undefined
   }

@@ -74,8 +74,8 @@ export class Authenticator {
     }
     if (token) return this.#rightsOfUser(this.tokens.verify(token, startedAt))
     if (name === undefined) throw new Refusal(failures.userEmpty(), '', 'no token and no client certificate')
-    // While etcd authentication is off, a login is required only because of the server's own password, which is meant
-    // for the other protocols. A client certificate then has full access, unless its name belongs to a user.
+    // With etcd authentication off, a client certificate has full access unless its name belongs to a user. Credentials
+    // are required here only because the server has a password, which is meant for Redis and HTTP clients.
     if (!accounts.isEnabled && !accounts.limitsCertificate(name)) return new Rights(name, true, [])
     return this.#rightsOfUser(name)
   }

@@ -40,7 +40,10 @@ export function keyspaceAt(storageIndex: number, keyspace: Keyspace): Keyspace {
   return first + storageIndex
 }
 
-/** Returns the storage index whose user keys a keyspace holds, or undefined if it holds no user keys. */
+/**
+ * If `keyspace` holds a database's user keys, returns that database's storage index (its physical number, which SWAPDB
+ * remaps). Otherwise returns undefined.
+ */
 export function storageIndexOfKeys(keyspace: Keyspace): number | undefined {
   if (keyspace === 0) return 0
   const storageIndex = keyspace - (firstOfOthers.get(0) as Keyspace)

@@ -41,7 +41,7 @@ export async function salvageLog(parts: Salvage, log: Log, { segmentBytes }: Log
   const recovered = recoverLog(reading, (segment, head) => salvage.keep(segment, head))
   // Nothing in a torn tail was acknowledged, so nothing there is lost.
   if (recovered.cut === undefined && recovered.orphans.length === 0) salvage.keepTail()
-  // A missing end of the log has no bytes to list, so report it as an empty range.
+  // If the log's tail is missing, there are no damaged bytes to point to, so add a zero-length range to `lost`.
   const tail = recovered.gaps.find(({ positions }) => positions === undefined)?.fault
   if (tail !== undefined && !parts.lost.some(({ file, positions }) => file === tail.file && positions === undefined)) {
     parts.lost.push({ file: tail.file, offset: tail.offset, bytes: 0 })

@@ -21,7 +21,10 @@ import { findSortedRecord, forEachSortedRecord, readFooter, type SortedImage } f
 import { writeAt } from './patch.ts'
 import { correctBit, hasValidHeader } from './survey.ts'
 
-/** Limits on one request to a peer. Damage that does not fit is requested after the rest has been restored. */
+/**
+ * The most damaged ranges, and the most bytes, in one repair request to a peer. Further ranges are requested after
+ * these have been repaired.
+ */
 const remainsMax = 64
 const remainsBytesMax = 64 * MiB
 const stepBytes = MiB
