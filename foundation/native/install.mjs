@@ -17,7 +17,7 @@ const require = createRequire(import.meta.url)
 /** node-gyp may try to download headers. This bounds the delay on a machine without network access. */
 const nodeGypMsMax = 180_000
 
-/** Tests in a child process, since loading a binary built for another system may crash. */
+/** Whether the addon loads. The check runs in a child process, since a binary built for another system may crash. */
 function loads() {
   const script = 'require(process.argv[1])(process.argv[2])'
   const parameters = ['-e', script, require.resolve('node-gyp-build'), packageDirectory]

@@ -30,15 +30,15 @@ static inline bool read_arguments(napi_env env, napi_callback_info info, size_t 
 void throw_argument(napi_env env, const char *name, const char *expected);
 /** Throws a Node-style system error for the errno value `number`. */
 void throw_system(napi_env env, const char *operation, int number);
-/** Creates that error without throwing it, to reject a promise. NULL on failure. */
+/** Creates the same error as throw_system without throwing it, to reject a promise. Returns NULL on failure. */
 napi_value make_system_error(napi_env env, const char *operation, int number);
 
-/** Resolves a promise if `error` is 0, and otherwise rejects it with that error. */
+/** Resolves a promise if `error` is 0, and otherwise rejects it with the system error for that errno value. */
 void settle_system_call(napi_env env, napi_deferred deferred, const char *operation, int error);
 /** Reports an unexpected Node-API failure. An already pending exception is kept. */
 void throw_internal(napi_env env, const char *what);
 
-/** An integer in [0, max]. */
+/** Reads an integer argument in [0, max]. */
 static inline bool read_integer(napi_env env, napi_value value, const char *name, double max, int64_t *out) {
   double number;
   if (napi_get_value_double(env, value, &number) == napi_ok && number >= 0 && number <= max) {
@@ -59,7 +59,7 @@ static inline bool read_descriptor(napi_env env, napi_value value, int *out) {
   return true;
 }
 
-/** A Uint8Array or Buffer. */
+/** Reads a Uint8Array or Buffer argument. */
 static inline bool read_bytes(napi_env env, napi_value value, const char *name, struct bytes *out) {
   napi_typedarray_type type;
   void *data;
@@ -72,7 +72,7 @@ static inline bool read_bytes(napi_env env, napi_value value, const char *name, 
   return false;
 }
 
-/** `start` and `length` of a span that lies within `bytes`. */
+/** Reads the `start` and `length` arguments of a span, which must lie within `bytes`. */
 static inline bool read_span(napi_env env, napi_value start_value, napi_value length_value, const struct bytes *bytes,
                              size_t *start, size_t *length) {
   int64_t number;

@@ -15,7 +15,10 @@
 
 #define POLYNOMIAL 0x82f63b78u
 
-/** Bytes per stream. Long streams need one combining step per 12 KiB; short ones make interleaving pay from 768 bytes. */
+/**
+ * The bytes in each of the three interleaved streams. Long streams need only one combining step per 12 KiB. Short
+ * streams let inputs as small as 768 bytes be interleaved too.
+ */
 #define LONG_STREAM_BYTES 4096
 #define SHORT_STREAM_BYTES 256
 
@@ -107,7 +110,10 @@ static uint32_t append_zeros(uint32_t state, size_t count) {
   return state;
 }
 
-/** The map is linear, so it is determined by the 32 single-bit inputs. A byte's entry is the XOR of those of its bits. */
+/**
+ * Builds the tables for the "append `count` zero bytes" operator. The operator is linear, so the entry for a byte is
+ * the XOR of the results for each of its set bits.
+ */
 static void make_shift(shift_tables out, size_t count) {
   for (int table = 0; table < 4; table++) {
     out[table][0] = 0;

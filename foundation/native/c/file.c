@@ -135,8 +135,8 @@ static void run_drop(napi_env env, void *data) {
 }
 
 /**
- * Also called while a terminated worker is torn down. The promise can no longer be settled then, but the memory must
- * still be freed.
+ * Settles the promise and frees the work item. This also runs while a terminated worker is torn down, when the promise
+ * can no longer be settled but the memory must still be freed.
  */
 static void finish_work(napi_env env, napi_status status, void *data) {
   struct file_work *work = data;
@@ -208,8 +208,9 @@ napi_value drop_cached(napi_env env, napi_callback_info info) {
 }
 
 /**
- * OFD locks and flock both belong to the open file description, not the process. A second open in the same process is
- * therefore excluded too, and the kernel releases the lock with the last descriptor, however the process exits.
+ * Takes or releases an exclusive lock on a file. OFD locks and flock both belong to the open file description, not the
+ * process. A second open in the same process is therefore excluded too, and the kernel releases the lock with the last
+ * descriptor, however the process exits.
  */
 static int set_lock(int fd, bool take) {
 #ifdef F_OFD_SETLK
@@ -239,14 +240,18 @@ napi_value lock_file(napi_env env, napi_callback_info info) {
   return napi_get_boolean(env, locked, &value) == napi_ok ? value : NULL;
 }
 
-/** lockDirectory(fd): false if another open file has locked this directory. True where directories cannot be locked. */
+/**
+ * lockDirectory(fd): locks a directory. Returns false if another open file has already locked it. Returns true on
+ * success, and also if the file system cannot lock directories.
+ */
 napi_value lock_directory(napi_env env, napi_callback_info info) {
   napi_value values[1];
   if (!read_arguments(env, info, 1, values)) return NULL;
   int fd;
   if (!read_descriptor(env, values[0], &fd)) return NULL;
 #if defined(__linux__)
-  // A directory takes only read locks, so take one and look for another. flock would collide with flock(1) wrappers.
+  // fcntl allows only read locks on a directory, so take one and then check whether anyone else holds one. flock is not
+  // used, because it would conflict with a flock(1) command that wraps this process.
   struct flock own = {.l_type = F_RDLCK, .l_whence = SEEK_SET};
   struct flock other = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
   bool is_busy = fcntl(fd, F_OFD_SETLK, &own) == 0 && fcntl(fd, F_OFD_GETLK, &other) == 0 && other.l_type != F_UNLCK;

@@ -32,7 +32,9 @@ napi_value duplicate_descriptor(napi_env env, napi_callback_info info);
 napi_value descriptors_max(napi_env env, napi_callback_info info);
 
 /* syncs.c */
-/** Creates this event loop's pool, which `sync_data` takes as its data. NULL if out of memory. */
+/**
+ * Creates this event loop's thread pool for `sync_data`, which receives it as callback data. Returns NULL on failure.
+ */
 struct sync_pool *prepare_syncs(napi_env env);
 napi_value sync_data(napi_env env, napi_callback_info info);
 

@@ -37,7 +37,10 @@
 
 /** A credit covers at least this many mappings, so that alternating map and unmap also triggers collections rarely. */
 #define MAPPINGS_A_CREDIT 16
-/** 1 / PART_BEFORE of a mapping's length is taken from the credit beforehand, in addition to the length itself. */
+/**
+ * Before a mapping's ArrayBuffer is created, 1 / PART_BEFORE of its length is subtracted from the credit (see the file
+ * header). The full length is subtracted as well afterwards.
+ */
 #define PART_BEFORE 4
 
 /** One thread's mappings. Freed once the thread has exited and all its mappings are released. */
@@ -56,7 +59,7 @@ struct mapping {
   size_t length;
   bool mapped;
   bool is_file;
-  /** Reference count: the ArrayBuffer's finalizer, and the function that creates it. */
+  /** The reference count. The ArrayBuffer's finalizer holds one reference, and `wrap` holds one while it runs. */
   int holders;
 };
 
@@ -141,8 +144,8 @@ static struct account *thread_account(napi_env env) {
 }
 
 /**
- * Finds this thread's live mapping at `address`. A linear search suffices: it is rare, with a few thousand entries at
- * most.
+ * Finds this thread's live mapping at `address`. A linear search suffices, because lookups are rare and there are at
+ * most a few thousand mappings.
  */
 static struct mapping *find_mapping(napi_env env, const void *address) {
   struct account *account = thread_account(env);
@@ -376,8 +379,8 @@ struct taking {
 };
 
 /**
- * Maps pages that are already in the page cache into the page tables. It works in steps, since each blocks mmap calls in
- * this process.
+ * Adds pages that are already in the page cache to the page tables. It works in small steps, because each madvise call
+ * blocks mmap calls in this process while it runs.
  */
 static void map_cached_pages(uint8_t *from, size_t length) {
 #ifdef MADV_POPULATE_READ
@@ -397,8 +400,9 @@ static void map_cached_pages(uint8_t *from, size_t length) {
 }
 
 /**
- * Prefaulting never changes page contents, so concurrent writes are safe. So is a buffer that has been detached: an
- * unmapped range fails, and memory that reuses the address is merely faulted in early.
+ * Prefaults a range on a pool thread. Prefaulting never changes page contents, so concurrent writes are safe. It is
+ * also safe if the buffer has been detached: madvise fails on an unmapped range, and memory that reuses the address is
+ * merely faulted in early.
  */
 static void run_taking(napi_env env, void *data) {
   (void)env;

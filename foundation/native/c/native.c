@@ -12,7 +12,7 @@
 #define FUNCTION(name, callback) \
   { name, NULL, callback, NULL, NULL, NULL, napi_enumerable, NULL }
 
-/** A getter, because looking for OpenSSL takes 20 ms. */
+/** Implements `hasTls`. It is a getter so that loading the addon does not spend 20 ms looking for OpenSSL. */
 static napi_value has_tls(napi_env env, napi_callback_info info) {
   (void)info;
   napi_value result;

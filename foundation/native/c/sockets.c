@@ -100,7 +100,8 @@ static size_t read_round(bool is_first) {
     if ((events[i].events & ~(uint32_t)EPOLLOUT) == 0) continue;
     ssize_t length = recv(fd, sockets.into + used, READ_BYTES_MAX, MSG_DONTWAIT);
     if (length < 0 && (errno == EAGAIN || errno == EINTR)) continue;
-    // Report EOF only in the first round: replies to earlier data may be deferred to the end of this loop turn.
+    // Report EOF only in the first round, so that replies to data read in earlier rounds are sent first. Those replies
+    // may be deferred to the end of this event loop iteration.
     if (length == 0 && !is_first) continue;
     event_count = add_event(event_count, fd, used, length < 0 ? -errno : (int32_t)length);
     if (length > 0) used += (int32_t)length;
@@ -108,7 +109,7 @@ static size_t read_round(bool is_first) {
   return event_count;
 }
 
-/** Returns false if the JavaScript callback could not run or threw. */
+/** Passes the recorded events to the JavaScript callback. Returns false if the callback could not run or threw. */
 static bool deliver(size_t event_count) {
   napi_env env = sockets.env;
   napi_handle_scope scope;
@@ -173,7 +174,7 @@ static bool make_set(napi_env env) {
   sockets.set = set;
   sockets.handle = handle;
   uv.uv_unref(handle);
-  // Without the hook the handle could never be closed, so it is left inactive.
+  // Start polling only if the cleanup hook was registered, because only that hook closes the handle.
   return napi_add_async_cleanup_hook(env, on_thread_end, NULL, &sockets.hook) == napi_ok &&
          uv.uv_poll_start(handle, UV_READABLE, on_ready) == 0;
 }

@@ -1,6 +1,6 @@
 /**
- * fdatasync on threads of its own. In libuv's pool, the commits of a whole process would share four threads with each
- * other, with cold reads and with password hashes.
+ * Runs fdatasync on dedicated threads. In libuv's pool, all commits of a process would compete for four threads with
+ * each other, with disk reads and with password hashing.
  *
  * Each event loop has a pool, which starts a thread whenever more syncs are waiting than threads are idle. The caller
  * keeps the descriptor open until the promise has settled.
@@ -30,29 +30,33 @@ struct sync {
 };
 
 struct sync_pool {
-  /** Only the event loop uses these. `completions` keeps it alive while `unsettled` is above 0. */
+  /**
+   * Only the event loop's thread uses the next four fields. `completions` keeps the loop alive while `unsettled` is
+   * above 0.
+   */
   napi_threadsafe_function completions;
   size_t unsettled;
   size_t thread_count;
   pthread_t threads[THREADS_MAX];
-  /** Guards the rest. */
+  /** Guards the fields below. */
   pthread_mutex_t lock;
   pthread_cond_t wake;
   struct sync *first;
   struct sync *last;
-  /** Queued or running. */
+  /** The number of syncs that are queued or running. */
   size_t unfinished;
   bool is_closing;
 };
 
-/** Returns 0, or the number of the error. */
+/** Flushes a file to stable storage. Returns 0 on success, or the errno value. */
 static int sync_descriptor(int fd) {
   int result;
   do {
 #if defined(__APPLE__)
-    // fsync on macOS stops at the drive's own cache.
+    // On macOS, fsync does not flush the drive's own cache.
     result = fcntl(fd, F_FULLFSYNC);
-    // Network and FUSE file systems lack it. An I/O error must not be retried: a second sync could hide lost writes.
+    // Network and FUSE file systems lack F_FULLFSYNC, so fall back to fsync there. An I/O error must not be retried,
+    // because a second sync could hide lost writes.
     if (result < 0 && (errno == ENOTSUP || errno == EINVAL || errno == ENOTTY)) result = fsync(fd);
 #else
     result = fdatasync(fd);
@@ -61,7 +65,7 @@ static int sync_descriptor(int fd) {
   return result < 0 ? errno : 0;
 }
 
-/** Waits for a sync; NULL once the pool closes. */
+/** Waits for a queued sync and dequeues it. Returns NULL once the pool is closing. */
 static struct sync *take_sync(struct sync_pool *pool) {
   pthread_mutex_lock(&pool->lock);
   while (pool->first == NULL && !pool->is_closing) pthread_cond_wait(&pool->wake, &pool->lock);
@@ -86,7 +90,7 @@ static void *run_thread(void *data) {
   return NULL;
 }
 
-/** Failure is harmless while there is another thread. */
+/** Adds a thread to the pool. A failure is ignored: the existing threads, or else the caller, run the sync. */
 static void start_thread(struct sync_pool *pool) {
   pthread_attr_t attributes;
   if (pthread_attr_init(&attributes) != 0) return;
@@ -100,7 +104,10 @@ static void start_thread(struct sync_pool *pool) {
   pthread_attr_destroy(&attributes);
 }
 
-/** Runs on the event loop. Without `env` the loop has ended, and the pool is gone. */
+/**
+ * Settles the promise of a finished sync, on the event loop. If `env` is NULL, the loop has ended and the pool must not
+ * be used.
+ */
 static void settle_sync(napi_env env, napi_value unused, void *context, void *data) {
   (void)unused;
   struct sync_pool *pool = context;
@@ -112,7 +119,10 @@ static void settle_sync(napi_env env, napi_value unused, void *context, void *da
   free(sync);
 }
 
-/** Waits for the running syncs. Hooks run newest first, so `completions` still exists. */
+/**
+ * Stops the pool's threads, waiting for running syncs to finish. Node runs cleanup hooks in reverse order of
+ * registration, so `completions` still exists at this point.
+ */
 static void close_pool(void *data) {
   struct sync_pool *pool = data;
   pthread_mutex_lock(&pool->lock);
@@ -169,7 +179,7 @@ napi_value sync_data(napi_env env, napi_callback_info info) {
   pthread_mutex_lock(&pool->lock);
   if (pool->unfinished >= pool->thread_count && pool->thread_count < THREADS_MAX) start_thread(pool);
   if (pool->thread_count == 0) {
-    // The process may start no more threads. Blocking is better than failing the store.
+    // No thread could be started, so sync on the event loop. Blocking is better than failing the store.
     pthread_mutex_unlock(&pool->lock);
     settle_system_call(env, sync->deferred, "fdatasync", sync_descriptor(fd));
     free(sync);

@@ -292,7 +292,10 @@ static bool use_key(SSL_CTX *context, BIO *pem) {
   return is_used;
 }
 
-/** The CA names are also sent to clients, which use them to choose a certificate. */
+/**
+ * Loads the CAs that client certificates are verified against. Their names are also sent to clients, which use them to
+ * choose a certificate.
+ */
 static bool use_authorities(SSL_CTX *context, BIO *pem) {
   X509 *next;
   while ((next = openssl.PEM_read_bio_X509(pem, NULL, no_password, NULL)) != NULL) {

@@ -14,7 +14,10 @@ import { loadAddon } from './load-addon.ts'
 
 export type NativeAdvice = 'normal' | 'random' | 'sequential' | 'will-need' | 'cold' | 'page-out' | 'huge-pages'
 
-/** Freed by garbage collection. Open sessions hold their own reference. */
+/**
+ * The certificates and settings that a server's TLS sessions share. It is freed by garbage collection, but open
+ * sessions hold their own reference.
+ */
 export interface TlsContext {
   readonly kind: unique symbol
 }
@@ -54,7 +57,7 @@ export interface NativeBinding {
   readNoWait(fd: number, target: Uint8Array, start: number, length: number, offset: number): number
   /** Repeats pwrite until everything is written. A partial write is not undone on error. */
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
-  /** On a thread outside libuv's pool. The descriptor must stay open until it settles. */
+  /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
   fdatasync(fd: number): Promise<void>
   /** Allocates disk blocks for a range, extending the file if needed. Throws EOPNOTSUPP if unsupported. */
   fallocate(fd: number, offset: number, length: number): void

@@ -1,4 +1,7 @@
-/** Finds the addon. Where no binary fits, an installed package compiles one on first use: it has no install script. */
+/**
+ * Loads the addon. The published package has no install script, so if no binary matches this platform, the addon is
+ * compiled on first use.
+ */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -7,7 +10,7 @@ import { fileURLToPath } from 'node:url'
 
 const compileMsMax = 180_000
 
-/** Throws an error that says what is missing. */
+/** Loads the addon, compiling it if necessary. On failure, throws an error that says what is missing. */
 export function loadAddon(): unknown {
   const require = createRequire(import.meta.url)
   const directory = fileURLToPath(new URL('..', import.meta.url))
@@ -27,7 +30,10 @@ export function loadAddon(): unknown {
   return findAndLoad(directory)
 }
 
-/** In an application's bundle, the directory is the application's, and its build.mjs must not be run. */
+/**
+ * Whether `directory` is this package's own. If this code was bundled into an application, the directory is the
+ * application's, and a build.mjs found there must not be run.
+ */
 function isOwnDirectory(directory: string): boolean {
   const manifest = join(directory, 'package.json')
   return existsSync(manifest) && /"name":\s*"@orbitkv\/native"/.test(readFileSync(manifest, 'utf8'))

@@ -167,7 +167,7 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     fs.writeSync(own, new Uint8Array(fileBytes))
     const bytes = new Uint8Array(addon.map(own, 0, fileBytes))
     addon.takePages(bytes.buffer, 0, fileBytes)
-    // The pool starts its work in order.
+    // libuv's pool starts tasks in order, so the prefault has started by the time these calls finish.
     await Promise.all(Array.from({ length: 16 }, () => fs.promises.stat(folder)))
     fs.writeSync(own, Uint8Array.of(7), 0, 1, 0)
     assert.equal(bytes[0], 7)
@@ -220,7 +220,7 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     assert.ok(whileUnmapping <= 2, `${whileUnmapping} collections while unmapping`)
   })
 
-  /** Just under 64 MiB, like a log segment. A larger size makes V8 consider a collection (see c/mapping.c). */
+  /** Just under 64 MiB, like a log segment. A larger mapping may trigger a garbage collection (see c/mapping.c). */
   const mappedBytes = 63 * 2 ** 20
 
   function countCollections(): { whileMapping: number; whileUnmapping: number } {

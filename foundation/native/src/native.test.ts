@@ -112,7 +112,7 @@ describe('crc32c', { skip }, () => {
 describe('invalid arguments', { skip }, () => {
   const bytes = new Uint8Array(16)
   const buffer = new ArrayBuffer(16)
-  /** Valid arguments for each function, and their names. The descriptor is never open. */
+  /** `signatures` lists each function's argument names with valid values. This descriptor is never open. */
   const fd = 2 ** 31 - 1
   const signatures: Record<string, [string, unknown][]> = {
     map: [
@@ -321,7 +321,7 @@ describe('files', { skip }, () => {
   test("fdatasync does not wait for libuv's pool", async () => {
     const fifo = join(folder, 'fifo')
     execFileSync('mkfifo', [fifo])
-    // Each of these blocks a thread of the pool until the pipe has a writer.
+    // Occupy all of libuv's pool: each open blocks one thread until the pipe has a writer.
     const readers = Array.from({ length: Number(process.env.UV_THREADPOOL_SIZE ?? 4) }, () =>
       fs.promises.open(fifo, 'r'),
     )

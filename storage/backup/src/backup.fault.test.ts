@@ -362,7 +362,7 @@ for (const seed of seedsFor('backup of a damaged store', { kept: [], fresh: 3 })
       const [before] = await fixture.vault.manifests(storeId)
       const hold = await fixture.store.holdFiles()
       await hold.release()
-      // The range that this kind copies: everything, or the log after the first backup.
+      // Find the ranges that this backup will copy: everything if it is full, otherwise what the first backup lacks.
       const files = hold.files
         .map((file) => {
           const known = before?.files.find((one) => one.kind === file.kind && one.number === file.number)

@@ -44,7 +44,10 @@ export interface BackupOptions {
   readonly kind: BackupKind
   /** Limits the copy rate. 0 or absent means no limit. */
   readonly bytesPerSecond?: number
-  /** An archive exceeds the rate limit if needed to finish within this time. Otherwise it might never catch up with writers. */
+  /**
+   * The time within which a log archive should finish. It exceeds `bytesPerSecond` if necessary, because otherwise it
+   * might never catch up with writers.
+   */
   readonly archiveMsMax?: number
   readonly signal?: AbortSignal
   /** Called after each piece, with the bytes done and the total. */
@@ -54,8 +57,8 @@ export interface BackupOptions {
   /** The chain from the previous backup's report, which saves reading it again. */
   readonly chain?: Chain | undefined
   /**
-   * A schedule releases its backups' cold objects when it prunes them. Other backups keep theirs until an operator releases
-   * them.
+   * Whether a `BackupSchedule` makes this backup. The cold-tier objects that a scheduled backup refers to are released
+   * when the backup is pruned. Those of any other backup are kept until an operator releases them.
    */
   readonly isScheduled?: boolean
 }
@@ -65,7 +68,7 @@ export interface BackupReport {
   readonly manifest: Manifest | undefined
   /** Why the kind differs from the requested kind, or empty. */
   readonly because: string
-  /** Pass it to the next backup. */
+  /** The updated backup chain. Pass it as the `chain` option of the next backup. */
   readonly chain: Chain
 }
 
@@ -87,7 +90,7 @@ class Backup {
   readonly #hold: TieredHold
   readonly #options: BackupOptions
   readonly #startedAt: number
-  /** The requested kind, unless the chain is broken. */
+  /** The requested kind, or `full` if an object of the existing chain turns out to be lost. */
   #kind: BackupKind
   #coldObjects: readonly HeldColdObject[] | undefined = []
 
@@ -146,7 +149,10 @@ class Backup {
     return kind === 'archive' ? end() : this.#exclusive(end)
   }
 
-  /** Segments are verified as they are copied, but table files can be verified only by their table. */
+  /**
+   * Verifies the files of a table backend before they are copied. Unlike segments, they cannot be verified during the
+   * copy, because only the backend can check them.
+   */
   async #checkTables(files: readonly HeldFile[]): Promise<void> {
     const { clock, bytesPerSecond = 0, signal } = this.#options
     const rate = new RateLimit(clock, bytesPerSecond)
@@ -186,7 +192,8 @@ class Backup {
     ])
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
-    // The new manifest lists their pieces. Delete the newest first, so that a crash leaves an unbroken chain.
+    // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,
+    // so that a crash leaves an unbroken chain.
     for (const archive of replaced.toReversed()) {
       await vault.objects.delete(manifestKey(archive.storeId, archive.sequence))
       chain.manifests.splice(chain.manifests.indexOf(archive), 1)
@@ -203,8 +210,8 @@ class Backup {
   }
 
   /**
-   * Releases files that are no longer needed, so that a slow backup keeps compaction from reclaiming only what it has yet to
-   * copy. The last log segment stays pinned, because it is read again to build the manifest.
+   * Unpins files that are no longer needed, so that compaction can reclaim them during a slow backup. The last log
+   * segment stays pinned, because it is read again to build the manifest.
    */
   #release(files: readonly HeldFile[]): Promise<void> {
     const newest = this.#hold.files.findLast(({ kind }) => kind === 'log')

@@ -69,7 +69,10 @@ export class Chain {
     return this.manifests[0]
   }
 
-  /** The archives that an incremental backup replaces: those since the last gap in the log, up to a position. */
+  /**
+   * The log archives that an incremental backup replaces: those made since the last gap in the log that end at or
+   * before `position`.
+   */
   archivesUpTo(position: number): readonly Manifest[] {
     const since = this.manifests.findLastIndex(({ follows }) => !follows)
     return this.manifests.filter((one, i) => i >= since && !isComplete(one) && one.end.position <= position)

@@ -60,7 +60,7 @@ export class Cipher {
     return out
   }
 
-  /** Throws `backup.wrong_key`. */
+  /** Decrypts an object. Throws `backup.wrong_key` if the key is wrong or the object is damaged. */
   async decrypt(name: string, where: string, stored: Uint8Array, clock: Clock): Promise<Uint8Array> {
     const plain = Buffer.allocUnsafeSlow(Math.max(0, stored.length - headBytes - tagBytes))
     try {

@@ -74,7 +74,7 @@ function restoreTo(fixture: Fixture, vault: BackupRepository, moment: Moment, di
   })
 }
 
-/** False if it fails with a coded error. */
+/** Restores a point and checks its state. Returns false if the restore fails with a coded error. */
 async function restores(
   fixture: Fixture,
   vault: BackupRepository,
@@ -138,7 +138,8 @@ for (const [form, key] of [
         const newest = isEarlierState ? fixture.stateAt(listed.at(-1)!.end.revision) : fixture.newest.state
         assert.ok((await restores(fixture, vault, undefined, newest)) || faults.length > 0, victim)
 
-        // An incremental backup does not read the pieces that it builds on.
+        // An incremental backup notices missing objects and bad manifests, but does not read earlier pieces. Only a
+        // full backup recovers from a corrupt piece.
         const kind = harm === 'deleted' || victim.includes('/manifests/') ? 'incremental' : 'full'
         await backUp(fixture.store, { vault, disk, clock, kind })
         assert.ok(

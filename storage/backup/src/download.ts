@@ -1,4 +1,4 @@
-/** Puts the files of a restore plan in place. It keeps what an interrupted restore has already written correctly. */
+/** Downloads the files of a restore plan into a directory, reusing what an interrupted restore wrote correctly. */
 
 import { dirname } from 'node:path'
 import { MiB } from '@orbitkv/base'
@@ -23,7 +23,10 @@ export interface DownloadOptions {
   readonly progress?: (bytesDone: number, bytesTotal: number) => void
 }
 
-/** Resolves to the plan that was carried out, which differs from `first` if that needed a lost piece or had a gap in its log. */
+/**
+ * Downloads the files of the plan `first`. If a piece turns out to be lost or the log has a gap, the restore is planned
+ * again. Resolves to the plan that was finally carried out.
+ */
 export async function download(first: RestorePlan, options: DownloadOptions): Promise<RestorePlan> {
   const results = new ReadResults()
   // Each further round excludes a piece or a base backup, so the loop terminates.
@@ -68,7 +71,7 @@ class Download {
     this.#options = options
   }
 
-  /** False if a piece is lost. */
+  /** Writes all files of the plan. Resolves to false if a piece is missing or damaged. */
   async run(): Promise<boolean> {
     const { files } = this.#plan
     let next = 0
@@ -100,12 +103,12 @@ class Download {
         progress?.(Math.min(this.#bytesDone, this.#plan.bytes), this.#plan.bytes)
       }
     } finally {
-      // `restoreStore` syncs it.
+      // No sync is needed here, because `restoreStore` syncs the file later.
       file.close()
     }
   }
 
-  /** Undefined if the piece is lost. */
+  /** Downloads a piece into `file` and returns its bytes. Returns undefined if the piece is missing or damaged. */
   async #fetch(file: DiskFile, piece: Piece, fileBytes: number): Promise<Uint8Array | undefined> {
     const { vault, clock } = this.#options
     let body: Uint8Array
@@ -131,7 +134,8 @@ async function readIfWritten(file: DiskFile, piece: Piece, storeId: string): Pro
   const read = await file.readAsync(body, 0, body.length, piece.from)
   if (read !== body.length || crc32c(0, body, 0, read) !== piece.crc32c) return undefined
   if (piece.from > 0 || piece.kind === 'table') return body
-  // A header ends with its own CRC, so the one that `restoreStore` writes in its place leaves the piece's CRC unchanged.
+  // An interrupted `restoreStore` may already have rewritten the segment header. A header ends with its own CRC, so
+  // replacing it does not change the piece's CRC. Check the header's fields instead.
   const header = decodeHeader(file.path, body, read)
   return !('problem' in header) && header.storeId === storeId && header.seed === piece.seed ? body : undefined
 }

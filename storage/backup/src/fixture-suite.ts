@@ -139,7 +139,7 @@ export class PowerCut {
   #left = Number.POSITIVE_INFINITY
   #isOut: () => void = () => undefined
 
-  /** Pass it in a simulated disk's options. */
+  /** Pass this as the `schedule` option of a `SimulatedDisk`. */
   readonly schedule = (end: () => void): void => {
     if (this.#left-- > 0) queueMicrotask(end)
     else this.#isOut()

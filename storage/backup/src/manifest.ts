@@ -37,7 +37,7 @@ export interface LogEnd {
   readonly position: number
   readonly revision: number
   readonly time: number
-  /** 0 if the newest batch was no longer in the log. */
+  /** The number of the last log segment, or 0 if the newest batch was no longer in the log. */
   readonly segment: number
   readonly seed: number
   readonly bytes: number
@@ -58,7 +58,10 @@ export interface Manifest {
   readonly startedAt: number
   readonly finishedAt: number
   readonly end: LogEnd
-  /** The oldest state that can be restored from its files alone. An archive repeats that of the preceding backup. */
+  /**
+   * The oldest state that can be restored from this backup's files alone. An archive copies this field from the
+   * preceding full or incremental backup.
+   */
   readonly oldest: { readonly revision: number; readonly time: number }
   /** The store's own manifest. Absent in an archive, which holds only part of the log. */
   readonly contents?: HeldContents
@@ -66,14 +69,17 @@ export interface Manifest {
   readonly files: readonly BackedUpFile[]
   /** The pieces that it copied, and those inherited from the archives that it replaced. */
   readonly pieces: readonly Piece[]
-  /** The cold objects that its files may point to, except those that its chain already lists. Absent if unknown. */
+  /**
+   * The cold-tier objects that this backup's files may point to, except those that earlier manifests of the chain list.
+   * Absent if unknown.
+   */
   readonly coldObjects?: readonly HeldColdObject[] | undefined
   /** Bytes copied by this backup. `bytesTotal` is the size of all the store's files. */
   readonly bytesCopied: number
   readonly bytesTotal: number
 }
 
-/** A manifest or member record that is damaged, or of a newer format. */
+/** A manifest or `SetMember` record that cannot be read, because it is damaged or has a newer format. */
 export interface Unreadable {
   readonly key: string
   readonly error: Error
@@ -124,7 +130,10 @@ export function isComplete(manifest: Manifest): manifest is CompleteManifest {
 }
 
 const sequenceDigits = 12
-/** Full and incremental backups after the first use multiples of this, leaving lower numbers for archives made meanwhile. */
+/**
+ * After the first backup, full and incremental backups take sequence numbers that are multiples of this. The numbers in
+ * between are left for log archives that finish while such a backup is still running.
+ */
 const sequenceStep = 10_000
 
 /** The sequence number of the next backup. A retry gets the same number. */
@@ -162,7 +171,7 @@ export function pieceKey(storeId: string, piece: Piece, keyId: string | undefine
   return `${sequencePrefix(storeId, sequence)}${name}`
 }
 
-/** Undefined for a piece that is not encrypted. */
+/** Extracts the encryption key's id from a piece's object key. Returns undefined if the piece is not encrypted. */
 export function keyIdOf(pieceKey: string): string | undefined {
   return pieceKey.split('-')[5]
 }

@@ -38,7 +38,10 @@ export class PieceIndex {
     return { pieces, end }
   }
 
-  /** A repair shortens a sorted file under the same number and seed, so only the backup that copied this length counts. */
+  /**
+   * Returns the pieces that may be used for a file. A repair can shorten a sorted file without changing its number or
+   * seed, so a sorted file uses only the pieces of the last backup that copied it at this length.
+   */
   #piecesOf(file: BackedUpFile): readonly Piece[] {
     const pieces = this.#byFile.get(fileId(file)) ?? []
     if (file.kind !== 'sorted') return pieces

@@ -46,7 +46,10 @@ export interface RestorePlan {
   revise(results: ReadResults): RestorePlan
 }
 
-/** Throws `backup.none`, `backup.not_covered`, `backup.missing`, or the error of a lost object that the restore needs. */
+/**
+ * Plans a restore to `moment`. Throws `backup.none`, `backup.not_covered`, `backup.missing`, or the read error of a
+ * lost object that the restore needs.
+ */
 export function planRestore(history: History, moment: Moment, where: string, results = new ReadResults()): RestorePlan {
   const { manifests, unreadable } = history
   const bases = manifests.filter(isComplete).toReversed()
@@ -100,14 +103,15 @@ function holds({ revision, time }: Manifest['oldest'], moment: Moment): boolean 
 
 /** The manifests from `base` to the first that contains the restore point, or undefined if the log does not reach it. */
 function manifestsFor(manifests: readonly Manifest[], base: Manifest, moment: Moment): Manifest[] | undefined {
-  // An operator can set back the time of a shard whose clock ran ahead.
+  // Detects a backup made while the shard's clock ran ahead: a later backup ends at an earlier time, because an
+  // operator has since reset the shard's time.
   const wasAhead = ({ sequence, end }: Manifest): boolean =>
     manifests.some(
       (later) => later.sequence > sequence && later.end.position > end.position && later.end.time < end.time,
     )
   const taken: Manifest[] = []
   for (const manifest of manifests.slice(manifests.indexOf(base))) {
-    // What follows a lost full backup may belong to another history.
+    // If a chain's full backup is lost, its other manifests may belong to a diverged log, so they are not used.
     const isLinked = manifest.kind === 'full' || manifest.chain === taken.at(-1)?.chain
     if (manifest !== base && !(manifest.follows && isLinked)) return undefined
     taken.push(manifest)
@@ -116,11 +120,15 @@ function manifestsFor(manifests: readonly Manifest[], base: Manifest, moment: Mo
     if (moment === undefined) continue
     if ('revision' in moment ? revision >= moment.revision : time > moment.time && !wasAhead(manifest)) return taken
   }
-  // The backups end here. That satisfies the newest state, or a time after which no write is known.
+  // No backup extends past the restore point. All manifests together give the newest state, which also serves for a
+  // time after the last known write. A later revision cannot be restored.
   return moment === undefined || 'time' in moment ? taken : undefined
 }
 
-/** The files of a base and the manifests after it, or why they are incomplete. */
+/**
+ * Lists the files and pieces needed to restore `base` and the manifests in `taken`. Returns an error instead if a file
+ * or part of the log is missing.
+ */
 function filesOf(
   { manifests, unreadable }: History,
   base: CompleteManifest,
@@ -169,8 +177,9 @@ function findGap(
 }
 
 /**
- * The log segments from `logStart` on, each at its greatest length. Pieces count as well as files: an incremental backup
- * inherits the pieces of the archives that it replaces, but does not list the segments that compaction has removed since.
+ * Lists the log segments from `logStart` on, each at its greatest backed-up length. Segments are found through a
+ * manifest's `pieces` as well as its `files`: an incremental backup inherits the pieces of the archives that it
+ * replaces, but its `files` omit segments that compaction has removed since.
  */
 function logFiles(manifests: readonly Manifest[], logStart: number): BackedUpFile[] {
   const logs = new Map<number, BackedUpFile>()

@@ -26,7 +26,7 @@ export interface PruneReport {
   readonly backupsKept: number
 }
 
-/** Removes what it can, and then fails with the error of an unreadable manifest that remains. */
+/** Deletes expired backups and unused pieces. If an unreadable manifest remains afterwards, throws its read error. */
 export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: PruneOptions): Promise<PruneReport> {
   const { manifests, unreadable } = await vault.history(storeId)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))

@@ -9,7 +9,7 @@ import { fileId, type Piece } from './manifest.ts'
 
 /** The log positions of the batches whose headers end within a piece. */
 export interface Span {
-  /** Both are undefined if there is none. */
+  /** The first and last position. Both are undefined if no batch header ends within the piece. */
   readonly first: number | undefined
   readonly last: number | undefined
   /** The file offset of the next batch. `partial` is the part of its header that this piece holds. */

@@ -57,7 +57,10 @@ export class BackupRepository {
     return this.objects.where
   }
 
-  /** Ids of the stores that have backups here. One whose `stores/ID` is lost is found by its manifests. */
+  /**
+   * Lists the ids of the stores that have backups here. A store whose `stores/ID` marker object is lost is still found
+   * through its manifests.
+   */
   async stores(): Promise<string[]> {
     const ids = (await this.#keys(storeKey(''))).map((key) => key.slice(storeKey('').length))
     for (const folder of await this.#folders()) {
@@ -72,14 +75,17 @@ export class BackupRepository {
     return (await this.#keys(manifestPrefix(storeId))).filter((key) => /\/\d{12}$/.test(key)).sort()
   }
 
-  /** Fails if any cannot be read. */
+  /** Reads all manifests of a store. Throws if any of them is unreadable. */
   async manifests(storeId: string): Promise<Manifest[]> {
     const { manifests, unreadable } = await this.history(storeId)
     if (unreadable[0] !== undefined) throw unreadable[0].error
     return [...manifests]
   }
 
-  /** Reads manifests, by default all of a store. Fails for a wrong key or an unreachable service, but not for damage. */
+  /**
+   * Reads the manifests with the given keys, by default all of the store's. Damaged manifests are listed in the result.
+   * Throws if the encryption key is wrong or the service is unreachable.
+   */
   async history(storeId: string, keys?: readonly string[]): Promise<History> {
     const read = (key: string): Promise<Manifest> => this.readManifest(key)
     const { values, unreadable } = await readEach(keys ?? (await this.manifestKeys(storeId)), read)
@@ -88,7 +94,10 @@ export class BackupRepository {
     return { manifests: values, unreadable }
   }
 
-  /** The member records of every backup set here. One that is lost is read from its copy, if there is one. */
+  /**
+   * Reads the records that list the stores of each sharded directory or cluster backed up here (see sets.ts). A lost
+   * record is read from its second copy, if there is one.
+   */
   async members(): Promise<SetMember[]> {
     return (await this.memberRecords()).members
   }
@@ -187,7 +196,10 @@ export class BackupRepository {
     return new Set((await this.#keys('', true)).flatMap((key) => /^[^/]+(?=\/)/.exec(key) ?? []))
   }
 
-  /** Distinguishes a damaged manifest from a wrong key: the names of pieces include the id of the key that encrypted them. */
+  /**
+   * Whether the store's backups were written with this repository's encryption key, judging by the key id in a piece's
+   * name. This distinguishes a damaged manifest from a wrong key.
+   */
   async #hasKeyOf(storeId: string): Promise<boolean> {
     for await (const key of this.#reads.list(dataPrefix(storeId))) return keyIdOf(key) === this.#cipher?.keyId
     return false

@@ -19,7 +19,10 @@ import type { BackupRepository } from './repository.ts'
 
 /** The marker file of an unfinished restore. */
 const markerName = 'restore.unfinished'
-/** Skips the revisions that the lost end of the log may have used: about 15 minutes at a million writes per second. */
+/**
+ * How many revisions a restored store skips, so that it does not reuse those of writes made after the last backup. This
+ * covers about 15 minutes at a million writes per second.
+ */
 export const revisionStepDefault = 1_000_000_000
 
 export interface RestoreOptions {
@@ -53,7 +56,7 @@ export interface RestoreReport {
 
 /** A restore whose files are in place, but whose log can still be truncated. */
 export interface StagedRestore {
-  /** The plan that was used. It differs from the one passed in if that needed a lost object. */
+  /** The plan that was carried out. It differs from the original plan if an object turned out to be lost. */
   readonly plan: RestorePlan
   /** The log's batches up to the restore point, oldest first. */
   batches(): Generator<CommittedBatch>
@@ -112,8 +115,9 @@ export async function stageRestore(first: RestorePlan, options: RestoreOptions):
 }
 
 /**
- * A restore to a time truncates the log at the first later batch. If the store's time was later reset to before that point,
- * this converts the time into a revision instead.
+ * Adjusts a restore point for clock resets. A restore to a time normally truncates the log at the first batch with a
+ * later time. If the store's time was reset backwards, batches after that one may be within the requested time again.
+ * In that case, this returns the revision of the last such batch.
  */
 function acrossResets(moment: Moment, batches: Iterable<CommittedBatch>): Moment {
   if (moment === undefined || 'revision' in moment) return moment
@@ -151,7 +155,7 @@ export async function claimDirectory(disk: Disk, path: string): Promise<void> {
   await writeMarker(disk, path, `${path}/${markerName}`)
 }
 
-/** Whether a restore to this directory can continue. */
+/** Whether the directory holds an interrupted restore that can be resumed. */
 export function isBeingRestored(disk: Disk, path: string): boolean {
   return disk.exists(`${path}/${markerName}`) && !disk.exists(`${path}/${manifestName}`)
 }

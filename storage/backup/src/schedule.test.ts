@@ -164,7 +164,7 @@ for (const archiveLag of [5 * hour, 10 * minute]) {
     const targetDisk = new SimulatedDisk()
     const settings = { archiveEvery: minute, incrementalEvery: hour, fullEvery: hour, bytesPerSecond: 20, archiveLag }
     const { fixture, events, schedule, pass } = await start(random, settings, targetDisk)
-    // A short log never reaches the rate limit. A limited copy sleeps on the simulated clock.
+    // The rate limit sleeps on the simulated clock. It slows only the full backup, since the archives are small.
     await pass(59 * minute, minute)
     await fixture.writes(200)
     const before = events.length

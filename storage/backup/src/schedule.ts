@@ -25,7 +25,7 @@ export interface ScheduleSource extends BackupSource {
   snapshot(options: { readonly name: string }): { close(): void }
 }
 
-/** The name of its snapshots in `stats().pins`. */
+/** The name under which the schedule's snapshots appear in the store's `stats().pins`. */
 const pinName = { name: 'backup' } as const
 
 /** An event for the server's log. */
@@ -59,12 +59,15 @@ export class BackupSchedule {
   #archived: Pin | undefined
   /** Pins the revision of the last full or incremental backup, until an archive has copied the log after it. */
   #copied: Pin | undefined
-  /** When that backup started. `#copiedAt` is when the log was last copied. */
+  /** When the last full or incremental backup started. `#copiedAt` is when the log was last copied. */
   #copyBegunAt = 0
   #copiedAt: number
   /** The error message of the last attempt, or empty if it succeeded. */
   failure = ''
-  /** Whether the last attempt of each kind succeeded. A working archive must not hide a failing copy. */
+  /**
+   * Whether the last log archive (`archive`) and the last full or incremental backup (`copy`) succeeded. They are
+   * tracked separately, so that a successful archive does not hide a failing backup.
+   */
   readonly #succeeded = new Map<'archive' | 'copy', boolean>()
 
   constructor(options: ScheduleOptions) {
@@ -86,14 +89,14 @@ export class BackupSchedule {
     this.#release()
   }
 
-  /** Makes a backup now, after any that is being copied. Rejects if it fails. */
+  /** Makes a backup as soon as any running backup has finished. Rejects if the new backup fails. */
   async request(kind: 'full' | 'incremental'): Promise<BackupReport> {
     while ((this.#running ?? this.#copying) !== undefined) await (this.#running ?? this.#copying)
     if (this.#stop.signal.aborted) throw backupErrors.stopped()
     return this.#startCopy(kind)
   }
 
-  /** After `stop`: archives the rest of the log, without a rate limit. */
+  /** Archives the rest of the log, without a rate limit. Call it after `stop`. */
   async archiveRest(signal: AbortSignal): Promise<void> {
     const options = { ...this.#common, bytesPerSecond: 0, signal, chain: this.#chain }
     this.#reportMade(await backUp(this.#options.source, { ...options, kind: 'archive' }))
@@ -104,7 +107,7 @@ export class BackupSchedule {
     return this.#copiedAt
   }
 
-  /** Undefined until the first attempt has ended. */
+  /** Whether the latest archive and the latest backup both succeeded. Undefined until the first attempt has ended. */
   get isWorking(): boolean | undefined {
     return this.#succeeded.size === 0 ? undefined : [...this.#succeeded.values()].every(Boolean)
   }

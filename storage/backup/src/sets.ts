@@ -29,7 +29,10 @@ export function memberKey({ set, shard, storeId }: SetMember): string {
   return `${setsPrefix}${set}-${shard}-${storeId}`
 }
 
-/** A second copy is kept in the shard's directory, because a restore needs every record. */
+/**
+ * The key of a member record's second copy, in the shard's directory. Records are stored twice because a restore needs
+ * every one of them.
+ */
 export function memberCopyKey({ directory, storeId }: Pick<SetMember, 'directory' | 'storeId'>): string {
   return `${directory}/members/${storeId}`
 }

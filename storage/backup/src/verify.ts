@@ -23,7 +23,10 @@ export interface BackupVerifyReport {
   readonly lost: readonly number[]
   /** Objects in the store's cold tier, which are not checked here. */
   readonly coldObjects: readonly HeldColdObject[]
-  /** Backups without a list of cold objects. Those made by earlier versions also copied table files without checking them. */
+  /**
+   * The number of full and incremental backups that do not list their cold-tier objects. Earlier versions wrote no such
+   * list, and also copied table files without verifying them.
+   */
   readonly backupsUnchecked: number
   readonly backupsChecked: number
   readonly piecesChecked: number
@@ -34,7 +37,10 @@ type Progress = (bytesDone: number, bytesTotal: number) => void
 
 const concurrentReadsMax = 4
 
-/** Fails without a report if the service is unreachable or the key is wrong. */
+/**
+ * Verifies all backups of a store, and reports any damage. Throws if the service is unreachable or the encryption key
+ * is wrong.
+ */
 export async function verifyBackups(
   repository: BackupRepository,
   storeId: string,
@@ -99,7 +105,7 @@ async function readPieces(
   const results = new ReadResults()
   const total = bytesOf(pieces)
   let done = 0
-  // Each run is read in order.
+  // Group the pieces that one backup copied from one log segment. `ReadResults.addBytes` needs them in order.
   const runs = [
     ...Map.groupBy(pieces, (piece) => (piece.kind === 'log' ? `${piece.sequence}-${fileId(piece)}` : piece)).values(),
   ]
@@ -124,7 +130,10 @@ async function readPieces(
   return results
 }
 
-/** Why a backup cannot be restored, if so. Tests its newest point, and the first point after the preceding backup. */
+/**
+ * Returns the reason why a backup cannot be restored, or undefined if it can. It plans a restore of the backup's newest
+ * revision, and of the first revision after the preceding backup.
+ */
 function whyLost(
   history: History,
   manifest: Manifest,

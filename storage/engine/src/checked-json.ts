@@ -13,7 +13,7 @@ export async function writeCheckedJson(disk: Disk, path: string, value: object):
   return bytes.length
 }
 
-/** Undefined if the checksum does not match. */
+/** Reads a file written by `writeCheckedJson`. Returns undefined if the checksum does not match. */
 export function readCheckedJson(disk: Disk, path: string): unknown {
   const file = disk.open(path, 'read')
   try {

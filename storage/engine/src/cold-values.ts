@@ -15,7 +15,10 @@ import { engineErrors } from './errors.ts'
 export const coldRetriesMax = 256
 /** The unit in which cold objects are fetched, and in which object stores verify a range. */
 export const coldChunkBytes = 1 * MiB
-/** Chunks that one probe asks for, by attempt. It starts low, since a search with real values may end sooner. */
+/**
+ * The most chunks that one probe may fetch, indexed by the number of retries so far. The limit starts low, because a
+ * search may stop sooner with the real values than it does with the probe's zeros.
+ */
 const probedChunksMax = [16, 32, 64, 128]
 /** The limit on values held by all waiting requests of a thread. */
 const heldBytesMax = 1 * GiB
@@ -24,7 +27,7 @@ let running: ColdValues | undefined
 let waitingBytes = 0
 
 export class ColdValues {
-  /** Times that the request has waited. */
+  /** How many times the request has waited for a fetch. */
   retries = 0
   readonly #held = new Map<string, Uint8Array | Error>()
   readonly #fetches = new Map<string, Promise<void>>()
@@ -32,7 +35,7 @@ export class ColdValues {
   #bytes = 0
   #isProbing = false
 
-  /** Runs an attempt of the request. */
+  /** Runs one attempt of the request. Meanwhile, `ColdValues.read` uses the values that this instance holds. */
   run<Result>(attempt: () => Result): Result {
     const outer = running
     running = this
@@ -54,12 +57,15 @@ export class ColdValues {
     this.#chunks.clear()
   }
 
-  /** As `reader.read`, for the request that is running. */
+  /** Reads a cold value like `reader.read`. If a request is running, it keeps the value for its later attempts. */
   static read(pointer: ColdPointer, reader: ColdReader): Uint8Array {
     return running === undefined ? reader.read(pointer) : running.#read(pointer, reader)
   }
 
-  /** Starts fetching the values that `reads` needs. The caller must discard all of its effects. */
+  /**
+   * Runs `reads` with zeros in place of uncached values, to start fetching all of those values at once. The caller must
+   * discard any effects of `reads`.
+   */
   static probe(reads: () => unknown): void {
     const values = running ?? new ColdValues()
     values.#isProbing = true
@@ -107,7 +113,7 @@ export class ColdValues {
     this.#bytes += pointer.bytes
   }
 
-  /** A copy, since the value is a view of a whole chunk. */
+  /** Keeps a value for this request. The value is copied, because as a view it would keep a whole chunk in memory. */
   #hold(id: string, value: Uint8Array): Uint8Array {
     const copy = new Uint8Array(value)
     this.#held.set(id, copy)
@@ -115,7 +121,10 @@ export class ColdValues {
   }
 }
 
-/** The error `engine.cold`. `fetched` resolves when reading again is worthwhile, and never rejects. */
+/**
+ * Creates the `engine.cold` error for an uncached value. `fetched` must resolve when the read should be retried, and
+ * must never reject.
+ */
 export function coldMiss(fetched: Promise<void>): Error {
   return Object.defineProperty(engineErrors.cold(), 'fetched', { value: fetched })
 }
@@ -125,7 +134,10 @@ export function coldFetchOf(error: unknown): Promise<void> | undefined {
   return isError(error) ? (error as { fetched?: Promise<void> }).fetched : undefined
 }
 
-/** Runs an operation, and reruns it after `resume` whenever it needs an uncached value. It must change nothing when it throws. */
+/**
+ * Calls `run`. Whenever it throws because a cold value is not cached, this waits for the fetch, calls `resume`, and
+ * calls `run` again. `run` must have changed nothing when it throws.
+ */
 export function retryCold<Result>(
   run: () => Result,
   resume?: () => void,
@@ -144,7 +156,10 @@ export function retryCold<Result>(
   }
 }
 
-/** Runs reads that have no effect but their result. If they miss, it starts fetching their other values too. */
+/**
+ * Runs `reads`, which must have no side effects. If one of them needs an uncached cold value, this starts fetching the
+ * values of the others too, and then rethrows.
+ */
 export function readTogether<Result>(reads: () => Result): Result {
   try {
     return reads()

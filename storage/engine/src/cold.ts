@@ -10,7 +10,7 @@ import type { RecordView } from './record.ts'
 export const coldPointerBytes = 20
 
 export interface ColdPointer {
-  /** 16 hexadecimal digits. */
+  /** The id of the object that holds the value, as 16 hexadecimal digits. */
   readonly object: string
   readonly offset: number
   readonly bytes: number
@@ -18,9 +18,12 @@ export interface ColdPointer {
 }
 
 export interface ColdReader {
-  /** A cached value. Otherwise starts fetching it and throws `coldMiss`, or `engine.cold_failed` if that has just failed. */
+  /**
+   * Returns the value if it is cached. Otherwise starts fetching it and throws `engine.cold` (see `coldMiss`), or
+   * throws `engine.cold_failed` if a fetch of it has just failed.
+   */
   read(pointer: ColdPointer): Uint8Array
-  /** Fails with `engine.cold_failed`. */
+  /** Fetches a value asynchronously. Rejects with `engine.cold_failed`. */
   fetch(pointer: ColdPointer): Promise<Uint8Array>
 }
 
@@ -83,7 +86,7 @@ export class ColdRecord implements RecordView {
     return this.keyBytes
   }
 
-  /** Resolves once `valueStart` cannot throw. */
+  /** Loads the value, so that reading `valueStart` can no longer throw. */
   async fetch(): Promise<this> {
     this.#load(await this.#reader.fetch(this.pointer))
     return this

@@ -19,9 +19,15 @@ import type { EngineTiers, Tiering } from './tiers.ts'
 
 /** The state that a read sees: a revision, `published` or `latest`. */
 export type At = number
-/** The published state, which has met its durability level. The default. */
+/**
+ * Reads the published state: the batches that have met their durability level and are visible to ordinary readers. This
+ * is the default.
+ */
 export const published: At = -1
-/** The newest state, published or not. For servers, which withhold their replies until it is published. */
+/**
+ * Reads the newest state, including batches that are not yet published. Servers use it, and withhold each reply until
+ * the state that it read is published.
+ */
 export const latest: At = -2
 
 const emptyBytes = new Uint8Array(0)
@@ -47,9 +53,9 @@ export class Change {
   /** Expiry time in Unix milliseconds, or 0 for none. The store enforces it, not the engine. */
   expiresAt = 0
   lease = 0
-  /** 0 to 255, opaque to the engine. */
+  /** A number from 0 to 255 that is stored with the record. The engine does not interpret it. */
   tag = 0
-  /** For `delete`: the reason is expiry. */
+  /** Whether a `delete` removes the key because it has expired. */
   expired = false
 }
 
@@ -62,9 +68,15 @@ export interface Batch {
   readonly revision: number
   /** Unix milliseconds. The engine stores the later of this and the previous batch's time. */
   readonly time: number
-  /** Stores `time` even if it is earlier. History must then start at this batch, because it is searched by time. */
+  /**
+   * Whether to store `time` even if it is earlier than the previous batch's. Retained history must then start at this
+   * batch, because lookups by time assume that times never decrease.
+   */
   readonly resetsTime?: boolean
-  /** Default: the previous batch's epoch. A lower one fails with `engine.stale_epoch`. */
+  /**
+   * The replication epoch (leader term), by default the previous batch's. A lower epoch fails with
+   * `engine.stale_epoch`.
+   */
   readonly epoch?: number
 }
 
@@ -83,7 +95,10 @@ export interface Range {
   readonly at?: At
 }
 
-/** The location in the log of a revision's last batch, including housekeeping batches. */
+/**
+ * The location in the log of the last batch that has a given revision. Several batches can share a revision, because
+ * housekeeping batches do not advance it (see `Batch.revision`).
+ */
 export interface StatePlace {
   readonly position: number
   /** In Unix milliseconds. */
@@ -117,7 +132,7 @@ export interface VerifyReport {
   readonly unchecked?: readonly string[]
 }
 
-/** Awaited between the slices of a long check. It may delay the check, or throw to end it. */
+/** A callback that a long verification awaits between steps. It may delay the verification, or throw to abort it. */
 export type Pace = (bytesRead: number) => Promise<void>
 
 /** A file that holds published state. Its bytes from 0 to `bytes` never change, except unused pages of a table file. */
@@ -191,24 +206,27 @@ export interface EngineStats {
 }
 
 export interface Capabilities {
-  /** Reads at an older revision, `changes` and snapshots. */
+  /** Whether the engine supports reads at older revisions, `changes` and snapshots. */
   readonly versions: boolean
   /** Batches survive a crash once `sync` resolved. */
   readonly durable: boolean
-  /** `truncateAfter` works. */
+  /** Whether the engine supports `truncateAfter`. */
   readonly truncate: boolean
-  /** `compact` works. */
+  /** Whether the engine supports `compact`. */
   readonly compaction: boolean
   /** True for a read-only engine that follows the writes of another. */
   readonly follows?: boolean
-  /** It has no rank index: `count` and `offset` step through the keys, and `sample` takes several seeks. */
+  /**
+   * True if the engine cannot find a key by its ordinal position. `count` and `offset` then step through the keys, and
+   * `sample` takes several seeks.
+   */
   readonly scansToCount?: boolean
 }
 
 export interface Space {
   /** Space still available for puts. */
   readonly freeBytes: number
-  /** Overwritten and deleted records, whether history retains them or not. */
+  /** The bytes of overwritten and deleted records, including those that history still retains. */
   readonly deadBytes: number
 }
 
@@ -258,7 +276,7 @@ export interface Log {
    * Returns undefined if it cannot sync now, in which case use `sync`.
    */
   trySync(): number | undefined
-  /** See `Store.observeSyncs`. */
+  /** Registers a callback that receives the duration of each log sync. See `Store.observeSyncs`. */
   observeSyncs?(observe: (ms: number) => void): void
   /** Lets ordinary reads see every batch up to `position`. */
   publish(position: number): void
@@ -307,7 +325,10 @@ export interface State {
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView>
   /** The number of records that `range` returns. O(log n) in the log engine, plus the changes since `at`; a table engine scans. */
   count(keyspace: Keyspace, range: Range): number
-  /** The live record at a fraction (0 to 1) of the latest keys, for uniform picks. Undefined in an empty keyspace. */
+  /**
+   * Returns the live record at `fraction` (0 to 1) of the way through the latest keys, for picking keys uniformly at
+   * random. Returns undefined if the keyspace is empty.
+   */
   sample(keyspace: Keyspace, fraction: number): RecordView | undefined
   /** Keyspaces that hold at least one key or tombstone, ascending. */
   keyspaces(): Keyspace[]
@@ -352,7 +373,10 @@ export interface Engine extends Log, State {
   readonly tiers?: EngineTiers | undefined
   /** Set once after opening, if tiers are in use. */
   tiering?: Tiering
-  /** For an engine that follows another: called soon after new batches are published. While set, it keeps the process alive. */
+  /**
+   * Called soon after a read-only engine that follows a writer has made new batches visible. Setting it keeps the
+   * process alive.
+   */
   onFollowed?: (() => void) | undefined
   close(): Promise<void>
 }

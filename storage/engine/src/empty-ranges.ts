@@ -29,7 +29,10 @@ export class EmptyRanges {
     return range
   }
 
-  /** The first part of a scan's range, in its direction, that lies between known ranges. Empty if there is none. */
+  /**
+   * Returns the first part of a scan's range, in scan order, that is not known to be empty. The result is an empty
+   * range if there is no such part.
+   */
   firstPart({ start, end, reverse }: TableRange): TableRange {
     const ranges = this.#ranges
     if (reverse) {
@@ -55,7 +58,7 @@ export class EmptyRanges {
       if (compareKeys(other.end, end) > 0) end = other.end
     }
     ranges.splice(first, after - first, { start, end })
-    // A stride that is coprime to the limit spreads evictions over all keys.
+    // Evict a range if the cache is full. A stride coprime to `rangesMax` spreads evictions over the whole list.
     if (ranges.length > rangesMax) ranges.splice((389 * this.#evictions++) % rangesMax, 1)
   }
 

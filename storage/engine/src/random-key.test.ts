@@ -1,4 +1,4 @@
-/** Random picks are fair and cheap for keys of the usual shapes, and end for any shape. */
+/** `randomKey` picks uniformly and cheaply among typical keys, and terminates for any set of keys. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

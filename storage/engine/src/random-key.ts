@@ -10,28 +10,33 @@ import type { Random } from '@orbitkv/base'
 import { prefixEnd } from '@orbitkv/bytes'
 import type { Range } from './contract.ts'
 
-/** Among this many keys, stepping to a random offset is as cheap as a walk, and exactly uniform. */
+/** With up to this many keys, stepping to a random offset is as cheap as a trie walk, and exactly uniform. */
 export const steppedKeysMax = 512
-/** A subtree of up to this many keys is read whole. It covers a prefix with ten digits after it. */
+/**
+ * A subtree of up to this many keys is read whole, as a leaf. That is enough for keys that differ only in one final
+ * decimal digit.
+ */
 const leafKeysMax = 12
 /** A key that walks reach up to this many times less often than average is still picked with uniform probability. */
 const imbalanceMax = 4
-/** After this many rejections, each one doubles the chance of acceptance. */
+/** After this many rejected walks, each further rejection doubles the chance of accepting a key. */
 const strictWalksMax = 64
-/** The branch of the key that equals a node's prefix. */
+/** A special branch that stands for the key equal to the node's prefix. */
 const endOfKey = -1
 
-/** Copies of the keys in a range. */
+/** Returns copies of the keys in a range. */
 export type ReadKeys = (range: Range) => Uint8Array[]
 
 interface Node {
   readonly prefix: Uint8Array
-  /** Bytes that may follow the prefix. Those found absent or rejected are removed. */
+  /**
+   * The byte values that may follow the prefix. A branch is removed once it is found empty or its keys are rejected.
+   */
   branches: number[]
   readonly children: Map<number, Node>
 }
 
-/** One of the `count` keys that start with a prefix. Undefined if there is none. */
+/** Picks a random key among the `count` keys that start with `prefix`. Returns undefined if there is none. */
 export function randomKey(read: ReadKeys, prefix: Uint8Array, count: number, random: Random): Uint8Array | undefined {
   const trie = new Trie(read, random)
   let root: Node | undefined
@@ -88,7 +93,7 @@ class Trie {
     return undefined
   }
 
-  /** A node, or the keys of a leaf. */
+  /** Reads the subtree under a branch. Returns its keys if they fit in a leaf, and otherwise a new node. */
   #child(node: Node, branch: number): Node | Uint8Array[] {
     if (branch === endOfKey) return [node.prefix]
     const depth = node.prefix.length

@@ -29,7 +29,7 @@ export interface RecordView {
   readonly expiresAt: number
   readonly lease: number
   readonly tag: number
-  /** A delete whose reason is expiry. */
+  /** Whether this record deletes a key because it expired. */
   readonly expired: boolean
 }
 

@@ -1,11 +1,17 @@
 /** The part of a log that replication uses: shipping batches, epochs and snapshots. */
 
-/** Holds the epoch history, so that it is truncated, compacted and copied with the data. Spec: docs/formats/replica-v1.md */
+/**
+ * The keyspace that records where each epoch (leader term) starts. As ordinary records, these entries are truncated,
+ * compacted and copied along with the data. Spec: docs/formats/replica-v1.md
+ */
 export const epochKeyspace = 5
-/** Holds the revision that history was compacted to. */
+/** The keyspace that records the revision up to which history has been compacted. */
 export const historyKeyspace = 4
 
-/** Whether a put may use the space reserved for deletes. A full store needs an election or a compaction to free space. */
+/**
+ * Whether puts in this keyspace may use the disk space reserved for deletes. Elections and history compaction write to
+ * these keyspaces, and a full store may need either before it can free space.
+ */
 export function isReserveKeyspace(keyspace: number): boolean {
   return keyspace === epochKeyspace || keyspace === historyKeyspace
 }
@@ -19,7 +25,7 @@ export interface EpochStart {
 /** Consecutive batches with their checksums, opaque to the caller. */
 export interface EncodedBatches {
   readonly bytes: Uint8Array
-  /** Position of the last one. */
+  /** The log position of the last batch. */
   readonly last: number
 }
 
@@ -29,7 +35,7 @@ export interface LogSnapshot {
   readonly revision: number
   /** Total size of the chunks. */
   readonly bytes: number
-  /** At most 1 MiB each, owned by the consumer. */
+  /** The snapshot's bytes, in chunks of at most 1 MiB. The consumer owns each chunk. */
   readonly chunks: AsyncIterable<Uint8Array>
   /** Lets compaction reclaim the snapshot's files and the log after its position. */
   release(): Promise<void>
@@ -44,8 +50,8 @@ export interface LogReplication {
   /** Appends the first batch of an epoch and returns its position. Later batches belong to it. Throws `engine.stale_epoch`. */
   startEpoch(epoch: number): number
   /**
-   * Batches after a position, published or not: at least one, more up to `bytesMax`. Undefined at the end. Throws
-   * `engine.compacted`.
+   * Reads the batches after position `after`, published or not. Returns at least one batch, and more while they fit in
+   * `bytesMax`, or undefined at the end of the log. Throws `engine.compacted` if they are no longer retained.
    */
   read(after: number, bytesMax: number): EncodedBatches | undefined
   /**
@@ -53,7 +59,10 @@ export interface LogReplication {
    * Throws `engine.bad_batch`, `engine.stale_epoch`, `engine.full`.
    */
   append(bytes: Uint8Array): number
-  /** Persists the commit position now. Publishing does so only periodically, so an idle log's mark can lag. */
+  /**
+   * Records the commit position on disk now. `publish` does so only periodically, so the recorded position of an idle
+   * log can be out of date.
+   */
   markCommitted(): void
   exportSnapshot(): Promise<LogSnapshot>
 }

@@ -15,14 +15,17 @@ import type { Clock, Disk } from '@orbitkv/runtime'
 import type { Fault, Pace, VerifyReport } from './contract.ts'
 import type { TierFile } from './tiers.ts'
 
-/** Keys have 1 byte to this many. Values have 0 bytes to a little over `valueBytesMaxMax`. */
+/** The maximum key length. A key cannot be empty. A value may be empty, or slightly longer than `valueBytesMaxMax`. */
 export const tableKeyBytesMax = 8 * 1024 + 128
 
 /** Puts and deletes in one buffer, reused by its owner. A later operation on a key replaces an earlier one. */
 export class TableBatch {
   bytes: Uint8Array = new Uint8Array(4096)
   view: DataView = new DataView(this.bytes.buffer)
-  /** Three numbers per operation: where its key starts, where its key ends and its value starts, where its value ends (-1: delete). */
+  /**
+   * Three offsets into `bytes` for each operation: the start of the key, the end of the key (where the value starts),
+   * and the end of the value, which is -1 for a delete.
+   */
   spans: Int32Array = new Int32Array(3 * 64)
   count = 0
   usedBytes = 0
@@ -38,7 +41,10 @@ export class TableBatch {
     this.bytes.set(key, start)
   }
 
-  /** Adds an operation (`valueBytes` -1: a delete) and returns the offset in `bytes` at which to write its key, then its value. */
+  /**
+   * Reserves space for an operation, and returns the offset in `bytes` at which the caller must write the key followed
+   * by the value. Pass -1 as `valueBytes` for a delete.
+   */
   add(keyBytes: number, valueBytes: number): number {
     const start = this.usedBytes
     this.usedBytes += keyBytes + Math.max(0, valueBytes)
@@ -64,7 +70,7 @@ export class TableBatch {
     return this.bytes.subarray(this.spans[3 * index], this.spans[3 * index + 1])
   }
 
-  /** Undefined for a delete. */
+  /** Returns the value of an operation, or undefined if it is a delete. */
   value(index: number): Uint8Array | undefined {
     const end = this.spans[3 * index + 2]
     return end < 0 ? undefined : this.bytes.subarray(this.spans[3 * index + 1], end)
@@ -83,11 +89,14 @@ export interface TableRange {
   readonly reverse: boolean
 }
 
-/** The caller closes a cursor before it writes or lets the event loop turn, so a cursor needs no snapshot. It may call `get` meanwhile. */
+/**
+ * Iterates over a range of a table. The caller must close the cursor before writing or yielding to the event loop, so a
+ * cursor needs no snapshot. Calling `get` while it is open is allowed.
+ */
 export interface TableCursor {
   /** Moves to the first or next entry. False at the end. */
   next(): boolean
-  /** Valid until the next call on the cursor or the table. */
+  /** The current entry's key and value are valid until the next call on the cursor or the table. */
   readonly key: Uint8Array
   readonly value: Uint8Array
   close(): void
@@ -101,14 +110,17 @@ export interface TableFile {
   readonly bytes: number
   /** Whether this name and version always identify the same content, so that an incremental backup need not copy it again. */
   readonly immutable: boolean
-  /** For a table that may reuse a name after its directory was replaced by an older copy. */
+  /**
+   * Distinguishes files that have the same name. A table needs it if it may reuse a file name after its directory was
+   * replaced by an older copy.
+   */
   readonly version?: string
 }
 
-/** Files that, copied into an empty directory, open as the table did at one moment. */
+/** A consistent snapshot of a table's files. Copying them into an empty directory gives a table that can be opened. */
 export interface TableCheckpoint {
   readonly files: readonly TableFile[]
-  /** Checks at least the named files. */
+  /** Verifies the named files, and possibly others. */
   verify?(names: readonly string[], pace: Pace): Promise<readonly Fault[]>
   release(): Promise<void>
 }
@@ -127,7 +139,7 @@ export interface TableStats {
 export interface TableFiles {
   /** The files with no entry written after a time. */
   writtenUpTo(time: number): TierFile[]
-  /** As `EngineTiers.replaceFile`. */
+  /** Replaces a file with an identical copy by calling `swap`. See `EngineTiers.replaceFile`. */
   replace(path: string, swap: () => void): void
 }
 
@@ -139,9 +151,15 @@ export interface Table {
   cursor(range: TableRange): TableCursor
   /** Applies a batch atomically; reads see it at once. The table copies what it keeps. Nothing changes if it throws. */
   write(batch: TableBatch): void
-  /** Backpressure: undefined if `write` would not stall now, otherwise resolves when it would not. Never rejects. */
+  /**
+   * Provides backpressure. Returns undefined if `write` would not stall now, and otherwise a promise that resolves once
+   * it would not. The promise never rejects.
+   */
   ready?(): Promise<void> | undefined
-  /** Undefined if reading the first `entries` of a range needs no remote fetch; otherwise fetches what it needs. */
+  /**
+   * Fetches any remote data needed to read the first `entries` entries of a range. Returns undefined if there is
+   * nothing to fetch.
+   */
   warm?(range: TableRange, entries: number): Promise<void> | undefined
   /** Makes every batch written before the call durable. Reads and writes continue meanwhile. Only one may run at a time. */
   flush(): Promise<void>
@@ -161,13 +179,16 @@ export interface Table {
 }
 
 export interface TableContext {
-  /** Exists, is locked, and belongs to the table alone. Empty for a new table. */
+  /** The table's own directory, which already exists and is locked. It is empty for a new table. */
   readonly directory: string
   readonly disk: Disk
   readonly clock: Clock
-  /** The table changes nothing in its directory, and is not written to. */
+  /** If true, the table must not modify its directory, and the caller will not write to the table. */
   readonly readOnly?: boolean
-  /** For repair, with `readOnly`: the table opens without what it cannot read, and reports that here. */
+  /**
+   * Set by repair, together with `readOnly`. The table then skips the parts that it cannot read, and reports each one
+   * to this callback.
+   */
   readonly onLoss?: (loss: TableLoss) => void
 }
 
@@ -178,7 +199,7 @@ export interface TableLoss extends Fault {
   readonly end?: Uint8Array | undefined
 }
 
-/** Whether a flush or compaction of this size leaves some of the disk to the log. */
+/** Whether the disk has room for a flush or compaction that writes `outputBytes`, with a margin left for the log. */
 export function hasRoomFor({ disk, directory }: TableContext, outputBytes: number): boolean {
   return disk.freeBytes(directory) >= (9 / 8) * outputBytes
 }

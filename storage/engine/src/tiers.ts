@@ -1,11 +1,14 @@
-/** What an engine does for tiering. `@orbitkv/tiering` decides what moves and when. Design: docs/decisions/tiering.md */
+/**
+ * The engine's interface for moving data between storage tiers. `@orbitkv/tiering` decides what moves and when. Design:
+ * docs/decisions/tiering.md
+ */
 
 import type { ColdPointer, ColdReader } from './cold.ts'
 import type { Fault, FilesHold } from './contract.ts'
 import { engineErrors } from './errors.ts'
 import type { RecordView } from './record.ts'
 
-/** Files in a store's directory: docs/formats/tiers-v1.md */
+/** The names of the tiering files in a store's directory. Spec: docs/formats/tiers-v1.md */
 export const tierCatalogName = 'tiers'
 export const copyMarkName = 'tiers.copied'
 export const keepMarkName = 'tiers.kept'
@@ -13,7 +16,7 @@ export const releaseMarkName = 'tiers.released'
 
 export interface HeldColdObject {
   readonly id: string
-  /** 0 if unknown. */
+  /** The object's size, or 0 if unknown. */
   readonly bytes: number
   /** CRC-32C of the whole object, if known. */
   readonly checksum?: number | undefined
@@ -22,14 +25,20 @@ export interface HeldColdObject {
 export interface TieredHold extends FilesHold {
   /** Present if the store has a tier catalog. */
   readonly cold?: {
-    /** The objects that the files may point to. It reads the current catalog, and is undefined if that is damaged. */
+    /**
+     * Lists the cold objects that the held files may point to, according to the current tier catalog. Returns undefined
+     * if the catalog is damaged.
+     */
     objects(): HeldColdObject[] | undefined
-    /** Keeps them until an operator releases them, for a copy whose lifetime no server knows. */
+    /**
+     * Keeps the cold objects until an operator releases them. Use it when no server knows how long the copy of the
+     * files will be needed, as with a manual backup.
+     */
     keep(): Promise<void>
   }
 }
 
-/** Selects the data written up to a time, which is the data up to a revision. */
+/** The boundary of the data to move: everything written up to `time`. `revision` is the same point as a revision. */
 export interface Cutoff {
   readonly time: number
   readonly revision: number
@@ -41,11 +50,11 @@ export interface TierFile {
   readonly bytes: number
 }
 
-/** Collects values into objects. */
+/** Packs values into objects and uploads them to cold storage. */
 export interface ColdWriter {
   /** Whether a local record's value may go to cold storage. The answer never changes. */
   accepts(record: RecordView): boolean
-  /** Copies the value. The pointer may be stored only after the next `upload`. */
+  /** Copies the record's value into the pending object. The pointer may be stored only after the next `upload`. */
   add(record: RecordView): ColdPointer
   readonly isFull: boolean
   upload(): Promise<void>
@@ -54,27 +63,27 @@ export interface ColdWriter {
 /** The engine reads cold values through this interface, includes its statistics, and stops it on close. */
 export interface Tiering extends ColdReader {
   stats(): Readonly<Record<string, string | number | boolean>>
-  /** Checks the files of tiering and every cold value. */
+  /** Verifies the tiering metadata files and every cold value. */
   verify?(): Promise<{ readonly faults: readonly Fault[]; readonly unchecked: readonly string[] }>
-  /** Resolves once it no longer uses the engine. */
+  /** Stops tiering, and resolves once it no longer uses the engine. */
   stop(): Promise<void>
 }
 
-/** Awaited between slices of work. It throws to end the work. */
+/** A callback that a long operation awaits between steps. It throws to abort the operation. */
 export type Pause = () => Promise<void>
 
 /**
- * Only one call may run at a time, concurrently with the engine's other work. A failure or crash leaves every record
- * readable.
+ * The engine operations that move data between tiers. Only one may run at a time, though the engine's other work
+ * continues meanwhile. A failure or crash leaves every record readable.
  */
 export interface EngineTiers {
   /** The files that hold nothing newer than the cutoff. It may first move such data out of the log. */
   filesUpTo(cutoff: Cutoff, pause: Pause): Promise<TierFile[]>
   /** If the file is still in use, calls `swap` to put an identical file at its path, and then reopens it. */
   replaceFile(path: string, swap: () => void): Promise<void>
-  /** Replaces values up to the cutoff by pointers. */
+  /** Moves the values written up to the cutoff to cold storage, leaving pointers in their place. */
   offload(cutoff: Cutoff, writer: ColdWriter, pause: Pause): Promise<void>
-  /** Replaces pointers by their values. */
+  /** Brings cold values back to local storage, replacing their pointers. */
   recall(reader: ColdReader, pause: Pause): Promise<void>
   /** Every object that the store can still point to, even after a crash. */
   referencedObjects(pause: Pause): Promise<Set<string>>

@@ -35,7 +35,10 @@ export interface AzureOptions {
   readonly connectionString?: string | undefined
 }
 
-/** `target` is `azure://CONTAINER/PREFIX`. Errors: `objects.bad_target`, `objects.azure_sdk_missing`. Makes no request. */
+/**
+ * Opens the object store at `azure://CONTAINER/PREFIX`, without making a request. Throws `objects.bad_target` or
+ * `objects.azure_sdk_missing`.
+ */
 export async function openAzureObjects(target: string, options: AzureOptions): Promise<ObjectStore> {
   const { clock, connectionString = process.env.AZURE_STORAGE_CONNECTION_STRING ?? '' } = options
   const [container = '', ...names] = target.slice('azure://'.length).split('/')
@@ -51,7 +54,7 @@ export async function openAzureObjects(target: string, options: AzureOptions): P
     const client = new sdk.ContainerClient(connectionString, container, { retryOptions })
     return withUploadedFolders(new AzureObjects(client, prefix, clock), clock)
   } catch {
-    // The SDK's message may quote the key.
+    // Discard the SDK's error, because its message may contain the account key.
     throw refuse('AZURE_STORAGE_CONNECTION_STRING is not a valid connection string')
   }
 }
@@ -82,7 +85,7 @@ class AzureObjects implements ObjectStore {
         await blob.upload(bytes, bytes.length, { ...sdk, metadata, conditions, blobHTTPHeaders })
       } catch (error) {
         if (kindOf(error as SdkError) !== 'exists') throw error
-        // An earlier attempt whose response was lost may have created it.
+        // An earlier attempt whose response was lost may have created the blob. Matching checksums mean success.
         if ((await blob.getProperties(sdk)).metadata?.orbit_crc32c !== checksums) throw error
       }
     })
@@ -110,7 +113,7 @@ class AzureObjects implements ObjectStore {
       }
     })
     const range = new Uint8Array(body.buffer, body.byteOffset, body.length).subarray(start - from, end - from)
-    // Tools that copy objects often drop their metadata.
+    // Tools that copy objects often drop their metadata. Without checksums, the bytes are returned unverified.
     if (metadata.orbit_bytes === undefined) return range
     const corrupt = (offset: number, problem: string): Error =>
       objectsErrors.corrupt({ key, where: this.where, offset, problem })
@@ -156,12 +159,12 @@ class AzureObjects implements ObjectStore {
     await this.#request('deleting', key, signal, (sdk) => blob.deleteIfExists(sdk))
   }
 
-  /** An upload is a single request, and leaves nothing behind. */
+  /** There is nothing to remove: an upload is a single request, so it leaves no temporary data. */
   async sweep(): Promise<number> {
     return 0
   }
 
-  /** The SDK shares its connections within the process. */
+  /** There is nothing to close, because the SDK shares its connections across the process. */
   close(): void {}
 
   #blob(key: string): import('@azure/storage-blob').BlockBlobClient {

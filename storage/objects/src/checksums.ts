@@ -11,7 +11,7 @@ import { crc32c } from '@orbitkv/bytes'
 import type { Clock } from '@orbitkv/runtime'
 
 export const blockBytes = 1 * MiB
-/** Keeps the checksums within S3's 2 KB limit on metadata. */
+/** The maximum object size. It keeps an object's checksums within S3's 2 KB limit on metadata. */
 export const objectBytesMax = 256 * MiB
 /** Blocks checksummed per turn of the event loop. */
 const blocksPerTurn = 4

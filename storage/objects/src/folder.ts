@@ -26,11 +26,14 @@ import type { ListOptions, ObjectInfo, ObjectStore, PutOptions } from './types.t
 
 const stagedSuffix = '.new'
 const stagedName = /\.object\.[0-9a-f]{8}\.new$/
-/** The last segment of every key that OrbitKV writes has a long number or id. Other files are not downloaded objects. */
+/**
+ * Matches the names of files that may be objects downloaded from a bucket. The last segment of every key that OrbitKV
+ * writes contains a long number or id, so other files are ignored.
+ */
 const downloadedName = /^(?!lock\.).*[0-9a-f]{12}/
 /** Bytes read or written per turn of the event loop. */
 const stepBytes = blockBytes
-/** Another process holds the lock only while it writes a small object. */
+/** A few retries suffice, because another process holds the folder's lock only while it writes a small object. */
 const lockRetries = 10
 
 export interface FolderOptions {
@@ -43,7 +46,7 @@ export interface FolderOptions {
 interface Opened {
   readonly file: DiskFile
   readonly bytes: number
-  /** Undefined for a downloaded object. */
+  /** Undefined for a file that was downloaded from a bucket, which has no checksums. */
   readonly checksums: Uint32Array | undefined
 }
 
@@ -160,7 +163,7 @@ export class FolderObjects implements ObjectStore {
     }
   }
 
-  /** The names in a folder, which need not exist. Undefined for a file. */
+  /** Lists the names in a folder. Returns an empty list if the path does not exist, and undefined if it is a file. */
   #names(path: string): string[] | undefined {
     try {
       return entriesOf(this.#options.disk, path)
@@ -193,7 +196,7 @@ export class FolderObjects implements ObjectStore {
     return `${this.#path}/${key}${suffix}`
   }
 
-  /** The files that hold an object. The first takes precedence. */
+  /** Lists the existing files for a key: `KEY.object`, which takes precedence, and a downloaded file named `KEY`. */
   #filesOf(key: string): string[] {
     const { disk } = this.#options
     const downloaded = `${this.#path}/${key}`

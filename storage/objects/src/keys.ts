@@ -4,7 +4,7 @@ import { objectsErrors } from './errors.ts'
 
 const keyBytesMax = 512
 
-/** Throws `objects.bad_key`. */
+/** Throws `objects.bad_key` if the key is too long or has an invalid segment. */
 export function checkKey(key: string): void {
   const names = key.split('/')
   const wrong = names.find((name) => !/^[A-Za-z0-9_][A-Za-z0-9._-]*$/.test(name))

@@ -42,7 +42,10 @@ export function encodeTail(bytes: number, checksums: Uint32Array): Uint8Array {
   return tail
 }
 
-/** `end` holds the last `tailBytesMax` bytes of a file of `size` bytes, or all of a shorter one. */
+/**
+ * Decodes the checksums and footer of an object file, or describes the damage. `end` holds the last `tailBytesMax`
+ * bytes of the file, or all of a shorter file. `size` is the file's size.
+ */
 export function decodeTail(end: Uint8Array, size: number): Tail | { offset: number; problem: string } {
   const damaged = (problem: string) => ({ offset: Math.max(0, size - footerBytes), problem })
   const at = end.length - footerBytes

@@ -1,4 +1,4 @@
-/** Reads that outlast throttling and short outages, for work that is costly to start again, such as a restore. */
+/** Retries reads through throttling and short outages, for work that is costly to restart, such as a restore. */
 
 import { minute, OrbitError } from '@orbitkv/base'
 import { type RetryOptions, retrying } from './retry.ts'

@@ -42,7 +42,8 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   const status = $metadata?.httpStatusCode ?? 0
   const reason = [name === 'Error' ? code : name, message].filter((part) => part !== '').join(': ')
   const transient = (kind: Kind): Failure => ({
-    // An error from a response body has no metadata.
+    // Retry only what the SDK has not retried: a conflict between conditional writes (409), or an error while reading
+    // the response body, which has no `$metadata`.
     isRetryable: $metadata?.attempts === undefined || status === 409,
     error: (rounds) => objectsErrors[kind]({ ...request, attempts: rounds - 1 + attemptsOf(error), reason }, error),
   })

@@ -69,7 +69,10 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
   const until = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { abortSignal: signal })
   let hasOwnKey: boolean | undefined
 
-  /** The AES256 header would override a bucket's KMS key, so it is sent only to buckets without one. */
+  /**
+   * Returns the encryption header for an upload. The AES256 header would override a bucket's KMS key, so it is sent
+   * only to buckets without one.
+   */
   async function encryption(signal: AbortSignal | undefined): Promise<{ ServerSideEncryption?: 'AES256' }> {
     if (!config.enableServerSideEncryption) return {}
     hasOwnKey ??= await client.send(new sdk.GetBucketEncryptionCommand({ Bucket }), until(signal)).then(
@@ -80,7 +83,8 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
         // AWS encrypts every bucket by default, so there the header is safe to omit when the setting cannot be read.
         if (error.name === 'AccessDenied') return /(^|\.)amazonaws\.com(\.cn)?$/.test(hostOf(endpoint))
         if (error.name !== 'NoSuchBucket' && [404, 405, 501].includes(statusOf(error) ?? 0)) return false
-        // Unknown for now. If the write fails for the same reason it reports it, and the next write asks again.
+        // The setting is unknown for now, so the next write asks again. If the cause also affects this write, the write
+        // reports the error.
         if ([400, 403].includes(statusOf(error) ?? 0)) return undefined
         throw error
       },
@@ -158,7 +162,7 @@ function hostOf(endpoint: string | undefined): string {
   return endpoint === undefined ? 'amazonaws.com' : new URL(endpoint).hostname
 }
 
-/** The full URL; undefined for AWS. */
+/** Returns the endpoint as a full URL, or undefined to use AWS's default. */
 function endpointOf({ endpoint, enableSsl }: S3Config): string | undefined {
   if (endpoint === '') return undefined
   const url = endpoint.includes('://') ? endpoint : `${enableSsl ? 'https' : 'http'}://${endpoint}`

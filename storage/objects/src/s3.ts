@@ -70,7 +70,8 @@ class S3Objects implements ObjectStore {
         if (body.length > 2 * partBytes) await this.#putParts(key, body, options)
         else await this.#requests.put(this.#prefix + key, body, options)
       } catch (error) {
-        // An earlier attempt whose response was lost may have created it.
+        // An earlier attempt whose response was lost may have created the object. If this was a retry and the stored
+        // checksums match, the write has succeeded.
         if (attempt + attemptsOf(error) === 2 || !isAlreadyPresent(error)) throw error
         const { metadata: found } = await this.#requests.head(this.#prefix + key, signal)
         if (found['orbit-crc32c'] !== checksums) throw error
@@ -137,7 +138,7 @@ class S3Objects implements ObjectStore {
     })
   }
 
-  /** Returns undefined if the object ends before `from`, a range that services reject. */
+  /** Reads the bytes `[from, to)`. Returns undefined if `from` is past the object's end, where services answer 416. */
   async #blocks(
     key: string,
     from: number,
@@ -184,7 +185,7 @@ class S3Objects implements ObjectStore {
       try {
         await this.#requests.delete(this.#prefix + key, signal)
       } catch (error) {
-        // For an absent object Google Cloud Storage answers 404, and S3 204.
+        // Google Cloud Storage answers 404 for an absent object, whereas S3 answers 204.
         if (!isMissing(error)) throw error
       }
     })
@@ -211,7 +212,7 @@ class S3Objects implements ObjectStore {
       classifyFailure(error, name),
     )
     if (signal === undefined) return work
-    // The SDK does not watch the signal while it waits between attempts.
+    // The SDK ignores the signal while it waits between attempts, so reject here as soon as it is aborted.
     return new Promise((resolve, reject) => {
       const stop = (): void => reject(objectsErrors.stopped(name))
       signal.addEventListener('abort', stop, { once: true })
@@ -241,7 +242,7 @@ class S3Objects implements ObjectStore {
   }
 }
 
-/** Tools that copy objects often drop their metadata. */
+/** Whether the object still has its checksums. Tools that copy objects often drop the metadata that holds them. */
 function hasChecksums({ metadata }: S3Response): boolean {
   return metadata['orbit-bytes'] !== undefined
 }

@@ -32,7 +32,10 @@ const googleSettings = {
   enableServerSideEncryption: false,
 }
 
-/** Fails with `objects.bad_target`, or if the SDK is missing. Makes no request. */
+/**
+ * Opens the object store that `target` names, without making a request. Throws if the target is invalid
+ * (`objects.bad_target`) or the service's SDK is not installed.
+ */
 export async function openObjects(target: string, options: OpenObjectsOptions): Promise<ObjectStore> {
   if (target === '')
     throw objectsErrors.bad_target({ target: "''", problem: 'specify a directory or s3://BUCKET/PREFIX' })
@@ -56,7 +59,7 @@ export async function openObjects(target: string, options: OpenObjectsOptions): 
 function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Config {
   const [path = '', query = ''] = target.slice('s3://'.length).split('?', 2)
   const [bucket = '', ...rest] = path.split('/')
-  // The message below would quote a part of the secret.
+  // Reject credentials first, because the error for an invalid bucket name would quote part of the secret.
   if (bucket.includes(':') && path.includes('@')) {
     throw objectsErrors.bad_target({ target, problem: 'credentials belong in the environment, not in the target' })
   }

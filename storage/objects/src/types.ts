@@ -20,7 +20,7 @@ export interface PutOptions extends RequestOptions {
 }
 
 export interface ListOptions extends RequestOptions {
-  /** Lists each folder as its name and a slash, instead of the keys in it. */
+  /** If true, each subfolder is listed as its name followed by a slash, instead of the keys in it. */
   readonly shallow?: boolean
 }
 
@@ -42,7 +42,7 @@ export interface ObjectStore {
   head(key: string, options?: RequestOptions): Promise<ObjectInfo | undefined>
   /** Lists the keys with a prefix, in byte order within each folder. */
   list(prefix: string, options?: ListOptions): AsyncIterable<string>
-  /** Succeeds even if the object does not exist. */
+  /** Deletes an object. Succeeds even if the object does not exist. */
   delete(key: string, options?: RequestOptions): Promise<void>
   /**
    * Removes the temporary files that crashed writers left in a folder, and resolves to their number. A concurrent write

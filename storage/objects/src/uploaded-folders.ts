@@ -1,6 +1,7 @@
 /**
- * Lets a bucket read an object folder (folder.ts) that another tool has uploaded to it. Such objects are named `KEY.object`
- * and end with their checksums (object-file.ts). If both exist, `KEY` was written later and takes precedence.
+ * Wraps a bucket so that it can also read the files of a local object store (folder.ts) that another tool has uploaded
+ * to it. Such objects are named `KEY.object` and end with their checksums (object-file.ts). If both `KEY` and
+ * `KEY.object` exist, `KEY` was written later and takes precedence.
  */
 
 import { hasCode } from '@orbitkv/base'

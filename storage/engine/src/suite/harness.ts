@@ -1,4 +1,4 @@
-/** What the contract suites share. */
+/** Helpers that the engine contract's test suites share. */
 
 import { test } from 'node:test'
 import { encodeText } from '@orbitkv/bytes'

@@ -32,7 +32,7 @@ export async function runModel(start: Engine, options: ModelOptions): Promise<Mo
   const model = new ReferenceModel()
   let engine = start
   let time = 1_000_000
-  /** Few prefixes and lengths, so that keys collide, share prefixes and are prefixes of one another. */
+  /** Makes a key from a few prefixes and lengths, so that keys often collide or are prefixes of one another. */
   const someKey = (): Uint8Array => {
     const prefix = random.pick([[], [0], [255, 255], [117, 115, 101, 114, 58], [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]])
     const tail = random.bytes(random.between(0, 3)).map((byte) => byte & 7)
@@ -135,7 +135,7 @@ export function compareEngines(engine: Engine, model: ReferenceModel): void {
   }
 }
 
-/** Returns the number of records. */
+/** Asserts that the engine and the model return the same records for a range, and returns their number. */
 function sameRange(engine: Engine, model: ReferenceModel, keyspace: number, range: Range): number {
   const expected = model.range(keyspace, range)
   let seen = 0
@@ -149,7 +149,7 @@ function sameRecord(record: RecordView | undefined, expected: ModelRecord | unde
     assert.equal(record === undefined ? 'absent' : 'there', expected === undefined ? 'absent' : 'there')
     return
   }
-  // `deepEqual` only describes a difference: this runs millions of times.
+  // This runs millions of times, so the slow `deepEqual` is called only to report a mismatch.
   const [key, value] = [copyKey(record), copyValue(record)]
   if (Buffer.compare(key, expected.key) !== 0) assert.deepEqual(key, expected.key)
   if (Buffer.compare(value, expected.value) !== 0) assert.deepEqual(value, expected.value)

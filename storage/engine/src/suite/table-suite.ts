@@ -10,7 +10,10 @@ type Model = Map<string, string>
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text, 'latin1'))
 const textOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString('latin1')
 
-/** `newContext` gives an empty directory each time, all on one disk. */
+/**
+ * Declares the tests that every `Table` must pass. Each call of `newContext` must return a new, empty directory on the
+ * same disk.
+ */
 export function tableSuite(
   name: string,
   open: OpenTable,
@@ -71,7 +74,7 @@ export function tableSuite(
   })
 }
 
-/** Keys that collide, are prefixes of each other, and reach the limit. */
+/** Makes a random key. Keys often collide or are prefixes of each other, and some reach the maximum length. */
 function someKey(random: Random): string {
   const length = random.chance(4) ? random.pick([1898, 1899, 1900, 4000, tableKeyBytesMax - 3]) : 0
   const tail = Array.from({ length: random.between(1, 3) }, () => random.pick(['\0', 'a', 'k', '\xfe'])).join('')
