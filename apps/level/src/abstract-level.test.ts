@@ -18,7 +18,8 @@ const suite = createRequire(import.meta.url)('abstract-level/test') as (options:
 
 /** The suite creates 1,400 stores, so they are small and on a simulated disk. orbit-level.test.ts uses the real disk. */
 class SmallLevel extends OrbitLevel {
-  // Not passed through the constructor's options, because the suite inspects those.
+  // The store options are added here instead of in the constructor, because the suite inspects the constructor's
+  // options.
   override _open(options: Parameters<OrbitLevel['_open']>[0]): Promise<void> {
     return super._open({ ...options, store: { ...smallStore, disk } })
   }

@@ -13,7 +13,7 @@ import { type Format, fromBytes, toBytes } from './formats.ts'
 import type { OrbitLevel } from './orbit-level.ts'
 import type { OrbitSnapshot } from './snapshot.ts'
 
-/** Entries read between two turns of the event loop. */
+/** The number of entries to read before yielding to the event loop. */
 const entriesPerTurn = 512
 
 export interface IteratorOptions extends RangeOptions {
@@ -31,7 +31,7 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
   readonly #options: IteratorOptions
   readonly #bounds: Bounds
   readonly #reader: Reader
-  /** The implicit snapshot, which is closed with the iterator. */
+  /** The snapshot that the iterator took itself, if the caller gave none. It is closed with the iterator. */
   readonly #own: { close(): void } | undefined
   /** The range that is left to scan. Undefined after a seek outside the bounds. */
   #rest: Bounds | undefined

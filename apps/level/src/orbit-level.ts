@@ -1,8 +1,8 @@
 /**
  * OrbitKV as an abstract-level database. Each OrbitLevel opens one embedded store and uses its default keyspace.
  *
- * Every operation reads its keys and values before it returns. Iterators and explicit snapshots use snapshots of the store,
- * so they never see later writes.
+ * Every operation reads its key and value arguments before it returns. Iterators and explicit snapshots use snapshots
+ * of the store, so they never see later writes.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -91,7 +91,10 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
     this.#store = await open(this.location, { ...store, createIfMissing })
   }
 
-  /** Only opening can distinguish a store from an unrelated directory, or from a store that is damaged or in use. */
+  /**
+   * Checks whether a store exists by trying to open it. Nothing else can distinguish a store from an unrelated
+   * directory, or from a store that is damaged or in use.
+   */
   async #exists(store: Omit<OpenOptions, 'createIfMissing'>): Promise<boolean> {
     try {
       const found = await open(this.location, { ...store, createIfMissing: false })
@@ -187,7 +190,7 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
     })
   }
 
-  /** A range delete would remove the keys of collections and orphan their elements. */
+  /** Throws if the range holds a Redis collection. A range delete would remove its key and orphan its elements. */
   #assertNoCollections(gte: Uint8Array, end: Uint8Array | undefined): void {
     const range = end === undefined ? { gte } : { gte, lt: end }
     for (const { tag, bytes, keyStart, keyBytes } of this.store.owner.range(defaultKeyspace, range)) {

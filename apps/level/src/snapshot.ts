@@ -3,7 +3,7 @@
 import { AbstractSnapshot } from 'abstract-level'
 import type { Snapshot } from 'orbitkv'
 
-/** The type declarations omit the constructor's argument, which names the database that owns the snapshot. */
+/** abstract-level's type declarations omit the constructor's argument, which names the snapshot's database. */
 const Base = AbstractSnapshot as unknown as new (options: object) => AbstractSnapshot
 
 export class OrbitSnapshot extends Base {

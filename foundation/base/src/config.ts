@@ -15,7 +15,7 @@ export const configErrors: ErrorTable<'invalid'> = defineErrors('config', {
 export interface Setting<Value> {
   readonly kind: 'bytes' | 'count' | 'duration' | 'flag' | 'text' | 'choice'
   readonly default: Value
-  /** Why the setting exists or why this default; printed by `orbit config check` and in the docs. */
+  /** The reason for the setting or for its default. It is printed by `orbit config check` and in the docs. */
   readonly why: string
   readonly min?: number
   readonly max?: number
@@ -175,7 +175,7 @@ export function choice<const Choice extends string>(spec: {
   }
 }
 
-/** `valueBytesMax` → `value_bytes_max`: the name of a setting in files and environment variables. */
+/** Converts a setting's name to its form in files and environment variables: `valueBytesMax` → `value_bytes_max`. */
 export function snakeCase(name: string): string {
   return name.replace(/[A-Z]/g, (capital) => `_${capital.toLowerCase()}`)
 }

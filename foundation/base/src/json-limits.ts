@@ -1,4 +1,7 @@
-/** Bounds JSON before it is parsed: JSON.parse blocks the thread for seconds on millions of tiny or nested values. */
+/**
+ * Limits the depth and value count of JSON before it is parsed, because JSON.parse blocks the thread for seconds on
+ * millions of tiny or nested values.
+ */
 
 export interface JsonLimits {
   readonly depthMax: number
@@ -9,7 +12,7 @@ const [quote, backslash, comma, openArray, closeArray, openObject, closeObject] 
   char.charCodeAt(0),
 )
 
-/** The first limit that the UTF-8 text exceeds, if any. Does not check its syntax. */
+/** Returns the name of the first limit that the UTF-8 JSON text exceeds, if any. It does not check the syntax. */
 export function exceededJsonLimit(text: Uint8Array, { depthMax, valuesMax }: JsonLimits): keyof JsonLimits | undefined {
   let depth = 0
   let values = 0

@@ -1,9 +1,12 @@
-/** Runs asynchronous tasks one at a time, in order of arrival. Callers bound the queue. */
+/** Runs asynchronous tasks one at a time, in order of arrival. The queue has no limit, so callers must impose one. */
 
 export class Mutex {
   #last: Promise<unknown> = Promise.resolve()
 
-  /** Starts `task` once all earlier ones have settled, and never in the caller's own turn. A task must not wait for a later one. */
+  /**
+   * Runs `task` once all earlier tasks have settled, and never synchronously. A task must not wait for a later task,
+   * which would deadlock.
+   */
   run<Result>(task: () => Result | Promise<Result>): Promise<Result> {
     const result = this.#last.then(task)
     // The caller of `run` gets the failure; the next task only needs to know that this one has ended.

@@ -51,14 +51,16 @@ export class Random {
   }
 }
 
-/** Changing it changes the seeds of every random test. */
+/** The base from which test seeds are derived by default. Changing it changes the seeds of every random test. */
 const fixedSeed = 20_813
 
 /**
- * The seeds of a random test: those kept because they once failed, then `fresh` more. These depend only on `name`, so
- * a commit that passes once passes again. A test prints its seed, so that a failure can be replayed.
+ * Returns the seeds for a random test: the `kept` seeds, which once exposed a failure, then `fresh` generated ones. By
+ * default the generated seeds depend only on `name`, so a commit that passes once passes again. A test prints its seed,
+ * so that a failure can be replayed.
  *
- * ORBIT_SEED runs one seed alone. TEST_SEEDS=new draws new seeds, and ORBIT_FUZZ_SEEDS draws at least that many.
+ * ORBIT_SEED=N runs only seed N. TEST_SEEDS=new generates different seeds on each run. ORBIT_FUZZ_SEEDS=N does the
+ * same, and generates at least N of them.
  */
 export function seedsFor(name: string, { kept, fresh }: { kept: readonly number[]; fresh: number }): number[] {
   const { ORBIT_SEED: only, ORBIT_FUZZ_SEEDS: count, TEST_SEEDS: mode } = process.env

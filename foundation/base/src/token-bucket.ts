@@ -1,4 +1,4 @@
-/** A rate limit. The bucket starts full and may go into debt, so a cost can be charged after the work is done. */
+/** A token bucket rate limiter. It starts full and may go negative, so a cost can be charged after the work is done. */
 
 import { second } from './units.ts'
 
@@ -11,13 +11,13 @@ export class TokenBucket {
   #tokens: number
   #filledAtMs = Number.NEGATIVE_INFINITY
 
-  /** A rate of 0 means no limit. The bucket holds what accrues in `burstMs`. */
+  /** A rate of 0 means no limit. The bucket's capacity is the number of tokens that accrue in `burstMs`. */
   constructor(perSecond: number, burstMs: number = second) {
     this.#perSecond = perSecond
     this.#tokens = this.#capacity = (perSecond * burstMs) / second
   }
 
-  /** Whole milliseconds until the bucket holds `tokens`; by default, until it is out of debt. */
+  /** Returns the whole milliseconds until the bucket holds `tokens`: by default, until it is no longer negative. */
   waitMs(nowMs: number, tokens = 0): number {
     if (this.#perSecond === 0) return 0
     this.#fill(nowMs)

@@ -91,7 +91,7 @@ describe('amounts of bytes', () => {
   test('a formatted amount is within 5% of the value and stays below the next unit', () => {
     fc.assert(
       fc.property(fc.double({ min: 0, max: 1, noNaN: true }), (fraction) => {
-        // Distributed evenly over the orders of magnitude.
+        // Spread the test values evenly over the orders of magnitude.
         const bytes = Math.floor(2 ** (fraction * 53)) - 1
         const [number, unit] = formatBytes(bytes).split(' ') as [string, string]
         const unitBytes = 1024 ** ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'].indexOf(unit)

@@ -27,12 +27,14 @@ const byteUnits: Record<string, number> = {
 
 const durationUnits: Record<string, number> = { '': 1, ms: 1, s: second, m: minute, min: minute, h: hour, d: day }
 
-/** `64MiB`, `1 GB`, `4096` → bytes; undefined when it is not an amount. */
+/** Parses a size such as `64MiB`, `1 GB` or `4096` into bytes. Returns undefined if the text is invalid. */
 export function parseBytes(text: string): number | undefined {
   return parseAmount(text, byteUnits)
 }
 
-/** `100ms`, `5 s`, `1h`, `250` (ms) → milliseconds; undefined when it is not a duration. */
+/**
+ * Parses a duration such as `100ms`, `5 s`, `1h` or `250` (ms) into milliseconds. Returns undefined if it is invalid.
+ */
 export function parseDuration(text: string): number | undefined {
   return parseAmount(text, durationUnits)
 }
@@ -44,7 +46,7 @@ function parseAmount(text: string, units: Record<string, number>): number | unde
   return Object.hasOwn(units, unit) ? Math.round(Number(match[1]) * units[unit]) : undefined
 }
 
-/** 1536 → `1.5 KiB`. */
+/** Formats a byte count in binary units. For example, 1536 becomes `1.5 KiB`. */
 export function formatBytes(bytes: number): string {
   const names = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
   let value = bytes
@@ -57,7 +59,7 @@ export function formatBytes(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${names[unit]}`
 }
 
-/** 90500 → `1m 31s`; below a second in ms. */
+/** Formats a duration given in milliseconds, for example as `250 ms`, `1.5 s` or `1m 31s`. */
 export function formatDuration(ms: number): string {
   // Compare rounded values, so that the output is never `1000 ms` or `60.0 s`.
   if (Math.round(ms) < second) return `${Math.round(ms)} ms`

@@ -8,7 +8,7 @@
 import { minute } from '@orbitkv/base'
 import { LruMap } from './lru-map.ts'
 
-/** Who acted. */
+/** Who performed an action, and from where. */
 export interface AuditSubject {
   readonly protocol: string
   readonly user: string
@@ -17,7 +17,7 @@ export interface AuditSubject {
 
 export interface AuditEvent extends AuditSubject {
   readonly event: 'login' | 'user' | 'admin'
-  /** The command, route or method, or for `user`: `created`, `changed` or `deleted`. */
+  /** The command, route or method. For a `user` event, it is `created`, `changed` or `deleted`. */
   readonly action: string
   /** `allowed`: the command passed the access check, and its result is not known. `locked`: refused by the login guard. */
   readonly outcome: 'ok' | 'allowed' | 'failed' | 'denied' | 'locked'
@@ -37,7 +37,7 @@ const rememberedMax = 10_000
 const textCharsMax = 1024
 
 export class AuditLog {
-  /** Nothing is recorded while this is undefined. It must not throw. */
+  /** Writes an entry to the log, and must not throw. While it is undefined, nothing is recorded. */
   write: ((entry: AuditEntry, nowMs: number) => void) | undefined
   readonly #written = new LruMap<{ readonly atMs: number; repeats: number }>(rememberedMax)
 
@@ -51,7 +51,7 @@ export class AuditLog {
 
   /** Returns undefined if the event should be suppressed, and otherwise the number suppressed before it. */
   #countRepeat({ protocol, user, address, action, outcome }: AuditEvent, nowMs: number): number | undefined {
-    // Ignore the user name when locked: a locked address can send any number of different names.
+    // Ignore the user name for a lockout, because a locked-out address can send any number of different names.
     const key = [protocol, address, action, outcome, outcome === 'locked' ? '' : user.slice(0, textCharsMax)].join(' ')
     const last = this.#written.get(key)
     if (last !== undefined && Math.abs(nowMs - last.atMs) < repeatMs) {

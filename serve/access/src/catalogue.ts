@@ -8,15 +8,15 @@
 import { assert } from '@orbitkv/base'
 
 export interface CatalogueEntry {
-  /** In lower case. */
+  /** The command's name, in lower case. */
   readonly name: string
-  /** What Redis calls categories, without the `@`. */
+  /** The command's ACL categories, without the leading `@`. */
   readonly classes: readonly string[]
   /** Whether it can run without authentication, as the login commands must. */
   readonly isOpen: boolean
   /** Whether it accesses pub/sub channels. */
   readonly usesChannels?: boolean
-  /** An earlier entry that this one was split from. A rule for that command also applies to this one. */
+  /** The name of an earlier entry that this command was split from. Rules for that entry also apply to this one. */
   readonly partOf?: string
 }
 
@@ -78,7 +78,7 @@ export class Catalogue {
     return this.#numbers.size
   }
 
-  /** Undefined for an unknown command. */
+  /** Returns a command's number, or undefined if the command is unknown. */
   numberOf(name: string): number | undefined {
     return this.#numbers.get(name)
   }

@@ -1,8 +1,8 @@
 /**
- * The commands that a selector allows: a bitmap for checks, and the ordered rules for display.
+ * The set of commands that an ACL selector allows, held as a bitmap for checks and as a list of rules for display.
  *
- * Invariant: applying the rules in order to an empty set gives the bitmap. A new rule replaces the earlier ones that it
- * overrides, so the text does not grow with every change.
+ * Invariant: applying the rules in order to an empty set gives the bitmap. A new rule replaces the earlier rules that
+ * it overrides, so the list does not grow with every change.
  */
 
 import type { Catalogue } from './catalogue.ts'
@@ -40,7 +40,10 @@ export class CommandSet {
     return copy
   }
 
-  /** `firstArgument` returns the argument after the command name, and is called only if a rule needs it. */
+  /**
+   * Whether a command is allowed. `firstArgument` returns the argument after the command name, and is called only if a
+   * rule needs it.
+   */
   allows(number: number, firstArgument: () => string | undefined): boolean {
     if (this.#allowed[number] === 1) return true
     const texts = this.#firstArguments.get(number)
@@ -100,7 +103,10 @@ export class CommandSet {
     this.#allowedCount += isAllowed ? 1 : -1
   }
 
-  /** Omits a command rule that the remaining rules imply. Category rules are kept, since a later version may add members. */
+  /**
+   * Appends a rule and removes the earlier rules that it overrides. A command rule that the remaining rules already
+   * imply is omitted. Category rules are always kept, since a later version may add commands to the category.
+   */
   #addRule(name: string, isAllowed: boolean): void {
     this.#rules = this.#rules.filter((rule) => {
       const earlier = rule.slice(1)
@@ -109,7 +115,7 @@ export class CommandSet {
     if (name[0] === '@' || !this.#followsFromRest(name, isAllowed)) this.#rules.push(`${isAllowed ? '+' : '-'}${name}`)
   }
 
-  /** Whether the remaining rules already give this result for a command. */
+  /** Whether the current rules already allow or deny a command and all its subcommands, as `isAllowed` specifies. */
   #followsFromRest(name: string, isAllowed: boolean): boolean {
     const follows = (number: number): boolean => {
       let answer = false

@@ -1,7 +1,7 @@
 /** The log of recent denials behind ACL LOG: what was tried, by whom and how often. It holds no passwords. */
 
 export type DenialReason = 'auth' | 'command' | 'key' | 'channel'
-/** Where the command came from. */
+/** Whether the command was issued directly, inside MULTI or from a Lua script. */
 export type DenialContext = 'toplevel' | 'multi' | 'lua'
 
 export interface DenialEntry {

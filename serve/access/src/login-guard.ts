@@ -1,12 +1,14 @@
 /**
- * Throttles password guessing. After several failures an address, and later a user at any address, must wait before the next
- * attempt. The wait doubles with each failure, up to the lockout time. Early attempts are refused without checking the
- * password.
+ * Throttles password guessing. After several failed logins, an address must wait before its next attempt. After more
+ * failures, so must the user name, from any address. The wait doubles with each failure, up to the lockout time.
+ * Attempts made during the wait are refused without checking the password.
  *
- * 1. The same wrong password counts only once. A client that repeats a stale one learns nothing, and must not lock out
- *    others at its address.
- * 2. A user is counted separately at each address where it has logged in, so attackers elsewhere cannot lock it out there.
- * 3. A correct password resets only that user at that address. Otherwise one account would allow guessing at all others.
+ * 1. Repeating the same wrong password counts as one failure. A client that retries a stale password learns nothing,
+ *    and must not lock out other clients at its address.
+ * 2. A user's failures are counted separately at each address where that user has logged in before, so that attackers
+ *    elsewhere cannot lock the user out there.
+ * 3. A correct password resets only the count for that user at that address. Otherwise, an attacker with one valid
+ *    account could keep resetting the count while guessing other users' passwords.
  * 4. Memory is bounded for any number of addresses and names.
  */
 
@@ -17,7 +19,7 @@ import { LruMap } from './lru-map.ts'
 
 /** The maximum number of addresses or names remembered. The least recently used are dropped. */
 const entriesMax = 10_000
-/** A user is locked after this multiple of the failures that lock an address. */
+/** A user is locked out after this many times as many failures as an address. */
 const userFactor = 10
 
 interface Failures {
@@ -31,16 +33,16 @@ export class LoginGuard {
   readonly #limits: AccessLimits
   readonly #byAddress = new LruMap<Failures>(entriesMax)
   readonly #byUser = new LruMap<Failures>(entriesMax)
-  /** Keyed by user and address, for pairs that have logged in successfully. */
+  /** Failures of each pair of user and address that has logged in successfully before (rule 2). */
   readonly #known = new LruMap<Failures>(entriesMax)
-  /** Digests of user, address and wrong password. */
+  /** Digests of the (user, address, wrong password) combinations that have already been counted (rule 1). */
   readonly #wrong = new LruMap<true>(entriesMax)
 
   constructor(limits: AccessLimits) {
     this.#limits = limits
   }
 
-  /** 0 if an attempt may be made now; otherwise how long to wait. */
+  /** Returns how long the client must wait before a login attempt, or 0 if it may try now. */
   waitMs(address: string, user: string, nowMs: number): number {
     if (this.#limits.loginFailuresMax === 0) return 0
     const network = networkOf(address)
@@ -50,7 +52,10 @@ export class LoginGuard {
     return Math.max(ofAddressMs, this.#remainingMs(this.#byUser, user, nowMs))
   }
 
-  /** Returns whether this failure locked the address. Without the password, every failure counts. */
+  /**
+   * Records a failed login, and returns whether it locked out the address. If `password` is omitted, repeats cannot be
+   * detected, so every failure counts.
+   */
   failed(address: string, user: string, nowMs: number, password?: Uint8Array): boolean {
     const { loginFailuresMax } = this.#limits
     if (loginFailuresMax === 0) return false
@@ -96,7 +101,7 @@ export class LoginGuard {
   }
 }
 
-/** Unambiguous, because user names contain no whitespace. */
+/** Builds the map key for a user at a network. The key is unambiguous, because user names contain no whitespace. */
 function pairOf(user: string, network: string): string {
   return `${user} ${network}`
 }

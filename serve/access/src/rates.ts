@@ -1,9 +1,9 @@
 /**
- * Rate limits per user and per address, on commands and on request and reply bytes per second.
+ * Rate limits per user and per address, on commands per second and on request and reply bytes per second.
  *
- * Each has two token buckets that refill continuously and hold one second's allowance. A command takes one token. Bytes are
- * charged after the transfer, so that bucket can go negative. While a bucket is empty, commands are refused with the time to
- * wait.
+ * Each user and address has two token buckets, which refill continuously and hold one second's allowance. A command
+ * takes one token from the command bucket. Bytes are charged after the transfer, so the byte bucket can go negative.
+ * While either bucket is empty, commands are refused and the client is told how long to wait.
  */
 
 import { TokenBucket } from '@orbitkv/base'

@@ -1,4 +1,7 @@
-/** Changes through the registry, and permissions on prefixes. Sharing between workers is tested with a whole server. */
+/**
+ * Tests of user changes made through the registry, and of permissions on key prefixes. Sharing users between workers is
+ * tested elsewhere, with a whole server.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -1,8 +1,10 @@
 /**
- * A worker's access state, shared by all its protocols: users, login guard, rate limits, denials and the audit log.
+ * A worker's access control state, shared by all its protocol servers: users, login throttling, rate limits, the denial
+ * log and the audit log.
  *
- * With several workers or nodes, each registry holds a copy of one versioned text in ACL file format. `update` changes it
- * by compare-and-swap, so concurrent changes have one order everywhere. Guard, rates and denials stay per worker.
+ * With several workers or nodes, the users are stored as one versioned text in ACL file format, and each registry holds
+ * a copy. `update` changes that text by compare-and-swap, so all registries see changes in the same order. Login
+ * throttling, rate limits and the denial log are local to each worker.
  */
 
 import { Mutex } from '@orbitkv/base'
@@ -19,7 +21,7 @@ import { Users } from './users.ts'
 /** An ACL file, as latin1 text. */
 export interface UsersFile {
   readonly path: string
-  /** Empty if the file does not exist. */
+  /** Returns the file's contents, or an empty string if the file does not exist. */
   read(): string
   /** Replaces the file atomically. */
   write(text: string): void
@@ -42,9 +44,9 @@ export interface UsersVersion {
 
 /** The authoritative copy of the users. Its owner passes each new version to every registry's `receive`. */
 export interface SharedUsers {
-  /** Undefined until the first change. */
+  /** Resolves to the current version, or to undefined if the users have never been changed. */
   read(): Promise<UsersVersion | undefined>
-  /** Stores the text if the version is still the expected one (0: none yet). */
+  /** Stores the text if the current version is `expectedVersion` (0 if there is none). Resolves to whether it did. */
   swap(text: string, expectedVersion: number): Promise<boolean>
 }
 
@@ -58,7 +60,7 @@ export class AccessRegistry {
   readonly audit: AuditLog = new AuditLog()
   readonly limits: AccessLimits
   readonly file: UsersFile | undefined
-  /** Undefined while this is the only registry. */
+  /** The users shared with other workers and nodes. It is undefined while this is the only registry. */
   shared: SharedUsers | undefined
   #version = 0
   readonly #updates = new Mutex()
@@ -86,13 +88,13 @@ export class AccessRegistry {
     return { text: this.users.lines.join('\n'), version: this.#version }
   }
 
-  /** Must be called after a change to `limits`. */
+  /** Updates the users and the denial log to match `limits`. It must be called after `limits` is modified. */
   limitsChanged(): void {
     this.users.isCounted = this.rates.isOn
     this.denials.entriesMax = this.limits.deniedEntriesMax
   }
 
-  /** Changes users on every worker and node, atomically. `change` gets a draft, and runs again after a conflict. */
+  /** Changes the users atomically on every worker and node. `change` edits a copy, and runs again after a conflict. */
   update<Result>(change: (users: Users) => Result): Promise<Result> {
     return this.#updates.run(() => this.#update(change))
   }
@@ -112,7 +114,7 @@ export class AccessRegistry {
       const result = change(draft)
       if (draft.get('') !== undefined) throw accessErrors.bad_name()
       const text = draft.lines.join('\n')
-      // A text that does not load must never reach the other registries.
+      // Check that the new text parses, because invalid text must never reach the other registries.
       this.#parse(text)
       if (shared === undefined) this.users.load(text)
       else if (await shared.swap(text, base?.version ?? 0)) this.receive((await shared.read()) ?? this.current)

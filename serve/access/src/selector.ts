@@ -39,7 +39,9 @@ export interface ChannelUse extends Span {
   readonly isPattern: boolean
 }
 
-/** A final `*` that is not escaped. Patterns with a character class never qualify: the `*` could be inside it. */
+/**
+ * Matches a glob that ends in an unescaped `*`. Globs with a character class never match, as the `*` could be in it.
+ */
 const endsInWildcard = /^(?:[^\\[]|\\.)*\*$/s
 
 export class Selector {
@@ -71,7 +73,7 @@ export class Selector {
     return this.#allKeys
   }
 
-  /** Whether it allows a command with any arguments. */
+  /** Whether the selector allows a command regardless of its arguments. */
   allowsAlways(command: number, usesChannels: boolean): boolean {
     return this.#allKeys && (this.#allChannels || !usesChannels) && this.commands.allows(command, noArgument)
   }
@@ -108,7 +110,7 @@ export class Selector {
     this.#channels = []
   }
 
-  /** `%R~pattern`, `%W~pattern`, `%RW~pattern`. */
+  /** Applies a rule of the form `%R~pattern`, `%W~pattern` or `%RW~pattern`. */
   #addKeysByUse(rule: string): void {
     const parts = /^%(R|W|RW|WR)~(.*)$/is.exec(rule)
     if (parts === null) throw accessErrors.syntax()
@@ -192,7 +194,7 @@ function keyText({ pattern, canRead, canWrite }: KeyPattern): string {
   return `${canRead ? '%R' : '%W'}~${pattern}`
 }
 
-/** Patterns cannot contain whitespace, which separates a user's rules. */
+/** Rejects a pattern that contains whitespace, because whitespace separates a user's rules. */
 function refuseBlanks(pattern: string): void {
   if (blanks.test(pattern)) throw accessErrors.syntax()
 }

@@ -14,15 +14,15 @@ import { accessErrors } from './errors.ts'
 import { type ChannelUse, type KeyUse, Selector } from './selector.ts'
 import { bytesOf } from './text.ts'
 
-/** The accesses of one command, for a permission check. */
+/** Describes a command and the keys and channels that it accesses, for a permission check. */
 export interface Use {
-  /** Its number in the catalogue. */
+  /** The command's number in the `Catalogue`. */
   readonly command: number
   /** The argument after the command's name, for rules such as `+select|0`. */
   readonly firstArgument: () => string | undefined
   readonly keys: readonly KeyUse[]
   readonly channels: readonly ChannelUse[]
-  /** The number of valid items. Both lists may be longer, because they are reused. */
+  /** The number of valid items in `keys` and in `channels`. The arrays are reused, so they may be longer. */
   readonly keyCount: number
   readonly channelCount: number
   /** Whether it may access keys that are not known in advance, which requires permission on all keys. */
@@ -34,7 +34,7 @@ export interface Use {
 /** Why a command is denied: the first access that is not allowed. */
 export interface Denial {
   readonly reason: 'command' | 'key' | 'channel'
-  /** Which key or channel; undefined for the command itself. */
+  /** The key or channel that was denied, or undefined if the command itself was denied. */
   readonly object: Uint8Array | undefined
 }
 
@@ -46,13 +46,13 @@ export class User {
   isEnabled = false
   /** Whether any password is accepted (`nopass`). */
   isOpen = false
-  /** Whether checks can be skipped: it may run every command on every key and channel, and no rate limit applies. */
+  /** Whether checks can be skipped, because the user may run any command on any key or channel, with no rate limit. */
   isFree = false
   readonly #catalogue: Catalogue
   #hashes: string[] = []
   /** The root selector comes first. */
   #selectors: Selector[]
-  /** Per command: 1 if it is allowed with any arguments. */
+  /** Indexed by command number. An element is 1 if that command is allowed regardless of its arguments. */
   readonly #always: Uint8Array
   #hasChannelsAtFirst: boolean
 
@@ -89,7 +89,7 @@ export class User {
     return this.#selectors
   }
 
-  /** Recomputes which commands are allowed with any arguments. Call it after applying rules. */
+  /** Recomputes which commands are allowed regardless of their arguments. Call it after applying rules. */
   settle(): void {
     for (let command = 0; command < this.#always.length; command++) {
       const usesChannels = this.#catalogue.usesChannels(command)
@@ -98,7 +98,7 @@ export class User {
     }
   }
 
-  /** Whether a command is allowed with any arguments. If not, check it with `denies`. */
+  /** Whether a command is allowed regardless of its arguments. If not, the caller must check it with `denies`. */
   allowsAlways(command: number): boolean {
     return this.#always[command] === 1
   }
@@ -175,7 +175,10 @@ export class User {
     this.#hashes = this.#hashes.filter((known) => known !== hash)
   }
 
-  /** Returns a function that tells whether a password is still valid or, without one, whether the user still needs none. */
+  /**
+   * Returns a function that rechecks a login later. It reports whether `password` is still valid or, if no password was
+   * given, whether the user still needs none.
+   */
   passwordCheck(password?: Uint8Array): () => boolean {
     const hash = password === undefined ? '' : hashOf(password)
     return () => this.isOpen || this.#hashes.includes(hash)
@@ -229,7 +232,7 @@ export class User {
     return undefined
   }
 
-  /** Whether it may use the command to read every key with this prefix: for ranges and watches. */
+  /** Whether the user may run the command to read every key with this prefix. Range scans and watches need this. */
   allowsPrefix(command: number, prefix: Uint8Array): boolean {
     return this.#selectors.some((selector) => selector.allowsPrefix(command, prefix))
   }

@@ -22,11 +22,13 @@ export class Users {
   readonly catalogue: Catalogue
   /** Called after a user has changed, which may have revoked permissions. */
   onChange: (user: User) => void = () => {}
-  /** Called after a user is removed. Its object then allows nothing. */
+  /** Called after a user is removed. The `User` object has lost all its permissions by then. */
   onRemove: (user: User) => void = () => {}
   hasChannelsAtFirst: boolean
   readonly #byName = new Map<string, User>()
-  /** Checked in place of an unknown user. No password matches it. */
+  /**
+   * A dummy user that no password matches. Logins with an unknown name are checked against it, to take the same time.
+   */
   readonly #decoy: User
   readonly #listeners = new Set<(user: User) => void>()
   #isCounted = false
@@ -48,12 +50,12 @@ export class Users {
     return this.#byName.get(name)
   }
 
-  /** Sorted. */
+  /** The names of all users, sorted. */
   get names(): string[] {
     return [...this.#byName.keys()].sort()
   }
 
-  /** A line for each user. */
+  /** The users in ACL file format, one line each. */
   get lines(): string[] {
     return this.names.map((name) => lineOf(this.#byName.get(name) as User))
   }
@@ -74,7 +76,10 @@ export class Users {
     return () => this.#listeners.delete(listener)
   }
 
-  /** Creates or changes a user. Throws `access.bad_name`, `access.open_parenthesis` or `access.bad_rule` with nothing changed. */
+  /**
+   * Creates or changes a user. If it throws (`access.bad_name`, `access.open_parenthesis` or `access.bad_rule`),
+   * nothing has changed.
+   */
   set(name: string, rules: readonly string[]): void {
     if (blanks.test(name)) throw accessErrors.bad_name()
     const known = this.#byName.get(name)
@@ -88,7 +93,7 @@ export class Users {
     this.#announce(user)
   }
 
-  /** Returns false if there is no such user. The default user cannot be removed. */
+  /** Removes a user. Returns false if there is no such user, or for the default user, which cannot be removed. */
   remove(name: string): boolean {
     const user = this.#byName.get(name)
     if (user === undefined || name === defaultUserName) return false

@@ -1,4 +1,4 @@
-/** Writes that are collected and then applied all or nothing. */
+/** Implements `client.batch()`, which collects writes and then commits them atomically. */
 
 import { deleteOperation, type NamedKeyspace, type Operation, putOperation } from './encoding.ts'
 import { clientErrors } from './errors.ts'

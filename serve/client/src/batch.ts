@@ -1,8 +1,10 @@
 /**
- * Single-key operations that travel together. Each has its own result, and only those without one are sent again.
+ * Sends independent single-key operations in one request. Each has its own result, and a retry resends only the
+ * operations that have no result yet.
  *
- * Invariant: once a write may have run, every copy of it is deduplicated in the same way: by its lane and sequence number on the
- * packed route, or by its idempotency key on the JSON route that every server has.
+ * Invariant: once a write may have been executed, every retry of it is deduplicated in the same way. The packed
+ * (binary) route uses the batch's lane and sequence number (see `Lanes`). The JSON route, which every server version
+ * has, uses the write's idempotency key.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -42,7 +44,10 @@ export interface Caller {
   onAbort?: () => void
 }
 
-/** A lane carries one batch of writes at a time. Lanes are reused, because the server keeps a record for each. */
+/**
+ * Allocates lanes and sequence numbers, by which the server recognizes a retried batch of writes. A lane is an id that
+ * only one batch uses at a time. Lanes are reused, because the server stores a record for each.
+ */
 export class Lanes {
   readonly #free: number[] = []
   #count = 0
@@ -62,12 +67,15 @@ export class Batch {
   readonly #options: BatchOptions
   readonly #slot: number | undefined
   readonly #operations: ByteWriter
-  /** Where each operation starts. */
+  /** The byte offset of each operation in `#operations`. */
   readonly #offsets: number[] = []
   /** The callers by operation index. An entry is undefined once its operation has a result. */
   readonly #callers: (Caller | undefined)[] = []
   #isPacked = false
-  /** The first attempt returns only the values that need no fetch from cold storage. */
+  /**
+   * Whether the server has refused a read as cold. Until then, a packed batch of several reads asks only for values
+   * that need no fetch from cold storage.
+   */
   #hasColdReads = false
   #sequence: string | undefined
 
@@ -96,7 +104,7 @@ export class Batch {
     signal.addEventListener('abort', caller.onAbort)
   }
 
-  /** Resolves when every operation has its result or its error. */
+  /** Sends the batch, with retries. Resolves once every operation has succeeded or failed. */
   async send(lanes: Lanes): Promise<void> {
     const transport = this.#transport
     const { isWrite, hasKeys, timeoutMs } = this.#options
@@ -112,7 +120,10 @@ export class Batch {
     if (taken !== undefined) lanes.release(taken.lane)
   }
 
-  /** Throws the error of an operation that should be retried, preferring an error with an unknown outcome. */
+  /**
+   * Sends the unfinished operations and settles those that get a final result. If any should be retried, throws its
+   * error, preferring an error that leaves the outcome unknown.
+   */
   async #attempt(attempt: Attempt, isRepeatable: boolean): Promise<void> {
     for (let open = this.#openIndexes(); open.length > 0; open = this.#openIndexes()) {
       const results = await (this.#isPacked ? this.#sendPacked(open, attempt) : this.#sendJson(open, attempt))
@@ -126,7 +137,7 @@ export class Batch {
           const caller = this.#take(open[at]!)
           caller?.resolve((caller.decode === undefined ? result : caller.decode(result)) as never)
         }
-        // The batch made progress, so the rest needs no backoff.
+        // Cold reads, and reads that did not fit in the reply, are resent without backoff: the batch made progress.
         else if (error.code === 'engine.cold' && !this.#hasColdReads) hasColdReads = true
         else if (error.code !== 'kv.reply_too_large') {
           const refusal = new ServerError(error)
@@ -155,7 +166,7 @@ export class Batch {
       return await transport.send(request, attempt, { slot: this.#slot, decode: packedResultsIn, failureIn })
     } catch (error) {
       if (!hasCode(error, 'http.no_such_route')) throw error
-      // The server has been replaced by an older one, which knows no lanes.
+      // The server has been replaced by an older version, which has neither the packed routes nor lanes.
       transport.isUpgraded = this.#isPacked = false
       if (isWrite && attempt.isInDoubt)
         throw clientErrors.timeout({ timeoutMs: this.#options.timeoutMs, reason: 'the server was downgraded' })
@@ -223,7 +234,7 @@ function errorIn(result: PackedResult): ErrorBody | undefined {
   return typeof result === 'object' && 'error' in result ? (result.error as ErrorBody) : undefined
 }
 
-/** A node that cannot reach a shard may be cut off from the others. */
+/** Finds a routing error among the results. It triggers failover, since the node may be cut off from its cluster. */
 function failureIn(results: readonly PackedResult[]): ServerError | undefined {
   const error = errorIn(results.find((result) => errorIn(result)?.code.startsWith('routing.')))
   return error && new ServerError(error)

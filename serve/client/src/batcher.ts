@@ -1,4 +1,4 @@
-/** Collects the single-key operations of one turn of the event loop into a batch for each shard and set of options. */
+/** Groups the single-key operations issued in one event loop iteration into one batch per shard and set of options. */
 
 import { KiB } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
@@ -9,11 +9,11 @@ import { slotOfKey } from './nodes.ts'
 import type { Transport } from './transport.ts'
 import type { Bytes, ReadOptions, WriteOptions } from './types.ts'
 
-/** A larger operation is sent alone, so that its refusal affects no other. */
+/** The size limit of a batch. A larger operation is sent alone, so that its rejection affects no other operation. */
 const batchBytesMax = 256 * KiB
 const noOptions = {}
 
-/** Where operations run. */
+/** The keyspace and snapshot that an operation applies to. Undefined means the raw keys and the latest state. */
 export interface Scope {
   readonly keyspace: NamedKeyspace | undefined
   readonly snapshot: string | undefined
@@ -27,7 +27,7 @@ export function scopeOf(keyspace: NamedKeyspace | undefined, snapshot?: string):
 
 type Options = ReadOptions & WriteOptions & { readonly at?: unknown; readonly durability?: unknown }
 
-/** The open batches with equal options, by range of slots. */
+/** The batches being filled for one set of options, indexed by slot range (see `Nodes.rangeOf`). */
 interface Group {
   readonly options: BatchOptions
   readonly batches: (Batch | undefined)[]
@@ -39,14 +39,17 @@ export class Batcher {
   readonly #reads = new Map<string, Group>()
   readonly #writes = new Map<string, Group>()
   #unsent: Batch[] = []
-  /** Sizes the next batch of writes, which then seldom has to grow. */
+  /** The size of the last write batch. The next one preallocates this much, so that its buffer seldom has to grow. */
   #lastWriteBytes = 0
 
   constructor(transport: Transport) {
     this.#transport = transport
   }
 
-  /** Copies the operation before it returns. It creates only one promise, since promises are much of the cost of a call. */
+  /**
+   * Adds a copy of the operation to a batch and resolves to its result. It creates only one promise, because promises
+   * account for much of the cost of a call.
+   */
   run<Result>(
     operation: PackedOperation<Bytes>,
     scope: Scope,

@@ -1,4 +1,4 @@
-/** A way to send requests to one node: its WebSocket (connection.ts) or plain HTTP (http-channel.ts). */
+/** The interface for sending requests to one node, over a WebSocket (connection.ts) or plain HTTP (http-channel.ts). */
 
 import { decodeText } from '@orbitkv/bytes/portable'
 import type { Headers } from '@orbitkv/wire'
@@ -29,11 +29,11 @@ export interface StreamEvent {
 
 export interface Channel {
   readonly authorization: string | undefined
-  /** Whether it can tell a slow call from a dead node. */
+  /** Whether the channel pings the node, which lets it distinguish a slow call from a dead node. */
   readonly hasPings: boolean
-  /** Resolves to a successful reply. */
+  /** Sends a request and resolves to its response. Rejects if the response has an error status. */
   request(request: Request, attempt: Attempt): Promise<Response>
-  /** Fails or ends when the signal is aborted. */
+  /** Sends a request and yields the events of its response. Aborting the signal makes the stream fail or end. */
   stream(request: Request, attempt: Attempt, signal: AbortSignal): AsyncIterable<StreamEvent>
 }
 

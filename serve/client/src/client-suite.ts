@@ -1,4 +1,7 @@
-/** What the client's tests share: both transports, a client that closes with its test, and a proxy that loses replies. */
+/**
+ * Helpers for the client's tests: running a test on both transports, connecting a client that is closed when the test
+ * ends, and a proxy that loses replies.
+ */
 
 import { once } from 'node:events'
 import net from 'node:net'
@@ -8,7 +11,7 @@ import { type Client, type ConnectOptions, connect } from './index.ts'
 
 const transportOfTest = new WeakMap<TestContext, 'websocket' | 'http'>()
 
-/** Runs a test once for each transport, which `clientOf` then uses. */
+/** Runs a test once for each transport. Within the test, `clientOf` connects with that transport. */
 export function testBoth(name: string, run: (t: TestContext) => Promise<void>): void {
   for (const transport of ['websocket', 'http'] as const) {
     test(`${name} (${transport})`, (t) => {
@@ -27,7 +30,7 @@ export async function clientOf(t: TestContext, url: string | string[], options?:
 
 export interface Proxy {
   readonly url: string
-  /** Decides for each chunk from the server. `cut` passes on half of it and closes the connection. */
+  /** Decides what happens to each chunk from the server. `cut` forwards half of it and closes the connection. */
   fate: () => 'pass' | 'cut' | 'drop'
   refusesUpgrades?: boolean
   /** The pause after each chunk of at most 64 KiB, in both directions. */

@@ -1,4 +1,6 @@
-/** What the WebSocket adds: slow calls, pings, cancellation, flow control, the fallback and routing to leaders. */
+/**
+ * Tests of the WebSocket transport: slow calls, pings, cancellation, flow control, HTTP fallback and leader routing.
+ */
 
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
@@ -174,7 +176,7 @@ test('until every node is upgraded, what older ones lack is refused by both side
   }
 })
 
-/** Starts three nodes. The last two lead one shard each: those of the keys `b` and `a`. */
+/** Starts three nodes. Node n1 leads the shard that owns key `b`, and n2 leads the shard that owns key `a`. */
 async function startCluster(t: TestContext, idOf: (node: string) => string = () => 'cluster') {
   const shards = await openShards(t, 2)
   const nodes: ClusterNode[] = []

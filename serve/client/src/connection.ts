@@ -1,8 +1,9 @@
 /**
- * One WebSocket to one node, which carries all calls and streams at once. Spec: docs/formats/client-wire-v1.md
+ * A WebSocket to one node, which multiplexes all calls and streams. Spec: docs/formats/client-wire-v1.md
  *
- * Invariants: every exchange ends with its reply, its cancellation or the end of the connection; and a call is given up only when
- * the node answers no ping or says that it is not ready, never because it is slow.
+ * Invariants: every exchange (a call or a stream) ends with its reply, its cancellation or the end of the connection.
+ * The connection abandons a call only if the node stops answering pings or reports that it is not ready, never because
+ * the call is slow.
  */
 
 import { KiB, messageOf } from '@orbitkv/base'
@@ -29,7 +30,7 @@ import type { Attempt } from './retry.ts'
 
 /** Time is counted in ticks, so that a pause of this process is not mistaken for a silent node. */
 const ticksPerTimeout = 4
-/** Requests are sent together up to this size. */
+/** Frames are combined into one WebSocket message until it reaches this size. */
 const messageBytes = 32 * KiB
 
 interface Exchange {
@@ -52,7 +53,7 @@ export class Connection implements Channel {
   readonly #exchanges = new Map<number, Exchange>()
   #setOpened!: (isOpen: boolean) => void
   #output: ByteWriter | undefined
-  /** The start of the body of the next frame. */
+  /** The body received so far of a large frame that arrives split into `part` frames. */
   #parts: ByteWriter | undefined
   #lastId = 0
   #timer: Timer | undefined
@@ -74,7 +75,7 @@ export class Connection implements Channel {
       })
       this.#scheduleTick()
     } catch (error) {
-      // The runtime has no WebSocket, or a policy of the page forbids it.
+      // The runtime has no WebSocket, or the web page's security policy forbids the connection.
       this.close(messageOf(error))
     }
   }
@@ -130,7 +131,10 @@ export class Connection implements Channel {
     }
   }
 
-  /** `isDrained`: the node has confirmed that it did not run any request that has no reply. */
+  /**
+   * Closes the connection and fails all calls and streams in progress. `isDrained` means that the node has confirmed
+   * that it executed none of the unanswered requests.
+   */
   close(reason: string, isDrained = false): void {
     if (this.state === 'closed') return
     this.state = 'closed'
@@ -224,7 +228,8 @@ export class Connection implements Channel {
       if (onEvent !== undefined) onEvent(frame)
       else if (this.#exchanges.has(id)) this.#cancel(id, clientErrors.bad_reply({ status: 200 }))
     } else if (type === frameTypes.pong && head === false) {
-      // The node may be cut off from its cluster, so the overdue calls try other nodes.
+      // The node reports that it is not ready. It may be cut off from its cluster, so fail the overdue calls, which can
+      // then be retried on other nodes.
       const error = clientErrors.connection_lost({ url: this.#origin, reason: 'the node is not ready' })
       for (const overdue of this.#overdueCalls()) this.#cancel(overdue, error)
     }

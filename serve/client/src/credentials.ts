@@ -1,4 +1,4 @@
-/** The `Authorization` of a client: a password, a token, or a function that obtains tokens. */
+/** Builds the client's `Authorization` header from a password, a token, or a function that obtains tokens. */
 
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
 import { toBase64, toBytes } from './encoding.ts'
@@ -42,7 +42,10 @@ export class Credentials {
     if (authorization === this.#current) this.#hasWorked = true
   }
 
-  /** Drops an expired token. Returns false if this token never worked, since a new one is then unlikely to help. */
+  /**
+   * Discards an expired token, and returns whether to retry with a new one. Returns false if there is no token
+   * function, or if the token never worked, since a new one is then unlikely to help.
+   */
   noteExpired(authorization: string | undefined): boolean {
     if (this.#obtain === undefined) return false
     if (authorization !== this.#current) return true
@@ -50,7 +53,7 @@ export class Credentials {
     return this.#hasWorked
   }
 
-  /** Calls the token function with a timeout. Otherwise one that never answers would not be called again. */
+  /** Calls the token function with a timeout, so that a call that hangs does not block all later attempts. */
   #obtainInTime(obtain: () => string | PromiseLike<string>): Promise<string> {
     return new Promise((resolve, reject) => {
       const timeoutMs = this.#timeoutMs
@@ -70,7 +73,7 @@ function bearer(token: unknown): string {
   throw clientErrors.bad_argument({ name: 'token', expected: 'what tokens.issue returned' })
 }
 
-/** A `%` without two hexadecimal digits stands for itself. */
+/** Decodes percent escapes. A `%` that does not start a valid escape is kept as it is. */
 function unescaped(text: string): string {
   return text.replace(/(%[\da-f]{2})+/gi, (run) => {
     try {

@@ -1,4 +1,4 @@
-/** Checks arguments and converts between them and the JSON and URLs of the HTTP API. */
+/** Validates arguments, and converts values to and from the JSON and URL encodings of the HTTP API. */
 
 import { isBytes } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
@@ -30,7 +30,7 @@ export interface Operation {
 }
 
 const ttlMsMax = 100 * 365 * 86_400_000
-/** Escapes can make JSON text six times as long as its bytes; base64 is predictable. */
+/** Longer strings are sent as base64, whose size is predictable. JSON escapes can make a string six times as long. */
 const plainCharsMax = 64 * 1024
 
 export function checkInteger(
@@ -50,7 +50,7 @@ export function checkOptions(options: CallOptions): void {
     throw clientErrors.bad_argument({ name: 'signal', expected: 'an AbortSignal' })
 }
 
-/** Ignoring an unsupported option would silently give a different result. */
+/** Throws if an unsupported option is set, because ignoring it would silently give a different result. */
 export function refuseOption(options: object, name: string, reason: string): void {
   if (Reflect.get(options, name) !== undefined)
     throw clientErrors.bad_argument({ name, expected: `left out: ${reason}` })
@@ -66,7 +66,7 @@ export function toBytes(bytes: Bytes, name: string): Uint8Array {
   return typeof bytes === 'string' ? encodeText(bytes) : bytes
 }
 
-/** One character for each byte. Such strings compare as their bytes do. */
+/** Converts bytes to a string with one character per byte. Such strings sort in the same order as their bytes. */
 export function toLatin1(bytes: Uint8Array): string {
   let text = ''
   for (let start = 0; start < bytes.length; start += 4096)
@@ -110,7 +110,7 @@ export function decodeEntry({ key, value, revision, expiresAt, type, time }: Jso
   }
 }
 
-/** Checked here, since the server refuses a whole batch for one malformed operation. */
+/** Validates expiry options on the client, because the server rejects a whole batch if one operation is malformed. */
 export function checkExpiry({ ttl, lease }: ExpiryOptions): void {
   checkInteger('ttl', ttl, 1, ttlMsMax)
   checkInteger('lease', lease, 1)

@@ -1,4 +1,4 @@
-/** What both entry points export besides `connect`. */
+/** The exports that both entry points (index.ts and web.ts) share. Each adds its own `connect`. */
 
 export { hasCode, OrbitError } from '@orbitkv/base'
 export { encodePathSegment } from './encoding.ts'

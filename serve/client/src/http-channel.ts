@@ -1,4 +1,7 @@
-/** Requests to one node over plain HTTP, with server-sent events for streams. Silence is its only sign of a dead node. */
+/**
+ * Sends requests to one node over plain HTTP, using server-sent events for streams. There are no pings, so a node that
+ * stays silent for too long is treated as dead.
+ */
 
 import { messageOf, second } from '@orbitkv/base'
 import { ByteWriter } from '@orbitkv/wire'

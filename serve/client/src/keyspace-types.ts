@@ -1,4 +1,6 @@
-/** Typed keyspaces through the client. They follow the embedded ones, with asynchronous reads and without indexes. */
+/**
+ * The client's typed keyspaces. They mirror the embedded store's, but reads are asynchronous and there are no indexes.
+ */
 
 import type { KeyspaceOptions as EmbeddedOptions, TypedEntry, TypedRange } from '@orbitkv/store/typed-codec'
 import type {
@@ -22,7 +24,7 @@ export interface KeyspaceReader<Key, Value> {
   getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]>
   has(key: Key, options?: ReadOptions): Promise<boolean>
   range(options?: TypedRange<Key> & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
-  /** Aliases with the embedded store's names, so that the same code can run against either. */
+  /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: KeyspaceReader<Key, Value>['get']
   getManyAsync: KeyspaceReader<Key, Value>['getMany']
   hasAsync: KeyspaceReader<Key, Value>['has']
@@ -32,7 +34,7 @@ export interface KeyspaceReader<Key, Value> {
 export interface KeyspaceBatch<Key, Value> {
   put(key: Key, value: Value, options?: ExpiryOptions): this
   delete(key: Key): this
-  /** The number of changes in the whole batch. */
+  /** The number of changes in the underlying batch, including those to other keyspaces. */
   readonly size: number
   commit(options?: WriteOptions): Promise<number>
 }
@@ -53,11 +55,13 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   readonly name: string
   put(key: Key, value: Value, options?: PutOptions): Promise<number>
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
-  /** Starts a batch, or returns a typed view of one from `client.batch()`. */
+  /**
+   * Starts a new batch. Given a batch from `client.batch()`, it returns a typed view that adds to that batch instead.
+   */
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
-   * Atomically puts what a synchronous function makes of the value, or deletes the key for undefined. The function runs again
-   * after a conflict with another client.
+   * Atomically replaces the value with the result of `change`, or deletes the key if the result is undefined. `change`
+   * must be synchronous, and runs again after a conflict with another client.
    */
   merge(
     key: Key,

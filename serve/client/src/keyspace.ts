@@ -1,4 +1,4 @@
-/** Typed keyspaces. Codecs and schemas run here, by the embedded store's rules; the server sees only bytes. */
+/** Typed keyspaces. The client applies codecs and schemas as the embedded store does; the server sees only bytes. */
 
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import {
@@ -112,8 +112,8 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
   readonly #keyspace: NamedKeyspace
   readonly #raw: RemoteWriter
   /**
-   * The last merge of each key. This client's merges of a key run one at a time, so that they do not conflict with each
-   * other.
+   * The most recently queued merge of each key. This client runs the merges of a key one at a time, so that they do not
+   * conflict with each other.
    */
   readonly #merges = new Map<string, Promise<unknown>>()
 
@@ -189,7 +189,7 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
     return Object.assign(new TypedReader(this.name, this.codecs, raw), writes)
   }
 
-  /** Compares and swaps until it succeeds or its timeout has passed. */
+  /** Reads, changes and conditionally writes the value, retrying after conflicts until the timeout has passed. */
   async #merge(key: Key, bytes: Uint8Array, change: Change<Value>, options: MergeOptions): Promise<Value | undefined> {
     const keyspace = this.#keyspace
     const { ttl, lease, ...call } = options

@@ -1,4 +1,6 @@
-/** Leases. The id is drawn here, so a repeated grant makes no second lease. */
+/**
+ * The lease API. The client picks each lease's id at random, so that a retried grant does not create a second lease.
+ */
 
 import { hasCode } from '@orbitkv/base'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'

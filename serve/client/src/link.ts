@@ -1,4 +1,7 @@
-/** The way to one node: its WebSocket, or HTTP while it has none. An older server or a proxy may never allow one. */
+/**
+ * Chooses the channel to one node: its WebSocket if one is open, and otherwise HTTP. An older server or a proxy may
+ * never accept a WebSocket.
+ */
 
 import { second } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
@@ -20,7 +23,7 @@ export interface LinkOptions extends Pick<ConnectOptions, 'tls' | 'transport'> {
 export class Link {
   readonly origin: string
   readonly #options: LinkOptions
-  /** Oldest first. Older connections may still be finishing calls. */
+  /** The WebSocket connections, oldest first. Older ones may still be finishing calls. */
   #connections: Connection[] = []
   /** Resolves when calls should stop waiting for the newest connection to open. */
   #handshake: Promise<unknown> | undefined
@@ -48,7 +51,7 @@ export class Link {
     })
   }
 
-  /** The node has refused these credentials, so the next call connects with new ones at once. */
+  /** Stops using credentials that the node has refused, so that the next call reconnects at once with new ones. */
   forget(authorization: string | undefined): void {
     this.#failedUpgrades = this.#nextUpgradeMs = 0
     const newest = this.#connections.at(-1)

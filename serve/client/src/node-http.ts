@@ -1,4 +1,7 @@
-/** HTTP on Node: pooled connections, and TLS options. The modules are not imported, so that a web bundle can hold this file. */
+/**
+ * The HTTP stack for Node, with connection pooling and TLS options. Node's modules are loaded at run time instead of
+ * being imported, so that a web bundle can include this file.
+ */
 
 import type { AgentOptions } from 'node:https'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
@@ -6,7 +9,7 @@ import { clientErrors } from './errors.ts'
 import type { HttpStack } from './platform.ts'
 import type { ConnectOptions } from './types.ts'
 
-/** Below the server's 30 s, so that the client closes an idle connection first. */
+/** The idle timeout of a pooled connection. It is below the server's 30 s, so that the client closes first. */
 const idleMsMax = 20_000
 
 export function nodeHttp({ tls, connections = 16 }: ConnectOptions): HttpStack {

@@ -1,4 +1,7 @@
-/** A WebSocket on Node, from `ws`. Node's own takes no TLS options, and would keep an idle program from exiting. */
+/**
+ * Opens a WebSocket on Node with the `ws` package. Node's built-in WebSocket takes no TLS options, and would keep an
+ * idle program from exiting.
+ */
 
 import type { Socket as NetSocket } from 'node:net'
 import { subprotocol } from '@orbitkv/wire'

@@ -1,8 +1,10 @@
 /**
- * The known nodes, and which of them gets a request. Any node answers for any key, so a stale choice costs only a hop.
+ * Tracks the cluster's nodes and chooses one for each request. Any node can serve any key, so a stale choice costs only
+ * an extra hop.
  *
- * Invariant: a leader gets requests directly only after it has answered under its own name, since an advertised address may be
- * unreachable from here, or belong to another server. Until then they go to the home node, which is used until it fails.
+ * Invariant: requests go directly to a shard's leader only after its address has answered with the expected node id,
+ * because an advertised address may be unreachable from here or belong to another server. Until then, requests go to
+ * the home node: the default node, which the client keeps using until it fails.
  */
 
 import { encodeTextInto, utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
@@ -12,7 +14,7 @@ import { clientErrors } from './errors.ts'
 import { Link, type LinkOptions } from './link.ts'
 import type { Bytes } from './types.ts'
 
-/** The reply of `/v1/cluster`. Older servers name no leaders and no cluster version. */
+/** The reply of `/v1/cluster`. Older servers omit the leaders and the cluster version. */
 export interface ClusterReply {
   readonly nodes: readonly { readonly id: string; readonly url: string }[]
   readonly slots?: readonly { readonly last: number; readonly leader?: string }[]
@@ -37,7 +39,7 @@ export class Nodes {
   readonly #options: LinkOptions
   readonly #probe: (link: Link) => Promise<ClusterReply>
   readonly #links = new Map<string, Link>()
-  /** By node id. */
+  /** The links whose address has answered with the expected node id, keyed by that id. */
   readonly #verified = new Map<string, Link>()
   /** The nodes that were probed since the last reply of `/v1/cluster`. */
   readonly #probed = new Set<string>()
@@ -75,7 +77,10 @@ export class Nodes {
     return link ?? this.home
   }
 
-  /** Ignores nodes of another scheme: credentials meant for TLS must not go out in plain text. */
+  /**
+   * Applies a `/v1/cluster` reply received from `source`. Nodes with a different URL scheme are ignored, so that
+   * credentials meant for TLS are never sent in plain text.
+   */
   update(source: Link, cluster: ClusterReply): void {
     const scheme = source.origin.slice(0, source.origin.indexOf('/'))
     const nodes = cluster.nodes.filter(({ url }) => url.startsWith(scheme))
@@ -119,7 +124,7 @@ export class Nodes {
   }
 }
 
-/** The errors do not quote a URL, which may hold a password. */
+/** Parses and validates server URLs. Error messages do not quote the URL, because it may contain a password. */
 export function parseUrls(texts: readonly string[]): URL[] {
   const urls = texts.map((text) => {
     const url = URL.canParse(text) ? new URL(text) : undefined

@@ -15,9 +15,9 @@ export interface HttpStack {
 }
 
 export interface HttpLimits {
-  /** The longest that the node may stay silent. */
+  /** How long the node may send nothing before the request fails. */
   readonly silenceMs: number
-  /** On the monotonic clock. A request that is still waiting for a connection at that time is never sent. */
+  /** The deadline, on the monotonic clock. A request that is still waiting for a connection then is never sent. */
   readonly deadlineMs: number
   /** Makes the request a stream with a dedicated connection, which the signal closes. */
   readonly stream?: AbortSignal
@@ -42,8 +42,8 @@ export interface SocketEvents {
 
 export interface Socket {
   send(message: Uint8Array): void
-  /** Whether it keeps the process alive, where the runtime allows the choice. */
+  /** Sets whether the socket keeps the process alive, if the runtime supports that. */
   hold(isHeld: boolean): void
-  /** Discards what is unsent, where the runtime allows that. */
+  /** Closes the socket, discarding unsent data if the runtime supports that. */
   destroy(): void
 }

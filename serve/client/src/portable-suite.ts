@@ -1,4 +1,7 @@
-/** Tests that need only a client of an empty server with two shards. They import nothing of Node, and also run in Chromium. */
+/**
+ * Test scenarios that need only a client connected to an empty server with two shards. They import no Node modules, so
+ * they also run in Chromium.
+ */
 
 import { MiB } from '@orbitkv/base'
 import { jsonOf, tuple, u64, utf8 } from '@orbitkv/codecs'

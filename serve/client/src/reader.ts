@@ -1,4 +1,7 @@
-/** Reads: those that clients, snapshots and transactions derive alike, and those that go to the server. */
+/**
+ * The read methods. `BaseReader` has those that clients, snapshots and transactions share, which are built on
+ * `getEntry` and `range`. `RemoteReader` sends the reads to the server.
+ */
 
 import { hasCode } from '@orbitkv/base'
 import type { PackedEntry, PackedResult } from '@orbitkv/wire'
@@ -48,7 +51,7 @@ export abstract class BaseReader implements Reader {
     }
   }
 
-  /** An entry whose value may be left out. */
+  /** Like `getEntry`, for callers that do not need the value. Subclasses may skip fetching it. */
   protected getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
     return this.getEntry(key, options)
   }
@@ -62,7 +65,7 @@ export abstract class BaseReader implements Reader {
 export class RemoteReader extends BaseReader {
   protected readonly remote: Remote
   protected readonly scope: Scope
-  /** Throws once its snapshot is closed. */
+  /** Set only when reading from a snapshot. It throws if that snapshot has been closed. */
   readonly #assertOpen: (() => void) | undefined
 
   constructor(remote: Remote, scope: Scope, assertOpen?: () => void) {
@@ -72,7 +75,7 @@ export class RemoteReader extends BaseReader {
     this.#assertOpen = assertOpen
   }
 
-  /** A reader of the same state, for a typed keyspace or for the raw keys. */
+  /** Returns a reader with the same snapshot, if any, for a typed keyspace or (given undefined) for the raw keys. */
   in(keyspace: NamedKeyspace | undefined): RemoteReader {
     return new RemoteReader(this.remote, scopeOf(keyspace, this.scope.snapshot), this.#assertOpen)
   }

@@ -1,8 +1,8 @@
 /**
- * Repeats an attempt until its deadline.
+ * Retries a call until it succeeds or its deadline passes.
  *
- * Invariants: an attempt that may have run is repeated only if it is repeatable; and once one may have run, the call never
- * ends with an error that says that the request was not run.
+ * Invariants: if the server may have executed an attempt, the call is retried only if it is safe to repeat. From then
+ * on, the call never fails with an error that says that the request was not executed.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -18,11 +18,11 @@ export interface RetryOptions {
   readonly signal: AbortSignal | undefined
 }
 
-/** What the attempts of one call share. */
+/** The state that all attempts of one call share. */
 export interface Attempt {
-  /** On the monotonic clock. */
+  /** The call's deadline, on the monotonic clock. */
   readonly deadlineMs: number
-  /** An earlier attempt may have run. */
+  /** Whether the server may have executed an earlier attempt. */
   isInDoubt: boolean
   /** The call has ended, so nothing more may be sent for it. */
   isOver: boolean
@@ -34,7 +34,10 @@ export function isTransient(error: unknown): boolean {
   return wasNotRun(error) || mayHaveRun(error)
 }
 
-/** An expired token has `retry: 'now'` if the client can obtain another. */
+/**
+ * Whether the error shows that the request was not executed and can be retried. An expired token qualifies only if the
+ * client can obtain another, which the transport marks with `retry: 'now'`.
+ */
 export function wasNotRun(error: unknown): boolean {
   return error instanceof ServerError
     ? error.status === 429 || error.status === 503 || (error.status === 401 && error.retry === 'now')
@@ -47,7 +50,7 @@ export function mayHaveRun(error: unknown): boolean {
     : hasCode(error, 'client.connection_lost')
 }
 
-/** Exponential, with full jitter. */
+/** The delay before the next retry: exponential backoff with full jitter. */
 export function backoffMs(failures: number): number {
   return Math.min(backoffMsMin * 2 ** failures, backoffMsMax) * (realRandomUint32() / 2 ** 32)
 }

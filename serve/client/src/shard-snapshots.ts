@@ -1,4 +1,4 @@
-/** The snapshots that a transaction reads from. Each shard's is taken when it is first needed, and then kept. */
+/** The snapshots that a transaction reads from. Each shard's snapshot is taken when first needed, and then reused. */
 
 import { Mutex } from '@orbitkv/base'
 import { slotCount, slotOf } from '@orbitkv/routing/slots'
@@ -8,7 +8,7 @@ import type { CallOptions, Query } from './types.ts'
 export class ShardSnapshots {
   readonly #remote: Remote
   readonly #options: CallOptions
-  /** The parts of a snapshot token, each `FIRST-LAST.REVISION`. */
+  /** The parts of the snapshot token, each `FIRST-LAST.REVISION`: a range of slots and the revision to read it at. */
   readonly #parts: string[] = []
   readonly #slotsRead = new Set<number>()
   #hasReadRange = false
@@ -20,8 +20,9 @@ export class ShardSnapshots {
   }
 
   /**
-   * Whether the reads so far are serializable without validation. Those of one shard need not be, since it may have applied
-   * transactions on different slots in another order than their other shards did.
+   * Whether the reads so far are serializable without validation, which holds if they touch only one slot or the store
+   * has only one shard. Reading from a single shard out of several is not enough: that shard may have applied
+   * transactions on different slots in a different order than the other shards did.
    */
   get isSerializable(): boolean {
     return (!this.#hasReadRange && this.#slotsRead.size <= 1) || this.#hasOneShard
@@ -46,7 +47,10 @@ export class ShardSnapshots {
     return this.#parts.map(slotsOf).some(([first, last]) => first <= slot && slot <= last)
   }
 
-  /** One at a time, so that concurrent reads of a shard share its snapshot. */
+  /**
+   * Takes any snapshots that `bounds` still needs, and returns the combined snapshot. Calls run one at a time, so that
+   * concurrent reads of a shard share one snapshot.
+   */
   #extend(bounds: Query, isCovered: () => boolean): Promise<RemoteSnapshot> {
     return this.#extensions.run(async () => {
       if (!isCovered()) {

@@ -1,8 +1,8 @@
 /**
- * A stream of events as an iterator that reconnects from the last event id.
+ * An iterator over an event stream, which reconnects and resumes from the last event id.
  *
- * Events without an id are held back until one with an id follows, so a reconnect repeats nothing that was handed out.
- * Only a run longer than `heldCharsMax` is handed out early, and may then be repeated.
+ * Events without an id are buffered until an event with an id follows, so that a reconnection never repeats a delivered
+ * event. If the buffer reaches `heldCharsMax`, its events are delivered early, and may then be repeated.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -18,7 +18,7 @@ export interface SubscriptionOptions extends OutputOptions {
   readonly from: string | undefined
   readonly signal: AbortSignal | undefined
   readonly timeoutMs: number
-  /** Opens the stream after an event id. It ends only by failing. */
+  /** Opens the stream, starting after the given event id. The generator never returns; it ends only by throwing. */
   readonly open: (after: string | undefined, attempt: Attempt, signal: AbortSignal) => Messages
   readonly onClose: () => void
 }
@@ -94,7 +94,7 @@ export class Subscription<Data, Event> implements Watch<Event> {
     }
   }
 
-  /** Resolves after the first event, whose id says where the stream starts. */
+  /** Opens the stream, with retries. Resolves after the first event, whose id gives the stream's starting position. */
   #connect(): Promise<Messages> {
     const open = async (attempt: Attempt): Promise<Messages> => {
       const messages = this.#options.open(this.resumeFrom, attempt, this.#signal)

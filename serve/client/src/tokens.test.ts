@@ -1,4 +1,4 @@
-/** Tokens, and credentials that change under an open connection. */
+/** Tests of access tokens, and of credentials that change while a connection is open. */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
@@ -63,7 +63,7 @@ testBoth('a token ends when it is revoked, or its user changes its password or g
   await watch.ready
   await backend.tokens.revoke(first!)
   await assert.rejects(connect(url, { token: first! }), expired)
-  // An open connection looks its token up every five seconds.
+  // The server rechecks the token of an open connection every five seconds.
   const { monotonic } = realClock
   t.mock.method(realClock, 'monotonic', () => monotonic() + 5000)
   await other.put('app:1', 'private')

@@ -25,7 +25,7 @@ import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
 import type { Bytes, Entry, ExpiryOptions, RangeOptions, Transaction, TransactOptions, WriteOptions } from './types.ts'
 
-/** Keys are held as Latin-1 strings here, which compare as their bytes do. */
+/** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
   gte: string
   lt: string | undefined
@@ -98,7 +98,7 @@ class Execution {
   readonly snapshots: ShardSnapshots
   isEnded = false
   readonly #remote: Remote
-  /** By the name of the keyspace. */
+  /** The reads and writes in each keyspace, by keyspace name. The raw keys are under `undefined`. */
   readonly #parts = new Map<string | undefined, RemoteTransaction>()
 
   constructor(remote: Remote, options: TransactOptions) {
@@ -119,7 +119,10 @@ class Execution {
     return (operations.length === 0 && this.snapshots.isSerializable) || this.#send(operations)
   }
 
-  /** False only if the reads are known to have changed. */
+  /**
+   * Checks whether the function saw a consistent state. Resolves to false only if data it read is known to have
+   * changed.
+   */
   async hasReadConsistently(): Promise<boolean> {
     return this.snapshots.isSerializable || this.#send([]).catch(() => true)
   }
@@ -130,7 +133,7 @@ class Execution {
   }
 }
 
-/** What an execution reads and writes among the raw keys, or in one typed keyspace. */
+/** Tracks the reads and buffers the writes of one `Execution` in one keyspace: the raw keys or a typed keyspace. */
 export class RemoteTransaction extends BaseReader implements Transaction {
   readonly #execution: Execution
   readonly #keyspace: NamedKeyspace | undefined
@@ -192,7 +195,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     return [...this.#writes.values()]
   }
 
-  /** The commit's conditions: that nothing it has read has changed. */
+  /** The conditions for the commit, which require every key and range that was read to be unchanged. */
   get conditions(): object[] {
     const keyspace = this.#keyspace
     const encode = (name: string): unknown => encodeBytes(fromLatin1(name), 'key')
@@ -206,7 +209,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     ]
   }
 
-  /** The stored entries, overlaid with the transaction's own writes. Undefined stands for a key that it deleted. */
+  /** Merges the stored entries with the transaction's own writes. Yields undefined for a key that it has deleted. */
   async *#merged(options: RangeOptions): AsyncIterable<Entry | undefined> {
     const { gte, lt } = intervalOf(options)
     const precedes = (a: string, b: string): boolean => (options.reverse === true ? a > b : a < b)
@@ -223,7 +226,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     for (const name of own.reverse()) yield this.#ownEntry(name)
   }
 
-  /** Only the part of the range that was walked counts as read. */
+  /** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
   async *#stored(options: RangeOptions): AsyncIterable<Entry> {
     const whole = intervalOf(options)
     const snapshot = await this.#execution.snapshots.ofRange({

@@ -1,4 +1,6 @@
-/** Calls to the API with defaults, deadlines, retries, failover, node discovery and the session token. */
+/**
+ * Sends the client's API calls, handling defaults, deadlines, retries, failover, node discovery and the session token.
+ */
 
 import { hasCode, messageOf, minute, OrbitError, second } from '@orbitkv/base'
 import { utf8BytesPerCharMax } from '@orbitkv/bytes/portable'
@@ -29,9 +31,11 @@ import type {
 const timeoutMsMax = 5 * minute
 const callsMax = 200_000
 const discoveryIntervalMs = 10 * second
-/** Covers a request that the network or a node delays past its deadline. */
+/**
+ * Extra time for which the server remembers a write for deduplication, in case a retry is delayed past its deadline.
+ */
 const receiptMarginMs = 10 * second
-/** The server gives up first, so that its error can name the cause. */
+/** The fraction of a timeout given to the server. The server times out first, so that its error can name the cause. */
 const serverShareOfTimeout = 0.8
 const discovery: Request = { method: 'GET', url: '/v1/cluster', headers: {} }
 
@@ -39,7 +43,7 @@ export interface SendOptions<Reply> {
   /** The request goes to the leader of this slot. */
   readonly slot?: number | undefined
   readonly link?: Link
-  /** An alternative request for a channel that lets calls run until their deadline. */
+  /** Builds the request to use instead on a channel with pings, where an attempt may run until the call's deadline. */
   readonly whenPatient?: () => Request
   readonly decode: (response: Response) => Reply
   /** Finds an error inside a successful reply. */
@@ -48,15 +52,15 @@ export interface SendOptions<Reply> {
 
 export class Transport implements Api {
   readonly nodes: Nodes
-  /** Unique among all clients. */
+  /** A random id for this client, which makes its idempotency keys and batch sequence numbers unique. */
   readonly id: string = Array.from({ length: 4 }, () => realRandomUint32().toString(36)).join('-')
   readonly retriesWrites: boolean
-  /** Whether every node has the packed routes and typed keyspaces. */
+  /** Whether every node is new enough to support the packed (binary) batch routes and typed keyspaces. */
   isUpgraded = false
   readonly #options: ConnectOptions
   readonly #credentials: Credentials
   readonly #attemptMs: number
-  /** The highest revision seen for each part of the session token. */
+  /** The contents of the session token: the highest revision seen for each range of slots. */
   readonly #revisions = new Map<string, number>()
   readonly #subscriptions = new Set<Watch<unknown>>()
   readonly #opening = new Set<Promise<unknown>>()
@@ -88,7 +92,10 @@ export class Transport implements Api {
     return Array.from(this.#revisions, ([slots, revision]) => `${slots}.${revision}`).join(',')
   }
 
-  /** Reaches the home node in one attempt. It starts over HTTP, since a browser does not tell why an upgrade failed. */
+  /**
+   * Makes one attempt to connect to the current default node, `nodes.home`. The first request uses HTTP, because a
+   * browser does not report why a WebSocket upgrade failed.
+   */
   async connect(): Promise<void> {
     const link = this.nodes.home
     const channel = link.overHttp(await this.#credentials.authorization())
@@ -196,7 +203,7 @@ export class Transport implements Api {
     return { method, url: path + encodeQuery(query), headers, body: JSON.stringify(body) }
   }
 
-  /** One attempt. */
+  /** Sends a request once, without retries, and decodes the reply. */
   async send<Reply>(request: Request, attempt: Attempt, options: SendOptions<Reply>): Promise<Reply> {
     // A watch must see the writes that were started after it.
     if (this.#opening.size > 0 && request.method !== 'GET') await Promise.all(this.#opening)
@@ -300,7 +307,10 @@ export class Transport implements Api {
     }
   }
 
-  /** A request that is too large or malformed for a frame goes over HTTP, where its refusal affects no other call. */
+  /**
+   * Chooses the channel for a request. One that is too large or malformed for a WebSocket frame goes over HTTP, where
+   * its rejection affects no other call.
+   */
   #channelFor(link: Link, { url, headers, body = '' }: Request): Channel | Promise<Channel> {
     let headChars = url.length
     for (const name in headers) headChars += name.length + headers[name]!.length
@@ -312,7 +322,10 @@ export class Transport implements Api {
     return authorization instanceof Promise ? authorization.then(choose) : choose(authorization)
   }
 
-  /** Returns the error to throw. */
+  /**
+   * Handles a failed request by discarding an expired token or failing over to another node. Returns the error to
+   * throw.
+   */
   #noteFailure(error: unknown, link: Link, { authorization }: Channel): unknown {
     if (error === undefined) return undefined
     if (error instanceof ServerError && hasCode(error, 'http.token_expired')) {
@@ -346,7 +359,7 @@ export class Transport implements Api {
     this.#discoveredAtMs = clock.monotonic()
     this.isUpgraded = (cluster.clusterVersion ?? 1) >= 2
     const slots = cluster.slots ?? []
-    // Without discovery, the slots still tell which keys can share a request.
+    // Even without discovery, the slot ranges are needed to decide which keys can share a batch.
     this.nodes.update(link, this.#options.discover === false ? { nodes: [], slots } : cluster)
   }
 
@@ -359,7 +372,10 @@ export class Transport implements Api {
     return { deadlineMs: clock.monotonic() + this.timeoutOf({}), isInDoubt: false, isOver: false }
   }
 
-  /** A token is a list of `NAME.NUMBER`. For each name, a higher number includes the lower ones. */
+  /**
+   * Merges a session token into this client's own. A token is a list of `FIRST-LAST.REVISION` parts, one per slot
+   * range. The highest revision of each range is kept, since it implies the lower ones.
+   */
   #mergeSession(token: string): void {
     if (token === '' || token === this.#lastMerged) return
     for (const part of String(token).split(',')) {
@@ -379,7 +395,10 @@ export class Transport implements Api {
   }
 }
 
-/** Other reads stay with the home node, which may have a replica. */
+/**
+ * Whether a query asks for strong consistency, and so should go to the shard's leader. Weaker reads go to the client's
+ * default node, which may hold a replica.
+ */
 export function isStrong({ consistency = 'strong' }: Query): boolean {
   return consistency === 'strong'
 }

@@ -1,8 +1,10 @@
-/** The public interface of the client. It follows the embedded store, with asynchronous reads. Guide: docs/client.md */
+/**
+ * The client's public types. They mirror the embedded store's API, but reads are asynchronous. Guide: docs/client.md
+ */
 
 import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
 
-/** Text is encoded as UTF-8. */
+/** A key or value. Strings are encoded as UTF-8. */
 export type Bytes = string | Uint8Array
 export type Consistency = 'strong' | 'session' | 'eventual'
 export type Acknowledgement = 'one' | 'quorum' | 'all'
@@ -17,7 +19,7 @@ export interface TlsOptions {
 }
 
 export interface ConnectOptions {
-  /** Default: the credentials in the first URL. */
+  /** The user to log in as. By default, the username and password come from the first URL. */
   readonly username?: string
   readonly password?: string
   /**
@@ -27,13 +29,13 @@ export interface ConnectOptions {
   readonly token?: string | (() => string | PromiseLike<string>)
   /** TLS options for `https:` URLs. Not available in browsers. */
   readonly tls?: TlsOptions
-  /** Default: `websocket`, which falls back to HTTP where the upgrade fails. */
+  /** How requests are sent. Default: `websocket`, which falls back to HTTP if the WebSocket upgrade fails. */
   readonly transport?: 'websocket' | 'http'
-  /** Milliseconds for a call with all its retries. Default: 15,000. */
+  /** The time limit for a call, including all its retries, in milliseconds. Default: 15,000. */
   readonly timeout?: number
   /** Milliseconds of silence after which a node counts as failed. Default: 5,000. */
   readonly attemptTimeout?: number
-  /** Over HTTP: pooled connections per node; each watch has one more. Default: 16. */
+  /** The size of the HTTP connection pool for each node. Each watch opens an extra connection. Default: 16. */
   readonly connections?: number
   readonly consistency?: Consistency
   readonly ack?: Acknowledgement
@@ -42,27 +44,27 @@ export interface ConnectOptions {
    * true.
    */
   readonly discover?: boolean
-  /** Whether to retry a write that may have run. If false, a lost reply fails the call. Default: true. */
+  /** Whether to retry a write whose outcome is unknown. If false, a lost reply fails the call. Default: true. */
   readonly retryWrites?: boolean
 }
 
 export interface CallOptions {
   readonly timeout?: number | undefined
-  /** Rejects the call with the signal's reason. A write may still take effect. */
+  /** Aborting the signal rejects the call with the signal's reason. An aborted write may still take effect. */
   readonly signal?: AbortSignal | undefined
 }
 
 export interface ReadOptions extends CallOptions {
-  /** The consistency level. Default: the client's, or `strong`. */
+  /** The consistency level. Default: the level given to `connect`, or else `strong`. */
   readonly consistency?: Consistency | undefined
-  /** The `session` of another client, whose writes a session read must also see. */
+  /** Another client's `session` token. A read with `session` consistency then also sees that client's writes. */
   readonly session?: string | undefined
 }
 
 export interface WriteOptions extends CallOptions {
-  /** The acknowledgement level. Default: the client's, or `quorum`. */
+  /** How many replicas must acknowledge the write. Default: the level given to `connect`, or else `quorum`. */
   readonly ack?: Acknowledgement | undefined
-  /** Deduplicates the write across clients and restarts for ten minutes. */
+  /** Writes that repeat this key within ten minutes are applied only once, even across clients and restarts. */
   readonly idempotencyKey?: string | undefined
 }
 
@@ -92,28 +94,28 @@ export interface RangeOptions extends Bounds, ReadOptions {
   readonly prefix?: Bytes
   readonly reverse?: boolean
   readonly limit?: number
-  /** Leaves the values empty. */
+  /** If true, only keys are fetched, and each entry has an empty value. */
   readonly keysOnly?: boolean
-  /** The cursor of the previous page. */
+  /** The `cursor` returned with the previous page. The scan continues after that page. */
   readonly cursor?: string | undefined
 }
 
 export interface Entry {
   readonly key: Uint8Array
   readonly value: Uint8Array
-  /** Revisions are per shard: compare only those of the same key. */
+  /** The revision at which the key was written. Each shard counts separately, so compare revisions of one key only. */
   readonly revision: number
-  /** Unix time in milliseconds. */
+  /** When the key expires, as Unix time in milliseconds. */
   readonly expiresAt?: number
-  /** The Redis type if the key holds a collection, whose value is then empty. */
+  /** If the key holds a Redis collection, the collection's type. `value` is then empty. */
   readonly collection?: string
-  /** Only in `history`: the Unix time of the write in milliseconds. */
+  /** When this version was written, as Unix time in milliseconds. Only `history` sets this field. */
   readonly time?: number
 }
 
 export interface Page {
   readonly entries: Entry[]
-  /** Undefined after the last page. */
+  /** Pass this as the `cursor` option to fetch the next page. It is undefined on the last page. */
   readonly cursor: string | undefined
 }
 
@@ -122,16 +124,16 @@ export interface Reader {
   getEntry(key: Bytes, options?: ReadOptions): Promise<Entry | undefined>
   getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]>
   has(key: Bytes, options?: ReadOptions): Promise<boolean>
-  /** Entries of all shards in key order, fetched page by page. The timeout applies to each page. */
+  /** Iterates over a range in key order, across all shards. It fetches page by page, with a timeout for each page. */
   range(options?: RangeOptions): AsyncIterable<Entry>
-  /** Aliases with the embedded store's names, so that the same code can run against either. */
+  /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: Reader['get']
   getManyAsync: Reader['getMany']
   hasAsync: Reader['has']
   rangeAsync: Reader['range']
 }
 
-/** One revision of each shard. It is readable for as long as the server retains that history. */
+/** A read-only view, fixed at one revision of each shard. It is readable while the server retains those revisions. */
 export interface Snapshot extends Reader, Disposable {
   readonly token: string
   page(options?: RangeOptions): Promise<Page>
@@ -139,7 +141,7 @@ export interface Snapshot extends Reader, Disposable {
 }
 
 export interface SnapshotOptions extends CallOptions {
-  /** A past moment, or the token of another snapshot. Default: now. */
+  /** The state to read: a time in the past, or the `token` of another snapshot. Default: now. */
   readonly at?: Date | string
 }
 
@@ -151,14 +153,14 @@ export interface BatchBuilder {
   commit(options?: WriteOptions): Promise<number>
 }
 
-/** Reads see one state, overlaid with the transaction's own writes, which have revision 0. */
+/** A transaction reads from a snapshot and also sees its own uncommitted writes, whose entries have revision 0. */
 export interface Transaction extends Reader {
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void
   delete(key: Bytes): void
 }
 
 export interface TransactOptions extends Omit<WriteOptions, 'idempotencyKey'> {
-  /** The most times that the function runs. Default: 10. */
+  /** The maximum number of times to run the transaction's function. Default: 10. */
   readonly attempts?: number
 }
 
@@ -166,7 +168,7 @@ export interface WatchOptions extends CallOptions {
   readonly key?: Bytes
   readonly prefix?: Bytes
   readonly range?: Bounds
-  /** The `resumeFrom` of a watch, or the token of a snapshot. Default: now. */
+  /** Where to start: the `resumeFrom` of an earlier watch, or the `token` of a snapshot. Default: now. */
   readonly from?: string | undefined
 }
 
@@ -174,24 +176,24 @@ export type WatchChange = {
   readonly key: Uint8Array
   readonly revision: number
   readonly time: number
-  /** Whether this is the watch's last change of its revision. */
+  /** Whether this is the last change that the watch delivers for this revision. */
   readonly last: boolean
 } & (
   | { readonly kind: 'put'; readonly value: Uint8Array; readonly collection?: string }
   | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
 )
 
-/** A stream that reconnects by itself. It fails if it cannot do so within the timeout. */
+/** A stream of events that reconnects automatically. It fails if it cannot reconnect within the timeout. */
 export interface Watch<Event = WatchChange> extends AsyncIterableIterator<Event>, AsyncDisposable {
   /** Resolves once the server has opened the stream. */
   readonly ready: Promise<void>
-  /** Pass it as `from` to continue after the events consumed so far. */
+  /** The stream's position. Pass it as `from` to a new watch to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
   close(): void
 }
 
 export interface Leases {
-  /** Resolves to the id of a lease that ends after `ttl` milliseconds unless it is kept alive. */
+  /** Creates a lease and resolves to its id. The lease expires after `ttl` milliseconds unless it is kept alive. */
   grant(ttl: number, options?: CallOptions): Promise<number>
   keepAlive(id: number, options?: CallOptions): Promise<number>
   revoke(id: number, options?: CallOptions): Promise<void>
@@ -200,8 +202,8 @@ export interface Leases {
 
 export interface Tokens {
   /**
-   * A token for this client's user, limited to what the ACL rules allow, such as `['~user:7:*', '+@read']`. It ends after `ttl`
-   * milliseconds (default: 15 minutes).
+   * Issues an access token for this client's user, restricted by ACL rules such as `['~user:7:*', '+@read']`. The token
+   * expires after `ttl` milliseconds (default: 15 minutes).
    */
   issue(rules: readonly string[], options?: CallOptions & { readonly ttl?: number }): Promise<string>
   revoke(token: string, options?: CallOptions): Promise<void>
@@ -211,19 +213,22 @@ export type Query = Readonly<Record<string, Bytes | number | boolean | undefined
 
 export interface ApiCall {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
-  /** Percent-encoded; see `encodePathSegment`. */
+  /** The URL path, already percent-encoded. See `encodePathSegment`. */
   readonly path: string
   readonly query?: Query
-  /** The call goes to the leader of this key's slot. Default: any node. */
+  /** Routes the call to the leader of the shard that owns this key. Without a key, any node may receive the call. */
   readonly key?: Bytes | undefined
   readonly headers?: Readonly<Record<string, string>>
-  /** Headers that are sent only while no earlier attempt can have run. */
+  /** Extra headers that are omitted from retries once an earlier attempt may have been executed. */
   readonly firstHeaders?: Readonly<Record<string, string>> | undefined
-  /** Sent as JSON. */
+  /** The request body, which is sent as JSON. */
   readonly body?: unknown
 }
 
-/** Calls any route with the client's pool, credentials, deadlines and failover. Other features build on it. */
+/**
+ * Low-level access to any HTTP API route, using the client's connections, credentials, deadlines and failover. Other
+ * features are built on this interface.
+ */
 export interface Api {
   /** Calls a route that is safe to repeat. */
   call<Reply>(call: ApiCall, options?: CallOptions): Promise<Reply>
@@ -232,8 +237,8 @@ export interface Api {
   /** Calls a route with the acknowledgement level and an idempotency key, which the route must honour. */
   write<Reply>(call: ApiCall, options?: WriteOptions & OutputOptions): Promise<Reply>
   /**
-   * Follows a stream. The route must send a `progress` event first, and some event at least every 5 s. If the call is given
-   * as a function, it is called at each reconnect.
+   * Subscribes to an event stream. The route must send a `progress` event first, and then some event at least every 5
+   * s. If `call` is a function, it is called again for each reconnection.
    */
   subscribe<Data, Event>(
     call: ApiCall | (() => ApiCall),
@@ -243,30 +248,38 @@ export interface Api {
 }
 
 export interface OutputOptions {
-  /** Receives the data of a stream's `output` events. With it, the reply of a write is a stream that ends with `result`. */
+  /**
+   * Called with the data of each `output` event in a stream. If it is set for a write, the client expects the reply to
+   * be an event stream that ends with a `result` event.
+   */
   readonly onOutput?: ((data: never) => void) | undefined
 }
 
 export interface Client extends Reader, AsyncDisposable {
-  /** Resolves to the key's new revision. Key and value are copied before it returns. */
+  /** Writes a key and resolves to its new revision. The key and value are copied before the call returns. */
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
-  /** Resolves to whether the key existed. */
+  /** Deletes a key and resolves to whether it existed. */
   delete(key: Bytes, options?: DeleteOptions): Promise<boolean>
   batch(): BatchBuilder
   /** Runs a serializable transaction. The function runs again after a conflict, so it must have no side effects. */
   transact<Result>(run: (tx: Transaction) => Result | PromiseLike<Result>, options?: TransactOptions): Promise<Result>
-  /** One page of a range, of at most `limit` entries (default: 100). */
+  /** Fetches one page of a range, with at most `limit` entries (default: 100). */
   page(options?: RangeOptions): Promise<Page>
-  /** The retained versions of a key since it was last created, newest first, also if it is deleted now. */
+  /**
+   * Iterates over the retained versions of a key, newest first, back to when the key was last created. This also works
+   * for a key that has since been deleted.
+   */
   history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry>
   snapshot(options?: SnapshotOptions): Promise<Snapshot>
   /** Streams changes, including every write that this client starts afterwards. */
   watch(options?: WatchOptions): Watch
-  /** The embedded store's keyspace of that name, without indexes. */
+  /**
+   * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name, but without indexes.
+   */
   keyspace<Key, Value>(name: string, options: KeyspaceOptions<Key, Value>): TypedKeyspace<Key, Value>
   readonly leases: Leases
   readonly tokens: Tokens
-  /** An opaque token for everything that this client has read and written. */
+  /** An opaque token that covers this client's reads and writes so far. See `ReadOptions.session`. */
   readonly session: string
   readonly api: Api
   /** Ends watches, waits for the calls in progress and closes the connections. */

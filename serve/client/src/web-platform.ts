@@ -1,4 +1,4 @@
-/** HTTP and WebSocket from the globals that browsers, Bun and edge runtimes have. */
+/** Implements HTTP and WebSocket with the global `fetch` and `WebSocket` of browsers, Bun and edge runtimes. */
 
 import { messageOf } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
@@ -38,7 +38,7 @@ export function fetchHttp(): HttpStack {
       const response = await inTime(
         fetch(origin + url, { method, headers, body: body ?? null, signal, redirect: 'error' }),
       ).catch((cause: unknown) => {
-        // fetch does not tell whether the request left, which matters only for one that may write.
+        // fetch does not report whether the request was sent. That matters only for a request that may write.
         throw clientErrors[method === 'GET' ? 'unreachable' : 'connection_lost'](
           { url: origin, reason: messageOf(cause) },
           cause,

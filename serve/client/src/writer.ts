@@ -1,4 +1,4 @@
-/** Reads and single-key writes of the newest state, among the raw keys or in one typed keyspace. */
+/** Adds single-key writes to a reader of the latest state, for either the raw keys or one typed keyspace. */
 
 import { checkExpiry, checkInteger } from './encoding.ts'
 import { clientErrors } from './errors.ts'
@@ -6,7 +6,7 @@ import { RemoteReader } from './reader.ts'
 import type { Bytes, DeleteOptions, PutOptions } from './types.ts'
 
 export class RemoteWriter extends RemoteReader {
-  /** Not `async`, because the extra promises would be much of its cost. */
+  /** This method is not `async`, because the extra promises would account for much of its cost. */
   put(key: Bytes, value: Bytes, options: PutOptions = {}): Promise<number> {
     try {
       const { ttl, lease, ifAbsent = false, ifRevision = ifAbsent ? 0 : undefined } = options
