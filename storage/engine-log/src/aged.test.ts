@@ -35,7 +35,7 @@ function first(engine: Engine, range: Range): number | undefined {
   return Array.from(engine.range(0, { ...range, limit: 1 }), (record) => Number(decodeText(copyKey(record))))[0]
 }
 
-/** Asserts the result of an operation, and that it visits few records, entries, leaves and version links. */
+/** Asserts the result of an operation, and that it visits few records, index entries, leaves and old versions. */
 function assertCheap(operation: () => unknown, expected: unknown): void {
   const spies = [
     mock.method(LogRecord.prototype, 'moveTo'),

@@ -38,7 +38,7 @@ const scratch = new Uint8Array(16 * 1024)
 const scratchWords = new Uint32Array(scratch.buffer)
 const recordHead = new LogRecord()
 
-/** Returns a key's record as a copy that the caller owns. */
+/** Reads a key without blocking on the disk, and returns a copy of its record that the caller owns. */
 export async function readCold(
   log: Log,
   index: VersionIndex,
@@ -207,7 +207,7 @@ function neededBytes(bytes: Uint8Array, words: Uint32Array, isVerified: boolean)
   return isPacked || isBlock || !isVerified ? valueStart + valueBytes : valueStart
 }
 
-/** Returns the range to fetch if the bytes that a lookup needs at this location are not resident. */
+/** Checks whether the bytes that a lookup needs from a record are in memory. If not, returns the range to fetch. */
 function coldKey(log: Log, segment: number, offset: number): ColdPage | undefined {
   const { mapping, file, end } = log.segment(segment)
   if (mapping === undefined) return undefined

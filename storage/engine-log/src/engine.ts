@@ -114,7 +114,7 @@ export class LogEngine extends LogState implements Engine {
 
   /**
    * Sets the initial position and revision to those of the checkpoint or the sorted segments, before the log is
-   * replayed. Both hold only committed batches, so they count as published (visible to readers).
+   * replayed. Both hold only committed batches, so everything in them is visible to readers at once.
    */
   recoverBase({ oldestRevision, base }: Pick<SegmentManifest, 'oldestRevision' | 'base'>): void {
     this.oldestRevision = oldestRevision

@@ -20,8 +20,8 @@ export class IndexingWriter implements RecordWriter {
   }
 
   admit(changes: readonly Change[]): void {
-    // Epoch records bypass the index memory limit. Otherwise a full index would prevent the election of a leader, and
-    // only a leader can delete keys.
+    // The records that mark a new leadership epoch bypass the index memory limit. Otherwise a full index would prevent
+    // the election of a leader, and only a leader can delete keys.
     if (changes[0]?.keyspace !== epochKeyspace) this.#cap.admit(changes)
   }
 

@@ -44,8 +44,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const directory = logDirectoryOf(path)
     await makeDurableDirectory(disk, directory)
     log = new Log({ disk, clock, directory, config, storeId, randomUint32 })
-    // The publisher tells readers in other processes how far the log is visible. An in-memory store has no such
-    // readers.
+    // Tell readers in other processes how far they may read the log. An in-memory store has no such readers.
     if (disk.kind !== 'memory') log.publisher = new WatermarkPublisher({ disk, clock, path, log })
     const { replica = false, progress, memory } = options
     const committedPosition = readCommitMark(disk, directory)

@@ -47,8 +47,8 @@ const retiredPerCall = 1024
 /** Prefetching fewer keys than this gains nothing. */
 export const prefetchKeysMin = 8
 /**
- * Checking whether a page is resident costs a system call. After `probedInFull` calls in a row without a non-resident
- * page, `warm` checks only once per `probeInterval` calls.
+ * `warm` loads a key's page from disk before it is read, but asking whether the page is in memory costs a system call.
+ * After `probedInFull` calls in a row that found it there, `warm` asks only once per `probeInterval` calls.
  */
 const probedInFull = 4096
 const probeInterval = 61
@@ -80,7 +80,7 @@ export abstract class LogState {
   readonly #rangeCount: RangeCount
   #hasGaps = false
   #lostKeys: LostKeys | undefined
-  /** Calls of `warm` since it last found a cold page. */
+  /** Calls of `warm` since it last found a page that was not in memory. */
   #warmStreak = 0
   readonly #record = new LogRecord()
 
@@ -234,7 +234,7 @@ export abstract class LogState {
     })
   }
 
-  /** Removes the newest batch, which is unpublished, from the index. */
+  /** Removes the newest batch from the index. The batch must not be visible to readers yet. */
   undoBatch(segment: Segment, head: BatchHead): void {
     this.index.cursors.leave(segment.number)
     const starts: number[] = []

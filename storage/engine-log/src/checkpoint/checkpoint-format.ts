@@ -30,7 +30,7 @@ export const checkpointHeader = layout('checkpoint header', checkpointHeaderByte
   /** Sequence number of this checkpoint within the store, starting at 1. */
   number: u64(24),
   storeId: raw(32, 16),
-  /** Generation of the segment manifest (`SegmentManifest`) whose sorted segments the checkpoint references. */
+  /** Identifies the list of live segments (`SegmentManifest`) at the time. Each compaction increments it. */
   generation: u64(48),
   /** Revisions below this one are no longer readable. */
   oldestRevision: u64(56),
@@ -96,8 +96,8 @@ export interface CheckpointHead {
 }
 
 /**
- * How many bytes `tailChecksum` covers. Unless batches are very large, this includes the last few, whose positions and
- * checksums identify the log.
+ * How many bytes `tailChecksum` covers. Unless batches are very large, these bytes include the last few batches, whose
+ * positions and checksums identify the log.
  */
 const tailCheckedBytes = 64 * KiB
 

@@ -293,7 +293,7 @@ describe('checkpoint faults', () => {
         if (typeof value !== 'function') return value
         return (...given: unknown[]): unknown => {
           const isIt = name === 'open' && String(given[0]).endsWith('checkpoint.new')
-          // An uncoded error, like that of a failed allocation.
+          // An error without an OrbitKV error code, like that of a failed allocation.
           if (isIt && isBroken) throw new RangeError('Array buffer allocation failed')
           return value.apply(target, given)
         }

@@ -37,7 +37,7 @@ export interface CheckpointsOptions {
   /** Closes the newest batch to further changes. */
   readonly seal: () => void
   readonly isStopping: () => boolean
-  /** Whether a caller is waiting for the current task to finish, in which case the task does not pause. */
+  /** Whether a caller is waiting for the checkpoint to finish, in which case it does not sleep between time slices. */
   readonly isAwaited: () => boolean
 }
 
@@ -57,16 +57,16 @@ export interface KnownCheckpoint {
   readonly bytes: number
 }
 
-/** The next checkpoint is due after this multiple of the last one's size has been written. */
+/** The next checkpoint is due once the store has written this many times the size of the last checkpoint. */
 const writtenPerByte = 3
-/** A checkpoint that is overdue by this factor no longer yields to compaction. */
+/** Once this many times the usual amount has been written, a checkpoint is no longer abandoned for a compaction. */
 const overdueFactor = 4
-/** A store of this multiple of `checkpointBytes` takes half a minute or more to open without a checkpoint. */
-const largeStoreFactor = 8
 /**
- * In a store that large, compaction is deferred until the log written since the checkpoint is this fraction of the
- * store.
+ * A store this many times larger than `checkpointBytes` is large: it takes half a minute or more to open without a
+ * checkpoint.
  */
+const largeStoreFactor = 8
+/** In a large store, compaction waits until the log written since the last checkpoint is this fraction of the store. */
 const deferralShare = 1 / 32
 /** Fraction of an outdated checkpoint's size that counts as garbage, since the next compaction removes the file. */
 const garbageShare = 1 / 3
@@ -125,7 +125,7 @@ export class Checkpoints {
     this.#replayBytes += bytes
   }
 
-  /** Accounts for new sorted segments. */
+  /** Counts the bytes that a compaction wrote towards the next checkpoint. */
   wroteSorted(bytes: number): void {
     this.#writtenBytes += bytes
   }
@@ -163,9 +163,9 @@ export class Checkpoints {
   }
 
   /**
-   * The checkpoint's contribution to the store's garbage. It makes compaction start earlier, so that the disk never
-   * holds both a checkpoint and the maximum garbage. Zero until `deferralShare` of the store has been written after the
-   * checkpoint.
+   * How much of the checkpoint file counts as garbage. Counting it makes compaction start earlier, so that the disk
+   * never holds both a checkpoint and the maximum garbage. It is zero while the checkpoint is recent (see
+   * `deferralShare`).
    */
   get garbageBytes(): number {
     if (!this.#isOnDisk || this.#replayBytes < this.#options.log.storedBytes * deferralShare) return 0
@@ -208,8 +208,8 @@ export class Checkpoints {
   }
 
   /**
-   * Ends the delay returned by `create`. Bytes written during it can make a checkpoint due, but not overdue (see
-   * `overdueFactor`).
+   * Called when the delay that `create` returned has passed. Caps the count of bytes written meanwhile, so that the
+   * next checkpoint may be due but does not count as overdue, and still gives way to compaction.
    */
   resume(): void {
     this.#writtenBytes = Math.min(this.#writtenBytes, this.#dueBytes)

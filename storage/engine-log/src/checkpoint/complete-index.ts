@@ -1,5 +1,5 @@
 /**
- * The last steps of loading a checkpoint. They read keys, so they run once its segments are open.
+ * The last steps of loading a checkpoint. They read keys from the log, so they run after the segments have been opened.
  * Spec: docs/formats/checkpoint-v2.md
  */
 
@@ -7,8 +7,8 @@ import type { IndexParts } from '../versions/index-parts.ts'
 import { deadBit, newLink, type VersionLink, type Versions } from '../versions/versions.ts'
 
 /**
- * Inserts keys that left the ordered index while the checkpoint was written. `entries` holds (keyspace, segment,
- * offset8) triples.
+ * Restores the keys that existed at the checkpoint's position but were deleted while it was being written, and so may
+ * be missing from the saved ordered index. `entries` holds (keyspace, segment, offset8) triples.
  */
 export function insertLateEntries({ index, records }: IndexParts, entries: readonly number[]): void {
   for (let at = 0; at < entries.length; at += 3) {

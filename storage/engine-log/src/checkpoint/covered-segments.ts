@@ -83,7 +83,7 @@ export function openCovered(options: CoveredOptions): { opened: Segment[]; tailI
   }
 }
 
-/** Checks that the checkpoint lists exactly the live sorted segments and the log segments up to its tail. */
+/** Checks that the checkpoint lists exactly the live sorted segments and the log segments up to where it ends. */
 function checkNumbers({ disk, log, covered, tail }: CoveredOptions): void {
   const { sorted, logStart } = log.contents
   const logNumbers = disk
@@ -168,7 +168,10 @@ function checkFooter(segment: Segment, size: number, { records }: SortedEntry): 
   segment.noteBlocks(footer)
 }
 
-/** Checks that the batches before the tail are valid and that the last of them is the checkpoint's last batch. */
+/**
+ * Reads the log segment in which the checkpoint ends, up to that point, and returns those bytes. Checks that the
+ * batches in them are valid and that the last one is the batch at which the checkpoint was taken.
+ */
 function checkTail({ position, tail }: CoveredOptions, file: DiskFile, { seed }: SegmentHeader): Uint8Array {
   const bytes = new Uint8Array(align8(tail.bytes))
   const words = new Uint32Array(bytes.buffer)

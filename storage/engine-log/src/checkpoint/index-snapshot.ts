@@ -1,12 +1,12 @@
 /**
  * A point-in-time view of the indexes, which a checkpoint reads incrementally while writes continue.
  *
- * The snapshot is taken at the end of a batch. A location written later is followed back along version links
- * (versions/versions.ts) to the key's newest record in the snapshot; a key with no such record did not exist.
+ * The snapshot is taken at the end of a batch. If a key is written later, the version history (versions/versions.ts)
+ * leads back from the new record to the one that was newest in the snapshot. A key with no such record did not exist.
  *
- * Invariants, until the checkpoint has read everything: no version link is dropped (`retain` waits), so deleted keys
- * stay in the point index and every version chain is complete; no record is relocated (compaction waits); and no record
- * is rolled back (the checkpoint stops if the log is truncated).
+ * Invariants, until the checkpoint has read everything: no history is dropped (`retain` waits), so deleted keys stay in
+ * the point index and every version chain is complete; no record is relocated (compaction waits); and no record is
+ * rolled back (the checkpoint stops if the log is truncated).
  */
 
 import type { Log } from '@orbitkv/log'
@@ -38,7 +38,10 @@ export class IndexSnapshot {
     this.#parts = parts
   }
 
-  /** Maps a point index location to the key's newest record in the snapshot, or undefined if it had none. */
+  /**
+   * Given the location of a key's record, returns the location of the record that was the key's newest when the
+   * snapshot was taken. Returns undefined if the key had no record then.
+   */
   readonly locate = (segmentWord: number, offset8: number): Readonly<Location> | undefined => {
     const { versions, aliases } = this.#parts
     const found = this.#found

@@ -54,7 +54,7 @@ export function* readCheckpoint(
     reader = new CheckpointReader(disk, path, storeId)
     return yield* new CheckpointLoader(options, reader).run()
   } catch (error) {
-    // In a reader process: the writer's compaction has just removed the file.
+    // A read-only process can get here if the writer's compaction has just removed the file.
     if (reader === undefined && hasCode(error, 'disk.not_found')) return { problem: 'there is no checkpoint' }
     if (error instanceof UnusableCheckpoint || hasCode(error, 'disk.failed'))
       return { problem: (error as Error).message }
@@ -82,8 +82,8 @@ class CheckpointLoader {
   readonly #directory = new BatchDirectory()
   readonly #covered: CoveredSegment[] = []
   /**
-   * Maps the checkpoint's aliases (numbers for keys in range deletes, see versions/aliases.ts) to the newly assigned
-   * ones.
+   * Each key deleted by a range delete has an id, called an alias (versions/aliases.ts). Loading assigns new ids, and
+   * this maps the saved ones to them.
    */
   readonly #aliases = new Map<number, number>()
   readonly #aliasOf = (before: number): number => {
@@ -255,8 +255,8 @@ class CheckpointLoader {
     link.revision = reader.next64()
     const alias = reader.next()
     if ((link.olderSegment & segmentMask) === 0 && link.olderOffset8 !== 0) {
-      // The older version is a range delete. If the checkpoint has no link for it, it is older than every retained
-      // revision, so treat it as no record.
+      // The replaced version is a deletion by a range delete. If that deletion is not in the saved history, it is older
+      // than every retained revision, so treat it as no record.
       const older = this.#aliases.get(link.olderOffset8)
       link.olderSegment = older === undefined ? 0 : link.olderSegment
       link.olderOffset8 = older ?? 0

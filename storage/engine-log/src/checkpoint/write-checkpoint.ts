@@ -54,7 +54,7 @@ const entriesPerStep = 2048
  * A checkpoint's time slices last this fraction of `sliceMs`. They are short because incoming requests wait for them.
  */
 const sliceShare = 1 / 4
-/** Hash table entries per item of the file (checkpoint-format.ts). A block holds several items. */
+/** The file's blocks are filled with items, which cannot span blocks. This many hash table entries form one item. */
 const entriesPerItem = 4096
 const marksPerItem = 16_384
 const itemsPerCheck = 256
@@ -121,7 +121,9 @@ class CheckpointTask {
     this.#writer = new CheckpointWriter(disk, stagedCheckpointPath(folder), log.randomUint32())
   }
 
-  /** Writes the small sections synchronously, so they reflect the same instant as the snapshot. */
+  /**
+   * Writes the segment list and the index metadata without yielding, so they reflect the same instant as the snapshot.
+   */
   #writeSmall(): void {
     const { log, parts } = this.#options
     const writer = this.#writer
@@ -198,7 +200,7 @@ class CheckpointTask {
     }
   }
 
-  /** Writes a table's entries in descending hash order, the order in which loading refills the table. */
+  /** Writes one of the point index's hash tables, in descending hash order, which is the order that loading needs. */
   async #writeTable(table: number): Promise<void> {
     const { point } = this.#options.parts
     const writer = this.#writer
@@ -258,7 +260,10 @@ class CheckpointTask {
     }
   }
 
-  /** Writes the keys that were live in the snapshot and deleted since: the leaves may lack them. */
+  /**
+   * Writes the keys that existed when the checkpoint started and have been deleted since. They may have left the
+   * ordered index before their leaf was written.
+   */
   async #writeLateEntries(): Promise<void> {
     const { versions, records } = this.#options.parts
     const writer = this.#writer

@@ -54,7 +54,7 @@ export class Accesses {
     return this.#heat.get(segment) ?? 0
   }
 
-  /** Decays the heat of every segment by one step. */
+  /** Decays every segment's count of sampled reads by one step, so that recent reads weigh more. */
   cool(): void {
     for (const [segment, heat] of this.#heat) {
       if (heat < heatMin) this.#heat.delete(segment)

@@ -35,13 +35,13 @@ export class IndexCap {
     this.#allowed = bytesMax === 0 ? Number.POSITIVE_INFINITY : 0
   }
 
-  /** Admits a batch, or throws `engine.index_full`. */
+  /** Throws `engine.index_full` if the new keys in a batch could take the index over its memory limit. */
   admit(changes: readonly Change[]): void {
     if (changes.length <= this.#allowed) this.#allowed -= changes.length
     else this.#check(changes)
   }
 
-  /** Admits one more key if the current allowance permits it. */
+  /** Returns true, and counts the key, if one more key is known to fit without measuring the index again. */
   admitsOne(): boolean {
     if (this.#allowed < 1) return false
     this.#allowed--
@@ -63,7 +63,7 @@ export class IndexCap {
 
   #checkEach(changes: readonly Change[]): void {
     let added = 0
-    // One keyspace cannot reuse the holes in another's chunks.
+    // Memory freed inside one keyspace's index cannot be reused by another, so count only the smallest amount.
     let reusableBytes = Number.POSITIVE_INFINITY
     for (const { kind, keyspace, key, keyStart, keyEnd } of changes) {
       if (kind === 'delete-range') continue

@@ -19,7 +19,7 @@ export class IndexUsage {
     this.#point = point
   }
 
-  /** See `ChunkStore.isShort`. */
+  /** Tells the ordered indexes whether they are near the memory limit, in which case their nodes shrink sooner. */
   set isShort(isShort: boolean) {
     this.#index.chunkStore.isShort = isShort
   }
@@ -40,7 +40,7 @@ export class IndexUsage {
     return this.#index.chunkStore.spareBytes + holesBytes
   }
 
-  /** Upper bound on the memory needed for `keys` more keys, including table growth steps. */
+  /** Upper bound on the memory needed for `keys` more keys, including any tables that would have to grow. */
   growthBytesMax(keys: number): number {
     const steps = Array.from(this.#index.spaces(), ({ index }) => index.stepBytesMax(keys)).sort((a, b) => b - a)
     let bytes =

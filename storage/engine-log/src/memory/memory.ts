@@ -23,8 +23,8 @@ export interface MemoryOptions {
 }
 
 /**
- * Fraction of the store's memory budget that the index shares with in-memory copies of sealed segments. The copies get
- * whatever the index does not use.
+ * Fraction of the store's memory budget that the index shares with in-memory copies of sealed segments ("images"). The
+ * copies get whatever the index does not use.
  */
 const indexAndImagesFraction = 5 / 8
 

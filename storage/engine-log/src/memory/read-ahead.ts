@@ -30,7 +30,10 @@ export class ReadAhead {
     this.#log = log
   }
 
-  /** Takes a scan's next locations, as (segment, offset8) pairs. Returns whether they continue the previous group. */
+  /**
+   * Notes the records that a scan will read next, as (segment, offset8) pairs, and reads ahead if the scan is
+   * sequential. Returns whether these records closely follow those of the previous call.
+   */
   observe(locations: Uint32Array, count: number): boolean {
     if (count === 0) return false
     const segment = locations[2 * count - 2] & segmentMask

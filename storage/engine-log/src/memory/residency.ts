@@ -33,7 +33,7 @@ const idleSlices = 9
 const aheadBytesMax = 64 * MiB
 /** Read-ahead stops at this fraction of the budget, so that it does not immediately cause evictions. */
 const aheadShare = 0.9
-/** Sampled reads that make a segment hot. Fewer may be chance. */
+/** A segment counts as hot after this many sampled reads. A lower count could be due to chance. */
 const hotMin = 8
 
 interface Mapped {
@@ -74,7 +74,7 @@ export class Residency {
     await this.#running
   }
 
-  /** The measurements of the last round. */
+  /** Returns the latest measurements of resident memory, and how much has been evicted or read ahead. */
   stats(): Record<string, number | string> {
     const { config, accesses } = this.#options
     if (config.residentBytesMax === 0) return { residentBytesMax: 0, readsNoted: accesses.samples }

@@ -12,7 +12,10 @@ import { largeBuffer, takePages } from '@orbitkv/bytes'
 /** The sizes of chunks are multiples of this. */
 export const chunkBytesMin: number = 16 * KiB
 const arenaBytesMax = 32 * MiB
-/** Clearing a huge page takes the system long enough to stall the event loop, so the next one is prefaulted. */
+/**
+ * This many bytes after each new chunk are faulted in ahead of use, because the kernel takes long enough to zero a huge
+ * page to stall the event loop.
+ */
 const prefaultBytes = 2 * MiB
 
 export class ChunkStore {

@@ -3,7 +3,7 @@
  * which is rebuilt on load.
  */
 
-/** Words per entry: the high and low half of the head (8 key bytes after the prefix), then the location. */
+/** An entry is four words: two for the 8 key bytes that follow the leaf's common prefix, then segment and offset. */
 export const leafEntryWords = 4
 /** Upper bound on the entries of a leaf. */
 export const leafEntriesMax = 1024

@@ -19,7 +19,7 @@ export class Alphabets {
   /** Maps bytes to digits, 256 entries per alphabet. */
   readonly digits = new Uint8Array(alphabetsMax << 8)
   readonly letters = new Int32Array(alphabetsMax)
-  /** Per alphabet, the number of distinct values of four digits (half of an 8-byte key head). */
+  /** Per alphabet, its size to the fourth power: the factor by which the upper four digits of a number are scaled. */
   readonly halves = new Float64Array(alphabetsMax)
   #count = 0
   /** Per alphabet, a bitmap of its bytes. */

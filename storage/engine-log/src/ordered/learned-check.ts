@@ -6,6 +6,9 @@
  * 2. Keys ascend strictly within and across linked leaves, and lie between the enclosing separators.
  * 3. All keys of a leaf start with its prefix, as do all separators of a branch except the first, which is empty.
  * 4. Only the root may be an empty leaf. All leaves are at the same depth. Subtree counts are exact.
+ *
+ * A node's prefix is the bytes that all its keys start with. An entry's head is the only part of its key that it
+ * stores.
  */
 
 import { assert } from '@orbitkv/base'

@@ -71,11 +71,11 @@ const leafSlotsPoor = 96
 const branchSlotsPoor = 512
 /** A node's model is refitted once inserts have shifted this many entries per slot since the node was laid out. */
 const workPerSlot = 4
-/** A leaf whose searches average more steps than this gets a new model before it grows, instead of a scaled one. */
+/** A growing leaf keeps its model, scaled up, unless searches average more steps than this. Then it is refitted. */
 const stepsStretched = 1.6
 /** A node of maximum size splits at this density. */
 const densitySplit = 0.7
-/** The split density for a node whose entries arrive in order. */
+/** Replaces `densitySplit` for a node whose keys arrive in sorted order. */
 const densityFollowed = 0.9
 /**
  * After this many appends, a leaf counts as receiving a run of in-order keys. A key whose predicted slot is this many
@@ -129,7 +129,7 @@ export class Growth {
     )
   }
 
-  /** Whether a key that follows an in-order run is predicted far past its end, and so probably starts a new run. */
+  /** Whether a leaf has been filling in key order, but this key is predicted far past the last one appended. */
   isNewRun(leaf: number, insertSlot: number, near: number): boolean {
     if (near <= insertSlot + runSlotsMin) return false
     const tree = this.#tree
@@ -235,8 +235,8 @@ export class Growth {
     const follows = (shape === 'gaps-after' && side > 0) || (shape === 'gaps-before' && side < 0)
     const slots = tree.word(leaf, nodeSlots)
     const largest = tree.word(leaf, nodeKind) === kindPlain ? leafSlotsPoor : leafSlotsMax
-    // A leaf that counts as full below its entry limit has shifted too many entries. Otherwise, in-order keys that fill
-    // a leaf of maximum size continue in a new leaf, leaving the old one full.
+    // A leaf that needs to grow while below its entry limit has had too many entries shifted by inserts. Otherwise, if
+    // keys arriving in order have filled a leaf of maximum size, they continue in a new leaf and this one stays full.
     const hasShiftedTooMuch = tree.word(leaf, nodeCount) < tree.word(leaf, nodeLimit)
     if (hasShiftedTooMuch && !follows && slots > leafSlotsPoor) this.#splitAtInsert(leaf)
     else if (follows && slots >= largest) this.#splitAtEdge(leaf, key, start, end, side, slotsMin)
@@ -273,7 +273,7 @@ export class Growth {
     return true
   }
 
-  /** Splits a leaf whose model is good for both halves. */
+  /** Splits a leaf near the middle without refitting: both halves get a scaled copy of its model. */
   #divide(leaf: number): void {
     const tree = this.#tree
     const count = tree.word(leaf, nodeCount)
@@ -378,7 +378,7 @@ export class Growth {
     const first = isBranch ? from + 1 : from
     const count = to - from
     if (layout.countTies(first, to) * tiesTightened > count) layout.extendPrefix(node, from, to)
-    // A leaf with many equal key heads gets almost no gaps, so that it soon splits again.
+    // If many keys have the same 8 bytes after the prefix, leave almost no gaps, so that the leaf soon splits again.
     const isCrowded = !isBranch && this.#isCrowded(from, to, layout.countTies(first, to))
     const wanted = isCrowded ? roundUp(count + 1) : Math.max(slots, roundUp((count + 1) / densityInitial))
     layout.layOut(node, from, to, Math.min(most, wanted), shape)
@@ -590,7 +590,7 @@ function unevenHalf(node: number, count: number): number {
   return Math.floor(count * (0.35 + 0.3 * fraction))
 }
 
-/** Whether a slot is one of the unused trailing gaps from the node's last layout. */
+/** Whether a slot is one of the gaps after the node's last entry, and has not been used since the node was rebuilt. */
 function isUntouched(words: Int32Array, at: number): boolean {
   return words[at + slotA] === 0 && words[at] === highestWord && words[at + 1] === highestWord
 }

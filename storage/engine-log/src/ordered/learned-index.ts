@@ -64,14 +64,17 @@ export class LearnedIndex {
   #slot = 0
   #near = 0
 
-  // Finger search: the leaf of the last descent, and a range of key heads (here the first 8 key bytes) known to belong
-  // to it. Keys in that range skip the descent.
+  // Finger search: a cached leaf, and a range of keys known to belong to it, given by the first 8 bytes of each bound.
+  // A search for a key in that range skips the descent from the root.
   #finger = noNode
   #fingerHigh = 0
   #fingerLow = 0
   #fingerEndHigh = 0
   #fingerEndLow = 0
-  /** Negative or positive if the key sorts before or after the leaf's prefix; 0 if it shares the prefix. */
+  /**
+   * Set by `find`: 0 if the key starts with the common prefix of its leaf, otherwise negative or positive as it sorts
+   * before or after that prefix.
+   */
   #outside = 0
   /** The location of the entry that the last find or step reached. */
   segment = 0
@@ -109,7 +112,10 @@ export class LearnedIndex {
     return this.#tree.pool.reusableBytes
   }
 
-  /** Upper bound on the memory that `entries` more entries need beyond `entryBytesMax` each. */
+  /**
+   * Upper bound on the one-off allocations, such as node splits, that inserting `entries` keys may cause. It excludes
+   * the cost per key, `entryBytesMax`.
+   */
   stepBytesMax(entries: number): number {
     return this.#tree.pool.stepBytesMax(entries)
   }
@@ -165,7 +171,7 @@ export class LearnedIndex {
     return prefixBytes === 0 ? false : this.#notFound(key, start, end)
   }
 
-  /** Whether a key is known to belong to the cached leaf (`#finger`), so that the last descent's path can be reused. */
+  /** Whether a key is known to belong to the leaf that the previous search reached, so that no descent is needed. */
   #isNearFinger(key: Uint8Array, start: number, end: number): boolean {
     if (this.#finger === noNode) return false
     const tree = this.#tree
@@ -183,7 +189,8 @@ export class LearnedIndex {
   }
 
   /**
-   * Caches a leaf that two consecutive finds reached as `#finger`, since in-order keys will probably continue there.
+   * Remembers a leaf that two searches in a row have reached, so that the next search can skip the descent. Keys that
+   * arrive in order will probably continue there.
    */
   #pointAt(leaf: number): void {
     const tree = this.#tree
@@ -221,7 +228,8 @@ export class LearnedIndex {
   }
 
   /**
-   * Continues `find` from slot `first`, comparing full keys, among the entries whose 8 stored key bytes match the key.
+   * Finishes `find` when several entries store the same 8 key bytes as the search key. Binary searches them from slot
+   * `first`, comparing the full keys from the log.
    */
   #findAmongTies(first: number, key: Uint8Array, start: number, end: number): boolean {
     const tree = this.#tree
@@ -354,7 +362,7 @@ export class LearnedIndex {
     return this.select(Math.min(Math.floor(fraction * this.size), this.size - 1))
   }
 
-  // ---- positions: a leaf and a slot, valid until the next insert or remove (range-cursor.ts)
+  // ---- positions: a position is a leaf and a slot, and is valid until the next insert or remove
 
   /** The position of the last find: the entry found, or the key's insertion point. */
   get placeLeaf(): number {
@@ -427,7 +435,7 @@ export class LearnedIndex {
     return false
   }
 
-  /** Moves to the last entry before a slot and loads it; false at the start. */
+  /** Moves to the last entry before a position and loads it. Returns false if there is none. */
   toEntryBefore(leaf: number, slot: number): boolean {
     for (let at = leaf; at !== noNode; at = this.previousLeaf(at)) {
       const entry = this.entryBefore(at, at === leaf ? slot : this.leafSlots(at))

@@ -26,8 +26,8 @@ const {
 /** Maximum run of gaps that an entry may skip to reach its predicted slot. */
 const nearWords = 16 * slotWords
 /**
- * If the nearest gap is farther away than this, the gaps next to it (up to `movedGapWords`) are moved to the insertion
- * point with it, so that later inserts there need no long move.
+ * An insert shifts entries to reach the nearest empty slot (gap). If that gap is farther away than this, the gaps next
+ * to it (up to `movedGapWords`) are brought along too, so that later inserts at the same point shift little.
  */
 const nearGapWords = 8 * slotWords
 const movedGapWords = 32 * slotWords

@@ -77,8 +77,8 @@ export function isSpread(shape: Shape): boolean {
 }
 
 /**
- * Average steps above which a node is searched without its model. Higher for in-order keys, which are rarely searched
- * for.
+ * Returns the average number of search steps above which a node's model is dropped in favour of binary search. The
+ * limit is higher where keys arrive in order, because those are rarely searched for.
  */
 export function stepsMaxFor(shape: Shape): number {
   return isSpread(shape) ? stepsPoor : stepsPoorInOrder
@@ -163,7 +163,7 @@ export class Layout {
   }
 
   /**
-   * Counts the adjacent entries in [from, to) that have the same head (8 stored key bytes), so that only their full
+   * Counts the entries in [from, to) that store the same 8 key bytes as the entry before them, so that only their full
    * keys distinguish them.
    */
   countTies(from: number, to: number): number {
@@ -173,7 +173,7 @@ export class Layout {
     return ties
   }
 
-  /** Length of the longest run of equal heads in [from, to). */
+  /** Returns the length of the longest run of entries in [from, to) that store the same 8 key bytes. */
   longestTie(from: number, to: number): number {
     const { high, low } = this
     let most = 0
@@ -185,7 +185,7 @@ export class Layout {
     return most
   }
 
-  /** Returns the split point nearest the middle that does not separate two entries with the same head. */
+  /** Returns the split point nearest the middle that does not separate two entries with the same 8 stored key bytes. */
   headBoundary(): number {
     const { high, low, count } = this
     const middle = count >>> 1
@@ -199,8 +199,8 @@ export class Layout {
   }
 
   /**
-   * The split point with the widest distance between adjacent heads that leaves each side at least a quarter of the
-   * entries.
+   * Returns the split point at which two adjacent keys are furthest apart, judged by their 8 stored bytes. Each side
+   * keeps at least a quarter of the entries.
    */
   widestSplit(): { at: number; distance: number } {
     const { high, low, count } = this
@@ -244,8 +244,8 @@ export class Layout {
   }
 
   /**
-   * Spreads the entries of a leaf without a model over more slots. Returns false if more than `tiesMax` have equal
-   * heads.
+   * Rebuilds a leaf that has no model with `slots` slots, spacing its entries evenly. Returns false and changes nothing
+   * if more than `tiesMax` entries store the same 8 key bytes as their predecessor.
    */
   layOutEvenly(leaf: number, slots: number, tiesMax: number): boolean {
     this.gather(leaf)
@@ -288,7 +288,10 @@ export class Layout {
     if (isBranch) words.fill(0, counts + slot, counts + slots)
   }
 
-  /** Fits a line to the heads, read as numbers or else as digits of an alphabet, and assigns each entry a slot. */
+  /**
+   * Fits a line that predicts an entry's slot from its 8 stored key bytes, and assigns each entry a slot. The bytes are
+   * read as an integer or, if that fits poorly, as text digits (learned-alphabet.ts).
+   */
   #fit(isBranch: boolean, from: number, to: number, slots: number, shape: Shape): void {
     assert(to - from <= slots, 'the entries fit in the slots')
     // A branch's first child has no separator, only a sentinel value, so the fit excludes it.
@@ -313,7 +316,7 @@ export class Layout {
     this.#spreadEvenly(from, to, slots, shape)
   }
 
-  /** Fits a line to `#distance`. */
+  /** Fits a least-squares line that maps each key's numeric value, in `#distance`, to a slot. */
   #fitLine(first: number, from: number, to: number, slots: number, shape: Shape): void {
     const distance = this.#distance
     const count = to - from
@@ -380,8 +383,8 @@ export class Layout {
   }
 
   /**
-   * Extends the node's prefix as far as the gathered entries [from, to) allow and recomputes their heads, which reads
-   * every key. Returns false if the prefix is already that long.
+   * Lengthens the node's prefix to all the leading bytes that the keys [from, to) have in common. Each entry stores the
+   * 8 bytes after the prefix, so every key is read again. Returns false if the prefix is already that long.
    */
   extendPrefix(node: number, from: number, to: number): boolean {
     const tree = this.#tree
@@ -396,7 +399,7 @@ export class Layout {
     return true
   }
 
-  /** Sets a node's prefix to the first `prefixBytes` of `key`. The caller must recompute the heads. */
+  /** Sets a node's prefix to the first `prefixBytes` of `key`. The caller must then call `recomputeHeads`. */
   setPrefix(node: number, key: Uint8Array, prefixBytes: number): void {
     const tree = this.#tree
     const before = tree.word(node, nodePrefix)
@@ -428,7 +431,7 @@ export class Layout {
     }
   }
 
-  /** A copy of a gathered entry's key or separator. */
+  /** Returns a copy of the full key of entry `i` in the scratch arrays, or of its separator if the node is a branch. */
   #keyOf(isBranch: boolean, i: number): Uint8Array {
     if (!isBranch) return this.keyAt(this.a[i], this.b[i])
     const { strings } = this.#tree

@@ -30,11 +30,11 @@ const headerWords = 1 << headerShift
 const blockHeadWords = 16
 
 const chunkBytesMax = 4 * MiB
-/** Target number of chunks per index, so that the chunk being evacuated is a small part of the whole. */
+/** Chunks are sized so that an index has about this many. Emptying one then moves only a small part of the index. */
 const chunksWanted = 40
 /**
- * Blocks start being moved to close holes when 1/`holeRatioStart` of the words are holes, which keeps the holes below
- * 1/`holeRatioMax`.
+ * Defragmentation starts when 1/`holeRatioStart` of the memory is holes left by freed blocks. That keeps the holes
+ * below 1/`holeRatioMax`.
  */
 const holeRatioStart = 12
 const holeRatioMax = 8
@@ -43,7 +43,7 @@ export const entryBytesMax = 64
 /** The most that one insert can allocate for the new leaves of a split. */
 const splitBytesMax = 32 * KiB
 const splitNodesMax = 32
-/** Words moved per word allocated while a chunk is being evacuated. */
+/** The pace of defragmentation: each allocation moves this many times its size out of the chunk being emptied. */
 const moveFactor = 4
 const noWords = new Int32Array(0)
 
@@ -60,7 +60,7 @@ export class LearnedPool {
   /** Unused indexes in `chunks`. */
   readonly #vacant: number[] = []
   #current = -1
-  /** The chunk being evacuated, and the offset reached in it. */
+  /** The chunk that defragmentation is emptying (-1 for none), and the offset that it has reached. */
   #victim = -1
   #victimAt = 0
   readonly #store: ChunkStore
@@ -73,7 +73,7 @@ export class LearnedPool {
     this.#store = store
   }
 
-  /** See `ChunkStore.isShort`. */
+  /** Whether the index is near its memory limit. */
   get isShort(): boolean {
     return this.#store.isShort
   }
@@ -84,8 +84,8 @@ export class LearnedPool {
   }
 
   /**
-   * Upper bound on the memory that `entries` more entries need beyond `entryBytesMax` each: node splits, doubling a
-   * nearly full header table, and the duplicate blocks of a chunk being evacuated.
+   * Upper bound on the one-off allocations that inserting `entries` keys may cause, beyond `entryBytesMax` per key:
+   * node splits, doubling a nearly full header table, and the blocks that exist twice while a chunk is being emptied.
    */
   stepBytesMax(entries: number): number {
     const isTight = (this.#nodes + splitNodesMax + entries / 8) << headerShift > this.header.length
@@ -93,7 +93,7 @@ export class LearnedPool {
     return splitBytesMax + chunkBytes + (isTight ? this.header.byteLength : 0)
   }
 
-  /** The part of `bytes` that is reused before more is allocated: holes in excess of the tolerated fraction. */
+  /** How many of the allocated bytes new nodes can reuse: the freed space, less the fragmentation that is tolerated. */
   get reusableBytes(): number {
     const holes = this.#chunkWords - this.#liveWords - this.#untouchedWords
     return Math.max(0, holes - this.#chunkWords / holeRatioMax) * 4
@@ -245,7 +245,10 @@ export class LearnedPool {
     for (const [words, { chunk }] of this.#holes) if (chunk === number) this.#holes.delete(words)
   }
 
-  /** Moves about `words` words out of the chunk being evacuated, first choosing one if there are enough holes. */
+  /**
+   * Does one step of defragmentation: moves about `words` words of blocks out of a sparsely used chunk, and frees the
+   * chunk once it is empty.
+   */
   #evacuate(words: number): void {
     if (this.#victim < 0 && !this.#chooseVictim()) return
     const victim = this.#victim
@@ -271,7 +274,7 @@ export class LearnedPool {
     this.#victim = -1
   }
 
-  /** Picks the chunk with the largest fraction of holes for evacuation, if the total of all holes justifies it. */
+  /** Picks the most fragmented chunk to be emptied. Returns false if there is too little free space to be worth it. */
   #chooseVictim(): boolean {
     if (this.#current < 0) return false
     const holes = this.#chunkWords - this.#liveWords - this.#untouchedWords

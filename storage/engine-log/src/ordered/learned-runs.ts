@@ -33,7 +33,10 @@ const {
 export const runLeafSlots = 192
 /** Records within this distance in the log, in 8-byte units, count as written close together in time. */
 const recentDistance = 1024
-/** Entries examined on each side of the key. To count as a run, this many of them in total must be recently written. */
+/**
+ * An insert examines this many entries on each side of its key. It counts as sequential if at least half of those were
+ * written recently.
+ */
 const neighbours = 6
 /**
  * A run leaves unused slots behind when its keys stop arriving. Runs therefore get no special handling while the index

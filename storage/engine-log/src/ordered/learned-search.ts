@@ -28,7 +28,7 @@ const flipTop = lowestWord
 /** Slots scanned linearly before switching to exponential search. Most predictions are this close. */
 const nearSlots = 6
 
-/** Half a head: the four bytes of `key` starting at `at`, zero-padded past `end`. */
+/** Returns the four bytes of `key` at `at` as a word whose signed order is their byte order. Bytes past `end` are 0. */
 export function headWord(key: Uint8Array, at: number, end: number): number {
   if (at + 4 <= end) {
     return ((key[at] << 24) | (key[at + 1] << 16) | (key[at + 2] << 8) | key[at + 3]) ^ flipTop
@@ -38,12 +38,12 @@ export function headWord(key: Uint8Array, at: number, end: number): number {
   return word ^ flipTop
 }
 
-/** The difference between two 8-byte key heads, read as numbers. It is exact if they are close. */
+/** Subtracts one 8-byte part of a key from another, reading both as integers. The result is exact if they are close. */
 export function headDistance(high: number, low: number, baseHigh: number, baseLow: number): number {
   return (high - baseHigh) * 2 ** 32 + (low - baseLow)
 }
 
-/** Converts a head to the input of the node's linear model. */
+/** Converts 8 key bytes, (high, low), to the number that the node's linear model takes as input. */
 export function modelInput(pool: LearnedPool, node: number, high: number, low: number): number {
   const at = node << headerShift
   const { header } = pool
@@ -52,7 +52,7 @@ export function modelInput(pool: LearnedPool, node: number, high: number, low: n
   return headDistance(high, low, header[at + nodeBaseHigh], header[at + nodeBaseLow])
 }
 
-/** The slot that a node's model predicts for a head. Arbitrary if the node has no model. */
+/** Returns the slot that a node's model predicts for the key bytes (high, low). Arbitrary if the node has no model. */
 export function predictSlot(pool: LearnedPool, node: number, high: number, low: number): number {
   const { models } = pool
   const slots = pool.header[(node << headerShift) + nodeSlots]
@@ -63,7 +63,7 @@ export function predictSlot(pool: LearnedPool, node: number, high: number, low: 
   return slot < slots ? slot | 0 : slots - 1
 }
 
-/** The first slot whose head is not below the given one, found by exponential search outward from `near`. */
+/** Returns the first slot whose key bytes are at least (high, low), searching exponentially outward from `near`. */
 export function lowerBound(
   words: Int32Array,
   base: number,
@@ -108,7 +108,7 @@ export function lowerBound(
   return binaryBound(words, base, from, to, high, low)
 }
 
-/** The first slot in [from, to) whose head is not below the given one, or `to` if there is none. */
+/** Returns the first slot in [from, to) whose key bytes are at least (high, low), or `to` if there is none. */
 export function binaryBound(
   words: Int32Array,
   base: number,
@@ -125,7 +125,7 @@ export function binaryBound(
   return from
 }
 
-/** The first slot after `from` with a higher head. Slot `from` must hold the given head. */
+/** Returns the end of the run of slots that hold the key bytes (high, low). Slot `from` must be in that run. */
 export function endOfTies(
   words: Int32Array,
   base: number,

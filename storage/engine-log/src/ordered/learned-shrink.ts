@@ -41,7 +41,7 @@ export class Shrink {
     this.#layout = layout
   }
 
-  /** Called after an entry was removed from the leaf of the last descent. */
+  /** Shrinks or frees a leaf after one of its entries was removed. It must be the leaf that the last search reached. */
   afterRemove(leaf: number): void {
     const tree = this.#tree
     const count = tree.word(leaf, nodeCount)

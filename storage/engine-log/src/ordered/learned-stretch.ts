@@ -58,7 +58,8 @@ export class Stretch {
   }
 
   /**
-   * Moves the `rightCount` entries from slot `middle` on to an empty leaf of the same size, and stretches both parts.
+   * Splits a leaf: moves its last `rightCount` entries, which start at slot `middle`, to the empty leaf `right`. Each
+   * half is then spread over the original number of slots.
    */
   divide(leaf: number, right: number, middle: number, rightCount: number): void {
     const tree = this.#tree
@@ -70,8 +71,8 @@ export class Stretch {
   }
 
   /**
-   * Copies the `count` entries of a slot range into `node`, along with the scaled model of their source `leaf`. Returns
-   * the average number of search steps.
+   * Copies the `count` entries in `old`, a slot range of `leaf`, into `node` and spreads them over `slots` slots.
+   * `node` gets a scaled copy of the leaf's model. Returns the average number of search steps.
    */
   #copyStretched(node: number, leaf: number, old: SlotRange, count: number, slots: number): number {
     const { words: source, from, to } = old

@@ -72,8 +72,8 @@ export class LearnedTree {
   }
 
   /**
-   * The search key's head: its 8 bytes after a prefix of `headPrefix` bytes. `headPrefix` is -1 until a key has been
-   * read.
+   * The 8 bytes of the search key that start at offset `headPrefix`, cached as two words. `headPrefix` is -1 if nothing
+   * is cached.
    */
   high = 0
   low = 0
@@ -85,14 +85,17 @@ export class LearnedTree {
    */
   known = 0
 
-  /** Reads the head of a key. Callers skip this while the prefix length stays the same during a descent. */
+  /** Caches the 8 key bytes after a node's prefix in `high` and `low`. Nodes with equally long prefixes reuse them. */
   readHead(key: Uint8Array, start: number, end: number, prefixBytes: number): void {
     this.headPrefix = prefixBytes
     this.high = headWord(key, start + prefixBytes, end)
     this.low = headWord(key, start + prefixBytes + headBytes / 2, end)
   }
 
-  /** Finds the leaf that covers a key and records the path. Reuses the cached head unless `headPrefix` is -1. */
+  /**
+   * Finds the leaf that covers a key, and records the path to it. Set `headPrefix` to -1 first if the key is not that
+   * of the previous search, or the cached key bytes are reused.
+   */
   descend(key: Uint8Array, start: number, end: number): number {
     this.known = 0
     let node = this.root
@@ -125,7 +128,7 @@ export class LearnedTree {
     }
     if (this.headPrefix !== prefixBytes) this.readHead(key, start, end, prefixBytes)
     const { high, low } = this
-    // Find the upper bound as the lower bound of head + 1.
+    // Find the first slot whose key bytes are greater than (high, low), by searching for that value plus one.
     let bound = slots
     if (low !== highestWord || high !== highestWord) {
       const aboveHigh = low === highestWord ? high + 1 : high
@@ -146,15 +149,15 @@ export class LearnedTree {
       return slot
     }
     this.known = 0
-    // The key matches the separator's prefix and its next 8 bytes (the head), so the comparison can skip those.
+    // The key and the separator agree in the node's prefix and the next 8 bytes, so the comparison skips those.
     const known = prefixBytes + headBytes
     if (this.strings.compare(words[base + slot * slotWords + slotB], key, start, end, known) <= 0) return slot
     return this.#childAmongTies(words, base, slot, known, key, start, end)
   }
 
   /**
-   * Continues `childFor` by comparing full separators. The separator in slot `above` has the same head (8 stored bytes)
-   * as the key but is greater, so the child is in an earlier slot.
+   * Finishes `childFor` when separators store the same 8 bytes as the key, by comparing them in full. The separator in
+   * slot `above` is known to be greater than the key, so the child is in an earlier slot.
    */
   #childAmongTies(
     words: Int32Array,
@@ -328,7 +331,8 @@ export class LearnedTree {
   }
 
   /**
-   * A copy of the separator after the leaf of the last descent, its exclusive upper bound. Undefined for the last leaf.
+   * Returns the key at which the next leaf begins, after the leaf that `descend` last reached. Returns undefined if
+   * that was the last leaf. The result is a copy.
    */
   separatorAfter(): Uint8Array | undefined {
     const { strings } = this
@@ -343,7 +347,7 @@ export class LearnedTree {
     return undefined
   }
 
-  /** Adds `change` to the subtree counts along the path of the last descent. */
+  /** Adds `change` to the entry counts of all branches above the leaf that `descend` last reached, and to `size`. */
   addToPath(change: number): void {
     const { header, chunks } = this.pool
     for (let level = this.height; level > 0; level--) {

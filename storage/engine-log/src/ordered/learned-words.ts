@@ -36,7 +36,10 @@ export const nodeLayout = {
   nodePrevious: 19,
   /** Height above the leaves; 0 for a leaf. */
   nodeLevel: 20,
-  /** The sum of the bit lengths of the entries' prediction errors, and the largest error. */
+  /**
+   * How well the model fits. An entry's error is the distance from its predicted slot to its actual one. `nodeSteps` is
+   * the sum of the errors' bit lengths, which estimates search steps, and `nodeErrorMax` is the largest error.
+   */
   nodeSteps: 21,
   nodeErrorMax: 22,
   /** Size of the node's block in words; 0 if it has none or the node was freed. */

@@ -9,7 +9,7 @@
 
 export interface OpenCursor {
   readonly isOpen: boolean
-  /** Drops the cursor's references into `segment`, or into all segments, until its next step. */
+  /** Makes the cursor forget the record locations that it has cached in `segment`, or in all segments. */
   leave(segment?: number): void
 }
 

@@ -44,8 +44,8 @@ export class RangeCount {
   }
 
   /**
-   * Converts a range with a large offset into an equivalent one, whose offset is at most the number of changes since
-   * the revision being read.
+   * Skips most of a large `offset` without scanning, by moving the range's starting bound. The range that it returns
+   * yields the same records, and its offset is at most the number of changes since the revision being read.
    */
   skipOffset(space: KeyspaceIndex, range: Range): Range {
     const { at = published, offset = 0, reverse = false } = range
@@ -110,7 +110,7 @@ export class RangeCount {
       for (let offset = head.offset + batchHeaderBytes; offset < end; offset += record.recordBytes) {
         records.read(segment.number, offset >>> 3, record)
         let creates = record.isPut && record.keyspace === space.id
-        // Version links are in log order, so any that this record created come next.
+        // The history of overwrites and deletes is in log order too, so the entries for this record come next.
         for (; number < versions.nextNumber; number++) {
           versions.load(number, link)
           if (link.segment !== segment.number || link.offset8 !== offset >>> 3) break

@@ -45,15 +45,16 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   #slot = 0
   #stopLeaf = 0
   #stopSlot = 0
-  /** A group of entries copied from the leaf, the index of the next one to visit, and their count. */
+  /** Index entries copied from the current leaf. They are visited in order, from `#next` up to `#taken`. */
   #entries: LeafEntries | undefined
   #next = 0
   #taken = 0
   #wanted: number
-  /** Whether the whole next group will probably be read, which makes its records worth prefetching. */
+  /** Whether to prefetch the records of the next entries copied. It pays only if most of them will be read. */
   #prefetches: boolean
   /**
-   * The last entry visited, used to seek again. `#lastSegment` is 0 if there is none or if `#lastKey` holds its key.
+   * The last key visited, from which the cursor resumes if the index changes. While `#lastSegment` is not 0, the key is
+   * that of the record at (`#lastSegment`, `#lastOffset8`). Otherwise it is `#lastKey`, if there is one.
    */
   #lastKey: Uint8Array | undefined
   #lastSegment = 0

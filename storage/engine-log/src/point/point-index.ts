@@ -26,8 +26,8 @@ const tableBits = 32 - hashBits
 export const tableCount: number = 1 << tableBits
 
 /**
- * Each slot has two bits for the kind of its entry (put, delete, or key in a range delete). They lie between the hash
- * bits (the tag) and the location's high bits.
+ * Each slot has two bits for the kind of its entry: a put, a delete, or one key of a range delete. They lie between the
+ * stored hash bits and the high bits of the location.
  */
 const kindShift = tagShift - 2
 const put = 1 << kindShift
@@ -36,7 +36,10 @@ const alias = 3 << kindShift
 const highMask = (1 << kindShift) - 1
 /** Slots prefetched beyond the home slot: half a cache line, which few probes exceed. */
 const slotsAhead = 4
-/** How many bits of a window number (point-windows.ts) fit in the low word of a location, above the offset. */
+/**
+ * A location is stored as the number of a 64 MiB window of the log and an offset in that window. This many bits of the
+ * window number fit in the low word, above the offset.
+ */
 const windowLowBits = 32 - windowShift
 
 export class PointIndex {
@@ -60,7 +63,7 @@ export class PointIndex {
   #low = 0
   #kindAndHigh = 0
 
-  /** The location that the last find returned, including its `deadBit`. */
+  /** The location that the last `find` returned. `segment` has the flag `deadBit` set if the record is a delete. */
   segment = 0
   offset8 = 0
 
@@ -90,7 +93,10 @@ export class PointIndex {
     return bytes
   }
 
-  /** Makes every offset of a segment addressable, or throws `engine.log_too_large` and changes nothing. */
+  /**
+   * Reserves room for a segment in the 40-bit address space of the slots, so that entries can point into it. Throws
+   * `engine.log_too_large` and changes nothing if there is no room.
+   */
   admit(segment: number, capacityBytes: number): void {
     this.#windows.admit(segment, capacityBytes)
   }
@@ -113,7 +119,7 @@ export class PointIndex {
     this.#hash = fullHash
     this.#slots = slots
     const home = slots.homeOf(hash)
-    // Prefetch the next cache line in case the probe leaves the home slot's.
+    // Prefetch the adjacent cache line, in case the probe continues into it.
     if (home >= slotsAhead) this.prefetched = words[2 * (home - slotsAhead)]
     for (let slot = home; ; slot--) {
       const tagged = words[2 * slot + 1]
@@ -169,15 +175,15 @@ export class PointIndex {
     }
   }
 
-  /** Computes a key's hash for `bringIn`. */
+  /** Computes a key's hash, which the prefetching methods below take as input. */
   hashOf(keyspace: number, key: Uint8Array, start: number, end: number): number {
     return this.#hashes.of(keyspace, key, start, end)
   }
 
   /**
-   * Prefetches the slots of keys that will be looked up soon (versions/prefetch.ts) and reports their probable record
-   * locations. On entry, `locations[2i]` is the hash of key `i`. On return, words 2i and 2i + 1 hold the location from
-   * a slot with a matching tag, or word 2i is `deadBit`.
+   * Prefetches the slots of keys that will be looked up soon, and reports where their records probably are. On entry,
+   * `locations[2i]` is the hash of key `i`. On return, words 2i and 2i + 1 hold the segment and offset from the first
+   * slot with matching hash bits. If there is no such put, word 2i is `deadBit`.
    */
   bringIn(locations: Uint32Array, count: number): void {
     this.bringInSlots(locations, count)
@@ -308,7 +314,8 @@ export class PointIndex {
   }
 
   /**
-   * Prepares an empty index for a checkpoint's hash and per-table entry counts. The windows must already be restored.
+   * Starts restoring an empty index from a checkpoint: adopts the saved hash function, and sizes each table for its
+   * saved entry count. `windows` must already be restored.
    */
   begin(hash: PointHash, used: readonly number[]): void {
     assert(this.#size === 0, 'only an empty index is restored')
@@ -317,8 +324,8 @@ export class PointIndex {
   }
 
   /**
-   * Restores an entry. Each table's entries must arrive in descending hash order. `aliasOf` renumbers the
-   * placeholders for keys in range deletes (versions/aliases.ts).
+   * Restores an entry from a checkpoint. Each table's entries must arrive in descending hash order. A key deleted by a
+   * range delete is stored as an id rather than a location, and `aliasOf` maps that saved id to its new one.
    */
   restore(table: number, hash: number, low: number, location: number, aliasOf: (before: number) => number): void {
     const at = (low & alias) === alias ? aliasOf(location) : location

@@ -25,7 +25,7 @@ import { largeBuffer } from '@orbitkv/bytes'
 export const hashBits = 28
 const tagBits = 22
 const tagMask = (1 << tagBits) - 1
-/** Bit offset of the tag in the tagged word. The kind and the location are below it. */
+/** Bit offset of the stored hash bits (the tag) in a slot's second word. The kind and location bits are below it. */
 export const tagShift: number = 32 - tagBits
 export const belowTag: number = (1 << tagShift) - 1
 
@@ -59,8 +59,8 @@ export class Slots {
   /** A count of 0 allocates one empty slot, which ends every search. */
   constructor(count: number) {
     this.count = count
-    // The reach is two slots less than the distance that tags can distinguish: one slot because a search looks one slot
-    // further, and one for rounding.
+    // The stored hash bits order entries correctly over `count / sections` slots. Stay two slots short of that: one
+    // because a search looks one slot further, and one for rounding.
     this.reach = Math.max(0, Math.floor(count / sections) - 2)
     this.scale = count / 2 ** hashBits
     this.step = 2 ** hashBits / count
@@ -78,8 +78,8 @@ export class Slots {
   }
 
   /**
-   * The slot at which to insert a hash: below all entries with an equal or greater hash. 0 if that is too far from
-   * home.
+   * Returns the slot at which to insert a hash, below all entries with an equal or greater one. Returns 0 if that is
+   * too far from the slot where a search for the hash starts.
    */
   slotFor(hash: number): number {
     const { words, reach } = this
@@ -93,8 +93,9 @@ export class Slots {
   }
 
   /**
-   * Inserts an entry at its slot, shifting the entries there down by one. Returns false and changes nothing if any
-   * entry would end up too far from home. `low` holds the bits below the tag.
+   * Inserts an entry at `slot`, shifting the entries there down by one. Returns false and changes nothing if any entry
+   * would end up too far from its home slot. `location` is the low word of the location, and `low` holds the entry's
+   * kind and the remaining location bits.
    */
   putAt(slot: number, hash: number, low: number, location: number): boolean {
     const { words, reach } = this
@@ -138,8 +139,8 @@ export class Slots {
   }
 
   /**
-   * Returns the `lowest` argument for `putBelow`, given that no entry's hash is below `hash`: the lowest occupied slot,
-   * or the slot just above the home of `hash` if that home is empty.
+   * Finds where to continue filling the table downward with `putBelow`, when no entry has a hash below `hash`. Returns
+   * the lowest occupied slot, or the slot just above the home slot of `hash` if that is empty.
    */
   lowestFrom(hash: number): number {
     let slot = Math.min(this.homeOf(hash), this.last)
@@ -171,7 +172,7 @@ export class PointTable {
   current: Slots = noSlots
   former: Slots = noSlots
   boundary = 0
-  /** All entries of `former` above this slot have been moved. */
+  /** While the table grows: the slot of the old array, `former`, above which all entries have been moved. */
   #unmoved = 0
   #used = 0
   /** How many sizes the table has gone through, which determines its next size. */
@@ -237,7 +238,7 @@ export class PointTable {
     if (from < this.boundary) visitDown(this.former, from, Math.min(to, this.boundary), visit)
   }
 
-  /** Sizes an empty table for `entries` entries, which `restore` then adds. */
+  /** Sizes an empty table for the `entries` entries of a checkpoint, which `restore` then adds. */
   begin(entries: number): void {
     if (entries === 0) return
     let count = this.#nextCount()

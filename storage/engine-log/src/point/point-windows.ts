@@ -23,7 +23,7 @@ export class PointWindows {
   readonly segments: number[] = []
   readonly starts: number[] = []
   readonly #free: number[] = []
-  /** Maps a (segment, part) pair to its window. */
+  /** Maps each 64 MiB part of a segment to its window number. The key is `segment * 2 ** partBits` plus the part. */
   readonly #windows = new Map<number, number>()
   /** Caches the last lookup, since consecutive appends stay in one window. */
   #lastPart = -1

@@ -88,7 +88,7 @@ export class SparsePointIndex extends PointIndex {
     if (this.#foundIn === undefined) super.remove()
   }
 
-  // Checkpoints hold no entries of this index: tombstones are restored from the version links.
+  // Checkpoints hold no entries of this index. Its tombstones are rebuilt from the saved version history.
 
   override usedOf(): number {
     return 0

@@ -1,9 +1,9 @@
 /**
  * Tails a log that another process writes, applying each batch that the writer has published (made visible to readers).
  *
- * It trusts only positions: a batch is applied if it is complete, valid and next in sequence. Any concurrent change,
- * such as a segment removed by compaction or truncated and rewritten, therefore shows up as a missing batch, and the
- * caller reloads the store.
+ * A batch is applied only if it is complete and valid, and its position (its sequence number in the log) is the next
+ * one. Any concurrent change, such as a segment removed by compaction or truncated and rewritten, therefore shows up as
+ * a missing batch, and the caller reloads the store.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -31,7 +31,7 @@ export interface LogTailOptions {
   readonly take: (segment: Segment, head: BatchHead) => void
 }
 
-/** The point up to which to read. */
+/** The point in the log up to which batches are applied. */
 export interface TailEnd {
   readonly position: number
   readonly segment: number

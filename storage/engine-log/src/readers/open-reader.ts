@@ -26,7 +26,7 @@ export interface OpenReaderOptions {
 
 /** How long to wait for a writer that is still opening the store, which may involve a long recovery. */
 const openingMsMax = 30_000
-/** How long to wait for the writer to notice this reader. Until a busy writer does, the reader sees its writes late. */
+/** How long to wait for the writer to notice this reader. Until then, a busy writer's writes reach the reader late. */
 const detectionMsMax = 10 * readerPollMs
 const stepMs = 5
 

@@ -33,8 +33,8 @@ import { isWriterAlive, loadInSlices, loadState, type ReaderOptions, type Reader
 /** Polling interval for new batches, which bounds the backlog. */
 const followMs = 25
 /**
- * How often the reader checks that the writer is alive, that it is registered with the writer, and how much disk space
- * its open files pin.
+ * How often the reader checks that the writer is alive, retries a failed registration with the writer, and measures the
+ * deleted files that it still holds open.
  */
 const livenessCheckMs = 1000
 /**
@@ -74,7 +74,10 @@ export class ReadOnlyEngine implements Engine {
   #state: ReaderState
   #loadedMs: number
   #loadMs: number
-  /** Checksum of the last watermark applied. */
+  /**
+   * The writer announces how far its log is readable in a small record, the watermark. This is the checksum of the last
+   * watermark that this reader caught up with. While it still matches, there are no new batches to apply.
+   */
   #followed: number | undefined
   /** Whether the current event-loop task has already checked for new batches. */
   #isFresh = false
@@ -98,7 +101,7 @@ export class ReadOnlyEngine implements Engine {
     this.#schedule()
   }
 
-  // ---- following
+  // ---- following the writer
 
   /** The engine to read from, after applying every batch that the writer has made visible. */
   get #current(): LogEngine {
@@ -210,10 +213,10 @@ export class ReadOnlyEngine implements Engine {
     this.#notifyIfAdvanced(before)
   }
 
-  /** Reloads from the live files if too many deleted ones are held open. */
+  /** Reloads the store if this reader holds open too many bytes of files that the writer has deleted. */
   #releaseDeletedFiles(now: number): void {
     const watermark = this.#options.watermark.read()
-    // The only purpose is to free disk space for the writer. Skip it if the writer is gone or has not compacted.
+    // A reload here only frees disk space for the writer, so skip it if the writer is gone or has not compacted.
     if (
       watermark === undefined ||
       watermark.writer === this.#state.drainedWriter ||

@@ -130,7 +130,10 @@ function readManifestOf({ disk, path, storeId }: ReaderOptions): SegmentManifest
 export class ReaderState {
   readonly engine: LogEngine
   readonly faults: readonly Fault[]
-  /** The id of a dead writer whose batches have all been applied. Its watermark is ignored from then on. */
+  /**
+   * The id of a dead writer whose batches have all been applied. The log position that this writer last announced is
+   * ignored from then on.
+   */
   drainedWriter: number | undefined
   readonly #options: ReaderOptions
   readonly #log: Log
@@ -152,7 +155,10 @@ export class ReaderState {
     this.#tail = new LogTail({ disk, log, storeId, position: engine.appendedPosition, take })
   }
 
-  /** Loads the store up to the position in the writer's `watermark`, or the whole log if that is undefined. */
+  /**
+   * Loads the store up to `watermark`, the last position that the writer has made visible to readers. Without one,
+   * loads the whole log.
+   */
   static *load(options: ReaderOptions, watermark: PublishedWatermark | undefined): Steps<ReaderState> {
     const state = yield* ReaderState.#load(options, watermark?.position ?? Number.POSITIVE_INFINITY, watermark)
     state.start()
@@ -218,7 +224,7 @@ export class ReaderState {
     return this.#tail.finish(isWriterGone)
   }
 
-  /** Generation of the segment manifest that this state was loaded from. */
+  /** Identifies the list of live segments that this state was loaded from. Each compaction increments it. */
   get generation(): number {
     return this.#log.contents.generation
   }

@@ -34,7 +34,7 @@ function compare(reader: Engine, writer: Engine): void {
   const oldest = Math.max(reader.oldestRevision, writer.oldestRevision)
   const middle = Math.floor((oldest + writer.publishedRevision) / 2)
   for (const at of [oldest, middle]) {
-    // Skip the newest revision: an uncommitted housekeeping batch may share it, and only the writer sees that batch.
+    // Skip the newest revision: an uncommitted batch of internal records may share it, which only the writer sees.
     if (at < writer.publishedRevision) assert.deepEqual(contentsAt(reader, at), contentsAt(writer, at))
   }
 }

@@ -130,7 +130,7 @@ describe('readers', () => {
     assert.equal(reader.stats().details.isKnownToWriter, false)
     assert.equal(await read(reader, 'a'), 'one')
     assert.deepEqual(disk.list('/store/readers'), files)
-    // The next writer does not know about this reader, but still updates the watermark.
+    // The next writer does not know about this reader, but still announces how far the log is readable.
     const next = await open(disk)
     commit(next, put('a', 'two'))
     await until(async () => (await read(reader, 'a')) === 'two')
@@ -328,7 +328,7 @@ describe('readers', () => {
     await clock.advanceAwaiting(3000)
     assert.equal(await read(reader, 'a'), 'one')
     assert.equal(reader.stats().details.timesRead, 1)
-    // The next writer's watermark is trusted again.
+    // The reader trusts the log position that the next writer announces.
     const next = await open(disk)
     commit(next, put('a', 'two'))
     assert.equal(await read(reader, 'a'), 'two')

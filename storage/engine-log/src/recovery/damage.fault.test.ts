@@ -110,7 +110,7 @@ describe('damage', () => {
 
   test('a torn second segment is not corruption if the first is empty', async () => {
     const disk = new SimulatedDisk()
-    // The durable watermark now covers only the header of the first segment.
+    // After this, the store records only the header of the first segment as known to be durable.
     await (await open(disk)).close()
     const second = disk.open('/store/log-00/0000000002.log', 'create')
     second.write(new Random(1).bytes(1000), 0, 1000, 0)
@@ -159,7 +159,7 @@ describe('damage', () => {
     for (const damaged of ['k0value', 'k0newer']) {
       const disk = await filled()
       const engine = await open(disk)
-      // An overwritten key is looked up through the old record in the ordered index. The later writes fill the segment.
+      // The ordered index still points to the old record of an overwritten key. The later writes fill the segment.
       const texts = ['newer', ...Array.from({ length: 40 }, () => 'x'.repeat(600))]
       for (const [i, text] of texts.entries()) {
         const changes = [putChange(0, encodeText(i === 0 ? 'k0' : 'other'), encodeText(text))]

@@ -49,7 +49,7 @@ export interface Loaded {
   readonly engine: LogEngine
   readonly faults: Fault[]
   readonly gaps: Gap[]
-  /** The start of a torn tail, if any, and the segment files after it. See recovery/recovery.ts in @orbitkv/log. */
+  /** If a crash left the last writes incomplete, where they start. `orphans` are the segment files after that point. */
   readonly cut: LogAddress | undefined
   readonly orphans: readonly string[]
   readonly isFromCheckpoint: boolean

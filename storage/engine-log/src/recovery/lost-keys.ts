@@ -86,7 +86,7 @@ export class LostKeys {
    * `foundRevision` is 0 if the read found none.
    */
   assertNotLost(keyspace: Keyspace, key: Uint8Array, { at, foundRevision }: { at: At; foundRevision: number }): void {
-    // An equal revision counts too, because a housekeeping batch has the same revision as the batch before it.
+    // An equal revision counts too: a batch that changes no user data reuses the revision of the batch before it.
     const isMissed = (loss: Loss): boolean => loss.revisionMax >= foundRevision && isSeen(loss, at)
     refuse(this.#anyKey.find(isMissed))
     refuse(this.#keys.get(keyspace)?.get(nameOf(key))?.find(isMissed))

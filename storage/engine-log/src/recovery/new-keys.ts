@@ -74,7 +74,10 @@ export class NewKeys {
     if (!index.find(bytes, keyStart, keyEnd)) index.insert(bytes, keyStart, keyEnd, segment, offset8)
   }
 
-  /** Returns the sorted values `prefix * keysMax + index`, one per buffered key. */
+  /**
+   * Sorts the buffered keys approximately. Each result packs 4 bytes of a key and its buffer index into one number,
+   * from which `% keysMax` recovers the index.
+   */
   #order(): Float64Array {
     const locations = this.#locations
     const order = new Float64Array(locations.length)

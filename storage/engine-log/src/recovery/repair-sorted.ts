@@ -35,7 +35,8 @@ interface SortedSalvaged {
 }
 
 /**
- * Salvages the records of every segment in the manifest. Each segment keeps its number, and therefore its precedence.
+ * Salvages the valid records of every sorted segment in the manifest. Each segment keeps its number, because that
+ * number decides between records of a key that have the same revision.
  */
 export async function salvageSorted(
   parts: Salvage,
@@ -96,7 +97,8 @@ async function salvageSegment(
     // will be assigned again, so it may no longer be true.
     return { ...entry, madeRevision: 0 }
   }
-  // Compressed records are re-encoded, because their blocks move. Each surviving block precedes its records.
+  // A compressed record points to its block by position, and the blocks move, so such records are decompressed and
+  // written again. Each surviving block precedes its records in the file.
   const blocks = new Blocks({ bytesMax: unpackedBytesMax })
   const source = { number: entry.number, seed, bytes, words, end: recordsEnd, file: { path } }
   return rewrite(parts, entry, seed, (visit) =>

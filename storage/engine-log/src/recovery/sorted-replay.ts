@@ -62,8 +62,8 @@ export class SortedReplay {
     for (let from: Uint8Array = first; ; ) {
       const key = this.#keyFrom(space, from, end)
       if (key === undefined) return
-      // Segment 0 makes a put with the same revision survive. Such a put is in the range delete's own batch, where
-      // later puts must be kept.
+      // Pass segment 0, so that a put with the same revision is not removed. Such a put is in the same batch as the
+      // range delete, and puts that follow the delete there must be kept.
       this.#deleteOlder(space, key, record.revision, 0)
       from = keyAfter(key)
     }

@@ -21,12 +21,12 @@ import type { Relocation } from './relocation.ts'
  */
 const inputShareMax = 1 / 32
 const inputBytesMin = 64 * MiB
-/** The lower bound is the size of this many segments instead, if that is less than `inputBytesMin`. */
+/** With small segments, the size of this many segments replaces `inputBytesMin` as the lower bound. */
 const inputSegmentsMin = 8
 const inputBytesCap = 256 * MiB
 /**
- * If the inputs are at least this many times larger than their live data, the size limit is multiplied by this factor.
- * Every compaction costs several syncs and a new file, however little it writes.
+ * A compaction may read this many times its usual limit if its inputs are at least this many times larger than their
+ * live data. Larger runs pay off then, because every compaction costs several syncs and a new file.
  */
 const sparseFactor = 3
 /**
@@ -40,7 +40,7 @@ const gainShareMin = 0.1
 const coldShareMin = 0.2
 /** Replaces `coldShareMin` while disk space is short. */
 const coldShareMinWhenShort = 0.04
-/** Segments are rewritten to purge deletes once the deletes make up this fraction of the affected segments. */
+/** Sorted segments are rewritten to drop their delete records once those make up this fraction of their bytes. */
 const deletesShareMin = 0.2
 
 /**
@@ -75,10 +75,10 @@ function deadBytes(relocation: Relocation, { number, end, blockBytes }: Segment)
   return Math.round((relocation.deadBytes(number) * end) / (end - blockBytes))
 }
 
-/** Estimated output size for a segment's live data. Larger if it was compressed and the output will not be. */
+/** Estimates the bytes that compacting a segment will write. `packs` says whether the output will be compressed. */
 function neededBytes(relocation: Relocation, segment: Segment, packs: boolean): number {
   const { kind, end, savedBytes, deletesBytes } = segment
-  // A log segment's deletes count as dead but may still have to be kept.
+  // The delete records in a log segment count as garbage, but compaction may still have to copy them.
   const keptBytes = kind === 'log' ? deletesBytes : 0
   return (end - deadBytes(relocation, segment) + keptBytes) * (packs ? 1 : (end + savedBytes) / end)
 }
@@ -118,7 +118,7 @@ function purgeRoundOf(log: Log, relocation: Relocation, { revision }: Horizon): 
 
 const noPurgeRound: PurgeRound = { segments: new Set(), deletesBytes: 0, deadShare: 0 }
 
-/** Dead bytes in the segments eligible for compaction. */
+/** Returns the bytes of garbage in the segments that are eligible for compaction. */
 export function reclaimableBytes(log: Log, relocation: Relocation, horizon: Horizon): number {
   let bytes = purgeRoundOf(log, relocation, horizon).deletesBytes
   for (const segment of candidates(log, horizon)) bytes += deadBytes(relocation, segment)

@@ -184,7 +184,7 @@ class History {
 
   #beginRange(): void {
     const { engine, model } = this
-    // Avoid the newest revision: a housekeeping batch takes no revision of its own, so it may still change that one.
+    // Avoid the newest revision: a batch of internal records takes no revision of its own, so may still change it.
     if (engine.oldestRevision === engine.publishedRevision) return
     const at = this.#random.between(engine.oldestRevision, engine.publishedRevision - 1)
     const keyspace = this.#random.pick(keyspaces)

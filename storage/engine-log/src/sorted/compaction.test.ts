@@ -237,7 +237,7 @@ describe('compaction', () => {
     engine.append(again)
     let isTakenBack = false
     await engine.compact('all', async () => {
-      // The manifest is committed after all records are copied, and before any of them moves.
+      // The manifest is committed after all records are copied, and before the indexes point to any of the copies.
       if (isTakenBack || engine.stats().details.sortedSegments === 0) return
       isTakenBack = true
       await engine.truncateAfter(engine.publishedPosition)

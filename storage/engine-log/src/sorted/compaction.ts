@@ -24,6 +24,8 @@
  *    removed. If the commit itself fails, either manifest may be on disk, so the files of both are kept and the log is
  *    poisoned.
  * 5. No step blocks the event loop for longer than a time slice.
+ *
+ * A version link records that one write replaced an older record, which reads at old revisions may still need.
  */
 
 import { assert, hasCode, KiB, MiB } from '@orbitkv/base'
@@ -62,8 +64,8 @@ export interface CompactionOptions {
   /** The folder of the sorted segments. */
   readonly directory: string
   /**
-   * How to obtain key order: by sorting the inputs' records, or by scanning the index, which is faster for most of the
-   * store.
+   * How to put the records in key order: 'records' sorts those of the inputs, and 'keys' scans the ordered index, which
+   * is faster when the inputs are most of the store.
    */
   readonly order: 'records' | 'keys'
   /** The oldest retained revision. Versions visible only before it have already left the indexes. */
@@ -134,22 +136,27 @@ class Compaction {
    * segments.
    */
   readonly #scannedSet: SegmentSet
-  /** Deletes below this revision are dropped: no sorted segment outside the inputs still holds what they deleted. */
+  /**
+   * Deletes below this revision are dropped, because no sorted segment outside the inputs still holds the records that
+   * they deleted.
+   */
   readonly #deletesFrom: number
   /**
-   * Records to merge into the output: deletes to keep, and older puts tagged with the version link that references
-   * them.
+   * Records that are collected in a list and then sorted, rather than found by a scan of the ordered index: deletes to
+   * keep, old versions that are still readable and, in a partial compaction, the records that `#list` queues.
    */
   readonly #extras = new LocationList()
-  /** The key order of `#extras`, and how far it has been written. */
+  /** Sorts `#extras` by key. `#orderAt` is the next record to write in that order. */
   #order: KeyOrder
   #orderAt = 0
   #prefetchedTo = 0
   readonly #locations = new Uint32Array(2 * prefetchKeysMax)
-  /** Per input segment, a bitmap by offset8 of the records copied. */
+  /** For each input segment, a bitmap of the records that were copied, with one bit per 8 bytes of the segment. */
   readonly #copied: Uint32Array[] = []
   readonly #cutsBefore: number
-  /** The old location and tag of each copied record, in the order of the records in `#outputs`. */
+  /**
+   * Where each copied record came from, with its tag for `Relocation.move`, in the order in which they were written.
+   */
   readonly #moved = new LocationList()
   readonly #outputs: { segment: Segment; entry: SortedEntry; firstMoved: number }[] = []
   #writer: SortedWriter | undefined
@@ -210,8 +217,8 @@ class Compaction {
   }
 
   /**
-   * Queues a key's newest record for copying. A superseded record that the ordered index may point to is queued as
-   * `notCopied`, so that its entry is updated.
+   * Queues an input record for copying if it is the newest of its key. An overwritten record that the ordered index may
+   * still point to is queued too, tagged `notCopied`, so that its index entry gets updated.
    */
   #list(record: LogRecord, segment: number, offset8: number): void {
     if (record.kind === 'delete-range') return
@@ -227,7 +234,10 @@ class Compaction {
     return index.get(keyspace, bytes, keyStart, keyStart + keyBytes, oldestRevision) !== undefined
   }
 
-  /** The lowest revision of a delete for which a sorted segment outside the inputs may hold an older record. */
+  /**
+   * Returns the revision from which deletes must be kept, because a sorted segment outside the inputs may still hold a
+   * record that they deleted.
+   */
   #oldestOutside(): number {
     const { log, index } = this.#options
     let oldest = Number.POSITIVE_INFINITY
@@ -248,14 +258,15 @@ class Compaction {
     await this.#writeExtrasBefore(Number.POSITIVE_INFINITY)
     await this.#finishOutput()
     if (this.#options.order === 'records') return
-    // Records overwritten after the first link scan but before the key scan reached them go to a separate segment.
+    // A record that was overwritten after the scan for old versions, but before the key scan reached it, was missed by
+    // both. Scan for old versions again, and write those to a separate segment.
     this.#extras.clear()
     await this.#gatherOlder()
     await this.#writeExtrasBefore(Number.POSITIVE_INFINITY)
     await this.#finishOutput()
   }
 
-  /** Adds the uncopied older puts that version links reference to `#extras`, then sorts it. */
+  /** Queues the old versions in the inputs that are still readable and not yet copied, then sorts the queue by key. */
   async #gatherOlder(): Promise<void> {
     const { relocation } = this.#options.index
     const push = (segment: number, offset8: number, linkTag: number): void => {
@@ -307,8 +318,8 @@ class Compaction {
   }
 
   /**
-   * Copies the retained deletes and old versions that sort before the given record or, without a record, all that
-   * remain up to `keyspace`.
+   * Copies the queued records (`#extras`) that sort before the record at `slot` of `locations`. Without `locations`,
+   * copies all remaining ones up to and including `keyspace`.
    */
   async #writeExtrasBefore(keyspace: number, locations?: LocationList, slot = 0): Promise<void> {
     const extras = this.#extras
@@ -337,8 +348,8 @@ class Compaction {
   }
 
   /**
-   * Prefetches the next records of `#extras`, and the index entries of those that are not copied, so that their cache
-   * misses overlap.
+   * Loads the next queued records into the CPU cache together, so that their cache misses overlap. Some records are
+   * queued only to have their index entries updated (`notCopied`); for those, the key lookup is prefetched too.
    */
   #prefetchExtras(): void {
     const extras = this.#extras
@@ -450,7 +461,7 @@ class Compaction {
     // The manifest needs the current oldest revision, because versions dropped during the compaction were not copied.
     // Read it before the sync, so that the revision is durable.
     const oldestRevision = this.#options.oldestNow()
-    // The records that supersede the uncopied ones must be durable before those are removed.
+    // Overwritten records were not copied, so the writes that replaced them must be durable before the inputs go.
     await this.#options.sync()
     await disk.syncDirectory(directory)
     const { contents } = log
@@ -512,8 +523,8 @@ class Compaction {
         at = record.start + record.recordBytes
         if (!record.isPut) continue
         const moved = firstMoved + i
-        // Ignore the saved version link if the log was truncated meanwhile: its number may have been reused, and the
-        // record may be the newest of its key again.
+        // The tag identifies the history entry that points to this record as an old version. Ignore it if the log was
+        // truncated meanwhile: the entry's number may have been reused, and the record may be its key's newest again.
         const linkTag = log.cuts === this.#cutsBefore ? this.#moved.tag(moved) : noLink
         const { number } = segment
         index.relocation.move(
@@ -541,7 +552,10 @@ class Compaction {
     return { freedBytes: Math.max(0, freedBytes - writtenBytes), writtenBytes, files }
   }
 
-  /** Frees the lists, about 50 bytes per record. The garbage collector might not do so before the next compaction. */
+  /**
+   * Frees the lists of record locations, about 50 bytes per record. The garbage collector might not do so before the
+   * next compaction.
+   */
   free(): void {
     this.freeOrder()
     this.#moved.free()

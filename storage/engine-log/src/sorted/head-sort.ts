@@ -11,7 +11,7 @@ import { freeBuffer } from '@orbitkv/bytes'
 /** Compares two items whose sort prefixes are equal. Returns a negative number if `first` sorts before `second`. */
 export type CompareItems = (first: number, second: number) => number
 
-/** An entry is three words: the high and low halves of the head, and the item's number. */
+/** An entry is three words: the high and low halves of an item's sort prefix, and the item's number. */
 const entryWords = 3
 const digitBits = 11
 const digitMask = (1 << digitBits) - 1
@@ -41,7 +41,7 @@ export class HeadSort {
   #right = 0
   #out = 0
 
-  /** Sorts the items 0 to `count` - 1. Call `setHead` for each before the first `step`. */
+  /** Sorts the items 0 to `count` - 1. Give each its sort prefix with `setHead` before the first `step`. */
   constructor(count: number, compare: CompareItems) {
     this.#compare = compare
     this.#count = count

@@ -1,8 +1,9 @@
 /**
  * Incrementally sorts record locations by keyspace, key and revision.
  *
- * The sort prefix (head) is the 8 bytes after the common prefix of all the records (keyspace, then key), so the records
- * themselves are compared only when those bytes are equal.
+ * A record sorts by its keyspace followed by its key. The bytes that all records have in common at the start are
+ * skipped, and the next 8 bytes are cached as the record's "head". The records themselves are compared only when their
+ * heads are equal.
  */
 
 import { compareBytes } from '@orbitkv/bytes'

@@ -31,12 +31,13 @@ import { type Horizon, isBeforeHorizon, pickInputs, reclaimableBytes } from './c
 const otherFiles = 3
 
 /**
- * Delay after a compaction before a checkpoint may start, unless checkpoints have priority. Under steady overwrites the
- * next compaction would invalidate it.
+ * Delay after a compaction before a checkpoint may start, unless checkpoints have priority. Under steady overwrites,
+ * another compaction would soon follow and invalidate the checkpoint.
  */
 const cooldownMs = 5000
 /**
- * Compaction is deferred for a checkpoint only if the free space is this multiple of what will be written meanwhile.
+ * Compaction may be postponed to keep a checkpoint valid, but only if the free disk space is this many times the bytes
+ * that will be written during the delay.
  */
 const freeSpaceFactor = 4
 /**
@@ -109,15 +110,15 @@ export class Maintenance {
     return this.#checkpoints.isReading
   }
 
-  /** Dead bytes in the segments eligible for compaction. */
+  /** Bytes of garbage in the segments that are eligible for compaction. */
   get garbageBytes(): number {
     const { log, index, horizon } = this.#options
     return reclaimableBytes(log, index.relocation, horizon())
   }
 
   /**
-   * Estimates what `compact` would free. The checkpoint's share is capped, so a high estimate implies segments worth
-   * rewriting.
+   * Estimates the bytes that `compact` would free. The checkpoint file counts only up to a limit, so a high estimate
+   * always means that some segments are worth rewriting.
    */
   get reclaimableBytes(): number {
     const { garbageBytes } = this
@@ -171,7 +172,8 @@ export class Maintenance {
         !this.#isStopping &&
         index.relocation.deadBytes(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)
       ) {
-        // On a disk that others have filled, the garbage may all be in the active segment.
+        // If other programs have filled the disk, all the garbage may be in the segment that is still being written.
+        // Seal it, so that it can be compacted.
         await this.sealActive()
       }
       // Drop expired versions only now, because retention may have advanced during the waits above. The version history
@@ -195,7 +197,7 @@ export class Maintenance {
     })
   }
 
-  /** Compacts the segments that `pick` returns once the task gets to run, whether or not they hold garbage. */
+  /** Compacts the segments that `pick` returns, even if they hold no garbage. `pick` is called when the task starts. */
   rewrite(pick: () => Segment[], mover: ValueMover | undefined, pause: () => Promise<void>): Promise<void> {
     const { clock, retain } = this.#options
     const rewriteTask = async (): Promise<void> => {

@@ -11,6 +11,9 @@
  * - The ordered index may reference any superseded record of a key. `sweep` updates those entries and `move` the rest.
  * - A delete that every retained revision already sees is equivalent to no record, so `gatherOlder` ends version chains
  *   there.
+ *
+ * A version link points from a record to the older one that it replaced. An alias is a number that stands for the
+ * deletion of one key by a range delete.
  */
 
 import { assert } from '@orbitkv/base'
@@ -23,12 +26,15 @@ import { deadBit, segmentMask } from '../versions/versions.ts'
 export type SegmentSet = Uint8Array
 
 type Push = (segment: number, offset8: number) => void
-/** `linkTag` identifies the version link that references the record, and is passed on to `move`. */
+/**
+ * Receives an old version that must be copied. `linkTag` identifies the history entry (version link) that points to it,
+ * and must be passed on to `move`.
+ */
 type PushOlder = (segment: number, offset8: number, linkTag: number) => void
 
 /** Tag for `move`: no version link is known to reference the record. */
 export const noLink = 0
-/** Tag for a superseded record that compaction does not copy, but passes to `leave`. */
+/** Tag for an overwritten record that compaction does not copy. `Relocation.leave` updates its index entry instead. */
 export const notCopied: number = 2 ** 32 - 1
 /**
  * A tag holds a version link's number modulo this value. That fits in 32 bits and is still unique among the retained
@@ -42,7 +48,8 @@ const stepsPerCheck = prefetchKeysMax
 export class Relocation {
   readonly #log: Log
   readonly #parts: IndexParts
-  // Scratch for one step of `sweep`: the entries (leaf, slot), their locations, and those locations marked superseded.
+  // Scratch space for one step of `sweep`: index entries as (leaf, slot) pairs, the record locations that they hold,
+  // and those of the locations whose record may have been overwritten.
   readonly #entries = new Int32Array(2 * stepsPerCheck)
   readonly #locations = new Uint32Array(2 * stepsPerCheck)
   readonly #stale = new Uint32Array(2 * stepsPerCheck)
@@ -98,7 +105,10 @@ export class Relocation {
     return undefined
   }
 
-  /** Processes the entries that one step of `sweep` collected, after prefetching the keys of the superseded ones. */
+  /**
+   * Processes the index entries that one step of `sweep` collected. Those that point to overwritten records need a key
+   * lookup, which is prefetched first.
+   */
   #sweepEntries(space: KeyspaceIndex, count: number, inputs: SegmentSet, push: Push): void {
     const { index, superseded } = this.#parts
     const entries = this.#entries
@@ -159,9 +169,9 @@ export class Relocation {
   }
 
   /**
-   * Finds the old versions that compaction must copy. Scans the version links from number `from`, and calls `push` for
-   * each older put that lies in an input. A link to an older delete in an input is cleared instead. Returns the number
-   * to resume from, or -1 when done.
+   * Finds the old versions that compaction must copy. Scans the version history from entry number `from`. Each entry (a
+   * version link) points to the record that a write replaced. If that record lies in an input, a put is reported to
+   * `push`, and the pointer to a delete is cleared. Returns the number to resume from, or -1 when done.
    */
   gatherOlder(from: number, inputs: SegmentSet, push: PushOlder, hasTimeLeft: () => boolean): number {
     const { versions, aliases } = this.#parts
@@ -189,8 +199,8 @@ export class Relocation {
   }
 
   /**
-   * Redirects every reference to a record's old location to the copy `record`. `linkTag` is the tag that `gatherOlder`
-   * reported for the record, or `noLink`.
+   * Updates the indexes and the version history to point to `record`, the new copy of the record at the old location.
+   * `linkTag` is the tag that `gatherOlder` reported for the record, or `noLink`.
    */
   move(
     record: LogRecord,
@@ -221,7 +231,10 @@ export class Relocation {
     if (inputs[space.index.segment & segmentMask] === 1) space.index.replace(segment, offset8)
   }
 
-  /** Redirects the version link through which a record was found. Returns false if it no longer points there. */
+  /**
+   * Points the history entry that `linkTag` identifies at the new copy of an old version. Returns false if that entry
+   * no longer points to the old location.
+   */
   #redirectLink(linkTag: number, oldSegment: number, oldOffset8: number, segment: number, offset8: number): boolean {
     const { versions, aliases } = this.#parts
     const first = versions.firstNumber
@@ -235,7 +248,10 @@ export class Relocation {
     return true
   }
 
-  /** Follows the version chain of the key just found, and redirects the link that points to the old location. */
+  /**
+   * Walks back through the versions of the key that the point index has just found, and replaces the pointer to the old
+   * location with the new location.
+   */
   #relink(oldSegment: number, oldOffset8: number, segment: number, offset8: number): void {
     const { index, point, versions, aliases } = this.#parts
     let atSegment = point.segment & segmentMask

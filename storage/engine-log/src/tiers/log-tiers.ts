@@ -33,7 +33,10 @@ export interface LogTiersOptions {
 
 export class LogTiers implements EngineTiers {
   readonly #options: LogTiersOptions
-  /** Cached scan results, which stay valid because sorted segments are immutable. */
+  /**
+   * Per segment: the cold storage objects that it refers to, and whether it has values that could move there. These
+   * stay valid because sorted segments are immutable.
+   */
   readonly #objects = new WeakMap<Segment, ReadonlySet<string>>()
   readonly #hasMovableValues = new WeakMap<Segment, boolean>()
 

@@ -1,9 +1,11 @@
 /**
  * An alias is a number that stands for the deletion of one key by a delete-range record. That one record covers many
- * keys, but the point index and the version links (versions.ts) need a distinct location per key.
+ * keys, but the point index and the version history need a distinct location per key. The history (versions.ts) is a
+ * queue of numbered entries, called version links, one for each overwrite or deletion of a key.
  *
  * An alias is five words: the location of the delete-range record, the location of the deleted record (which holds the
- * key), and the number of its version link. A free alias has segment 0, and its second word links to the next free one.
+ * key), and the number of the history entry for this deletion. A free alias has segment 0, and its second word holds
+ * the next free alias.
  */
 
 import { assert } from '@orbitkv/base'
@@ -20,7 +22,10 @@ export class Aliases {
     return this.#words.byteLength
   }
 
-  /** Creates an alias: the delete-range record at (segment, offset8) deleted the record at the older location. */
+  /**
+   * Records that the range delete at (segment, offset8) deleted the record at (olderSegment, olderOffset8). Returns the
+   * new alias, the number that stands for this deletion.
+   */
   add(segment: number, offset8: number, olderSegment: number, olderOffset8: number, link = 0): number {
     let alias = this.#free
     if (alias !== 0) this.#free = this.#words[alias * aliasWords + 1]
@@ -39,7 +44,10 @@ export class Aliases {
     return alias
   }
 
-  /** Returns the low 32 bits of the number of the alias's version link. */
+  /**
+   * Returns the number of the entry in the version history that records this deletion. Only the low 32 bits are stored;
+   * `Versions.widen` restores the rest.
+   */
   link(alias: number): number {
     return this.#words[alias * aliasWords + 4]
   }

@@ -2,9 +2,10 @@
  * Lists the keys deleted since an older revision, in key order. The ordered index holds only live keys, so a scan at an
  * older revision merges these in (range-cursor.ts).
  *
- * Writes pay nothing for this. A set of deleted keys is built from the version links (versions.ts) when a scan first
- * needs it. Later scans extend it, and scans at nearby revisions share it. Its entries are link numbers, so compaction
- * can move records without updating it.
+ * The source is the version history (versions.ts): a queue of numbered entries, called version links, one for each
+ * overwrite or deletion of a key. Writes pay nothing extra, because a set of deleted keys is built only when a scan
+ * first needs it. Later scans extend the set, and scans at nearby revisions share it. It stores link numbers rather
+ * than record locations, so compaction can move records without updating it.
  */
 
 import { compareBytes } from '@orbitkv/bytes'
@@ -18,8 +19,8 @@ import { deadBit, endsLiveKey, newLink, type Versions } from './versions.ts'
 /** Sets cached per store. The one that is cheapest to rebuild is evicted. */
 const setsMax = 16
 /**
- * A scan may reuse a set that starts at an earlier version link than it needs. The surplus may be this many links, or
- * as many links as the scan itself needs if that is more.
+ * A scan may reuse a cached set that reaches further back in the history than it needs. The surplus may be this many
+ * history entries, or as many as the scan itself needs if that is more.
  */
 const surplusLinks = 256
 
@@ -41,8 +42,8 @@ export class DeletedKeys {
   }
 
   /**
-   * Returns a set that includes every key of a keyspace deleted by version link number `first` or a later one. The set
-   * is valid until the next write.
+   * Returns a set that includes every key of a keyspace that was deleted at or after entry `first` of the version
+   * history. The set is valid until the next write.
    */
   since(keyspace: Keyspace, first: number): DeletedKeySet {
     const earliest = first - Math.max(surplusLinks, this.#sources.versions.nextNumber - first)
@@ -69,9 +70,9 @@ export class DeletedKeys {
 }
 
 /**
- * The keys of one keyspace that were deleted by the version links numbered `[from, to)`. They are kept in a
- * `LearnedIndex`, whose entries hold a link instead of a log location: the segment is always 1, and the offset is the
- * number of the key's newest deleting link minus `from`.
+ * The keys of one keyspace that were deleted in entries `[from, to)` of the version history. They are kept sorted in a
+ * `LearnedIndex`. Where that index normally stores a record's segment and offset, it here stores 1 and the number of
+ * the history entry that last deleted the key, minus `from`.
  */
 export class DeletedKeySet implements KeySource {
   readonly keyspace: Keyspace
@@ -114,8 +115,8 @@ export class DeletedKeySet implements KeySource {
   }
 
   /**
-   * Returns a copy of the next key from `bound` (or from the start, if undefined) that was deleted by version link
-   * `first` or a later one. To limit its work, it may return a key that was deleted earlier.
+   * Returns a copy of the next key from `bound` (or from the start, if undefined) that was deleted at or after entry
+   * `first` of the version history. To limit its work, it may return a key that was deleted earlier.
    */
   next(bound: Uint8Array | undefined, isInclusive: boolean, isReverse: boolean, first: number): Uint8Array | undefined {
     const ordered = this.#ordered

@@ -1,6 +1,6 @@
 /**
- * Shortens the version history at either end: retention drops the oldest version links, and truncation undoes the
- * newest records.
+ * Shortens the version history at either end: retention drops the oldest entries, and log truncation undoes the newest.
+ * Each entry, called a version link (versions.ts), records one overwrite or deletion of a key.
  */
 
 import { assert } from '@orbitkv/base'
@@ -50,8 +50,8 @@ export class History {
   }
 
   /**
-   * Looks up the tombstone of the delete that a version link describes. If that delete is still the key's newest
-   * version, positions the point index at it and returns a record that contains the key.
+   * Takes the history entry of a delete. If that delete is still the newest version of its key, positions the point
+   * index at the key's tombstone and returns a record that contains the key.
    */
   findTombstone({ keyspace, segment, offset8, alias }: VersionLink): LogRecord | undefined {
     const { records, point } = this.#parts
@@ -119,8 +119,8 @@ export class History {
   }
 
   /**
-   * Returns the number of a record's version link, or -1 if it has none. With segment 0, `offset8` is an alias: one
-   * key's deletion by a range delete (aliases.ts).
+   * Returns the number of the history entry that was added when a record was written, or -1 if there is none. If
+   * `segment` is 0, `offset8` instead identifies the deletion of one key by a range delete (aliases.ts).
    */
   linkOf(segment: number, offset8: number): number {
     const { versions, aliases } = this.#parts

@@ -1,11 +1,13 @@
 /**
- * Speeds up reads of old versions by indexing a sample of the version links (versions.ts) by key, like the upper level
- * of a skip list. A read at an old revision finds the nearest sampled link by binary search, and follows about
- * `linksPerSample` links from there.
+ * Speeds up reads of old versions, like the upper level of a skip list.
  *
- * A hash of the link's number decides whether it is sampled, so every pattern of writes is sampled evenly. Entries are
- * link numbers, which compaction does not change. Links loaded from a checkpoint are sampled by the first read that
- * needs them.
+ * The version history (versions.ts) has one numbered entry, called a link, for each overwrite or deletion of a key.
+ * This class indexes about one link in `linksPerSample` by key; those links are the samples. A read at an old revision
+ * finds the nearest sample of its key by binary search, and walks back through the remaining versions from there.
+ *
+ * A hash of the link's number decides whether it is sampled, so every pattern of writes is sampled evenly. Only link
+ * numbers are stored, which compaction does not change. Links loaded from a checkpoint are sampled by the first read
+ * that needs them.
  */
 
 import { compareBytes, crc32c } from '@orbitkv/bytes'
@@ -15,7 +17,7 @@ import type { Records } from './records.ts'
 import { deadBit, newLink, type Versions } from './versions.ts'
 
 export const linksPerSample = 32
-/** Approximate size of a map entry, its array and a queue slot. */
+/** Approximate memory per sample: a `#byHash` entry, its array and a slot in `#hashes`. */
 const sampleBytes = 96
 
 export class LinkSamples {
@@ -25,7 +27,7 @@ export class LinkSamples {
    * Maps a key's hash to the ascending numbers of its sampled links. Up to half of a list may be links already dropped.
    */
   readonly #byHash = new Map<number, number[]>()
-  /** The hash of each retained sample from `#head` on, oldest first. */
+  /** A queue of the samples' key hashes, oldest first. Those before index `#head` have been dropped. */
   readonly #hashes: number[] = []
   #head = 0
   /** The number of the first link that has not been considered for sampling yet. */
@@ -42,19 +44,19 @@ export class LinkSamples {
     return (this.#hashes.length - this.#head) * sampleBytes
   }
 
-  /** Called after a write has added a link. */
+  /** Called after a write has added an entry to the version history. */
   pushed(): void {
     if (this.#next === this.#versions.nextNumber - 1) this.#consider(this.#next++)
   }
 
-  /** Called after retention has dropped the oldest link. */
+  /** Called after retention has dropped the oldest entry of the version history. */
   shifted(): void {
     const number = this.#versions.firstNumber - 1
     if (number === this.#next) this.#next++
     else if (isSampled(number)) this.#retire(number)
   }
 
-  /** Called after the newest link was undone. */
+  /** Called after a log truncation has removed the newest entry of the version history. */
   popped(): void {
     const number = this.#versions.nextNumber
     if (number >= this.#next) return
@@ -66,7 +68,10 @@ export class LinkSamples {
     if ((numbers.at(-1) ?? -1) < this.#versions.firstNumber) this.#byHash.delete(hash)
   }
 
-  /** The first sampled link of a key whose number is at least `first`; -1 if there is none. */
+  /**
+   * Among the history entries of a key that this class has indexed, returns the lowest number that is at least `first`,
+   * or -1 if there is none.
+   */
   firstFrom(first: number, keyspace: Keyspace, key: Uint8Array): number {
     this.#catchUp()
     const numbers = this.#byHash.get(hashOf(keyspace, key, 0, key.length)) ?? []
@@ -125,8 +130,8 @@ export class LinkSamples {
 }
 
 /**
- * Whether a link belongs to the sample. The number is hashed first: keys that are written in rotation have link numbers
- * at a fixed distance, so a plain modulus could miss some keys entirely.
+ * Whether the history entry with this number is one of the few that get indexed. The number is hashed first: keys that
+ * are written in rotation have entry numbers at a fixed distance, so a plain modulus could miss some keys entirely.
  */
 function isSampled(number: number): boolean {
   let bits = Math.imul(number ^ (number >>> 16), 0x85ebca6b)

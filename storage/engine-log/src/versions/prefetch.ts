@@ -37,7 +37,7 @@ export class Prefetch {
     this.#wordsOf = wordsOf
   }
 
-  /** See Engine.prefetch. */
+  /** Prefetches what lookups of `count` keys will read. `spans` holds the start and end of each key in `bytes`. */
   keys(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
     if (2 * count > this.#locations.length) this.#locations = new Uint32Array(2 * count)
     const locations = this.#locations
@@ -57,8 +57,9 @@ export class Prefetch {
   }
 
   /**
-   * Prefetches the keys of up to `prefetchKeysMax` consecutive records of one keyspace, from offset `start`. Returns
-   * the offset of the next record. Pass `slotsOnly` if the keys' previous records will not be read.
+   * Prefetches the key lookups for up to `prefetchKeysMax` consecutive records of one keyspace, from offset `start`.
+   * Returns the offset of the next record. With `slotsOnly`, loads only the hash table slots and not the records that
+   * they point to.
    */
   following(
     { bytes, words }: Pick<Segment, 'bytes' | 'words'>,
@@ -84,8 +85,8 @@ export class Prefetch {
   }
 
   /**
-   * Prefetches the keys of the records at `locations`: at most `prefetchKeysMax` records, none of which may be a range
-   * delete.
+   * Reads the keys of the records at `locations`, and prefetches what lookups of those keys will read. Takes at most
+   * `prefetchKeysMax` records, none of which may be a range delete.
    */
   keysAt(locations: Uint32Array, count: number): void {
     this.records(locations, count)

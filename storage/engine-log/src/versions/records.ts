@@ -36,8 +36,8 @@ export class Records implements KeySource, PointKeys {
    */
   mismatched = false
   /**
-   * Sink for a prefetch: `equalsAt` loads the record's "already verified" bit early, so that this cache miss overlaps
-   * with that of the record.
+   * Keeps the compiler from eliminating a prefetch. `equalsAt` loads a record's "already verified" bit early and stores
+   * it here, so that this cache miss overlaps with the miss on the record itself.
    */
   touched = false
 
@@ -48,7 +48,7 @@ export class Records implements KeySource, PointKeys {
     this.#aliases = aliases
   }
 
-  /** Throws `engine.corrupt` if the record is damaged. `number` is a segment number without `deadBit`. */
+  /** Throws `engine.corrupt` if the record is damaged. `number` is a segment number without the delete flag. */
   verify(number: number, offset8: number): void {
     if (this.guard !== undefined) this.guard(number, offset8)
     const segment = this.#segments[number] as Segment
@@ -67,7 +67,10 @@ export class Records implements KeySource, PointKeys {
     return into.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], offset8 << 3)
   }
 
-  /** Verifies and returns a record that contains the key deleted by a version link (versions.ts). */
+  /**
+   * Given the history entry of a write, verifies and returns a record that contains its key. A range delete does not
+   * store the keys that it covers, so in that case the deleted record is returned.
+   */
   readDeleted(link: VersionLink): LogRecord {
     return link.alias === 0 ? this.read(link.segment, link.offset8) : this.read(link.olderSegment, link.olderOffset8)
   }
@@ -86,8 +89,8 @@ export class Records implements KeySource, PointKeys {
   }
 
   /**
-   * Whether an entry's key sorts strictly between its neighbours' keys. If so, the key can be trusted even if the rest
-   * of the record is damaged. Leaves the index at that entry.
+   * Whether the key of an index entry sorts strictly between the keys before and after it. If so, the key can be
+   * trusted even if the rest of the record is damaged. Leaves the index at that entry.
    */
   isInOrder(ordered: LearnedIndex, leaf: number, slot: number): boolean {
     ordered.load(leaf, slot)

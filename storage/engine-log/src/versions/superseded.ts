@@ -93,8 +93,9 @@ export class Superseded {
   }
 
   /**
-   * Restores part of a segment's bitmap from a checkpoint: `marks` starts at word `from` of `count` words. The bits
-   * count as inexact, because the writes that set them may since have been lost.
+   * Restores part of a segment's bitmap from a checkpoint. The bitmap has `count` words, and `marks` is copied to word
+   * `from`. A restored bit does not prove that a record is superseded, because the write that set it may have been
+   * lost.
    */
   restoreMarks(segment: number, count: number, from: number, marks: Uint32Array): void {
     this.#isInexact[segment] = true

@@ -11,6 +11,8 @@
  * 2. A keyspace's ordered index has exactly its live keys. An entry points to the newest record or to an older put that
  *    is marked superseded, so an overwrite does not touch the tree.
  * 3. Version links lead from a key's newest record to each retained one before it.
+ *
+ * A version link is an entry in the version history (versions.ts). It points from a record to the one that it replaced.
  */
 
 import { copyBytes } from '@orbitkv/bytes'
@@ -167,8 +169,8 @@ export class VersionIndex {
   #admitted = 0
 
   /**
-   * Reserves address space for a segment in the point index (point-windows.ts). This can fail, so it runs before a
-   * batch in that segment changes anything.
+   * Makes sure that the point index can encode locations in this segment (point-windows.ts). This can fail, so it runs
+   * before a batch in that segment changes anything.
    */
   #admit(segment: number): void {
     if (segment === this.#admitted) return
@@ -190,7 +192,7 @@ export class VersionIndex {
     return true
   }
 
-  /** After `inherit`, makes the record at (segment, offset8) the key's newest. */
+  /** Makes the record at (segment, offset8) the newest of its key. Call it right after `inherit` looked up the key. */
   setNewest(
     space: KeyspaceIndex,
     found: boolean,
@@ -219,7 +221,8 @@ export class VersionIndex {
     if (isPut === wasLive) return
     const ordered = space.index
     if (!isPut) {
-      // During replay the key may still be in `newKeys`, which then skips it.
+      // During replay the key may be missing from the ordered index because it is still queued in `newKeys`. The queue
+      // skips deleted keys when it is flushed.
       if (this.records.findExpected(ordered, key, start, end, olderSegment, olderOffset8)) ordered.remove()
     } else if (this.newKeys !== undefined) this.newKeys.add(key, start, end, segment, offset8)
     else if (ordered.find(key, start, end)) ordered.replace(segment, offset8)
@@ -317,7 +320,7 @@ export class VersionIndex {
     )
   }
 
-  /** After `#findEntry`, deletes the key on behalf of the delete-range record at (segment, offset8). */
+  /** Deletes the key that `#findEntry` has just found, on behalf of the range delete at (segment, offset8). */
   #deleteFound(space: KeyspaceIndex, segment: number, offset8: number, revision: number): void {
     const { segment: olderSegment, offset8: olderOffset8 } = this.#point
     const alias = this.#aliases.add(segment, offset8, olderSegment, olderOffset8, this.#versions.nextNumber)

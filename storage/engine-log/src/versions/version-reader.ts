@@ -1,6 +1,9 @@
 /**
  * Finds the version of a key that a read sees. A read is at a given revision, at `published` (all committed writes) or
  * at `latest` (uncommitted writes too). Every record that a result depends on is verified first.
+ *
+ * The indexes point to each key's newest record. Older ones are reached through the version history (versions.ts), in
+ * which each entry, called a link, points from a record to the one that it replaced.
  */
 
 import { type At, type Keyspace, latest, published } from '@orbitkv/engine'
@@ -15,7 +18,7 @@ import type { Records } from './records.ts'
 import type { Superseded } from './superseded.ts'
 import { deadBit, segmentMask, type Versions } from './versions.ts'
 
-/** A read steps back through this many of a key's versions before it skips ahead with link-samples.ts. */
+/** A read steps back through this many versions of a key, one at a time, before it tries a shortcut (`LinkSamples`). */
 const linksBeforeSkip = 4
 
 export class VersionReader {
@@ -36,7 +39,8 @@ export class VersionReader {
   #hasSlowPath = false
 
   /**
-   * Unless `allPublished`, the records from (`publishedSegment`, `publishedOffset8`) on are not visible to readers yet.
+   * Whether every record in the log is visible to readers. If not, the first invisible record is at
+   * (`publishedSegment`, `publishedOffset8`).
    */
   allPublished = true
   publishedSegment = 0
@@ -138,7 +142,7 @@ export class VersionReader {
     space.index.storeAt(leaf, slot, point.segment, point.offset8)
   }
 
-  /** The revision of a key's tombstone, if that is its newest record. */
+  /** Returns the revision at which a key was deleted, or undefined if its newest indexed record is not a delete. */
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
     const point = this.#point
     if (!point.find(keyspace, key, 0, key.length) || (point.segment & deadBit) === 0) return undefined
@@ -183,8 +187,9 @@ export class VersionReader {
   }
 
   /**
-   * Skips over many versions of the key at a location: finds the key's oldest sampled version link that is newer than
-   * `at`, and loads that link's older location. Returns false if there is no such link.
+   * Takes a shortcut through a long chain of versions, as in a skip list. `LinkSamples` indexes a fraction of each
+   * key's updates. Among those, this finds the oldest one after `at` and loads the location of the record that it
+   * replaced into `#versions`. Returns false if there is no such update.
    */
   #skipVersions(segment: number, offset8: number, at: At, record: LogRecord): boolean {
     const isAlias = (segment & segmentMask) === 0
@@ -212,14 +217,14 @@ export class VersionReader {
       this.allPublished ||
       segment < this.publishedSegment ||
       (segment === this.publishedSegment && offset8 < this.publishedOffset8) ||
-      // A sorted segment may have a higher number, but compaction copies only published records into it.
+      // A sorted segment may have a higher number, but it holds only records that readers can already see.
       this.#log.segment(segment).kind === 'sorted'
     )
   }
 
   /**
-   * Returns the number of the first version link whose write a read at `at` does not see, or `versions.nextNumber` if
-   * it sees them all.
+   * Returns the number of the first entry in the version history that is too new for a read at `at`, or
+   * `versions.nextNumber` if the read sees them all.
    */
   firstUnseenLink(at: At): number {
     const versions = this.#versions

@@ -1,4 +1,7 @@
-/** Compares the queue of version links with an array: both ends, chunk boundaries, and lookup by location. */
+/**
+ * Compares `Versions`, the queue that links each overwrite or delete to the record that it replaced, with an array:
+ * both ends, chunk boundaries, and lookup by location.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'

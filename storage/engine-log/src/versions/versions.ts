@@ -52,7 +52,7 @@ export function newLink(): VersionLink {
   }
 }
 
-/** Whether the older record of a link is a put. */
+/** Whether the write that a link records replaced a value, rather than a tombstone or nothing. */
 export function replacesLiveKey({ olderSegment }: VersionLink): boolean {
   return olderSegment !== 0 && olderSegment < deadBit
 }
@@ -71,11 +71,11 @@ export class Versions {
   /** Index of the first link and one past the last, relative to the start of the first chunk. */
   #head = 0
   #tail = 0
-  /** Links removed from the head so far, which keeps link numbers stable. */
+  /** How many of the oldest links have been dropped. A link's number is this count plus its index in the queue. */
   #shifted = 0
   #spare: Uint32Array | undefined
 
-  /** The older location that the last `find` or `loadOlder` loaded. */
+  /** The result of the last `find` or `loadOlder`: the location of the record that was replaced. */
   olderSegment = 0
   olderOffset8 = 0
 
@@ -119,7 +119,8 @@ export class Versions {
   }
 
   /**
-   * Whether a record's link is still retained. `alias` selects among the links of a range delete, and is otherwise 0.
+   * Whether the history still has the link that was added when this record was written. A range delete has one link per
+   * deleted key, and `alias` selects one of them. For other records, `alias` is 0.
    */
   holds(segment: number, offset8: number, alias: number): boolean {
     return this.numberOf(segment, offset8, alias) !== -1
@@ -140,12 +141,12 @@ export class Versions {
     return distance < this.count ? this.#shifted + distance : -1
   }
 
-  /** The number of the first link at or after a location. */
+  /** Returns the number of the first link whose newer record is at or after this log location. */
   firstFrom(segment: number, offset8: number): number {
     return this.#firstAt(segment, offset8) - this.#head + this.#shifted
   }
 
-  /** The number of the first link with a higher revision. */
+  /** Returns the number of the first link that was written after `revision`. */
   firstAfterRevision(revision: number): number {
     let from = this.firstNumber
     let to = this.nextNumber
@@ -172,7 +173,7 @@ export class Versions {
     return this.#chunkOf(number).subarray(at, at + most * linkWords)
   }
 
-  /** Loads a link's older location into `olderSegment` and `olderOffset8`. */
+  /** Loads the location of the replaced record from link `number` into `olderSegment` and `olderOffset8`. */
   loadOlder(number: number): void {
     const at = this.#wordOf(number)
     const chunk = this.#chunkOf(number)
@@ -180,12 +181,12 @@ export class Versions {
     this.olderOffset8 = chunk[at + 4]
   }
 
-  /** Returns a link's `alias` field, which is 0 unless its newer record is a range delete. */
+  /** If a link was added by a range delete, returns the id of this key's deletion in `Aliases`. Otherwise returns 0. */
   aliasOf(number: number): number {
     return this.#chunkOf(number)[this.#wordOf(number) + 7]
   }
 
-  /** Sets a link's older location; (0, 0) for none. */
+  /** Sets the location of the replaced record in link `number`. (0, 0) means that there is none. */
   storeOlder(number: number, segment: number, offset8: number): void {
     const at = this.#wordOf(number)
     const chunk = this.#chunkOf(number)
@@ -193,7 +194,10 @@ export class Versions {
     chunk[at + 4] = offset8
   }
 
-  /** The number of a record's link, or -1 if it is not retained. `alias` is as for `holds`. */
+  /**
+   * Returns the number of the link that was added when a record was written, or -1 if there is none. A range delete has
+   * one link per deleted key, and `alias` selects one of them. For other records, `alias` is 0.
+   */
   numberOf(segment: number, offset8: number, alias: number): number {
     for (let index = this.#firstAt(segment, offset8); this.#isAt(index, segment, offset8); index++) {
       const chunk = this.#chunks[index >>> chunkShift]
@@ -210,7 +214,7 @@ export class Versions {
     return ((number - this.#shifted + this.#head) & (chunkLinks - 1)) * linkWords
   }
 
-  /** The index of the first link at or after a location. */
+  /** Returns the queue index of the first link whose newer record is at or after this log location. */
   #firstAt(segment: number, offset8: number): number {
     let from = this.#head
     let to = this.#tail
