@@ -113,7 +113,7 @@ export class DictionaryColumn extends Page {
   }
 
   /**
-   * Encode the dictionary indexes in Parquet's RLE/bit-packed format: one byte for the bit width (always 8), a varint
+   * Encodes the dictionary indexes in Parquet's RLE/bit-packed format: one byte for the bit width (always 8), a varint
    * with the number of groups, then the indexes in groups of eight.
    */
   override page(): Uint8Array {
