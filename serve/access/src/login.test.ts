@@ -76,6 +76,20 @@ test('commands per second are limited by user and by address', () => {
   assert.equal(rates.admit('u', 'c', 60_000)?.waitMs, 100)
 })
 
+test('a changed rate limit applies to users that are already metered', () => {
+  const changing = { ...accessConfig.parse({ userCommandsPerSecondMax: 1000 }) }
+  const rates = new Rates(changing)
+  const admitted = (nowMs: number) => Array.from({ length: 50 }).filter(() => !rates.admit('u', 'a', nowMs)).length
+  assert.equal(admitted(0), 50)
+  changing.userCommandsPerSecondMax = 5
+  assert.equal(admitted(1000), 5)
+  changing.userCommandsPerSecondMax = 20
+  assert.equal(admitted(2000), 20)
+  changing.addressBytesPerSecondMax = 100
+  rates.count('u', 'a', 200, 3000)
+  assert.equal(rates.admit('u', 'a', 3000)?.what, 'bytes')
+})
+
 test('a transfer may exceed the byte rate, and later commands then wait', () => {
   const rates = new Rates(accessConfig.parse({ userBytesPerSecondMax: 1000 }))
   rates.count('u', 'a', 3000, 0)

@@ -63,21 +63,19 @@ export class Rates {
 
   #denial(metered: Metered, name: string, nowMs: number): RateDenial | undefined {
     const { commands, bytes } = this.#meter(metered, name)
-    const commandsMax = this.#limits[`${metered}CommandsPerSecondMax`]
-    const bytesMax = this.#limits[`${metered}BytesPerSecondMax`]
     const commandsMs = commands.waitMs(nowMs, 1)
-    if (commandsMs > 0) return { metered, what: 'commands', perSecondMax: commandsMax, waitMs: commandsMs }
+    if (commandsMs > 0) return { metered, what: 'commands', perSecondMax: commands.perSecond, waitMs: commandsMs }
     const bytesMs = bytes.waitMs(nowMs, 1)
-    return bytesMs > 0 ? { metered, what: 'bytes', perSecondMax: bytesMax, waitMs: bytesMs } : undefined
+    return bytesMs > 0 ? { metered, what: 'bytes', perSecondMax: bytes.perSecond, waitMs: bytesMs } : undefined
   }
 
+  /** Returns the meter of a user or address. The limits can change at run time, which replaces it with a full one. */
   #meter(metered: Metered, name: string): Meter {
+    const commandsMax = this.#limits[`${metered}CommandsPerSecondMax`]
+    const bytesMax = this.#limits[`${metered}BytesPerSecondMax`]
     const known = this.#meters[metered].get(name)
-    if (known !== undefined) return known
-    const meter = {
-      commands: new TokenBucket(this.#limits[`${metered}CommandsPerSecondMax`]),
-      bytes: new TokenBucket(this.#limits[`${metered}BytesPerSecondMax`]),
-    }
+    if (known?.commands.perSecond === commandsMax && known.bytes.perSecond === bytesMax) return known
+    const meter = { commands: new TokenBucket(commandsMax), bytes: new TokenBucket(bytesMax) }
     this.#meters[metered].set(name, meter)
     return meter
   }
