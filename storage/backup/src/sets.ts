@@ -100,8 +100,9 @@ export async function removeSuperseded(
   const remaining: SetMember[] = []
   for (const [index, member] of members.entries()) {
     const own = manifests[index]
-    // A member without a manifest may be making its first backup.
-    if (own.length === 0 || own.some(({ finishedAt }) => finishedAt >= anchorAt)) remaining.push(member)
+    // A member without a manifest may be making its first backup, and an unreadable manifest may be a recent one.
+    const isUncertain = own.length === 0 || histories[index].unreadable.length > 0
+    if (isUncertain || own.some(({ finishedAt }) => finishedAt >= anchorAt)) remaining.push(member)
     else {
       await vault.removeStore(member.storeId)
       for (const key of [memberCopyKey(member), memberKey(member)]) await top.objects.delete(key)
