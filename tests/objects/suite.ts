@@ -42,9 +42,9 @@ export function objectStoreSuite(name: string, open: () => Promise<ObjectStore>,
   test(`${name}: a put replaces an object, unless ifAbsent is set`, { skip }, async () => {
     const objects = await open()
     await objects.put('one', Buffer.from('first'), { ifAbsent: true })
-    await assert.rejects(objects.put('one', Buffer.from('second'), { ifAbsent: true }), (error) =>
-      hasCode(error, 'objects.exists'),
-    )
+    for (const text of ['second', 'first']) {
+      await assert.rejects(objects.put('one', Buffer.from(text), { ifAbsent: true }), { code: 'objects.exists' })
+    }
     assert.equal(Buffer.from(await objects.get('one')).toString(), 'first')
     await objects.put('one', Buffer.from('third'))
     assert.equal(Buffer.from(await objects.get('one')).toString(), 'third')

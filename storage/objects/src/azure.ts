@@ -77,6 +77,10 @@ class AzureObjects implements ObjectStore {
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
     const checksums = checksumsToText(await makeChecksums(body, this.#clock))
     const metadata = { orbit_bytes: String(body.length), ...(checksums === '' ? {} : { orbit_crc32c: checksums }) }
+    // The SDK retries by itself, so only a check before the upload can tell an existing copy from a lost response.
+    if (ifAbsent && (await this.head(key, signal && { signal })) !== undefined) {
+      throw objectsErrors.exists({ key, where: this.where })
+    }
     const conditions = ifAbsent ? { ifNoneMatch: '*' } : {}
     const bytes = Buffer.from(body.buffer, body.byteOffset, body.length)
     const blobHTTPHeaders = { blobContentMD5: await md5(body, this.#clock) }
