@@ -130,8 +130,8 @@ function headerByName(rows: readonly Row[], wanted: readonly string[]): number {
 }
 
 /**
- * Finds the header as the first row that is not a title, meaning a row with text in its first cell only. Returns -1 if
- * that row follows titles but does not have the most common number of cells.
+ * Skips title rows, which have text only in their first cell, and returns the index of the next row as the header.
+ * Returns -1 if titles were skipped and that row does not have the most common number of cells.
  */
 function headerByShape(rows: readonly Row[]): number {
   const widths = rows.map(({ cells }) => cells.length)
