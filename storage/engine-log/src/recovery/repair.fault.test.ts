@@ -7,7 +7,15 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
-import { copyKey, copyValue, deleteChange, type Engine, putChange } from '@orbitkv/engine'
+import {
+  type Change,
+  copyKey,
+  copyValue,
+  deleteChange,
+  deleteRangeChange,
+  type Engine,
+  putChange,
+} from '@orbitkv/engine'
 import type { RepairReport } from '@orbitkv/log'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openLogEngine } from '../open.ts'
@@ -308,6 +316,41 @@ describe('repair', () => {
     await engine.close()
     disk.remove('/store/shard-000/contents')
     assert.deepEqual(missing((await repair(disk)).keys), [])
+  })
+
+  test('a key that the damaged store reads as deleted stays deleted, although its delete record is lost', async () => {
+    const disk = await filled()
+    const options = { disk, config: { ...config, checkpointBytes: 16 * KiB } }
+    const engine = await openLogEngine('/store', options)
+    const write = (change: Change) =>
+      engine.append({ changes: [change], revision: engine.appendedRevision + 1, time: 0 })
+    write(putChange(7, encodeText('other'), encodeText('x')))
+    write(deleteChange(7, encodeText('other')))
+    write(deleteChange(0, encodeText('k100')))
+    write(deleteRangeChange(0, encodeText('k20'), encodeText('k23')))
+    write(putChange(0, encodeText('k55'), encodeText('newer')))
+    const path = pathsOf(disk, 'log').at(-1) as string
+    // Opening verifies the segment in which the checkpoint ends, so move on to another.
+    for (let i = 60; i < 100; i++) write(putChange(0, encodeText(`k${i}`), valueOf(`k${i}`)))
+    engine.publish(await engine.sync())
+    await engine.close()
+    const bytes = Buffer.from(readFile(disk, path))
+    // The byte before a key belongs to its record's header.
+    for (const text of ['other', 'k100', 'k20k23', 'k55newer']) disk.flipBit(path, bytes.lastIndexOf(text) - 1, 1)
+
+    const deleted = ['k20', 'k21', 'k22', 'k100']
+    const damaged = await openLogEngine('/store', options)
+    const get = (key: string) => damaged.get(0, encodeText(key), 0, key.length)
+    for (const key of deleted) assert.equal(get(key), undefined, key)
+    assert.throws(() => get('k55'), { code: 'engine.corrupt' })
+    await damaged.close()
+
+    const { lost } = await repairStore('/store', { ...options, target: '/repaired' })
+    assert.ok(lost.length > 0)
+    const repaired = await openLogEngine('/repaired', options)
+    assert.deepEqual(missing(keysOf(repaired)), deleted, 'k55 has its older value')
+    assert.equal(repaired.count(7, {}), 0)
+    await repaired.close()
   })
 
   for (const seed of seedsFor('repair', { kept: [1, 2, 3], fresh: 25 })) {

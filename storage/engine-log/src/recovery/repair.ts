@@ -2,19 +2,20 @@
  * Repairs a damaged store by copying everything valid to a new directory and listing what was lost.
  *
  * The damaged directory is only read, apart from its lock: it is evidence, a failing disk should not be written to, and an
- * interrupted repair can simply be rerun. The new store's manifest is written last, so a partial copy is not a store.
+ * interrupted repair can simply be rerun. The new store's manifest is written after the copy, so a partial copy is not a store.
  *
  * - Valid files are copied unchanged.
  * - A damaged sorted segment keeps its valid records.
  * - A damaged log segment keeps its valid batches, and the valid records of the others. An empty batch replaces each lost
  *   one, so that positions stay contiguous.
+ * - Lost deletes that the checkpoint reflects are written again.
  *
  * A batch that lost records is no longer atomic, and a key that lost its newest record shows an older value or none. The
  * report lists the positions and keys that may be affected.
  */
 
 import { assert } from '@orbitkv/base'
-import { engineErrors, type Fault } from '@orbitkv/engine'
+import { type Engine, engineErrors, type Fault } from '@orbitkv/engine'
 import {
   commitSegmentManifest,
   entriesOf,
@@ -35,6 +36,7 @@ import {
 import { type Clock, type Disk, makeDurableDirectory, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type LogConfig, logConfig } from '../config.ts'
 import { openLogEngine } from '../open.ts'
+import { recoverDeletes } from './repair-deletes.ts'
 import { salvageSorted } from './repair-sorted.ts'
 import { findLeftovers } from './sorted-recovery.ts'
 
@@ -89,7 +91,13 @@ export async function repairStore(
     await commitSegmentManifest(disk, shardDirectoryOf(options.target))
     await disk.syncDirectory(logDirectoryOf(options.target))
     await writeManifest(disk, options.target, manifest)
-    await assertValid(options.target, disk, clock, config)
+    const repaired = await openLogEngine(options.target, { disk, clock, config, createIfMissing: false })
+    try {
+      if (lost.length > 0) await recoverDeletes(repaired, { disk, clock, path, config, storeId, lock })
+      await assertValid(repaired)
+    } finally {
+      await repaired.close()
+    }
     return { ...report, isWritten: true }
   } finally {
     log.close()
@@ -118,13 +126,7 @@ async function salvage(parts: Salvage, path: string, log: Log, config: LogConfig
   }
 }
 
-/** Asserts that the repaired store opens and passes full verification. */
-async function assertValid(path: string, disk: Disk, clock: Clock, config: LogConfig): Promise<void> {
-  const engine = await openLogEngine(path, { disk, clock, config, createIfMissing: false })
-  try {
-    const { faults } = await engine.verify()
-    assert(faults.length === 0, `the repaired store passes verification: ${faults[0]?.file} ${faults[0]?.problem}`)
-  } finally {
-    await engine.close()
-  }
+async function assertValid(repaired: Engine): Promise<void> {
+  const { faults } = await repaired.verify()
+  assert(faults.length === 0, `the repaired store passes verification: ${faults[0]?.file} ${faults[0]?.problem}`)
 }
