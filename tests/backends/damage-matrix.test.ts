@@ -193,7 +193,7 @@ function selectFiles(names: string[]): string[] {
 
 for (const backend of ['mmap', 'lsm_tree', 'rocksdb', 'btree'] as const) {
   for (const age of isWholeMatrix ? ['aged', 'young'] : ['aged']) {
-    describe(`damage on ${backend}, ${age}`, async () => {
+    describe(`damage on ${backend}, ${age}, seed ${seed}`, async () => {
       const fixture = await fill(backend, age === 'aged')
       for (const name of selectFiles(filesOf(fixture.path))) {
         // The table backends share all files but the table's.
