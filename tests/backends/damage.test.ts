@@ -21,7 +21,8 @@ async function filled(backend: Backend, options = {}): Promise<{ path: string; s
   const store = await open(path, { ...config, backend, ...options })
   const random = new Random(1)
   const batch = store.batch()
-  for (const key of keys) batch.put(key, random.bytes(100))
+  // Tables store large values apart from their keys.
+  for (const key of keys) batch.put(key, random.bytes(key.endsWith('777') ? 5000 : 100))
   await batch.commit()
   await store.compact()
   return { path, store, marker: Buffer.from(store.get(keyOf(1000))!.subarray(40, 60)) }

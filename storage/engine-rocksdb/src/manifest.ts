@@ -14,7 +14,7 @@ export interface DataFile {
 }
 
 const tag = { comparator: 1, logNumber: 2, nextFileNumber: 3, lastSequence: 4, table: 103, blob: 400 } as const
-const tableField = { end: 1, oldestBlob: 6, epoch: 13 } as const
+const tableField = { end: 1, oldestBlob: 4, epoch: 13 } as const
 const recordType = { whole: 1, first: 2, middle: 3, last: 4 } as const
 const blockBytes = 32_768
 const recordHeaderBytes = 7
