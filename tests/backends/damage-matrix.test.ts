@@ -39,6 +39,8 @@ const settings = {
   lsmMemtableBytes: 256 * KiB,
   rocksdbBackgroundJobs: 1,
   rocksdbStatistics: false,
+  // The cache is shared by the process, and would serve a fixture's intact blocks for its damaged copies.
+  rocksdbBlockCacheBytes: 0,
 } as const
 const keys = Array.from({ length: 400 }, (_, index) => `key:${String(index).padStart(4, '0')}`)
 const damageCodes = ['engine.corrupt', 'engine.not_a_store', 'open.no_such_backend']
