@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { describe } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { putChange } from '@orbitkv/engine'
 import type { Store } from './index.ts'
@@ -30,6 +31,12 @@ function sizeOf(store: Store) {
   return { diskBytes: diskBytes - copiedBytes, details }
 }
 
+/** A native table flushes on its own threads, in real time, so a simulated clock can leave its compaction behind. */
+function hasNativeTable(store: Store): boolean {
+  const { details } = store.stats()
+  return 'btreeDepth' in details || 'rocksdbBlockCacheBytes' in details
+}
+
 function firstUint32(bytes: Uint8Array): number {
   return new DataView(bytes.buffer, bytes.byteOffset).getUint32(0)
 }
@@ -39,9 +46,14 @@ describe('compaction', () => {
     'a repeatedly overwritten store stays small and correct',
     async ({ store, clock, reopen }) => {
       await overwrite(store, 60, () => clock.advanceAwaiting(1000))
+      const bytesMax = 4 * liveBytes + 3 * 16 * 1024
+      for (let waits = 0; hasNativeTable(store) && sizeOf(store).diskBytes >= bytesMax && waits < 3000; waits++) {
+        await sleep(10)
+        await clock.advanceAwaiting(1000)
+      }
       const { diskBytes, details } = sizeOf(store)
       assert.ok(Number(details.compactions) > 0, 'it was compacted')
-      assert.ok(diskBytes < 4 * liveBytes + 3 * 16 * 1024, `${diskBytes} bytes on the disk`)
+      assert.ok(diskBytes < bytesMax, `${diskBytes} bytes on the disk`)
       const before = entriesOf(store)
       assert.equal(before.length, keys)
       assert.ok(before.every(([, stored]) => stored === `59:${value}`))

@@ -67,7 +67,8 @@ async function run(seed: number): Promise<{ cutWhileBuilding: boolean }> {
       }
     }
     if (isBuilt()) compare(keyspace)
-    await write(keyspace, random, random.between(0, 12))
+    // The build takes about five turns. Half of the cuts come sooner, so that any set of seeds has enough of those.
+    await write(keyspace, random, random.between(0, random.chance(2) ? 2 : 12))
     if (isBuilt()) compare(keyspace)
     else cutWhileBuilding = true
     disk.crash({ mode: random.pick(modes), random })
