@@ -91,7 +91,7 @@ for (const size of [3000, 30_000]) {
 
 test('a read at an old revision passes few of the newer versions of its key', async () => {
   const engine = await openLogEngine('/store', { disk: new MemoryDisk() })
-  // Alternates between two keys, one of which is repeatedly deleted and recreated, like a lock.
+  // Every revision overwrites key 0. Key 1 is alternately created and deleted, like a lock.
   for (let i = 0; i < 20_000; i++) commit(engine, [put(0), i % 2 === 0 ? put(1) : remove(1)])
   const { mock: links } = mock.method(Versions.prototype, 'find')
   for (let at = 1; at < 20_000; at += 202) {

@@ -1,4 +1,7 @@
-/** On non-resident pages, `getAsync` and `rangeAsync` return what `get` and `range` do, without blocking reads. */
+/**
+ * When records are not in memory, `getAsync` and `rangeAsync` return the same results as `get` and `range`, without
+ * blocking on the disk.
+ */
 
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -117,7 +120,7 @@ test('a record truncated during a fetch is not confused with the data that repla
   await engine.sync()
   engine.publish(5)
   disk.readsAreResident = false
-  // Truncate the log at each step of the read.
+  // Each iteration lets the reads run one microtask further before it truncates the log.
   for (let steps = 0; steps < 12; steps++) {
     const reading = engine.getAsync(0, nthKey(10), latest)
     const walking = firstOf(engine.rangeAsync(0, { at: latest, gte: nthKey(10), limit: 1 }))
@@ -146,7 +149,7 @@ test('a verified read completes while compaction removes its segment', async () 
     .finally(() => {
       isCompacting = false
     })
-  // Start a read at every step of the compaction, so that some are in progress when it drops its inputs.
+  // Start a read at every step of the compaction, so that some are in progress when it removes the old segments.
   const reads: Promise<unknown>[] = []
   while (isCompacting) {
     const number = (reads.length % 59) + 1

@@ -1,7 +1,8 @@
 /**
- * Golden stores: fixtures/log-v1, fixtures/sorted-v1 (compacted) and fixtures/sorted-v2 (compressed). They must open
- * with their original contents, be reproduced byte for byte, and match the worked examples in the format pages. Only a
- * new format version may change the bytes, except compressed ones, which depend on the Node version.
+ * Tests the stores saved in fixtures/log-v1, fixtures/sorted-v1 (compacted) and fixtures/sorted-v2 (compressed). Each
+ * must open with its original contents and match the worked example in docs/formats. The current code must also write
+ * the first two again byte for byte, so changing their bytes requires a new format version. The compressed store is
+ * exempt, because its bytes depend on the Node version.
  *
  * `ORBIT_WRITE_GOLDEN=1` writes the fixtures. Use it once per format version.
  */
@@ -37,7 +38,7 @@ function open(disk: Disk, compression: 'none' | 'zstd' = 'none'): ReturnType<typ
   return openLogEngine('/store', { disk, clock, config: settings, randomUint32: () => random.uint32() })
 }
 
-/** The batches of the golden log. They cover every kind of record and optional field, and span several segments. */
+/** The batches in fixtures/log-v1. They cover every kind of record and optional field, and span two segments. */
 const history: readonly (readonly Change[])[] = [
   [putChange(0, encodeText('a'), encodeText('1'))],
   [putChange(0, encodeText('a'), encodeText('2')), putChange(0, encodeText(''), encodeText('the empty key'))],
@@ -81,7 +82,7 @@ async function makeSorted(): Promise<MemoryDisk> {
   await commit(putChange(0, encodeText('a'), encodeText('seen by revision 5')), deleteChange(0, encodeText('b')))
   await commit(putChange(0, encodeText('large'), new Uint8Array(9000).fill(0xa5)))
   engine.retain(5)
-  // Compacts all candidates except the first sorted segment, which has too little garbage.
+  // The compaction below leaves the first sorted segment alone, because that segment has too little garbage.
   await commit(deleteRangeChange(0, encodeText('a'), encodeText('c')))
   await engine.compact('garbage')
   await engine.close()
@@ -229,7 +230,7 @@ test('the golden store with blocks opens with its original contents', async () =
   await engine.close()
 })
 
-/** A segment manifest without the optional fields that early versions of this format omitted. */
+/** Parses a segment manifest, leaving out the optional fields that were added to the format later. */
 function firstContents(bytes: Uint8Array): unknown {
   const [, text] = decodeText(bytes).split('\n')
   return JSON.parse(text, (name, value) => {

@@ -1,4 +1,4 @@
-/** The engine's statistics on its ordered indexes. */
+/** Tests the statistics that the engine reports about its ordered indexes. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -25,7 +25,7 @@ test('details describe the ordered indexes of all keyspaces together', async () 
   }
   const { orderedDepth, orderedNodes, orderedPlainNodes, orderedGaps, orderedErrorBits } = engine.stats().details
   assert.equal(orderedDepth, 2)
-  // Keyspace 1 has a single leaf. The other has a root, and leaves of at most about a thousand slots.
+  // Keyspace 1 has one leaf. Keyspace 2 has a root and at least five leaves, as a leaf holds about 1000 keys at most.
   assert.ok((orderedNodes as number) >= 1 + 1 + 5, `${orderedNodes} nodes`)
   assert.ok((orderedPlainNodes as number) <= 1, 'a linear model fits random keys')
   assert.ok((orderedGaps as number) > 500 && (orderedGaps as number) < 10_000, `${orderedGaps} gaps`)

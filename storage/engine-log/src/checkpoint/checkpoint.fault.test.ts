@@ -18,7 +18,7 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 const path = '/store/shard-000/checkpoint'
 
-/** A clock that makes background work yield at every opportunity. Its waits resolve as microtasks. */
+/** A clock that makes background work yield whenever it checks the time, and resume in the next microtask. */
 function slicingClock(): Clock {
   let nowMs = 0
   const turn = (): Promise<void> => Promise.resolve()
@@ -299,7 +299,7 @@ describe('checkpoint faults', () => {
         }
       },
     })
-    // An unhandled rejection would fail this test.
+    // Checkpoints run in the background. If the error escaped as an unhandled rejection, this test would fail.
     const engine = await open(broken)
     for (let i = 0; i < 20; i++) {
       write(engine, new Random(6 + i), 50)
@@ -337,7 +337,10 @@ describe('checkpoint faults', () => {
   })
 })
 
-/** Cuts the power at the given disk operation. Returns false if that operation was never reached. */
+/**
+ * Runs a workload, cuts the power after `operations` disk changes (writes, syncs, renames and so on), and checks that
+ * the store recovers. Returns false if the workload finished before the cut.
+ */
 async function cutPowerAfter(operations: number, mode: CrashMode): Promise<boolean> {
   const disk = new SimulatedDisk()
   await closedStore(disk)

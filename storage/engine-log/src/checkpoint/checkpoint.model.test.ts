@@ -1,7 +1,7 @@
 /**
- * Model test of checkpoints. Writes, deletes, truncations and retention run between a checkpoint's time slices, and
- * compactions, closes and power cuts interrupt it. However the store is opened, each retained state must match the
- * reference model, and therefore a store opened without a checkpoint.
+ * Model test of checkpoints. A checkpoint is written in short steps. Writes, deletes, log truncations and the dropping
+ * of old revisions run between those steps, and compactions, closes and power cuts interrupt the checkpoint. Every
+ * retained revision must match the reference model, whether the store is reopened with or without its checkpoint.
  */
 
 import assert from 'node:assert/strict'
@@ -58,7 +58,7 @@ class SteppedClock {
   }
 }
 
-/** One process's view of a disk. Every operation fails once that process has died. */
+/** Wraps a disk to simulate the death of the process that uses it. After `kill`, every call on the wrapper fails. */
 function killableDisk(disk: SimulatedDisk): { disk: SimulatedDisk; kill: () => void } {
   let isDead = false
   const alive = new Proxy(disk, {
@@ -151,7 +151,10 @@ class History {
     this.#model.reopen(this.#engine.oldestRevision)
   }
 
-  /** Checks the store as it is, after reopening, and after opening without a checkpoint. */
+  /**
+   * Reopens the store and compares it with the model. Half of the time, repeats the comparison with checkpoints
+   * disabled, and then with them enabled again.
+   */
   async #check(): Promise<void> {
     await this.#open()
     this.#compare()
@@ -263,7 +266,7 @@ class History {
 
   #retain(): void {
     const engine = this.#engine
-    // The engine drops no versions during a checkpoint, so it would diverge from the model.
+    // The engine keeps all old versions while it writes a checkpoint. The model would drop them, and so differ.
     if (engine.stats().details.checkpointing) return
     const revision = this.#random.between(engine.oldestRevision, engine.publishedRevision)
     while (!engine.retain(revision));
@@ -295,7 +298,7 @@ async function agree(pointIndex: boolean): Promise<void> {
       throw new Error(`seed ${seed} (ORBIT_SEED=${seed} runs it alone)`, { cause: error })
     })
   }
-  // A single seed may produce no checkpoint.
+  // When one seed is run alone, it may write no checkpoint, so skip the coverage checks below.
   if (seeds.length === 1) return
   assert.ok(counts.checkpoints > 0, 'checkpoints were written')
   assert.ok(counts.used > 0, 'checkpoints were used')

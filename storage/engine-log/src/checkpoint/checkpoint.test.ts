@@ -130,7 +130,10 @@ describe('checkpoints', () => {
     const clock = { ...slicingClock(), after: timers.after.bind(timers) }
     const engine = await open(new SimulatedDisk(), { checkpointBytes: 1 * MiB, scrubBytesPerSecond: 0 }, clock)
     const random = new Random(1)
-    /** Writes, and returns the number of checkpoints. `verify` waits for a running one to finish. */
+    /**
+     * Puts `records` random keys, and returns the number of checkpoints written so far. It calls `verify` only to wait
+     * for a running checkpoint to finish.
+     */
     const checkpointsAfter = async (records: number, valueBytes: number): Promise<unknown> => {
       const value = new Uint8Array(valueBytes)
       const changes = Array.from({ length: records }, () => putChange(0, random.bytes(8), value))
@@ -161,7 +164,8 @@ describe('checkpoints', () => {
     write(Array.from({ length: 170_000 }, () => putChange(0, random.bytes(8), new Uint8Array(0))))
     await engine.verify()
     assert.equal(engine.stats().details.checkpoints, 1)
-    // Compact in between, because checkpoints have priority in a larger store.
+    // Compact every 20 writes to keep the store small. In a large store, checkpoints take priority over compaction and
+    // would not yield to it.
     for (let i = 0; i < 80; i++) {
       if (i % 20 === 0) await engine.compact('all')
       write([putChange(0, encodeText('large'), new Uint8Array(1 * MiB))])
@@ -281,10 +285,13 @@ describe('checkpoints', () => {
     await again.close()
   })
 
-  /** With these settings, a store of the keys below counts as slow to open. */
+  /**
+   * With these settings, the 400 KB that `overwrite` stores are many times `checkpointBytes`. The engine therefore
+   * treats the store as slow to open, and gives checkpoints priority over compaction.
+   */
   const small = { segmentBytes: 64 * KiB, checkpointBytes: 32 * KiB }
 
-  /** Puts four of 400 keys: in order until each exists, then at random. */
+  /** Writes a batch of four puts. The first 100 batches create 400 keys, and later ones overwrite them at random. */
   function overwrite(engine: Engine, random: Random): void {
     const revision = engine.appendedRevision + 1
     const changes = Array.from({ length: 4 }, (_, i) => {

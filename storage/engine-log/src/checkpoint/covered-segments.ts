@@ -45,7 +45,10 @@ export interface CoveredOptions {
   /** The folder of the sorted segments. */
   readonly folder: string
   readonly covered: readonly CoveredSegment[]
-  /** The position of the last batch that the checkpoint covers. `tail` is where that batch ends in the log. */
+  /**
+   * The sequence number of the last batch that the checkpoint covers. `tail` gives the segment and byte offset at which
+   * that batch ends.
+   */
   readonly position: number
   readonly tail: { readonly segment: number; readonly bytes: number; readonly checksum: number }
 }

@@ -1,6 +1,6 @@
 /**
- * The stores in fixtures/checkpoint-v1 and checkpoint-v2 open from their checkpoints, with every retained state.
- * `ORBIT_WRITE_GOLDEN=1` writes the fixture of the current version.
+ * Checks that the stores in fixtures/checkpoint-v1 and checkpoint-v2 still open, and that all their retained revisions
+ * are readable. `ORBIT_WRITE_GOLDEN=1` writes the fixture for the current checkpoint format.
  */
 
 import assert from 'node:assert/strict'

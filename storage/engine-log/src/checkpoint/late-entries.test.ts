@@ -1,4 +1,7 @@
-/** A checkpoint holds the keys that were deleted while it was written, since those deletes may not survive. */
+/**
+ * A checkpoint must include keys that are deleted while it is being written, because the log may later be truncated to
+ * a point before those deletes.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -29,7 +29,7 @@ function commit(engine: Engine, changes: Change[]): void {
   engine.publish(engine.append({ changes, revision: engine.appendedRevision + 1, time: 0 }))
 }
 
-/** A closed store with `changes` at revision 2, in a sealed segment. */
+/** Creates and closes a store that has `changes` at revision 2. Later writes fill that segment and start another. */
 async function filled(changes: Change[], settings: Partial<LogConfig> = {}): Promise<SimulatedDisk> {
   const disk = new SimulatedDisk()
   const engine = await open(disk, settings)

@@ -1,4 +1,7 @@
-/** Tests holds on a store's files (`holdFiles`) that outlive the engine. @orbitkv/backup tests how backups use them. */
+/**
+ * `holdFiles` keeps a store's files from being deleted while a backup copies them. This tests a hold that is released
+ * only after the engine has closed. @orbitkv/backup tests how backups use holds.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

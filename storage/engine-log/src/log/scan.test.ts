@@ -1,4 +1,7 @@
-/** Scanning untrusted bytes: every valid batch is found, and nothing else is mistaken for one. */
+/**
+ * Tests the search for batches in a log segment that may be damaged. Every valid batch must be found, and no other
+ * bytes may be mistaken for a batch.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -30,7 +33,7 @@ interface Image {
 
 const batches = 12
 
-/** The bytes of a segment as the engine writes it: batch i holds `key-i`, and zeros follow the last. */
+/** Writes a log segment with the engine and returns its bytes. Batch i holds `key-i`, and the file ends in zeros. */
 async function segmentImage(): Promise<Image> {
   const disk = new MemoryDisk()
   const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0 }

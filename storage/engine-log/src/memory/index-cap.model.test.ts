@@ -1,6 +1,6 @@
 /**
- * The index memory limit: random writes never exceed it, a rejected batch changes nothing, and deletes always free
- * memory.
+ * Tests `indexBytesMax`, the limit on index memory. Random writes never exceed the limit, a rejected batch changes
+ * nothing, and deleting keys frees memory.
  */
 
 import assert from 'node:assert/strict'
@@ -31,7 +31,10 @@ function write(engine: LogEngine, changes: Change[]): void {
   engine.publish(position)
 }
 
-/** Adds keys to the keyspaces until the first keyspace rejects a single key. Returns the keys that it accepted. */
+/**
+ * Writes random batches of new keys until the index is so full that keyspace 0 rejects even a single key. Returns the
+ * keys that were added to keyspace 0.
+ */
 function fill(
   engine: LogEngine,
   random: Random,
@@ -78,7 +81,7 @@ for (const seed of seedsFor('index-cap', { kept: [1, 2, 3, 4], fresh: 2 })) {
       const randomUint32 = (): number => random.uint32()
       const engine = await openLogEngine('/store', { disk: new SimulatedDisk(), config, randomUint32 })
       const taken = fill(engine, random, (number) => kind(number, random))
-      // The limit must not take effect long before it is reached.
+      // The engine must not start rejecting keys while the index is still far below the limit.
       assert.ok(engine.stats().indexBytes > indexBytesMax * 0.6, `${engine.stats().indexBytes} bytes of index`)
 
       const newKey = encodeText('a new key')
@@ -93,7 +96,7 @@ for (const seed of seedsFor('index-cap', { kept: [1, 2, 3, 4], fresh: 2 })) {
       assert.equal(engine.get(0, first, 0, first.length), undefined)
       assert.notEqual(engine.get(0, newKey, 0, newKey.length), undefined)
 
-      // Deletes free memory once no retained state sees the keys.
+      // Deleting keys frees their index memory once no retained revision contains them.
       for (let at = 2; at < taken.length; at += 100) {
         write(
           engine,
@@ -153,7 +156,7 @@ describe('index memory freed by deletes', () => {
       keys.filter((_, i) => i % 2 === 0),
     )
     const added = add(0)
-    // Every leaf keeps half of its keys, so memory is freed only if leaves shrink.
+    // Every leaf of the ordered index keeps half of its keys, so memory is freed only if half-empty leaves shrink.
     assert.ok(added > 0.1 * keys.length, `${added} keys where half of ${keys.length} were deleted`)
     engine.validate()
     await engine.close()

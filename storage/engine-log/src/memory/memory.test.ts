@@ -1,4 +1,4 @@
-/** Memory settings of a whole engine, on the simulated disk and on the real one (native or plain JavaScript). */
+/** Tests the engine's memory settings, on the simulated disk and on the real one (native or plain JavaScript). */
 
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -145,7 +145,7 @@ test('residentBytesMax is enforced on the native disk', {
   const engine = await openLogEngine(path, { disk, clock, config: { ...config, residentBytesMax } })
   await fill(engine)
   assertAll(engine)
-  // Each round starts a second after the previous one ends, and needs real event loop turns.
+  // Pages are evicted in background rounds, one second apart. A round also needs real event loop turns to finish.
   let details = engine.stats().details
   for (let tries = 0; tries < 1000 && !((details.releasedBytes as number) > 0); tries++) {
     clock.advance(1000)

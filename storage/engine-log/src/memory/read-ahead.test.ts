@@ -1,4 +1,4 @@
-/** Read-ahead: which ranges a sequential scan requests, and that random reads request none. */
+/** Tests which byte ranges `ReadAhead` prefetches during a sequential scan, and that random reads prefetch nothing. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -24,7 +24,7 @@ function make(residentShare = 0) {
   return { asked, ahead: new ReadAhead({ segments } as unknown as Pick<Log, 'segments'>) }
 }
 
-/** Reports locations in one segment, in groups of 24. */
+/** Tells `ahead` that the records at these byte offsets of a segment are being read, 24 records per call. */
 function report(ahead: ReadAhead, segment: number, offsets: readonly number[]): void {
   for (let from = 0; from < offsets.length; from += 24) {
     const some = offsets.slice(from, from + 24)

@@ -1,6 +1,6 @@
 /**
- * The budget for resident pages: eviction, read-ahead, time slicing, and segments removed during a round. Uses fake
- * segments; memory.test.ts uses real ones.
+ * Tests `Residency`, which keeps the segment pages in memory within a budget. It works in rounds that evict rarely read
+ * segments and prefetch frequently read ones. These tests use fake segments; memory.test.ts uses real ones.
  */
 
 import assert from 'node:assert/strict'
@@ -14,7 +14,10 @@ import { Residency } from './residency.ts'
 
 const segmentBytes = 16 * MiB
 
-/** Creates a fake segment that tracks which 1 MiB parts are resident. Initially the first `resident` bytes are. */
+/**
+ * Creates a fake segment that tracks which of its 1 MiB parts are in memory, starting with the first `resident` bytes.
+ * Each request to evict or prefetch a part is logged in `said`.
+ */
 function makeSegment(number: number, resident: number, said: string[]) {
   const pages: boolean[] = Array.from({ length: segmentBytes / MiB }, (_, page) => page < resident / MiB)
   const part = (start: number, length: number): boolean[] => pages.slice(start / MiB, (start + length) / MiB)
@@ -155,7 +158,7 @@ describe('residency', () => {
   test('a slice ends after sliceMs and is followed by a pause nine times as long', async () => {
     const { residency, waitsMs } = make(new Array(20).fill(segmentBytes), 1 * MiB)
     await residency.round()
-    // Twenty measurements and over three hundred eviction steps, two per slice.
+    // The round measures 20 segments and evicts over 300 parts of 1 MiB. It pauses after every two such steps.
     assert.ok(waitsMs.length >= 150, `${waitsMs.length} waits`)
     assert.ok(waitsMs.every((ms) => ms === 18))
   })

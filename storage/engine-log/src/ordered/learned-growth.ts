@@ -1,14 +1,14 @@
 /**
  * Growth policy of the learned index: when to rebuild, enlarge or split a node, and where.
  *
- * A full node is refitted. If the new model finds entries in few steps, the node grows slightly, up to a size that
- * keeps inserts short. If the model is poor or many heads (the 8 key bytes after the node's prefix) are equal, the node
- * must stay small, and splits at the widest distance between adjacent entries so that each part is closer to linear or
- * shares a longer prefix.
+ * Each node has a model that predicts a key's slot from the 8 key bytes after the node's shared prefix. When a node is
+ * full, its model is fitted again. If the model then finds entries in few steps, the node grows slightly, up to a size
+ * that keeps inserts short. If the model is poor or many keys have the same 8 bytes, the node must stay small. It then
+ * splits between the two adjacent keys that are farthest apart, so each part is more linear or has a longer prefix.
  *
  * A split needs a free slot only in the parent, so full branches on the path are grown first, one per call. A large
- * group of entries with equal heads gets its own leaf. A leaf with sequential inserts in its middle splits at the
- * insertion point or concentrates its gaps there (learned-runs.ts).
+ * group of keys with the same 8 bytes gets its own leaf. A leaf with sequential inserts in its middle (a run) splits at
+ * the insertion point or moves its free slots (gaps) there; see learned-runs.ts.
  */
 
 import { assert } from '@orbitkv/base'
@@ -65,15 +65,17 @@ const {
 
 /** Maximum slots of a leaf. Slightly under 1024, so that power-of-two chunks hold whole leaves with little waste. */
 const leafSlotsMax = 1008
-/** Maximum slots of a leaf with a poor model, which keeps its binary search within a few cache lines. */
+/** Maximum slots of a leaf whose model predicts slots poorly. This keeps its binary search within a few cache lines. */
 const leafSlotsPoor = 96
 /** Maximum slots of a branch with a poor model. It is higher because saving a tree level is worth a longer search. */
 const branchSlotsPoor = 512
-/** A node's model is refitted once inserts have shifted this many entries per slot since the node was laid out. */
+/** A node is rebuilt once inserts have shifted this many entries per slot, on average, since its last rebuild. */
 const workPerSlot = 4
-/** A growing leaf keeps its model, scaled up, unless searches average more steps than this. Then it is refitted. */
+/**
+ * A growing leaf scales up its existing model, unless searches average more steps than this. Then it fits a new one.
+ */
 const stepsStretched = 1.6
-/** A node of maximum size splits at this density. */
+/** A node of maximum size splits once more than this fraction of its slots is occupied. */
 const densitySplit = 0.7
 /** Replaces `densitySplit` for a node whose keys arrive in sorted order. */
 const densityFollowed = 0.9
@@ -129,7 +131,9 @@ export class Growth {
     )
   }
 
-  /** Whether a leaf has been filling in key order, but this key is predicted far past the last one appended. */
+  /**
+   * Whether a leaf has been filling in key order, but a new key's predicted slot (`near`) is far past its last entry.
+   */
   isNewRun(leaf: number, insertSlot: number, near: number): boolean {
     if (near <= insertSlot + runSlotsMin) return false
     const tree = this.#tree
@@ -158,16 +162,13 @@ export class Growth {
     } else this.#growLeaf(leaf, key, start, end, side)
   }
 
-  /**
-   * Splits a leaf at a sequential insertion point. The entries after it move to a new leaf, freeing their slots for the
-   * run.
-   */
+  /** Splits a leaf where keys are being inserted in order. Later entries move to a new leaf, to make room for more. */
   #splitAtRun(leaf: number, insertSlot: number, added: Uint8Array): void {
     const tree = this.#tree
     const slots = tree.word(leaf, nodeSlots)
     const first = tree.slotFrom(leaf, insertSlot)
     const count = tree.word(leaf, nodeCount) - tree.entriesBefore(leaf, first)
-    // If few entries follow the insertion point, the run continues in the new leaf.
+    // If few entries follow the insertion point, the new key and its successors go to the new leaf as well.
     const isNearEnd = slots - first <= runLeafSlots >>> 2
     const separator = isNearEnd
       ? this.#separate(
@@ -219,7 +220,7 @@ export class Growth {
     }
   }
 
-  /** Chooses where a node's gaps go, based on where entries were inserted since it was laid out. */
+  /** Chooses where to put a node's free slots, based on where entries have been inserted since its last rebuild. */
   #shapeOf(node: number): Shape {
     const tree = this.#tree
     const inserted = tree.word(node, nodeCount) - tree.word(node, nodeInitialCount)
@@ -235,15 +236,15 @@ export class Growth {
     const follows = (shape === 'gaps-after' && side > 0) || (shape === 'gaps-before' && side < 0)
     const slots = tree.word(leaf, nodeSlots)
     const largest = tree.word(leaf, nodeKind) === kindPlain ? leafSlotsPoor : leafSlotsMax
-    // A leaf that needs to grow while below its entry limit has had too many entries shifted by inserts. Otherwise, if
-    // keys arriving in order have filled a leaf of maximum size, they continue in a new leaf and this one stays full.
+    // If the leaf is below its entry limit, it is here because inserts have shifted too many entries. If instead keys
+    // arriving in order have filled a leaf of maximum size, they continue in a new leaf and this one stays full.
     const hasShiftedTooMuch = tree.word(leaf, nodeCount) < tree.word(leaf, nodeLimit)
     if (hasShiftedTooMuch && !follows && slots > leafSlotsPoor) this.#splitAtInsert(leaf)
     else if (follows && slots >= largest) this.#splitAtEdge(leaf, key, start, end, side, slotsMin)
     else if (follows || !this.#stretch(leaf)) this.#grow(leaf, follows ? shape : 'spread')
   }
 
-  /** Splits a leaf that has run out of gaps at a sequential insertion point, just before the key being inserted. */
+  /** Splits a leaf just before the key being inserted, because earlier inserts have used up the free slots there. */
   #splitAtInsert(leaf: number): void {
     const layout = this.#layout
     const { high, low } = this.#tree
@@ -347,7 +348,7 @@ export class Growth {
     return unevenHalf(node, count)
   }
 
-  /** Splits a node whose entries `Layout.gather` has copied. The node keeps the first `keep`. */
+  /** Splits a node, which keeps its first `keep` entries. The caller must have copied them out with `Layout.gather`. */
   #split(node: number, keep: number, slots: number, shape: Shape): void {
     const tree = this.#tree
     const layout = this.#layout
@@ -404,7 +405,7 @@ export class Growth {
     this.#tree.setWord(to, nodePrefixBytes, bytes)
   }
 
-  /** The full key of a leaf entry that `Layout.gather` has copied. */
+  /** Returns the full key of entry `i` of the leaf that was last copied out with `Layout.gather`. */
   #leafKey(i: number): Uint8Array {
     const layout = this.#layout
     return layout.keyAt(layout.a[i], layout.b[i])
@@ -483,7 +484,8 @@ export class Growth {
   }
 
   /**
-   * Resets the gaps after a leaf's last entry, because the stale key bytes in them may sort above the new separator.
+   * Resets the free slots after a leaf's last entry. They may still hold bytes of removed keys, which could sort above
+   * the separator key between this leaf and its new right neighbour.
    */
   #resetTrailingGaps(leaf: number): void {
     const tree = this.#tree
@@ -495,8 +497,8 @@ export class Growth {
   }
 
   /**
-   * Inserts `right` after `left` in their parent on the search path. `entries` is the number of entries moved from
-   * `left`.
+   * After a split, adds the new node `right` to the parent of `left`, which is at `level` of the last search path.
+   * `entries` is the number of entries that moved from `left` to `right`.
    */
   #addChild(level: number, left: number, right: number, separator: number, entries: number): void {
     const tree = this.#tree
@@ -566,7 +568,7 @@ export class Growth {
     layout.layOut(branch, 0, layout.count, tree.word(branch, nodeSlots), 'spread')
   }
 
-  /** Counts an insert as an append or a prepend if the adjacent slots show that it is at one end of the node. */
+  /** Updates the node's count of appends or prepends, if an insert at `insertSlot` follows or precedes all entries. */
   countEdgeInsert(node: number, insertSlot: number): void {
     const tree = this.#tree
     const words = tree.wordsOf(node)

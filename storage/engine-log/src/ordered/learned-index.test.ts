@@ -1,6 +1,6 @@
 /**
- * Compares the ordered index with a sorted array. The test's key source fails when asked for a removed record, so the
- * index must keep its own copies of separators and prefixes.
+ * Compares the ordered index with a sorted array. The index reads keys from a fake log, which fails if asked for a
+ * removed record. This checks that the index keeps its own copies of the separator keys and prefixes in its nodes.
  */
 
 import assert from 'node:assert/strict'
@@ -11,11 +11,12 @@ import type { KeySource } from './key-source.ts'
 import { LearnedIndex } from './learned-index.ts'
 
 /**
- * Records are contiguous as in a log, 128 bytes each. The index uses their distance to detect recently written keys.
+ * The size of a fake record in 8-byte units. Records are placed one after another, as in a log, because the index
+ * treats records with nearby offsets as written at about the same time.
  */
 const recordBytes8 = 16
 
-/** A record's segment is derived from its offset, so that a mismatched pair is detected. */
+/** Derives a record's segment from its offset, so that the test notices if the index mixes up two records' fields. */
 function segmentOf(offset8: number): number {
   return (offset8 >>> 16) * 2 + 1
 }
@@ -23,7 +24,7 @@ function segmentOf(offset8: number): number {
 class MemoryKeys implements KeySource {
   readonly #keys = new Map<number, Uint8Array>()
   #next = recordBytes8
-  /** Comparisons so far. */
+  /** The number of calls to `compareKeyAt` so far. */
   compares = 0
 
   /** Adds a record for a key and returns its offset. */
@@ -70,7 +71,7 @@ class Pair {
   readonly index = new LearnedIndex(this.keys)
   readonly sorted: Entry[] = []
 
-  /** A key's index in the sorted array, or its insertion point. */
+  /** Returns the position of a key in `sorted`, or the position at which it would be inserted. */
   place(key: Uint8Array): number {
     let from = 0
     let to = this.sorted.length
@@ -118,7 +119,7 @@ class Pair {
     this.remove(this.sorted[place].key)
   }
 
-  /** Checks the invariants, and every entry in both directions. */
+  /** Validates the index, and checks that forward and backward scans return the same entries as the sorted array. */
   check(): void {
     const { index, sorted } = this
     index.validate()
@@ -144,7 +145,7 @@ class Pair {
     assert.deepEqual(backward, expected.toReversed())
   }
 
-  /** Checks the position after finding a key: all entries before it are smaller. */
+  /** Searches for a key, and checks that the search stops right after all the entries with smaller keys. */
   checkPosition(key: Uint8Array): void {
     this.find(key)
     const { index } = this
@@ -157,7 +158,7 @@ class Pair {
   }
 }
 
-/** Entries of a leaf before a slot. */
+/** Counts the entries of a leaf that come before `slot`. */
 function entriesIn(index: LearnedIndex, leaf: number, slot: number): number {
   let entries = 0
   for (let at = index.entryFrom(leaf, 0); at < slot; at = index.entryFrom(leaf, at + 1)) entries++
@@ -352,7 +353,7 @@ describe('ordered index', () => {
         for (let left = random.below(120); left > 0; left--) pair.put(number8(run.from + 10 * run.length++))
         for (let left = random.below(100); left > 0 && run.length > 0; left--)
           pair.remove(number8(run.from + 10 * --run.length))
-        // Add an isolated key after the run, where others were just deleted.
+        // Insert and look up keys just past the end of this sequence, where its last keys were just deleted.
         const place = run.from + 10 * run.length
         for (const beside of [1, 2, 3]) pair.put(number8(place + beside))
         for (const beside of [9, 5, 1]) pair.find(number8(place + beside))

@@ -7,7 +7,7 @@
  */
 
 export const nodeLayout = {
-  // Word offsets in a node header. The first two are offsets in doubles.
+  // Offsets of the fields in a node header, in 32-bit words. The first two fields are doubles, and count in doubles.
   nodeSlope: 0,
   nodeIntercept: 1,
   nodeBaseHigh: 4,
@@ -25,12 +25,12 @@ export const nodeLayout = {
   nodeCount: 12,
   /** The number of entries at which the node is full. */
   nodeLimit: 13,
-  /** Slots that inserts have shifted since the node was laid out. */
+  /** How many entries inserts have shifted to make room since the node was last rebuilt. */
   nodeWork: 14,
-  /** Inserts after the last entry and before the first since the node was laid out. */
+  /** Counts of inserts after the last entry, and before the first, since the node was last rebuilt. */
   nodeAppended: 15,
   nodePrepended: 16,
-  /** Entry count when the node was laid out. */
+  /** The number of entries that the node had when it was last rebuilt. */
   nodeInitialCount: 17,
   nodeNext: 18,
   nodePrevious: 19,

@@ -1,6 +1,7 @@
 /**
- * Model test of scans, counts and offsets at current and older revisions, against one map per revision. It runs through
- * deletes, truncation, retention, compaction, checkpoints taken during writes, and reopening.
+ * Model test of scans, counts and offsets at current and older revisions. The model keeps a copy of the state for each
+ * revision. The workload includes deletes, log truncation, dropping old revisions, compaction, checkpoints taken during
+ * writes, and reopening.
  */
 
 import assert from 'node:assert/strict'
@@ -26,7 +27,8 @@ const keyOf = (i: number): Uint8Array => encodeText(names[i] ?? 'z')
 const show = (record: RecordView): string => `${decodeText(copyKey(record))}@${record.revision}`
 
 /**
- * Applies random changes to `state`, which holds each key's revision (0 if absent), and returns them for the engine.
+ * Generates random changes and returns them. It also applies them to `state`, the model, which holds the revision at
+ * which each key was last written, or 0 if the key is absent.
  */
 function someChanges(random: Random, state: number[], revision: number, count: number): Change[] {
   if (random.chance(12) && revision > 1) {

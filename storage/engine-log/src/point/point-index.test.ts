@@ -1,6 +1,6 @@
 /**
- * Compares the point index with a Map: all kinds of location, hash collisions, memory during growth, and segment
- * removal.
+ * Compares the point index, the hash index from a key to its record's location, with a Map. The tests cover puts and
+ * deletes, hash collisions, memory use during growth, and the removal of segments.
  */
 
 import assert from 'node:assert/strict'
@@ -15,26 +15,30 @@ interface Entry {
   readonly key: Uint8Array
 }
 
-/**
- * `offset8Of` and `segmentOf` spread record ids over segments of up to 1 GiB. Some ids become deletes, and some become
- * keys in range deletes.
- */
+/** Derives a record's offset, in 8-byte units, from its id. The offsets are spread over a 1 GiB segment. */
 function offset8Of(id: number): number {
   return id + (id % 8) * 2 ** 24
 }
 
+/**
+ * Derives a record's segment number from its id, so that the ids cover the three kinds of index entry: a put (a plain
+ * segment number), a delete (the number with `deadBit` set), and a key removed by a range delete (`deadBit` alone).
+ */
 function segmentOf(id: number): number {
   if (id % 11 === 0) return deadBit
   return (1 + ((id * 7919) % 1000)) | (id % 5 === 0 ? deadBit : 0)
 }
 
-/** An index and its reference model. A record's id is its index in `entries`. A removed key must not be read again. */
+/**
+ * An index and its reference model, a Map. `entries` acts as the log, and a record's id is its position there. The test
+ * fails if the index reads a record that has been removed.
+ */
 class Pair implements PointKeys {
   readonly #random = new Random(1)
   readonly index = new PointIndex(this, () => this.#random.uint32())
   readonly model = new Map<string, number>()
   readonly entries: (Entry | undefined)[] = [undefined]
-  /** Key comparisons so far. A lookup should compare little more than its own key and colliding ones. */
+  /** Key comparisons so far. A lookup should compare only its own key and those with the same hash. */
   comparisons = 0
 
   equalsAt(segment: number, offset8: number, keyspace: number, key: Uint8Array, start: number, end: number): boolean {
@@ -56,7 +60,7 @@ class Pair implements PointKeys {
     return expected
   }
 
-  /** `findAt` compares no keys, and leaves the same position as `find`. */
+  /** Checks that `findAt` locates an entry by its record's location, without comparing any keys. */
   #findAt(keyspace: number, wide: Uint8Array, id: number): void {
     const { comparisons } = this
     const end = wide.length - 2
@@ -108,7 +112,7 @@ function collidingKeyspace(block: number, otherBlock: number): number {
   return (mixedBlock(block) ^ mixedBlock(otherBlock)) >>> 0
 }
 
-// The random parameters of a Pair's index: the seed, then the two multipliers.
+// Repeat the random draws that a Pair's index makes for its hash function: a seed (unused here), then two multipliers.
 const drawn = new Random(1)
 drawn.uint32()
 const spread = drawn.uint32() | 1
@@ -160,7 +164,7 @@ describe('point index', () => {
 
   test('keys with the same hash are distinguished by their records', () => {
     const pair = new Pair()
-    // These keys share a hash, and therefore a table and a home slot.
+    // These keys all have the same hash, so they compete for the same slot of the same table.
     const same = Array.from({ length: 200 }, (_, i) => ({
       keyspace: collidingKeyspace(0, i * 7919),
       key: block4(i * 7919),
@@ -169,7 +173,7 @@ describe('point index', () => {
     pair.comparisons = 0
     pair.check()
     assert.equal(pair.comparisons, (200 * 201) / 2, 'the first is found at once, the last after all others')
-    // Remove from the front, the back and the middle. No removal may hide a later entry.
+    // Remove keys from the front, back and middle of the colliding group. The rest must still be found each time.
     const random = new Random(5)
     while (same.length > 0) {
       const [gone] = same.splice(random.pick([0, same.length - 1, same.length >>> 1]), 1)

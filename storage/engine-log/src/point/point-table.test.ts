@@ -1,4 +1,4 @@
-/** Compares one table of the point index with a list: growth at every stage, removal, and clustered hashes. */
+/** Compares one hash table of the point index with a list, during growth, after removals and with clustered hashes. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -33,7 +33,7 @@ class Pair {
     this.table.remove(this.table.slotsOf(hash), this.slotOf(entry))
   }
 
-  /** Searches as the point index does, downward from the home slot. */
+  /** Finds an entry's slot as the point index does: it starts at the slot that the hash maps to, and probes down. */
   slotOf({ hash, low, location }: Entry): number {
     const slots = this.table.slotsOf(hash)
     for (let slot = slots.homeOf(hash); ; slot--) {

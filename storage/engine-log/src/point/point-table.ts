@@ -37,21 +37,24 @@ const sections = 2 ** (hashBits - tagBits + 1)
 const countMin = 4 * sections
 const loadMax = 0.85
 /**
- * Growth factor. The tables grow at staggered times, so it does not set peak memory; a smaller one would move entries
- * more often.
+ * The factor by which a table grows. The tables grow at different times, so this factor does not determine peak memory.
+ * A smaller factor would move entries more often.
  */
 const growth = 2
-/** A table with fewer slots grows in one step. */
+/** A table with fewer slots than this grows all at once. A larger one moves a few entries on each insert. */
 const gradualCountMin = 4096
 const movedPerInsert = 64
-/** From this many slots on, `copyWithin` is faster than a loop. */
+/** When shifting this many slots or more, `copyWithin` is faster than a loop. */
 const movedByLoopMax = 16
 
 export class Slots {
   readonly count: number
-  /** Limit on an entry's distance from its home slot, and the number of overflow slots before the first home. */
+  /**
+   * Every entry stays fewer than this many slots below its home, the slot that its hash maps to. The array starts with
+   * this many extra slots, so that entries with the lowest hashes also have room below them.
+   */
   readonly reach: number
-  /** Slots per hash value (`scale`) and hash values per slot (`step`). */
+  /** Conversion factors between hashes and slots: `scale` is slots per hash value, and `step` is its inverse. */
   readonly scale: number
   readonly step: number
   readonly words: Int32Array
@@ -59,8 +62,8 @@ export class Slots {
   /** A count of 0 allocates one empty slot, which ends every search. */
   constructor(count: number) {
     this.count = count
-    // The stored hash bits order entries correctly over `count / sections` slots. Stay two slots short of that: one
-    // because a search looks one slot further, and one for rounding.
+    // A slot stores only part of a hash, which is enough to order entries up to `count / sections` slots apart. `reach`
+    // is two slots less: one because a search looks one slot further, and one to allow for rounding.
     this.reach = Math.max(0, Math.floor(count / sections) - 2)
     this.scale = count / 2 ** hashBits
     this.step = 2 ** hashBits / count
@@ -71,7 +74,7 @@ export class Slots {
     return ((hash * this.scale) | 0) + this.reach
   }
 
-  /** The hash of the entry in a slot. */
+  /** Reconstructs the full hash of an entry from its slot number and the hash bits stored in the slot. */
   hashAt(slot: number): number {
     const least = (((slot - this.reach) * this.step) | 0) - 2
     return least + (((this.words[2 * slot + 1] >>> tagShift) - least) & tagMask)
@@ -115,7 +118,7 @@ export class Slots {
     return true
   }
 
-  /** Whether all entries in (free, last] can move down one slot and stay within reach of their homes. */
+  /** Whether the entries in slots (free, last] can all move down one and stay within `reach` of their home slots. */
   #canMoveDown(free: number, last: number): boolean {
     // Checking every `stride`-th entry is enough: homes ascend with the slots, so the distance from home grows by at
     // most one per lower slot.
@@ -126,7 +129,7 @@ export class Slots {
     return true
   }
 
-  /** Empties a slot and shifts the displaced entries below it up. */
+  /** Removes an entry, and closes the gap by shifting up the entries below it that are not in their home slots. */
   removeAt(slot: number): void {
     const { words } = this
     for (let below = slot - 1; words[2 * below + 1] !== 0 && this.homeOf(this.hashAt(below)) !== below; below--) {
@@ -149,8 +152,8 @@ export class Slots {
   }
 
   /**
-   * Inserts an entry below all others, given the lowest occupied slot. Returns its slot, or 0 if that is too far from
-   * home.
+   * Inserts an entry below all others. `lowest` is the lowest occupied slot. Returns the new entry's slot, or 0 if that
+   * slot would be too far from the one that the hash maps to.
    */
   putBelow(lowest: number, hash: number, low: number, location: number): number {
     const home = this.homeOf(hash)
@@ -172,10 +175,10 @@ export class PointTable {
   current: Slots = noSlots
   former: Slots = noSlots
   boundary = 0
-  /** While the table grows: the slot of the old array, `former`, above which all entries have been moved. */
+  /** While the table grows, the entries above this slot of the old array (`former`) have already been moved. */
   #unmoved = 0
   #used = 0
-  /** How many sizes the table has gone through, which determines its next size. */
+  /** The number of slot arrays that this table has allocated so far, which determines the size of the next one. */
   #sizes = 0
   /** The slot that the last `restore` filled. */
   #lowest = 0
@@ -197,7 +200,7 @@ export class PointTable {
     return bytesOf(this.current) + bytesOf(this.former)
   }
 
-  /** Size of the larger table that `entries` more entries would allocate, or 0 if they fit. */
+  /** Returns the bytes that the table would allocate to hold `entries` more entries, or 0 if it would not grow. */
   growthBytesMax(entries: number): number {
     if (this.boundary > 0 || this.#used + entries < this.current.count * loadMax) return 0
     const needed = Math.max(this.#countOf(this.#sizes), (growth * (this.#used + entries)) / loadMax)
@@ -230,8 +233,8 @@ export class PointTable {
   }
 
   /**
-   * Visits the entries with hashes in [from, to) in descending order. A hash range stays valid across calls, unlike
-   * slot numbers, which inserts and removes shift.
+   * Visits the entries with hashes in [from, to) in descending order. The range is given in hashes, so that a caller
+   * can continue in a later call even if inserts and removals have shifted entries to other slots.
    */
   forEachDown(from: number, to: number, visit: (hash: number, tagged: number, low: number) => void): void {
     if (to > this.boundary) visitDown(this.current, Math.max(from, this.boundary), to, visit)
@@ -247,7 +250,7 @@ export class PointTable {
     this.#lowest = this.current.last + 1
   }
 
-  /** Adds an entry whose hash is at most that of every existing entry. */
+  /** Adds an entry from a checkpoint. Entries must be added in descending order of hash. */
   restore(hash: number, low: number, location: number): void {
     let slot = this.current.putBelow(this.#lowest, hash, low, location)
     while (slot === 0) {
@@ -278,7 +281,7 @@ export class PointTable {
     let lowest = current.lowestFrom(boundary)
     let left = movedPerInsert
     let slot = this.#unmoved
-    // Stop right after the last moved entry: an insert may still fill the empty slots below it.
+    // `unmoved` advances only past moved entries, not past the empty slots below them, which an insert may still fill.
     let unmoved = slot
     for (; slot > 0; slot--) {
       const tagged = words[2 * slot + 1]
@@ -298,7 +301,7 @@ export class PointTable {
     else if (slot === 0) this.#endGrowth(current)
   }
 
-  /** Rehashes in one step. Used for small tables, and when hashes cluster more than chance explains. */
+  /** Moves all entries to a larger array at once. Used for small tables, and when too many hashes cluster together. */
   #rebuild(): void {
     for (;;) {
       const slots = new Slots(this.#nextCount())
@@ -351,8 +354,8 @@ function visitDown(
     const tagged = words[2 * slot + 1]
     if (tagged === 0) continue
     const hash = slots.hashAt(slot)
-    // Lower slots hold only smaller hashes. In a large table, scanning down to `least` would cost more than the range
-    // itself.
+    // Stop early, since lower slots hold only smaller hashes. In a large table, scanning on to `least` would take
+    // longer than visiting the requested range.
     if (hash < from) return
     if (hash < to) visit(hash, tagged, words[2 * slot])
   }

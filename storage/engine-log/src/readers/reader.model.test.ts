@@ -1,7 +1,7 @@
 /**
- * Model test of two readers: one stays open through truncations, compactions and writer restarts, and one opens
- * occasionally. After each step both must see the writer's committed data, at every revision that reader and writer
- * both retain.
+ * Model test of read-only engines (readers) that follow a writer's files. One reader stays open through log
+ * truncations, compactions and writer restarts, and a new one is opened every 100 steps. Each must see the writer's
+ * committed data, including at older revisions that both it and the writer retain.
  */
 
 import assert from 'node:assert/strict'
@@ -21,7 +21,7 @@ function contentsAt(engine: Engine, at: At): unknown[] {
     Array.from(engine.range(keyspace, { at }), (record) => {
       const { revision, createRevision, previousRevision, version, expiresAt, lease, tag } = record
       const [key, value] = [copyKey(record), copyValue(record)].map((bytes) => Buffer.from(bytes).toString('hex'))
-      // As text, which compares many times faster than objects do.
+      // Records are returned as strings, because `deepEqual` compares those many times faster than objects.
       return `${keyspace} ${key}=${value} ${[revision, createRevision, previousRevision, version, expiresAt, lease, tag]}`
     }),
   )
@@ -34,7 +34,8 @@ function compare(reader: Engine, writer: Engine): void {
   const oldest = Math.max(reader.oldestRevision, writer.oldestRevision)
   const middle = Math.floor((oldest + writer.publishedRevision) / 2)
   for (const at of [oldest, middle]) {
-    // Skip the newest revision: an uncommitted batch of internal records may share it, which only the writer sees.
+    // Skip the newest revision. A batch of internal records reuses that revision number, and until such a batch is
+    // committed, only the writer sees it.
     if (at < writer.publishedRevision) assert.deepEqual(contentsAt(reader, at), contentsAt(writer, at))
   }
 }
@@ -64,7 +65,7 @@ for (const checkpointBytes of [0, 24 * KiB]) {
           return open()
         },
         check: async (engine) => {
-          // A running checkpoint retains versions that the model would drop.
+          // Wait for any running checkpoint, because it makes the engine keep old versions that the model has dropped.
           do await realClock.turn()
           while (engine.stats().details.checkpointing === true)
           compare(reader, engine)

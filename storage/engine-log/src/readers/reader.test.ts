@@ -1,4 +1,4 @@
-/** Readers on a simulated disk: what they see while the writer writes, dies and restarts. */
+/** Tests what read-only engines (readers) see on a simulated disk while the writer writes, dies and restarts. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -51,7 +51,7 @@ async function compactAll(engine: Engine): Promise<void> {
   assert.ok((await engine.compact('all')) > 0)
 }
 
-/** Simulates a killed process: nothing is closed, but its locks are released. */
+/** Wraps a disk so that `kill` simulates the death of its process: locks are released, and later calls fail. */
 function killable(disk: SimulatedDisk): { disk: Disk; kill: () => void } {
   const locks = new Set<() => void>()
   let isDead = false
@@ -184,7 +184,7 @@ describe('readers', () => {
     const disk = new SimulatedDisk()
     const writer = await open(disk)
     commit(writer, put('a', 'one'))
-    // This reader's timers never fire.
+    // Stall the reader: its timers never fire, so it does not follow the log in the background.
     const clock = Object.assign(new SimulatedClock(), { sleep: (ms: number) => realClock.sleep(ms) })
     const reader = await openLogEngine('/store', { disk, config, clock, readOnly: true })
     const iterator = reader.range(0, { at: reader.publishedRevision })[Symbol.iterator]()
@@ -304,7 +304,7 @@ describe('readers', () => {
     assert.equal(countReaders(disk, '/store'), 1)
     const slow = new Proxy(disk, {
       get(target, name) {
-        // The reader locks its file just before the writer would remove it.
+        // A reader tries to lock its file just as the writer removes it. The writer must still hold the lock.
         if (name === 'remove') assert.throws(() => disk.lock(file), { code: 'disk.locked' })
         const value: unknown = Reflect.get(target, name, target)
         return typeof value === 'function' ? value.bind(target) : value
@@ -328,7 +328,7 @@ describe('readers', () => {
     await clock.advanceAwaiting(3000)
     assert.equal(await read(reader, 'a'), 'one')
     assert.equal(reader.stats().details.timesRead, 1)
-    // The reader trusts the log position that the next writer announces.
+    // Once a new writer is running, the reader trusts the log position that this writer announces.
     const next = await open(disk)
     commit(next, put('a', 'two'))
     assert.equal(await read(reader, 'a'), 'two')
@@ -370,7 +370,8 @@ describe('readers', () => {
     const reader = await openReader(disk)
     const line = new WatermarkWriter(disk, '/store')
     /**
-     * Forces a reload, by simulating another writer that opened and closed and left a position that is not in the log.
+     * Forces the reader to reload the store. It pretends that another writer has run and exited, and has announced a
+     * log position that does not exist.
      */
     const readAgain = (writers: number): void => {
       const place = { position: 1000, generation: 0, segment: 100, bytes: 8 * KiB, capacity: 16 * KiB }

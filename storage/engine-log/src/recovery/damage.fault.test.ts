@@ -1,6 +1,7 @@
 /**
- * Corruption of valid files. Each kind is reported with file and offset, the store opens read-only, and every key that
- * the damage cannot have affected is still served. Recovery never confuses corruption with a clean end or a torn tail.
+ * Corrupts the log files of a store in various ways. The damage must be reported with its file and offset, the store
+ * must open read-only, and every key that the damage cannot have affected must still be readable. Recovery must never
+ * mistake corruption for the end of the log, or for a last write that a crash left incomplete.
  */
 
 import assert from 'node:assert/strict'
@@ -19,7 +20,9 @@ function open(disk: SimulatedDisk): Promise<Engine> {
   return openLogEngine('/store', { disk, config })
 }
 
-/** A closed store of several segments: key `k0` to `k99`, one batch each, values of 600 bytes. */
+/**
+ * Creates and closes a store of several segments. Keys `k0` to `k99` each have their own batch and a 600-byte value.
+ */
 async function filled(): Promise<SimulatedDisk> {
   const disk = new SimulatedDisk()
   const engine = await open(disk)
@@ -40,7 +43,7 @@ function segmentPaths(disk: SimulatedDisk): string[] {
     .map((name) => `/store/log-00/${name}`)
 }
 
-/** Finds the segment that contains a text, and its offset. */
+/** Returns the path of the first segment that contains `text`, and the byte offset of the text in that file. */
 function find(disk: SimulatedDisk, text: string): [path: string, offset: number] {
   for (const path of segmentPaths(disk)) {
     const file = disk.open(path, 'read')
@@ -110,7 +113,7 @@ describe('damage', () => {
 
   test('a torn second segment is not corruption if the first is empty', async () => {
     const disk = new SimulatedDisk()
-    // After this, the store records only the header of the first segment as known to be durable.
+    // Create an empty store. It records that only the header of its first segment is known to be on disk.
     await (await open(disk)).close()
     const second = disk.open('/store/log-00/0000000002.log', 'create')
     second.write(new Random(1).bytes(1000), 0, 1000, 0)
@@ -159,7 +162,8 @@ describe('damage', () => {
     for (const damaged of ['k0value', 'k0newer']) {
       const disk = await filled()
       const engine = await open(disk)
-      // The ordered index still points to the old record of an overwritten key. The later writes fill the segment.
+      // Overwrite `k0`, then fill the segment with other writes. A scan reads both records of `k0`, because the ordered
+      // index still points to the old one.
       const texts = ['newer', ...Array.from({ length: 40 }, () => 'x'.repeat(600))]
       for (const [i, text] of texts.entries()) {
         const changes = [putChange(0, encodeText(i === 0 ? 'k0' : 'other'), encodeText(text))]
@@ -169,7 +173,7 @@ describe('damage', () => {
       engine.publish(engine.appendedPosition)
       const [path, keyStart] = find(disk, damaged)
       disk.flipBit(path, keyStart + 1, 6)
-      // One of the high bits of the value length.
+      // In the old record, also flip a high bit of the value length.
       if (damaged === 'k0value') disk.flipBit(path, keyStart - recordHeaderBytes + 7, 5)
       assert.throws(() => keysOf(engine), { code: 'engine.corrupt', message: /\.log is damaged at byte/ })
       await engine.close()
@@ -282,7 +286,7 @@ describe('damage', () => {
     const file = disk.open(name, 'create')
     file.write(bytes, 0, bytes.length, 0)
     file.close()
-    // The file may have replaced the newest segment, so no key is guaranteed to be readable.
+    // For all that recovery knows, the copy overwrote the newest segment, so no key is guaranteed to be readable.
     await assertNamed(disk, name, 0)
   })
 
@@ -306,7 +310,7 @@ describe('damage', () => {
       try {
         const kept = countReadable(engine)
         const { faults } = await engine.verify()
-        // Only a flip in the zeros after the last batch is harmless, because they are truncated.
+        // A flip goes unreported only in the zeros after the last batch, which hold no data and are truncated.
         if (faults.length === 0) assert.equal(kept, batches, 'nothing is lost silently')
       } finally {
         await engine.close()

@@ -1,4 +1,4 @@
-/** Streaming file validation: valid files pass in chunks of any size, and a flipped bit is detected. */
+/** Tests `FileCheck`, which validates a segment file in chunks of any size. Valid files pass, and damage is found. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -14,7 +14,7 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 function write(engine: Engine, random: Random, batches: number): void {
   for (let left = batches; left > 0; left--) {
     const key = (): Uint8Array => random.bytes(random.between(1, 12))
-    // Some batches are larger than the chunks.
+    // Batch sizes vary, so that some batches span several of the chunks that `check` feeds to `FileCheck`.
     const changes = Array.from({ length: random.between(1, 9) }, () =>
       putChange(0, key(), repeating(random.bytes(random.below(300)))),
     )
@@ -23,7 +23,7 @@ function write(engine: Engine, random: Random, batches: number): void {
   engine.publish(engine.write())
 }
 
-/** A store with several log segments and several sorted segments, optionally compressed. */
+/** Creates a store with both log and sorted segments, optionally compressed, and returns its disk and files. */
 async function makeFiles(
   random: Random,
   compression: 'none' | 'zstd',
@@ -52,12 +52,12 @@ function bytesOf(disk: SimulatedDisk, { path, bytes: length }: HeldFile): Uint8A
   return bytes
 }
 
-/** Checks a file from an offset on, in random chunks. */
+/** Feeds the bytes from offset `from` on to a `FileCheck`, in chunks of random size. Returns the fault, if any. */
 function check(file: HeldFile, bytes: Uint8Array, random: Random, from = 0): FileFault | undefined {
   const checked = new FileCheck(file, from)
   for (let at = from; at < bytes.length; ) {
     const end = Math.min(bytes.length, at + 8 * random.between(1, random.pick([4, 40, 4000])))
-    // The caller may reuse its buffer afterwards.
+    // Overwrite each chunk after use, to check that `FileCheck` keeps no reference to the caller's buffer.
     const chunk = bytes.slice(at, end)
     checked.take(chunk)
     chunk.fill(0xff)

@@ -25,7 +25,7 @@ import {
 } from '@orbitkv/log'
 import type { Disk } from '@orbitkv/runtime'
 
-/** A small cache suffices, because records are read in block order. */
+/** Size of the cache of decompressed blocks. It can be small, because records are read in block order. */
 const unpackedBytesMax = 1 * MiB
 
 interface SortedSalvaged {
@@ -35,8 +35,8 @@ interface SortedSalvaged {
 }
 
 /**
- * Salvages the valid records of every sorted segment in the manifest. Each segment keeps its number, because that
- * number decides between records of a key that have the same revision.
+ * Salvages the valid records of every sorted segment in the manifest. Each segment keeps its number, because when two
+ * records of a key have the same revision, the segment numbers decide which one is newer.
  */
 export async function salvageSorted(
   parts: Salvage,
@@ -77,7 +77,7 @@ async function salvageSegment(
     lost.push({ file: path, offset: 0, bytes: entry.bytes, records: entry.records })
     return undefined
   }
-  // A damaged header may still hold the right seed. If it does not, the record checksums will fail.
+  // Even a damaged header may hold the right checksum seed. If the seed is wrong, the record checksums will fail.
   const seed = words[segmentHeader.seed / 4]
   if (size !== entry.bytes) fault(Math.min(size, entry.bytes), `it has ${size} bytes, not ${entry.bytes}`)
   const footer = readFooter(bytes, words, seed, size)
@@ -93,12 +93,12 @@ async function salvageSegment(
   }
   if (faults.length === faultsBefore) {
     if (target !== undefined) await copyFile(disk, bytes, size, targetPath(target, entry.number))
-    // Reset `madeRevision` (the oldest retained revision when the segment was written). Revisions lost with other files
-    // will be assigned again, so it may no longer be true.
+    // Reset `madeRevision`, the oldest retained revision when the segment was written. If the repair loses revisions in
+    // other files, their numbers will be reused, and the old value would be misleading.
     return { ...entry, madeRevision: 0 }
   }
-  // A compressed record points to its block by position, and the blocks move, so such records are decompressed and
-  // written again. Each surviving block precedes its records in the file.
+  // A compressed record refers to its block by file offset. Dropping damaged bytes changes those offsets, so such
+  // records are decompressed and written again. Each surviving block precedes its records in the file.
   const blocks = new Blocks({ bytesMax: unpackedBytesMax })
   const source = { number: entry.number, seed, bytes, words, end: recordsEnd, file: { path } }
   return rewrite(parts, entry, seed, (visit) =>

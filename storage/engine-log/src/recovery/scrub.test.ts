@@ -21,7 +21,7 @@ interface Opened {
   readonly engine: Engine
 }
 
-/** A store of about ten log segments, all sealed except the last. */
+/** Opens a store and writes about ten log segments. All but the last are sealed, which means no longer written to. */
 async function filled(scrubBytesPerSecond: number): Promise<Opened> {
   const disk = new SimulatedDisk()
   const clock = new SimulatedClock()
@@ -33,7 +33,7 @@ async function filled(scrubBytesPerSecond: number): Promise<Opened> {
   await engine.sync()
   engine.publish(240)
   engine.retain(240)
-  // The scrub first notices the segments at this point.
+  // Reading the stats makes the scrub notice the segments, so their `scrubEveryMs` interval starts now.
   engine.stats()
   return { disk, clock, engine }
 }
@@ -65,7 +65,7 @@ describe('scrub', () => {
   test('does not leak a damaged header into segments written later', async () => {
     const { disk, clock, engine } = await filled(1024 * KiB)
     const sealed = disk.list('/store/log-00').filter((name) => name.endsWith('.log'))
-    // The upper byte of the version, in the segment that is read last.
+    // Damage the format version in the header of the last segment that the scrub reads.
     disk.flipBit(`/store/log-00/${sealed.at(-2)}`, 9, 1)
     await clock.advanceAwaiting(2 * hourMs)
     assert.equal(engine.stats().details.scrubFaults, 1)
@@ -110,7 +110,7 @@ describe('scrub', () => {
   test('yields to compaction and to close', async () => {
     const { clock, engine } = await filled(KiB)
     await clock.advanceAwaiting(hourMs + 100)
-    // A segment takes 16 s at this rate, and from here on no time passes.
+    // The scrub needs 16 s per segment and the clock is now stopped, so compaction can run only if the scrub yields.
     assert.ok((await engine.compact('all')) > 0)
     await clock.advanceAwaiting(2 * hourMs)
     await engine.close()

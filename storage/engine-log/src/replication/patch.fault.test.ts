@@ -1,4 +1,4 @@
-/** A replica's log is patched from a peer's, wherever it is damaged. */
+/** Tests repairing damage anywhere in a replica's files by copying the affected data from another replica. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -38,7 +38,7 @@ const contents = (engine: ReplicaEngine) =>
   Array.from(engine.range(0, { at: latest }), (record) => [copyKey(record), copyValue(record)])
 const survey = (disk: SimulatedDisk, path: string) => runAtOnce(surveyLog(disk, path, 'all'))
 
-/** Two closed replicas, /a and /b, with three segments each and everything committed. */
+/** Creates and closes two replicas, /a and /b, with the same committed batches in at least three segments each. */
 async function twoReplicas() {
   const disk = new SimulatedDisk()
   const random = new Random(1)
@@ -92,8 +92,8 @@ test('a flipped bit is repaired in any field, padding or header, and in the zero
 })
 
 /**
- * Sets up a repair of position 17, the last batch of epoch 1, from a peer that does not know that the batch has
- * committed.
+ * Prepares to damage and repair batch 17 of /a, the last batch of epoch 1 (an epoch is one leader's term). The peer
+ * that supplies the copy does not know that the batch has been committed.
  */
 async function endOfEpoch() {
   const { disk, expectIntact } = await twoReplicas()

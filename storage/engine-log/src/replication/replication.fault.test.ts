@@ -1,4 +1,7 @@
-/** The replicated log: its contract, and a follower under power cuts, truncation, checkpoints and compaction. */
+/**
+ * Runs the shared replica contract tests on the log engine, and tests a follower under power cuts, log truncation,
+ * checkpoints and compaction.
+ */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -28,7 +28,7 @@ function valueOf(key: string): string {
   return `value of ${key} `.repeat(12)
 }
 
-/** A closed store with all its keys in one compressed segment of several blocks, and that segment's path. */
+/** Creates and closes a store whose keys are all in one compressed segment. Returns that segment's path and size. */
 async function filled(settings = config): Promise<{ disk: SimulatedDisk; path: string; size: number }> {
   const disk = new SimulatedDisk()
   const engine = await open(disk, settings)
@@ -52,7 +52,7 @@ async function filled(settings = config): Promise<{ disk: SimulatedDisk; path: s
   return { disk, path, size }
 }
 
-/** The keys that exist. Asserts that each has its original value. */
+/** Scans the store and returns its keys. Asserts that each has its original value. */
 function keysOf(engine: Engine): string[] {
   return Array.from(engine.range(0, {}), (record) => {
     const key = decodeText(copyKey(record))
@@ -61,7 +61,7 @@ function keysOf(engine: Engine): string[] {
   })
 }
 
-/** The readable keys. Each of the others must fail with a coded error. */
+/** Returns the keys that can still be read. Reading any of the others must fail with `engine.corrupt`. */
 function readableKeys(engine: Engine): string[] {
   return Array.from({ length: keys }, (_, i) => `k${1000 + i}`).filter((key) => {
     try {
@@ -74,7 +74,7 @@ function readableKeys(engine: Engine): string[] {
   })
 }
 
-/** An offset in the compressed bytes of the first block, which starts after the header. */
+/** A file offset inside the first compressed block, which follows the 64-byte segment header. */
 const inFirstBlock = 64 + 100
 
 describe('damage to compressed segments', () => {
@@ -124,7 +124,8 @@ describe('damage to compressed segments', () => {
     const { disk, path, size } = await filled(settings)
     const engine = await open(disk, settings)
     assert.equal(keysOf(engine).length, keys)
-    // The last record's value is its block pointer. Only padding and the footer follow it.
+    // A compressed record stores a pointer to its block in place of a value. Damage the last record's pointer, which is
+    // followed only by padding and the 64-byte footer.
     disk.flipBit(path, size - 64 - 8, 0)
     const last = encodeText(`k${999 + keys}`)
     assert.throws(() => engine.get(0, last, 0, last.length), { code: 'engine.corrupt' })
@@ -154,7 +155,7 @@ describe('damage to compressed segments', () => {
       const engine = await open(disk)
       const kept = readableKeys(engine)
       const { faults } = await engine.verify()
-      // No checksum covers the padding after a record.
+      // A flip may go unreported if it hits the padding after a record, which no checksum covers.
       if (faults.length === 0) assert.equal(kept.length, keys, 'nothing is lost silently')
       else assert.ok(faults.every(({ file }) => file === path))
       await engine.close()

@@ -1,5 +1,6 @@
 /**
- * Compressed blocks: records read back unchanged, incompressible ones are stored as they are, and the cache is bounded.
+ * Tests compression in sorted segments. Records read back unchanged, incompressible records are stored uncompressed,
+ * and the cache of decompressed blocks stays within its limit.
  */
 
 import assert from 'node:assert/strict'
@@ -82,7 +83,7 @@ describe('blocks', () => {
     const disk = new SimulatedDisk()
     const engine = await open(disk)
     const random = new Random(1)
-    // The value compresses to half its size, so a block spans several pages.
+    // Random hex digits compress to only half their size, so a compressed block still spans several pages.
     const hex = (): Uint8Array => encodeText(Buffer.from(random.bytes(250)).toString('hex'))
     const entries = Array.from({ length: 600 }, (_, i) => [`k${i + 1000}`, hex()] as const)
     await fill(engine, entries)
@@ -91,7 +92,7 @@ describe('blocks', () => {
     const [key, value] = entries[300] as Entry
     const record = await engine.getAsync(0, encodeText(key))
     assert.deepEqual(record && copyValue(record), value)
-    // The read fetches the key and the whole block.
+    // The lookup must have fetched the record's whole compressed block, not just the page that holds its key.
     assert.ok(disk.counts.readBytes > 4 * KiB, `${disk.counts.readBytes} bytes were fetched`)
     disk.readsAreResident = true
     await engine.close()

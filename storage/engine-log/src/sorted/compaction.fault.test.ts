@@ -28,15 +28,15 @@ const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 
 const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 
 /**
- * A clock that makes compaction yield at every opportunity. Its waits are microtasks, and the power may be cut at any
- * of them.
+ * A clock that makes compaction yield whenever it checks the time, and resume in the next microtask. A test can
+ * therefore cut the power between any two steps of a compaction.
  */
 function slicingClock(): Clock {
   let nowMs = 0
   return { ...realClock, monotonic: () => (nowMs += 1000), turn: () => Promise.resolve() }
 }
 
-/** One process's view of a disk. Every operation fails once that process has died. */
+/** Wraps a disk to simulate the death of the process that uses it. After `kill`, every call on the wrapper fails. */
 function killableDisk(disk: SimulatedDisk): { disk: SimulatedDisk; kill: () => void } {
   let isDead = false
   const alive = new Proxy(disk, {
@@ -142,7 +142,7 @@ async function cutPower(seed: number): Promise<void> {
   await engine.close()
 }
 
-/** A store with garbage in its oldest segments, all of it older than the retained history. */
+/** Opens a store and writes 40 keys three times each. No history is retained, so the older values are garbage. */
 async function withGarbage(disk: SimulatedDisk, settings: object = config): Promise<LogEngine> {
   const engine = await open(disk, settings)
   for (let i = 0; i < 120; i++) {
@@ -268,7 +268,8 @@ describe('faults during compaction', () => {
       await engine.sync()
       engine.publish(engine.appendedPosition)
       engine.retain(121)
-      // The rename may or may not be durable. Removing the new segments, or continuing as before, could lose data.
+      // Fail the directory sync after the new manifest is renamed into place. A crash could then leave either manifest,
+      // so the engine could lose data if it removed the new segments or carried on as before.
       disk.fail({ operation: 'syncDirectory', nth: 2, pathEnd: 'shard-000', error: 'failed' })
       await assert.rejects(engine.compact('all'))
       await closeCrashed(engine)

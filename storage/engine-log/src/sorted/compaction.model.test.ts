@@ -1,11 +1,11 @@
 /**
- * Model test of compaction. Every time slice ends immediately, and random operations run between slices: writes,
- * deletes, truncations, retention, reads of every retained state, and steps of open scans. After each step the engine
- * must match the reference model.
+ * Model test of compaction. Compaction is made to pause at every opportunity, and random operations run in the pauses:
+ * writes, deletes, log truncations, dropping old revisions, reads at retained revisions, and steps of open scans. After
+ * each step the engine must match the reference model.
  *
- * A truncation aborts a compaction, so most would not get far. Half of the histories are therefore "calm": no
- * truncations, few operations between slices, and reopened without a checkpoint, so that recovery relies on the
- * segments alone.
+ * A truncation aborts a compaction, so most compactions would not get far. Half of the runs are therefore "calm": they
+ * have no truncations and few operations in the pauses. Calm runs also disable checkpoints, so that reopening the store
+ * relies on the segments alone.
  */
 
 import assert from 'node:assert/strict'
@@ -87,7 +87,7 @@ class History {
     this.#keys = random.pick([5, 60, 400])
   }
 
-  /** Runs one operation that may be concurrent with a compaction. */
+  /** Runs one random operation. It is called both between compactions and while a compaction is paused. */
   async step(): Promise<void> {
     const { engine, model } = this
     const random = this.#random
@@ -107,7 +107,7 @@ class History {
 
   async compact(): Promise<void> {
     const done = this.engine.compact(this.#random.pick(['garbage', 'garbage', 'all'] as const))
-    // Compaction starts by dropping the versions that are no longer retained.
+    // Compaction first drops the versions that no retained revision needs, so the model must drop them too.
     this.model.retain(this.engine.oldestRevision)
     await done
     this.check()
@@ -184,7 +184,8 @@ class History {
 
   #beginRange(): void {
     const { engine, model } = this
-    // Avoid the newest revision: a batch of internal records takes no revision of its own, so may still change it.
+    // Do not scan at the newest revision. Its contents can still change, because a batch of internal records reuses
+    // that revision number.
     if (engine.oldestRevision === engine.publishedRevision) return
     const at = this.#random.between(engine.oldestRevision, engine.publishedRevision - 1)
     const keyspace = this.#random.pick(keyspaces)

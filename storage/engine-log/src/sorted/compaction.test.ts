@@ -1,4 +1,4 @@
-/** Compaction through the engine: its inputs, what it keeps and drops, and which reads fail afterwards. */
+/** Tests which segments compaction picks, which records it keeps and drops, and which reads fail afterwards. */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -114,7 +114,7 @@ describe('compaction', () => {
     test(`${what} is kept while another segment may hold an older record, and then dropped`, async () => {
       const disk = new SimulatedDisk()
       let engine = await open(disk)
-      // Only `k` is dead in the first sorted segment, so garbage collection skips that segment.
+      // `k` will be the only garbage in the first sorted segment, too little for `compact('garbage')` to rewrite it.
       const others = Array.from({ length: 20 }, (_, i) => put(`zz${i}`, '.'.repeat(600)))
       commit(engine, put('k', 'old'), ...others)
       await compactAll(engine)
@@ -194,7 +194,7 @@ describe('compaction', () => {
   test('an open scan sees writes made while records move', async () => {
     const keys = Array.from({ length: 200 }, (_, i) => `k${String(i).padStart(3, '0')}`)
     let hour = 0
-    // Every time slice ends immediately.
+    // This clock jumps an hour on every reading, so compaction pauses at every opportunity.
     const clock = { ...realClock, monotonic: () => (hour += 3_600_000) }
     let pauses = 0
     for (let chosen = 0; chosen <= pauses; chosen++) {
@@ -226,7 +226,7 @@ describe('compaction', () => {
   test('a write that is truncated and repeated while records move keeps its version chain', async () => {
     const disk = new SimulatedDisk()
     let monotonicMs = 0
-    // A clock on which every time slice has already ended.
+    // This clock jumps a second on every reading, so compaction pauses at every opportunity.
     const clock = { ...realClock, monotonic: () => (monotonicMs += 1000) }
     const engine = await openLogEngine('/store', { disk, config, clock })
     commit(engine, put('k', 'one'), put('other', 'x'))
@@ -237,7 +237,8 @@ describe('compaction', () => {
     engine.append(again)
     let isTakenBack = false
     await engine.compact('all', async () => {
-      // The manifest is committed after all records are copied, and before the indexes point to any of the copies.
+      // Truncate at the first pause after the new sorted segment appears in the manifest. By then all records have been
+      // copied, but the indexes do not point to the copies yet.
       if (isTakenBack || engine.stats().details.sortedSegments === 0) return
       isTakenBack = true
       await engine.truncateAfter(engine.publishedPosition)
@@ -256,7 +257,8 @@ describe('compaction', () => {
     const disk = new SimulatedDisk()
     let engine = await open(disk)
     const kept = commit(engine, put('k', 'one'))
-    // Each of these values is larger than the earlier segments.
+    // Each of the next two values is too large for the existing segments, so it starts a new one. Truncating the first
+    // write leaves its segment empty.
     engine.append({ changes: [put('k', '.'.repeat(20_000))], revision: kept + 1, time: 2000 })
     await engine.truncateAfter(engine.publishedPosition)
     commit(engine, put('k', '.'.repeat(40_000)))
@@ -325,7 +327,7 @@ describe('compaction', () => {
 
   test('the time of the oldest state is available throughout a compaction', async () => {
     let monotonicMs = 0
-    // A clock on which every time slice has already ended.
+    // This clock jumps a second on every reading, so compaction pauses at every opportunity.
     const clock = { ...realClock, monotonic: () => (monotonicMs += 1000) }
     const larger = { ...config, segmentBytes: 256 * KiB }
     const engine = await openLogEngine('/store', { disk: new SimulatedDisk(), clock, config: larger })
@@ -334,7 +336,7 @@ describe('compaction', () => {
     const oldest = engine.publishedRevision
     while (!engine.retain(oldest));
     const asking: Promise<void>[] = []
-    // Simulates a caller that resumes in the same event loop turn.
+    // Reads the time of the oldest revision in successive microtasks, interleaved with the compaction's own steps.
     const ask = async (): Promise<void> => {
       for (let i = 0; i < 100; i++) {
         await undefined

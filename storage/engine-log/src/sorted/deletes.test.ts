@@ -1,4 +1,7 @@
-/** Deletes that compaction must keep for a while are eventually dropped. */
+/**
+ * Compaction must keep a delete record while another segment may hold an older value of its key. These tests check that
+ * such records are eventually dropped.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -27,7 +30,7 @@ function read(engine: Engine, key: string): string | undefined {
   return record === undefined ? undefined : decodeText(copyValue(record))
 }
 
-/** Drops all history, and compacts until nothing more is worthwhile. */
+/** Drops all history, and repeats compaction until it frees no more space. */
 async function compactGarbage(engine: Engine): Promise<void> {
   await engine.sync()
   while (!engine.retain(engine.publishedRevision));
@@ -76,7 +79,7 @@ describe('compaction and deletes', () => {
     const coldBytes = engine.storedBytes
     let mostBytes = 0
     for (let round = 0; round < 200; round++) {
-      // Every segment always has some dead records.
+      // Overwrite a few long-lived keys in each round, so that every segment always holds some garbage.
       for (let i = 0; i < 20; i++) {
         const key = coldKeys[(20 * round + i) % coldKeys.length]
         commit(engine, put(key, `${round}`.padEnd(600, '.')))
@@ -114,7 +117,7 @@ describe('compaction and deletes', () => {
     }
     engine.write()
     engine.publish(engine.appendedPosition)
-    // The oldest revision sees the values from before these changes.
+    // The oldest retained revision still needs the values that these writes replace.
     for (let i = 0; i < 400; i += 12) commit(engine, put(coldKeys[i], '.'.repeat(600)))
     await engine.sync()
     while (!engine.retain(revision));

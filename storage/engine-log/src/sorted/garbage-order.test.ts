@@ -1,4 +1,4 @@
-/** The order in which segments are chosen for compaction. */
+/** Tests the order in which segments are chosen for compaction. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -126,7 +126,8 @@ export class LogTiers implements EngineTiers {
 
   async #rewrite(segment: Segment, mover: ValueMover | undefined, pause: Pause): Promise<void> {
     const { log, maintenance, horizon, assertWritable } = this.#options
-    // Compaction may have removed it meanwhile. Among log segments, only the oldest can be compacted.
+    // Another compaction may remove the segment before this one starts. A log segment can be compacted only if it is
+    // the oldest in the log.
     const isInput = (): boolean =>
       segment.kind === 'sorted'
         ? log.segments[segment.number] === segment

@@ -1,6 +1,6 @@
 /**
- * Tests `Aliases`, which numbers the keys deleted by range deletes. An alias keeps its two locations until it is
- * removed, and its number is then reused.
+ * Tests `Aliases`, which gives each key deleted by a range delete a number, called an alias. An alias stores the
+ * locations of the range delete and of the deleted record. The number of a removed alias is reused.
  */
 
 import assert from 'node:assert/strict'

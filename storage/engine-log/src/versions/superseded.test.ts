@@ -1,6 +1,6 @@
 /**
- * The bitmap of superseded records has no false negatives, and has false positives only within 64 bytes of a marked
- * record.
+ * Tests `Superseded`, the bitmap that marks overwritten and deleted records. It has one bit per 64 bytes of a segment,
+ * so it never misses a marked record, but may also report an unmarked one that starts in the same 64 bytes.
  */
 
 import assert from 'node:assert/strict'

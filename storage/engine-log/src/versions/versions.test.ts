@@ -1,6 +1,6 @@
 /**
- * Compares `Versions`, the queue that links each overwrite or delete to the record that it replaced, with an array:
- * both ends, chunk boundaries, and lookup by location.
+ * Tests `Versions`, the queue that links each overwrite or delete to the record that it replaced. The tests cover
+ * removal from both ends, the boundaries between the queue's fixed-size chunks, and lookup by record location.
  */
 
 import assert from 'node:assert/strict'
@@ -11,7 +11,7 @@ import { deadBit, newLink, segmentMask, type VersionLink, Versions } from './ver
 /** Links per chunk, as in versions.ts. The tests cross several chunk boundaries. */
 const chunkLinks = 4096
 
-/** The link with a given number. Locations ascend with the number, a thousand per segment. */
+/** Builds a test link from a number. Higher numbers give later log locations, with 1000 links per segment. */
 function link(number: number): VersionLink {
   return {
     keyspace: number % 5 === 0 ? 2 ** 32 - 1 : number % 5,
@@ -150,7 +150,7 @@ describe('version links', () => {
     assert.equal(versions.holds(2, 8, 201), false)
     assert.equal(versions.holds(2, 8, 0), false)
     assert.equal(versions.holds(2, 16, 1), false)
-    // Drop the oldest links, as retention does.
+    // Drop the oldest links, as the engine does when it discards old revisions.
     for (let i = 0; i < 50; i++) versions.shift()
     assert.equal(versions.holds(1, 8, 0), false)
     assert.equal(versions.holds(2, 8, 49), false)
