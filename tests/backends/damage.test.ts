@@ -7,7 +7,7 @@ import { describe, test } from 'node:test'
 import { hasCode, KiB, Random, seedsFor } from '@orbitkv/base'
 import { type Table, TableBatch } from '@orbitkv/engine'
 import { realClock, realDisk } from '@orbitkv/runtime'
-import { type Backend, open, repairStore, type Store } from 'orbitkv'
+import { type Backend, open, repairStore, type Store, verifyStore } from 'orbitkv'
 import { eventually } from '../support/wait.ts'
 import { isWholeMatrix, newDirectory, tableBackends, tables } from './backends.ts'
 
@@ -79,6 +79,27 @@ for (const backend of tableBackends) {
     })
   })
 }
+
+test('rocksdb: a MANIFEST record whose type is damaged is reported, and repair loses nothing', async () => {
+  const { path, store } = await filled('rocksdb')
+  await store.close()
+  const [file] = globSync(`${path}/table/MANIFEST-*`) as [string]
+  const bytes = readFileSync(file)
+  const offset = 7 + bytes.readUInt16LE(4)
+  // RocksDB itself would never return from opening these.
+  for (const type of [5, 6, 7, 8, 11, 131]) {
+    writeFileSync(file, bytes.fill(type, offset + 6, offset + 7))
+    await assert.rejects(open(path, config), { code: 'engine.corrupt' })
+    await assert.rejects(tables.rocksdb({ directory: `${path}/table`, disk: realDisk(), clock: realClock }), {
+      code: 'engine.corrupt',
+    })
+    assert.deepEqual((await verifyStore(path)).faults, [{ file, offset, problem: 'a record has an invalid type' }])
+  }
+  const target = newDirectory()
+  assert.deepEqual((await repairStore(path, { target, config })).lost, [])
+  await using repaired = await open(target, config)
+  assert.equal([...repaired.range()].length, keys.length)
+})
 
 describe('btree pages', () => {
   const pageBytes = 4096

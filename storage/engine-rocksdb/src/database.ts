@@ -7,6 +7,7 @@ import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engin
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
 import type { Disk, DiskFile } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
+import { findRecyclableRecord } from './manifest.ts'
 
 export type Binding = typeof import('@harperfast/rocksdb-js')
 
@@ -46,6 +47,15 @@ export function hasDatabase({ disk, directory }: TableContext): boolean {
     throw engineErrors.corrupt({ file: `${directory}/CURRENT`, offset: 0, problem: 'the file is missing' })
   }
   return hasData || (names.includes('CURRENT') && names.some((name) => /^OPTIONS-\d+$/.test(name)))
+}
+
+/** Call it before opening an existing database. RocksDB itself reports any other damage to the MANIFEST, and missing files. */
+export function assertManifestReadable({ disk, directory }: DatabaseFiles): void {
+  const name = /^MANIFEST-\d+/.exec(contentsOf(disk, `${directory}/CURRENT`).toString('latin1'))?.[0]
+  if (name === undefined) return
+  const file = `${directory}/${name}`
+  const offset = findRecyclableRecord(contentsOf(disk, file))
+  if (offset !== undefined) throw engineErrors.corrupt({ file, offset, problem: 'a record has an invalid type' })
 }
 
 /** Only the binding can remove a directory. */
@@ -99,12 +109,26 @@ export function rocksdbError(directory: string, error: unknown): Error {
 
 /** Returns 0 for a missing file. */
 export function sizeOf(disk: Disk, path: string): number {
+  return withFile(disk, path, (file) => file.size()) ?? 0
+}
+
+/** Empty for a missing file. */
+function contentsOf(disk: Disk, path: string): Buffer {
+  const read = (file: DiskFile): Buffer => {
+    const bytes = Buffer.alloc(file.size())
+    file.read(bytes, 0, bytes.length, 0)
+    return bytes
+  }
+  return withFile(disk, path, read) ?? Buffer.alloc(0)
+}
+
+function withFile<Result>(disk: Disk, path: string, use: (file: DiskFile) => Result): Result | undefined {
   let file: DiskFile | undefined
   try {
     file = disk.open(path, 'read')
-    return file.size()
+    return use(file)
   } catch (error) {
-    if (hasCode(error, 'disk.not_found')) return 0
+    if (hasCode(error, 'disk.not_found')) return undefined
     throw error
   } finally {
     file?.close()

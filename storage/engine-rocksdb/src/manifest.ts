@@ -2,6 +2,8 @@
  * Writes a RocksDB MANIFEST that puts the given files in level 0, like RocksDB's own repair, which the binding lacks. A scan
  * merges level 0 by the sequence numbers in the entries, so only each file's number and size are needed.
  *
+ * Also finds the damage in a MANIFEST that RocksDB must not be given.
+ *
  * The format is that of RocksDB's db/version_edit.h, in the records of db/log_format.h.
  */
 
@@ -16,6 +18,8 @@ export interface DataFile {
 const tag = { comparator: 1, logNumber: 2, nextFileNumber: 3, lastSequence: 4, table: 103, blob: 400 } as const
 const tableField = { end: 1, oldestBlob: 4, epoch: 13 } as const
 const recordType = { whole: 1, first: 2, middle: 3, last: 4 } as const
+/** Types of the records in a recycled write-ahead log. A MANIFEST has none. */
+const recyclableTypes = new Set([5, 6, 7, 8, 11, 131])
 const blockBytes = 32_768
 const recordHeaderBytes = 7
 /** A key ends with its type and sequence number. */
@@ -41,6 +45,17 @@ export function encodeManifest(files: readonly DataFile[]): Uint8Array {
     }
   }
   return toRecords(Uint8Array.from(edit))
+}
+
+/** The offset of a record whose type is damaged into a recyclable one. RocksDB's reader loops forever on such a record. */
+export function findRecyclableRecord(manifest: Buffer): number | undefined {
+  for (let block = 0; block < manifest.length; block += blockBytes) {
+    const end = Math.min(block + blockBytes, manifest.length)
+    for (let at = block; at + recordHeaderBytes <= end; at += recordHeaderBytes + manifest.readUInt16LE(at + 4)) {
+      if (recyclableTypes.has(manifest[at + 6]!)) return at
+    }
+  }
+  return undefined
 }
 
 /** Splits one edit over the blocks of the file. */

@@ -19,6 +19,7 @@ import {
 import { readOnlyTable } from '@orbitkv/engine-table'
 import type { Entries } from './cursor.ts'
 import {
+  assertManifestReadable,
   type Binding,
   type DatabaseFiles,
   hasDatabase,
@@ -39,7 +40,7 @@ const allKeys: TableRange = { start: Uint8Array.of(0), end: Buffer.alloc(2048, 2
 export function openReadOnly(binding: Binding, context: TableContext): Table {
   if (!hasDatabase(context)) return readOnlyTable()
   const { directory, clock } = context
-  const db = openFiles(binding, directory)
+  const db = openFiles(binding, context)
   const diskBytes = ['sst-files', 'blob-file'].map((kind) => db.getDBIntProperty(`rocksdb.total-${kind}-size`) ?? 0)
   return readOnlyTable(
     {
@@ -52,7 +53,9 @@ export function openReadOnly(binding: Binding, context: TableContext): Table {
 }
 
 /** Without the block cache, which would hide damage on the disk. */
-export function openFiles(binding: Binding, directory: string): RocksDatabase {
+export function openFiles(binding: Binding, files: DatabaseFiles): RocksDatabase {
+  const { directory } = files
+  assertManifestReadable(files)
   try {
     return openDatabase(binding, directory, { readOnly: true, noBlockCache: true })
   } catch (error) {
@@ -117,7 +120,7 @@ export async function verifyFiles(binding: Binding, files: DatabaseFiles, pace: 
   while (start !== undefined) {
     let db: RocksDatabase | undefined
     try {
-      db = openFiles(binding, directory)
+      db = openFiles(binding, files)
       assertBlobsPresent(db, files)
       await readFrom(db, start)
     } catch (error) {

@@ -46,7 +46,7 @@ export async function openForSalvage(binding: Binding, context: TableContext, on
 /** Only the original MANIFEST can reveal that a data file is missing. */
 function reportMissingFile(binding: Binding, { disk, directory }: TableContext, onLoss: OnLoss): void {
   try {
-    openFiles(binding, directory).close()
+    openFiles(binding, { disk, directory }).close()
   } catch (error) {
     const fault = faultOf(error)
     if (fault && /\.(sst|blob)$/.test(fault.file) && !disk.exists(fault.file)) onLoss({ ...fault, bytes: 0 })
@@ -71,7 +71,7 @@ async function openRebuilt(
   for (;;) {
     await writeFileSynced(disk, manifest, encodeManifest([...files.values()]))
     try {
-      return openFiles(binding, scratch)
+      return openFiles(binding, { disk, directory: scratch })
     } catch (error) {
       const fault = faultOf(error)
       const file = fault && files.get(basename(fault.file))

@@ -21,6 +21,7 @@ import { withLongKeys } from '@orbitkv/engine-table'
 import { type RocksdbConfig, rocksdbConfig } from './config.ts'
 import { type Entries, SkippingCursor } from './cursor.ts'
 import {
+  assertManifestReadable,
   type Binding,
   hasDatabase,
   iterate,
@@ -84,6 +85,7 @@ class RocksdbTable implements Table {
     if (!hasDatabase(context)) {
       for (const name of names) if (/^(CURRENT|MANIFEST-\d+|\d+\.log)$/.test(name)) disk.remove(`${directory}/${name}`)
     }
+    assertManifestReadable(context)
     for (const name of names) {
       if (name.startsWith(checkpointPrefix)) removeDatabase(binding, { disk, directory: `${directory}/${name}` })
     }
