@@ -5,7 +5,8 @@ import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { appendFileSync, cpSync, mkdirSync, rmSync, statfsSync } from 'node:fs'
 import { test } from 'node:test'
-import { hasCode, MiB } from '@orbitkv/base'
+import { hasCode, MiB, minute } from '@orbitkv/base'
+import { realClock } from '@orbitkv/runtime'
 import { type OpenOptions, open, type PutOptions, type Store } from 'orbitkv'
 import { eventually } from '../support/wait.ts'
 import { isWholeMatrix, newDirectory, tableBackends } from './backends.ts'
@@ -148,10 +149,17 @@ for (const backend of isWholeMatrix ? tableBackends : (['lsm_tree'] as const)) {
   }
 
   diskTest('keys expire on a full disk, and puts resume', async (disk) => {
-    const store = await disk.open()
-    const keys = await fill(store, (i) => `old${i}`, 400, { ttl: 3000 })
+    // Keys that expired before the disk was filled would leave no space to gain.
+    let skippedMs = 0
+    const now = () => realClock.now() + skippedMs
+    const monotonic = () => realClock.monotonic() + skippedMs
+    const store = await disk.open({ clock: { ...realClock, now, monotonic } })
+    const ttl = 10 * minute
+    const keys = await fill(store, (i) => `old${i}`, 400, { ttl })
     await store.compact()
     const free = disk.takeRest()
+    assert.equal(store.stats().keysExpired, 0)
+    skippedMs = ttl
     await eventually(() => store.stats().keysExpired === keys.length)
     if (!shrinks) free()
     await eventually(() => store.put('back', newValue()))
