@@ -3,6 +3,7 @@
  *
  * Each host gets its own loopback address and directory. In commands, variables and files, host names and 0.0.0.0
  * become those addresses, and container paths move into that directory. Ports and everything else stay as written.
+ * A container without a host name must not listen. It keeps 0.0.0.0, which `orbit` treats differently from loopback.
  */
 
 import { randomInt } from 'node:crypto'
@@ -93,7 +94,7 @@ export class Containers {
       .replace(/(?<![\w./])\/(data|tmp\/zone|etc\/orbit|etc\/prometheus|prometheus)\b/g, (path) =>
         this.path(host, path),
       )
-      .replaceAll('0.0.0.0', this.address(host))
+      .replaceAll('0.0.0.0', (any) => (this.#hosts.includes(host) ? this.address(host) : any))
       .replace(/[\w.-]+(?=:\d)|^[\w.-]+\.\w+$|^node-\d$/g, (name) =>
         this.#hosts.includes(name) ? this.address(name) : name,
       )
