@@ -263,7 +263,12 @@ export class Membership {
     const { peers, initial, seed, storage } = this.#options
     const asked = peers.map((peer) => this.#client.peers.call<NodeState>(peer, 'describe').catch(() => undefined))
     const existing = (await Promise.all(asked)).find((state) => state?.cluster !== undefined)?.cluster
-    if (existing !== undefined) throw coordinatorErrors.state_lost({ cluster: existing.id })
+    if (existing !== undefined) {
+      // A peer may have created the cluster since this node read the coordinator.
+      await this.#client.metadata.refresh()
+      if (this.#client.metadata.cluster !== undefined) return
+      throw coordinatorErrors.state_lost({ cluster: existing.id })
+    }
     // The cluster record may name this directory as its seed, so its identity must be durable first.
     await writeStateFile(storage.disk, this.#path, this.state)
     await this.#client.metadata.swap('cluster', 'config', undefined, {

@@ -200,6 +200,25 @@ scenario('a directory of another cluster is refused', async (cluster, _leader, a
   assert.equal(await failureOf(cluster, a), 'coordinator.wrong_cluster')
 })
 
+test('a node that found no cluster does not report it lost when its peers have just created it', async () => {
+  // Some of these pauses fall between the node's read of the empty coordinator and its question to the peer.
+  for (let pauseAtMs = 0; pauseAtMs < 40; pauseAtMs += 3) {
+    const cluster = new SimulatedCluster({ seed: 1, services: [registerService], nodes: 2, replicas: 2 })
+    await cluster.run(async () => {
+      const others = [...cluster.machines]
+      for (const machine of others) machine.crash()
+      const late = cluster.addMachine({ peers: others.map(peer) })
+      await cluster.clock.sleep(pauseAtMs)
+      late.running!.process.pause()
+      for (const machine of others) machine.start()
+      await cluster.clock.sleep(800)
+      cluster.heal()
+      await cluster.untilHealthy()
+    })
+    assert.doesNotMatch(cluster.trace.join('\n'), /state_lost|no record of cluster/)
+  }
+})
+
 scenario('a lost coordinator is rebuilt from restarted nodes, with shared documents', async (cluster, leader, a, b) => {
   assert.equal(await a.running!.node.shared.swap('users', 'ada', 0), true)
   assert.equal(await b.running!.node.shared.swap('users', 'stale', 0), false)
