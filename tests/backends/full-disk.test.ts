@@ -99,6 +99,18 @@ for (const backend of isWholeMatrix ? tableBackends : (['lsm_tree'] as const)) {
     await eventually(() => store.put('again', newValue()))
   })
 
+  diskTest('deletes work after a compaction has used up the reserve', async (disk) => {
+    const store = await disk.open()
+    const keys = await fill(store, (i) => `old${i}`, 200)
+    disk.takeRest()
+    keys.push(...(await fill(store, (i) => `more${i}`)))
+    await store.compact().catch((error) => assert.equal(error.code, 'engine.full'))
+    const free = disk.takeRest()
+    for (const key of keys) assert.equal(await store.delete(key), true)
+    free()
+    await eventually(() => store.put('back', newValue()))
+  })
+
   if (!isWholeMatrix) continue
 
   diskTest('puts resume once another program frees the disk', async (disk) => {
