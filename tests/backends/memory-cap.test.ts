@@ -36,7 +36,8 @@ test('every value is read back under a memory limit of a quarter of the data', {
     })
   assert.equal(runCapped('-e', `Buffer.alloc(${capBytes}, 1)`).signal, 'SIGKILL', 'the limit is enforced')
 
-  const { status, stdout, stderr } = runCapped('--conditions=orbit-source', program, newDirectory(), `${4 * capBytes}`)
+  const args = [newDirectory(), `${4 * capBytes}`, `${capBytes}`]
+  const { status, stdout, stderr } = runCapped('--conditions=orbit-source', program, ...args)
   assert.equal(status, 0, stderr)
   t.diagnostic(stdout)
   assert.ok(JSON.parse(stdout).tableBytes > 3.9 * capBytes)

@@ -29,6 +29,14 @@ test('one spare stays while the log grows fast, and is freed when it slows down'
   assert.deepEqual(heldBytes, [64, 64, 0])
 })
 
+test('closing frees the spare image without waiting for a garbage collection', () => {
+  const images = new Images(64)
+  const image = images.take(64)
+  images.giveBack(image)
+  images.close()
+  assert.deepEqual([image.length, images.heldBytes], [0, 0])
+})
+
 test('an oversized image is allocated on request and not kept', () => {
   const images = new Images(64)
   const large = images.take(72)

@@ -140,8 +140,9 @@ export class Images {
 
   close(): void {
     this.#spareTimer?.cancel()
+    this.#freeSpares()
     totalHeldBytes -= this.heldBytes
-    this.#kept.length = this.#spares.length = 0
+    this.#kept.length = 0
   }
 
   /** Schedules the freeing of unused buffers. One is kept for as long as the log grows fast enough to need it soon. */
