@@ -65,7 +65,8 @@ async function memoryHeld({ quick, note }: BenchOptions): Promise<Findings> {
   const peakBytes = await peakOf({ variables: { ORBIT_SERVER_SHARDS: '3' } }, async ({ port, pid }) => {
     note('held: overwriting')
     await run(port, (quick ? 2 : 10) * keys, (index) => setOf(index % keys))
-    await setTimeout(4000)
+    // Spare log buffers are freed within five seconds of the last write.
+    await setTimeout(10_000)
     limits.push({
       ...limit,
       name: 'private memory at rest',
