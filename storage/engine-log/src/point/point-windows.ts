@@ -87,8 +87,8 @@ export class PointWindows {
     const window = this.#free.pop() ?? this.segments.length
     if (window >= this.#windowsMax) throw this.#tooLarge()
     this.segments[window] = Math.floor(part / 2 ** partBits)
-    // Shift rather than multiply: V8 treats the remainder as a double, which would spread to every offset and
-    // deoptimize code compiled for integers.
+    // Use `<<`, not `*`, to get an int32. V8 represents the result of this `%` as a double. With `*`, every offset
+    // computed from it would be a double too, which deoptimizes code compiled for integers.
     this.starts[window] = (part % 2 ** partBits) << windowShift
     this.#windows.set(part, window)
     return window

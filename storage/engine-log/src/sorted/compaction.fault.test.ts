@@ -195,7 +195,7 @@ describe('faults during compaction', () => {
   test('a full disk leaves the store unchanged', async () => {
     const disk = new SimulatedDisk()
     const engine = await withGarbage(disk)
-    for (const nth of [1, 2, 3]) {
+    for (const nth of [1, 2]) {
       disk.fail({ operation: 'write', nth, pathEnd: '.sorted', error: 'full', lasting: true })
       const outcome = await engine.compact('all').catch((error: { code: string }) => error.code)
       disk.clearFaults()
@@ -203,8 +203,6 @@ describe('faults during compaction', () => {
       engine.append({ changes: [], revision: 120, time: 0 })
       await engine.sync()
       engine.publish(engine.appendedPosition)
-      if (nth === 1) continue
-      break
     }
     await assertUnharmed(disk, engine)
   })

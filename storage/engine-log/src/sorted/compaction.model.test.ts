@@ -231,10 +231,7 @@ function same(record: RecordView | undefined, expected: ModelRecord | undefined)
   )
 }
 
-async function run(
-  seed: number,
-  { pointIndex, isCalm }: { pointIndex: boolean; isCalm: boolean },
-): Promise<{ compactions: number; between: number }> {
+async function run(seed: number, { pointIndex, isCalm }: { pointIndex: boolean; isCalm: boolean }): Promise<void> {
   const random = new Random(seed)
   const disk = new SimulatedDisk({ seed })
   const clock = new SlicingClock()
@@ -260,17 +257,16 @@ async function run(
   await history.compact()
   assert.deepEqual((await history.engine.verify()).faults, [])
   await history.reopen()
-  const { compactions } = history.engine.stats().details
   await history.engine.close()
-  return { compactions: Number(compactions), between }
+  assert.ok(isCalm || between > 0, 'operations ran while a compaction was paused')
 }
 
 describe('compaction with concurrent operations', () => {
   for (const seed of seedsFor('compaction-model', { kept: [1, 2, 3, 91046], fresh: 5 })) {
     for (const pointIndex of [true, false]) {
       const what = pointIndex ? 'matches the model' : 'matches the model, with a sparse point index'
-      test(`${what}, seed ${seed}`, () => run(seed, { pointIndex, isCalm: false }).then(() => {}))
-      test(`${what}, calm, seed ${seed}`, () => run(seed, { pointIndex, isCalm: true }).then(() => {}))
+      test(`${what}, seed ${seed}`, () => run(seed, { pointIndex, isCalm: false }))
+      test(`${what}, calm, seed ${seed}`, () => run(seed, { pointIndex, isCalm: true }))
     }
   }
 })

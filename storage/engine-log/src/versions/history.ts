@@ -91,8 +91,8 @@ export class History {
   }
 
   /**
-   * Reverts the key that the point index has just found to its older record at (segment, offset8). Location (0, 0)
-   * means that there is no older record.
+   * Restores a key's previous record, located at (`segment`, `offset8`). Location (0, 0) means that there is none. A
+   * lookup must already have positioned the point index on the key.
    */
   #revert(space: KeyspaceIndex, { bytes, keyStart, valueStart }: LogRecord, segment: number, offset8: number): void {
     const { point, aliases, superseded } = this.#parts
