@@ -27,7 +27,7 @@ function cappedGroup(t: TestContext): string | undefined {
   }
 }
 
-test('every value is read back under a memory limit of a quarter of the data', { skip: matrixOnly }, (t) => {
+function fillAndRead(t: TestContext, settings: object): void {
   const group = cappedGroup(t)
   if (group === undefined) return t.skip('a memory limit needs root and control groups')
   const runCapped = (...args: string[]) =>
@@ -36,9 +36,13 @@ test('every value is read back under a memory limit of a quarter of the data', {
     })
   assert.equal(runCapped('-e', `Buffer.alloc(${capBytes}, 1)`).signal, 'SIGKILL', 'the limit is enforced')
 
-  const args = [newDirectory(), `${4 * capBytes}`, `${capBytes}`]
+  const args = [newDirectory(), `${4 * capBytes}`, JSON.stringify(settings)]
   const { status, stdout, stderr } = runCapped('--conditions=orbit-source', program, ...args)
   assert.equal(status, 0, stderr)
   t.diagnostic(stdout)
   assert.ok(JSON.parse(stdout).tableBytes > 3.9 * capBytes)
-})
+}
+
+const title = 'every value is read back under a memory limit of a quarter of the data'
+test(title, { skip: matrixOnly }, (t) => fillAndRead(t, { lsmMemtableBytes: 32 * MiB, lsmCacheBytes: 32 * MiB }))
+test(`${title}, with a budget`, { skip: matrixOnly }, (t) => fillAndRead(t, { memoryBytesMax: capBytes }))
