@@ -29,7 +29,10 @@ function cappedGroup(t: TestContext): string | undefined {
 
 function fillAndRead(t: TestContext, settings: object): void {
   const group = cappedGroup(t)
-  if (group === undefined) return t.skip('a memory limit needs root and control groups')
+  if (group === undefined) {
+    t.skip('a memory limit needs root and control groups')
+    return
+  }
   const runCapped = (...args: string[]) =>
     spawnSync('sh', ['-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group, process.execPath, ...args], {
       encoding: 'utf8',
