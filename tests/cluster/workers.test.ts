@@ -189,11 +189,14 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
   )
 
   await t.test('without a quorum, each worker serves eventual reads from the replicas of all', async () => {
+    await cluster.untilSettled()
+    const [readers, others] = [workerPorts.slice(2).map(redisAt), workerPorts.slice(2).map(redisAt)]
+    await Promise.all([...readers.map((reader) => reader.readonly()), ...others.map((other) => other.ping())])
     await Promise.all([first.kill(), third.kill()])
-    for (const reader of workerPorts.slice(2).map(redisAt)) {
-      await reader.readonly()
+    // A worker that finds itself cut off closes the connections that read at strong consistency, and only those.
+    await eventually(() => others.every(({ status }) => status === 'end'))
+    for (const reader of readers)
       await eventually(async () => (await Promise.all(keys.map((key) => reader.get(key)))).join() === keys.join())
-    }
   })
 
   await t.test("a worker's port that is taken fails the start", async () => {
