@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { describe } from 'node:test'
+import { encodeText } from '@orbitkv/bytes'
+import { putChange } from '@orbitkv/engine'
 import type { Durability } from './index.ts'
 import { keysOf, read, type Setup, stateOf, storeTest, turn } from './store-suite.ts'
 
@@ -29,6 +31,16 @@ describe('durability always', () => {
     disk.crash({ mode: 'drop-all' })
     await assert.rejects(store.close())
     assert.equal(keysOf(await open()).length, 50)
+  })
+
+  storeTest('writeLog makes a write survive a process crash, and does not commit it', async ({ store, disk, open }) => {
+    const syncs = disk.counts.syncs
+    store.owner.write([putChange(0, encodeText('k'), encodeText('v'))])
+    store.owner.writeLog()
+    assert.deepEqual([store.get('k'), store.owner.settled, disk.counts.syncs], [undefined, false, syncs])
+    disk.crash({ mode: 'keep-all' })
+    await assert.rejects(store.close())
+    assert.equal(read(await open(), 'k'), 'v')
   })
 
   storeTest('a hundred concurrent writes share a few syncs', async (setup) => {

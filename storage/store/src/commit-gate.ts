@@ -67,6 +67,11 @@ export class CommitGate {
     }
   }
 
+  /** See `ShardOwner.writeLog`. */
+  writeLog(): void {
+    if (this.isLocal) this.#local.write()
+  }
+
   lead(policy: CommitPolicy | undefined): void {
     this.role = 'leader'
     this.tenure++

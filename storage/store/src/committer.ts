@@ -130,6 +130,16 @@ export class Committer {
     })
   }
 
+  /** Writes everything appended so far to the operating system, without syncing or publishing it. */
+  write(): void {
+    try {
+      if (this.#failure === undefined) this.#write()
+    } catch (error) {
+      this.#fail(error)
+    }
+    if (this.#failure !== undefined) throw this.#failure
+  }
+
   publish(position: number): void {
     this.#log.publish(position)
     this.onPublished?.()
@@ -174,7 +184,7 @@ export class Committer {
     // them.
     if (this.#syncing !== undefined && this.#writeWaiters === 0) return
     try {
-      if (this.#log.appendedPosition > this.#written) this.#written = this.#log.write()
+      this.#write()
       if (mayWait) this.#syncInline()
     } catch (error) {
       this.#fail(error)
@@ -185,6 +195,10 @@ export class Committer {
       if (!mayWait && this.#maySyncInline) this.#syncAtEndOfTurn()
       else this.#startSync()
     } else if (this.#unsyncedWrites > 0) this.#startTimer()
+  }
+
+  #write(): void {
+    if (this.#log.appendedPosition > this.#written) this.#written = this.#log.write()
   }
 
   /** Whether a write is waiting for a sync and the disk is fast enough to sync on the event loop. */

@@ -129,6 +129,11 @@ export class StoreOwner implements ShardOwner {
     this.#writes.appendHousekeeping(changes)
   }
 
+  writeLog(): void {
+    this.#writes.endBatch()
+    this.#writes.gate.writeLog()
+  }
+
   resetTime(): boolean {
     const isDone = this.#writes.resetTime()
     this.beginTurn()

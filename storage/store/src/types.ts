@@ -389,6 +389,11 @@ export interface ShardOwner extends Owner, CommittedReads {
    */
   writeHousekeeping(changes: readonly Change[]): void
   /**
+   * Writes everything appended so far to the operating system, so that it survives a crash of this process. It does not
+   * sync or commit anything, and has no effect on a replicated store. Throws `engine.poisoned`.
+   */
+  writeLog(): void
+  /**
    * The revision at which a key was deleted, which may be uncommitted. Undefined if the key has been written since, or
    * the delete is no longer in the retained history.
    */
