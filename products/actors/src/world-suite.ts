@@ -3,7 +3,7 @@
 import type { TestContext } from 'node:test'
 import { openLogEngine } from '@orbitkv/engine-log'
 import type { Router } from '@orbitkv/routing'
-import { MemoryDisk } from '@orbitkv/runtime'
+import { type Disk, MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
@@ -40,12 +40,13 @@ interface Hosted {
 
 export class World {
   readonly clock = new SimulatedClock()
-  readonly disk = new MemoryDisk()
+  readonly disk: Disk
   /** What `onError` received. */
   readonly errors: Error[] = []
   actors!: OpenActors
 
-  constructor(t: TestContext) {
+  constructor(t: TestContext, disk: Disk = new MemoryDisk()) {
+    this.disk = disk
     t.after(() => this.actors?.close())
   }
 
@@ -69,7 +70,8 @@ export class World {
         return typeof member === 'function' ? member.bind(module.registry) : member
       },
     })
-    host.register(actorService({ registry: code }))
+    const onFailure = (_: unknown, method: string, error: Error) => method === 'onDisconnect' && this.errors.push(error)
+    host.register(actorService({ registry: code, onFailure }))
     const close = async () => {
       host.stop()
       await store.close()

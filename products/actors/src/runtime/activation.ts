@@ -11,7 +11,7 @@ import { type ActorName, labelOf, type WaitsReply } from '../protocol.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import { Attempt } from './attempt.ts'
 import type { Environment } from './environment.ts'
-import type { Job } from './job.ts'
+import type { AttemptMark, Job } from './job.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
 
@@ -20,10 +20,10 @@ export interface ActivationOwner {
   readonly totals: MailboxTotals
   permitsOf(type: HostedType): Permits
   /**
-   * Returns a semaphore if the job may have caused an earlier crash. Its attempt must then be recorded on disk before
-   * it runs, and the semaphore admits one such write at a time.
+   * Whether the job may have crashed an earlier process. Code that runs in the shard's process can do so before its
+   * failure is recorded, and every job that is overdue after the restart is a suspect.
    */
-  markFirst(job: Job): Permits | undefined
+  mayHaveCrashed(mark: AttemptMark): boolean
   /** Called when an attempt becomes asynchronous, so that the owner starts checking its deadline. */
   onPending(activation: Activation): void
   onIdle(activation: Activation): void

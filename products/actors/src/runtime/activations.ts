@@ -11,17 +11,12 @@ import { Activation, type ActivationOwner } from './activation.ts'
 import type { Attempt } from './attempt.ts'
 import { DeadlockDetector } from './deadlocks.ts'
 import type { Environment } from './environment.ts'
-import type { Job } from './job.ts'
+import type { AttemptMark, Job } from './job.ts'
 import type { MailboxTotals } from './mailbox.ts'
 import { Permits } from './permits.ts'
 
 /** Limits how long one tick blocks the event loop. */
 const deactivationsPerTickMax = 2000
-/**
- * How many overdue jobs `markFirst` guards after a restart. It equals the number of timers that the scheduler starts at
- * once from one queue, so that a job that crashed the process is among them.
- */
-const markedFirstMax = 256
 /** How many `onDeactivate` hooks a drain may run in addition to one for each actor that was active when it began. */
 const lateHooksMax = 1000
 
@@ -39,9 +34,8 @@ export class Activations implements ActivationOwner {
   readonly #leaving = new Set<Activation>()
   readonly #deadlocks: DeadlockDetector
   readonly #permits = new Map<string, Permits>()
-  readonly #startedAt: number
-  readonly #markLine = new Permits(1)
-  #markedFirst = 0
+  /** An earlier process may have started the jobs that were due before this time. */
+  readonly #overdueBefore: number
   /** While draining: the actors whose `onDeactivate` has run, and the limit on their number. */
   #drain: { readonly deactivated: Set<string>; readonly hooksMax: number } | undefined
   /** The ends of the LRU list of idle activations. */
@@ -52,7 +46,9 @@ export class Activations implements ActivationOwner {
   constructor(environment: Environment) {
     this.environment = environment
     this.#deadlocks = new DeadlockDetector(environment.shard)
-    this.#startedAt = environment.owner.now()
+    // If the wall clock is behind, the store's time resumes at its last write, which may be long before the crash.
+    const isClockBehind = environment.shard.store.stats().clockSkewMs > 0
+    this.#overdueBefore = isClockBehind ? Number.POSITIVE_INFINITY : environment.owner.now()
   }
 
   get isIdle(): boolean {
@@ -77,14 +73,8 @@ export class Activations implements ActivationOwner {
     return permits
   }
 
-  /**
-   * Guards against crash loops. Actor code in this process can crash it before a failure is recorded. After a restart,
-   * the first overdue messages and reminders may include the culprit, so they start one at a time, and each attempt is
-   * recorded on disk before it runs. Returns the semaphore for that, or undefined if the job does not need it.
-   */
-  markFirst({ mark }: Job): Permits | undefined {
-    if (mark === undefined || mark.dueAt >= this.#startedAt || this.environment.registry.isIsolated) return undefined
-    return this.#markedFirst++ < markedFirstMax ? this.#markLine : undefined
+  mayHaveCrashed({ dueAt }: AttemptMark): boolean {
+    return dueAt < this.#overdueBefore && !this.environment.registry.isIsolated
   }
 
   onPending(activation: Activation): void {

@@ -201,15 +201,11 @@ export class Attempt {
     if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
     this.#waitingSinceMs = undefined
     this.hasStarted = true
-    const line = activation.owner.markFirst(job)
-    if (line === undefined || mark === undefined) return
-    try {
-      if (!line.tryTake(this)) yield line.wait(this, 2)
-      this.#setMark(mark, true)
-      yield this.#environment.shard.commit()
-    } finally {
-      line.leave(this)
-    }
+    if (mark === undefined || !activation.owner.mayHaveCrashed(mark)) return
+    // Count the attempt even if it crashes this process, which needs no sync. The write includes the outcomes of earlier
+    // jobs, so they are not blamed for the crash.
+    this.#setMark(mark, true)
+    this.#environment.owner.writeLog()
   }
 
   /**

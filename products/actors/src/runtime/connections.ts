@@ -15,10 +15,10 @@ import { type ActorName, labelOf } from '../protocol.ts'
 import type { ConnectionRequest, RenewRequest } from '../protocol-clients.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress, keyspaces } from '../storage/keys.ts'
-import type { Records } from '../storage/records.ts'
+import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
-import type { Guard, Job } from './job.ts'
+import type { AttemptMark, Guard, Job } from './job.ts'
 import { Waiters } from './waiters.ts'
 
 /** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
@@ -27,6 +27,8 @@ const leaseMs = 15 * second
 const graceMs = 3 * second
 const checkMs = 500
 const retryMs = 2 * second
+/** A connection ends without its `onDisconnect` after crashes or leader changes have interrupted the hook this often. */
+const interruptionsMax = 3
 const endingsPerCheckMax = 500
 const perActorMax = 10_000
 const perShardMax = 100_000
@@ -144,7 +146,7 @@ export class Connections {
    * the hook could not run at all, it is retried later.
    */
   async #end(lease: Lease): Promise<void> {
-    const { shard, records, registry } = this.#environment
+    const { shard, records, registry, onFailure } = this.#environment
     const { address, id } = lease
     const key = address.key(id)
     try {
@@ -153,10 +155,12 @@ export class Connections {
       const stored = shard.owns(address.slot) ? records.get('connections', key) : undefined
       if (stored !== undefined) {
         const guard = removal(records, key, `disconnect ${id} ${stored.header.since}`)
+        const job = { ...hookJob('onDisconnect', id, stored.text, guard), mark: removalMark(key, stored) }
         if (registry.find(address.type) === undefined) this.#recordAlone(guard)
-        else await this.#activations.submit(address, () => hookJob('onDisconnect', id, stored.text, guard))
+        else await this.#activations.submit(address, () => job)
       }
     } catch (error) {
+      if (isFailure(error) && error.code === 'actors.interrupted') onFailure(address, 'onDisconnect', error)
       lease.expiresAtMs = this.#nowMs + retryMs
       if (!isFailure(error)) return
     }
@@ -200,6 +204,15 @@ function removal(records: Records, key: Buffer, identity: string): Guard {
     find: () => (records.has('connections', key) ? undefined : { result: '' }),
     recordResult: remove,
     recordFailure: remove,
+  }
+}
+
+function removalMark(key: Buffer, { header, text }: Stored<'connections'>): AttemptMark {
+  const { since, attempts = 0 } = header
+  return {
+    dueAt: since,
+    isMarked: () => attempts >= interruptionsMax,
+    setMark: (batch, isMarked) => batch.put('connections', key, { since, attempts: attempts + Number(isMarked) }, text),
   }
 }
 

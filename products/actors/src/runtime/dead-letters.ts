@@ -11,6 +11,7 @@ import { ActorAddress, sequenceOf } from '../storage/keys.ts'
 import { encodeRecord, type Headers, type Stored } from '../storage/records.ts'
 import { addMessage } from './effects.ts'
 import type { Environment } from './environment.ts'
+import { digest } from './receipt.ts'
 
 /**
  * The reserved method name of the message that runs `onDeadLetter`. It is not valid in a definition. The message's
@@ -43,6 +44,22 @@ export function isLastAttempt(
   error: OrbitError,
 ): boolean {
   return error.details.terminal === true || attempts >= (registry.find(type)?.attemptsOf(method) ?? Infinity)
+}
+
+/** The delay between a failed attempt and the next. `attempts` includes the failed one. */
+export function retryDelayMs(
+  { registry }: Environment,
+  actor: ActorName,
+  { identity, method }: { readonly identity: string; readonly method: string },
+  attempts: number,
+  error: OrbitError,
+): number {
+  const delayMs = registry.find(actor.type)?.retryMs(attempts, method) ?? 0
+  if (error.code !== 'actors.interrupted') return delayMs
+  // A crash interrupts every running job. Without jitter, they would all be retried together with the job that caused
+  // it, until they too had no attempts left.
+  const [byte] = Buffer.from(digest(`${labelOf(actor)} ${identity} ${attempts}`), 'base64')
+  return Math.ceil(delayMs * (1 - byte / 512))
 }
 
 /** Stores a dead letter, and sends the message that runs `onDeadLetter`, unless that very message is what failed. */

@@ -28,7 +28,7 @@ export interface Guard {
 
 /** A stored flag that an attempt is in progress. A new leader that finds it counts that attempt as failed. */
 export interface AttemptMark {
-  /** When the job was first due. */
+  /** The earliest time at which the job can have started. */
   readonly dueAt: number
   isMarked(): boolean
   /** Recording an outcome also clears the flag. */
@@ -40,7 +40,7 @@ export interface Job {
   readonly method: string
   readonly args: string
   readonly guard?: Guard | undefined
-  /** Present for a message or reminder: no caller waits for it, and its attempts are counted. */
+  /** Present for a message, a reminder or `onDisconnect`: no caller waits for it, and its attempts are counted. */
   readonly mark?: AttemptMark | undefined
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */

@@ -21,7 +21,14 @@ import { Batch } from '../storage/batch.ts'
 import { ActorAddress, channelTag, parsePeer, peerSuffix, sequenceOf } from '../storage/keys.ts'
 import type { Headers, Timer } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
-import { addDeadLetter, findDeadLetter, hookMessage, isLastAttempt, undeliveredTo } from './dead-letters.ts'
+import {
+  addDeadLetter,
+  findDeadLetter,
+  hookMessage,
+  isLastAttempt,
+  retryDelayMs,
+  undeliveredTo,
+} from './dead-letters.ts'
 import { callActor, type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { postponementMs } from './scheduler.ts'
@@ -130,7 +137,7 @@ export async function receive(activations: Activations, request: DeliverRequest)
     } catch (error) {
       if (!isFailure(error) && done === 0) throw error
       resume(environment)
-      if (guard.find() === undefined) return { done, retryMs: isFailure(error) ? guard.retryMs : 0 }
+      if (guard.find() === undefined) return { done, retryMs: isFailure(error) ? guard.retryMs(error) : 0 }
     }
     resume(environment)
     done++
@@ -161,9 +168,9 @@ class Delivery implements Guard, AttemptMark {
   }
 
   /** The delay between a failed attempt and the next. */
-  get retryMs(): number {
-    const type = this.#environment.registry.find(this.#address.type)
-    return type?.retryMs(this.#position().attempts, this.#message.method) ?? 0
+  retryMs(error: OrbitError): number {
+    const job = { identity: this.identity, method: this.#message.method }
+    return retryDelayMs(this.#environment, this.#address, job, this.#position().attempts, error)
   }
 
   find(): Outcome | undefined {

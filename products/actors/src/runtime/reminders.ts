@@ -7,7 +7,7 @@ import { Batch } from '../storage/batch.ts'
 import { ActorAddress, reminderTag } from '../storage/keys.ts'
 import type { Reminder, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
-import { addDeadLetter, isLastAttempt } from './dead-letters.ts'
+import { addDeadLetter, isLastAttempt, retryDelayMs } from './dead-letters.ts'
 import { type Environment, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { postponementMs } from './scheduler.ts'
@@ -94,7 +94,7 @@ export class Firing implements Guard, AttemptMark {
       addDeadLetter(environment, batch, this.#address, { source: this.#source, method, args: this.#stored.text }, error)
       this.recordResult(batch)
     } else {
-      const waitMs = environment.registry.find(type)?.retryMs(attempts, method) ?? 0
+      const waitMs = retryDelayMs(environment, this.#address, { identity: this.identity, method }, attempts, error)
       this.#retry(batch, { ...this.#reminder, attempts }, waitMs, 0)
     }
   }

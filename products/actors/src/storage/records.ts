@@ -62,7 +62,8 @@ export interface Headers {
     /** The actor has been deleted. The event expires soon, and is delivered only to existing subscribers. */
     readonly isDeleted?: true
   }
-  readonly connections: { readonly since: number }
+  /** `attempts` counts the runs of `onDisconnect` that were recorded as started and have no outcome. */
+  readonly connections: { readonly since: number; readonly attempts?: number }
   readonly deadLetters: {
     readonly time: number
     readonly source: string
