@@ -96,6 +96,7 @@ export class LogEngine extends LogState implements Engine {
       retain: () => this.retain(this.oldestRevision),
       sync: () => this.sync(),
       seal: () => batches.seal(),
+      keepSpaceForDeletes: () => batches.keepSpaceForDeletes(),
       appended: () => ({ position: this.appendedPosition, revision: this.appendedRevision, time: this.appendedTime }),
     })
     const assertWritable = (): void => this.assertWritable()

@@ -209,7 +209,7 @@ export class Maintenance {
   async #compact(scope: 'garbage' | 'all', pause: () => Promise<void>): Promise<number> {
     const { engine, batches } = this.#parts
     const { log } = this.#options
-    await this.#keepSpaceForDeletes()
+    await batches.keepSpaceForDeletes()
     await this.#drainAll(pause)
     while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
     if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
@@ -217,22 +217,8 @@ export class Maintenance {
     if (log.active.lastBatch.revision <= engine.oldestRevision) {
       batches.seal()
       log.sealActive()
-      await this.#keepSpaceForDeletes()
     }
     return (await this.#reclaim()) + (await this.#compactTable(scope))
-  }
-
-  /** Once the reserve file is gone, preallocates some log, because a flush could take all the space that it freed. */
-  async #keepSpaceForDeletes(): Promise<void> {
-    const { log, config } = this.#options
-    const { batches } = this.#parts
-    if (log.reserveFile.isHeld) return
-    await batches.idle()
-    try {
-      batches.reserve(Math.min(config.zeroAheadBytes, config.segmentBytes) >> 1, true)
-    } catch (error) {
-      if (!hasCode(error, 'engine.full')) throw error
-    }
   }
 
   async #compactTable(scope: 'garbage' | 'all'): Promise<number> {

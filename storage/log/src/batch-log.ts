@@ -156,6 +156,14 @@ export class BatchLog {
     return this.#log.active
   }
 
+  /** See `Log.keepSpaceForDeletes`. */
+  async keepSpaceForDeletes(): Promise<void> {
+    if (this.#log.reserveFile.isHeld) return
+    while (this.#isTruncating) await this.idle()
+    this.seal()
+    this.#log.keepSpaceForDeletes()
+  }
+
   /** Applies a complete batch that is already stored in its segment. */
   adopt(segment: Segment, head: BatchHead, isPublished: boolean): void {
     this.#state.applyBatch(segment, head)

@@ -9,8 +9,8 @@
  * 3. After a failed write or sync the log is poisoned and writes nothing more, because the kernel may have dropped the data.
  */
 
-import { assert, hasCode, KiB, MiB, messageOf, OrbitError } from '@orbitkv/base'
-import { align8, takePages } from '@orbitkv/bytes'
+import { assert, hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
+import { align8 } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
@@ -44,9 +44,6 @@ export interface LogAddress {
 
 /** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
 const blockingSyncBytesMax = 512 * KiB
-
-/** The active segment's buffer is prefaulted at least this far beyond the end of the log. This is one huge page. */
-const pagesAheadBytes = 2 * MiB
 
 /** Trailing zeros up to this fraction of a full segment are not worth truncating. */
 const zerosLeftShare = 1 / 256
@@ -100,8 +97,6 @@ export class Log {
   /** Bytes written since the last sync began, including zero fill: roughly what the next sync will flush. */
   #unsyncedBytes = 0
   #writtenBytes = 0
-  /** How far the active segment's buffer has been prefaulted. */
-  #prefaultedTo: LogAddress = { segment: 0, bytes: 0 }
   #poison: string | undefined
   readonly reserveFile: ReserveFile
   /** Whether the last attempt to allocate disk space succeeded. */
@@ -243,6 +238,7 @@ export class Log {
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
       this.#startSegment(0, true)
     }
+    this.keepSpaceForDeletes()
     await this.sync()
   }
 
@@ -261,19 +257,38 @@ export class Log {
     this.#didAllocate = true
   }
 
-  /** Space that deletes and compaction can still gain by releasing the reserve file. */
+  /**
+   * Once the reserve file is gone, preallocates some log, because a compaction or another program could take all the
+   * space that it freed. Like `reserve`, it may start a segment.
+   */
+  keepSpaceForDeletes(): void {
+    if (this.reserveFile.isHeld) return
+    const { end, zeroedEnd } = this.active
+    try {
+      this.reserve(Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.#freeBytes) >> 1, true)
+    } catch (error) {
+      if (!hasCode(error, 'engine.full')) throw error
+    }
+  }
+
+  /** Space that compaction can still gain by releasing the reserve file. The rest of that file is kept for deletes. */
   get reservedBytes(): number {
-    return this.reserveFile.isHeld ? this.#options.config.reserveBytes : 0
+    const { reserveBytes, zeroAheadBytes } = this.#options.config
+    return this.reserveFile.isHeld ? reserveBytes - Math.min(zeroAheadBytes, reserveBytes >> 1) : 0
+  }
+
+  /** Infinite if unknown, in which case the allocation itself will report a full disk. */
+  get #freeBytes(): number {
+    try {
+      return this.#options.disk.freeBytes(this.directory)
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      return Number.POSITIVE_INFINITY
+    }
   }
 
   budget(): DiskBudget {
-    let availableBytes = Number.POSITIVE_INFINITY
-    try {
-      availableBytes = this.#options.disk.freeBytes(this.directory)
-    } catch (error) {
-      // If the free space is unknown, the allocation itself will report a full disk.
-      if (!(error instanceof OrbitError)) throw error
-    }
+    let availableBytes = this.#freeBytes
     // Puts may resume only after the reserve file has been recreated, so leave space for it.
     if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
     availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
@@ -433,6 +448,7 @@ export class Log {
   /** Seals the active segment, unless it is empty, so that it can be compacted. */
   sealActive(): void {
     if (this.active.end > segmentHeaderBytes) this.#startSegment(0, true)
+    this.keepSpaceForDeletes()
   }
 
   /** Syncs the log and records the durable watermark. */
@@ -521,8 +537,11 @@ export class Log {
 
   #zeroAhead(segment: Segment, needed: number, deletesOnly: boolean): void {
     const { zeroAheadBytes: step, zeroAhead } = this.#options.config
-    const target = Math.min(Math.ceil(needed / step) * step, segment.capacity)
+    const stepEnd = Math.min(Math.ceil(needed / step) * step, segment.capacity)
     this.withSpace(deletesOnly, () => {
+      // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
+      const aheadBytes = this.reserveFile.isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
+      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + aheadBytes))
       const bytes = target - segment.zeroedEnd
       if (bytes <= 0) return
       if (zeroAhead) {
@@ -530,20 +549,8 @@ export class Log {
         this.#unsyncedBytes += bytes
       } else segment.file.allocate(segment.zeroedEnd, bytes)
       segment.zeroedEnd = target
-      this.#prefault(segment)
+      this.images.prefault(segment)
     })
-  }
-
-  /**
-   * Prefaults the active segment's buffer ahead of the log, because allocating and zeroing a 2 MiB page can block the
-   * event loop for milliseconds. Skipped at the start of a segment, to keep small stores small.
-   */
-  #prefault({ number, bytes, zeroedEnd }: Segment): void {
-    const from = Math.max(zeroedEnd, this.#prefaultedTo.segment === number ? this.#prefaultedTo.bytes : 0)
-    if (zeroedEnd < pagesAheadBytes || from >= zeroedEnd + pagesAheadBytes) return
-    const to = Math.min(from + 2 * pagesAheadBytes, bytes.length)
-    takePages(bytes, from, to - from)
-    this.#prefaultedTo = { segment: number, bytes: to }
   }
 
   /**

@@ -165,8 +165,7 @@ async function rewrite(
   const version = hasColdValues ? { version: coldFormatVersion } : {}
   const header = { kind: 'sorted', number, seed, createdAt: 0, storeId, ...version } as const
   const image = new Uint8Array(largeBuffer(Math.min(capacity, segmentBytesMax)))
-  const withSpace = <Result>(allocate: () => Result): Result => allocate()
-  const writer = new SortedWriter({ disk, path: targetPath(target, number), header, image, packs, withSpace })
+  const writer = new SortedWriter({ disk, path: targetPath(target, number), header, image, packs })
   visitAll((record) => void writer.add(record))
   const { minRevision, maxRevision } = await writer.finish()
   writer.segment.file.close()

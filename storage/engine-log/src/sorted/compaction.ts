@@ -424,10 +424,9 @@ class Compaction {
     const version = mayBeCold ? { version: coldFormatVersion } : {}
     const seed = log.randomUint32()
     const header = { kind: 'sorted', number, seed, createdAt: clock.now(), storeId, ...version } as const
-    const withSpace = <Result>(allocate: () => Result): Result => log.withSpace(true, allocate)
     const packs = config.compression === 'zstd'
     const image = log.readsImages ? log.images.take(capacity) : log.windows.take(0)
-    return withSpace(() => new SortedWriter({ disk, path, header, image, capacity, packs, withSpace }))
+    return new SortedWriter({ disk, path, header, image, capacity, packs })
   }
 
   async #finishOutput(): Promise<void> {

@@ -63,6 +63,8 @@ export interface MaintenanceOptions {
   readonly sync: () => Promise<number>
   /** Closes the newest batch to further changes. */
   readonly seal: () => void
+  /** Preallocates some log if the reserve file is gone. */
+  readonly keepSpaceForDeletes: () => Promise<void>
   /** Returns the position, revision and time of the newest batch. */
   readonly appended: () => LogBase
 }
@@ -222,23 +224,17 @@ export class Maintenance {
     inputs: readonly Segment[],
     how: Pick<CompactionOptions, 'order' | 'mover' | 'pause' | 'isStopping'>,
   ): Promise<Compacted> {
-    const { path, disk, log, horizon } = this.#options
+    const { path, disk, log, horizon, keepSpaceForDeletes } = this.#options
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
-    await makeDurableDirectory(disk, directory)
-    await this.#checkpoints.forget()
     const oldestNow = (): number => horizon().revision
-    const { freedBytes, writtenBytes, files } = await compactSegments(
-      {
-        ...this.#options,
-        config: { ...this.#options.config, segmentBytes: log.budget().segmentBytes },
-        directory,
-        ...how,
-        oldestRevision,
-        oldestNow,
-      },
-      inputs,
-    )
+    const { freedBytes, writtenBytes, files } = await log.reserveFile.spendOn(async () => {
+      await makeDurableDirectory(disk, directory)
+      await this.#checkpoints.forget()
+      await keepSpaceForDeletes()
+      const config = { ...this.#options.config, segmentBytes: log.budget().segmentBytes }
+      return compactSegments({ ...this.#options, config, directory, ...how, oldestRevision, oldestNow }, inputs)
+    })
     this.#options.directory.forgetBefore(log.contents.logStart)
     this.#compactions++
     this.#compactedBytes += writtenBytes

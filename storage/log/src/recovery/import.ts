@@ -51,7 +51,6 @@ export async function importLogStore(path: string, options: ImportOptions & { se
           header: { kind: 'sorted', number, seed: randomUint32(), createdAt: clock.now(), storeId },
           image,
           capacity: Math.max(image.length, segmentHeaderBytes + record.recordBytes + sortedFooterBytes),
-          withSpace: (allocate) => allocate(),
         })
       }
       writer.add(record)

@@ -12,7 +12,8 @@
  * Invariant: no view of an image remains in use after it is returned to the pool.
  */
 
-import { freeBuffer, largeBuffer, mappedBuffer } from '@orbitkv/bytes'
+import { MiB } from '@orbitkv/base'
+import { freeBuffer, largeBuffer, mappedBuffer, takePages } from '@orbitkv/bytes'
 import { type Clock, comfortBytes, type Timer } from '@orbitkv/runtime'
 import type { Segment } from './segment.ts'
 
@@ -28,6 +29,9 @@ const trimmedDeadShare = 3 / 4
 /** An unused buffer is freed once the log grows by less than this fraction of a segment between two checks. */
 const growthShareMin = 1 / 16
 const spareCheckMs = 2000
+
+/** The active segment's buffer is prefaulted at least this far beyond the end of the log. This is one huge page. */
+const pagesAheadBytes = 2 * MiB
 
 /** Bytes held by all the pools of this thread. */
 let totalHeldBytes = 0
@@ -47,6 +51,8 @@ export class Images {
   readonly #clock: Clock | undefined
   #spareTimer: Timer | undefined
   #allocations = 0
+  /** How far the active segment's buffer has been prefaulted. */
+  #prefaultedTo = { segment: 0, bytes: 0 }
 
   /**
    * `bytes` is the pooled buffer size; larger buffers are not reused. `bytesMax` limits the memory that full segments
@@ -75,6 +81,18 @@ export class Images {
     if (spare === undefined) return new Uint8Array((this.#allocations++ > 0 ? mappedBuffer : largeBuffer)(this.#bytes))
     totalHeldBytes -= this.#bytes
     return spare
+  }
+
+  /**
+   * Prefaults the active segment's buffer ahead of the log, because allocating and zeroing a 2 MiB page can block the
+   * event loop for milliseconds. Skipped at the start of a segment, to keep small stores small.
+   */
+  prefault({ number, bytes, zeroedEnd }: Segment): void {
+    const from = Math.max(zeroedEnd, this.#prefaultedTo.segment === number ? this.#prefaultedTo.bytes : 0)
+    if (zeroedEnd < pagesAheadBytes || from >= zeroedEnd + pagesAheadBytes) return
+    const to = Math.min(from + 2 * pagesAheadBytes, bytes.length)
+    takePages(bytes, from, to - from)
+    this.#prefaultedTo = { segment: number, bytes: to }
   }
 
   /**

@@ -36,14 +36,7 @@ function recordOf(key: string, value: Uint8Array, revision: number): LogRecord {
 }
 
 function writerOf(disk: SimulatedDisk, capacity: number, imageBytes = capacity): SortedWriter {
-  return new SortedWriter({
-    disk,
-    path,
-    header,
-    image: new Uint8Array(imageBytes),
-    capacity,
-    withSpace: (allocate) => allocate(),
-  })
+  return new SortedWriter({ disk, path, header, image: new Uint8Array(imageBytes), capacity })
 }
 
 interface Written {

@@ -45,8 +45,6 @@ export interface SortedWriterOptions {
   readonly capacity?: number
   /** Whether to compress records into blocks when that saves space. */
   readonly packs?: boolean
-  /** Runs an operation that allocates disk space. May free space and retry it. */
-  readonly withSpace: <Result>(allocate: () => Result) => Result
 }
 
 /** Writes one sorted segment from records supplied in order. Offsets are relative to the segment, except in `#spans`. */
@@ -70,11 +68,8 @@ export class SortedWriter {
   #blockSpan = 0
   readonly #record = new LogRecord()
 
-  readonly #withSpace: SortedWriterOptions['withSpace']
-
-  constructor({ disk, path, header, image, capacity, packs = false, withSpace }: SortedWriterOptions) {
+  constructor({ disk, path, header, image, capacity, packs = false }: SortedWriterOptions) {
     assert(header.kind === 'sorted', 'the header is that of a sorted segment')
-    this.#withSpace = withSpace
     this.#packs = packs
     this.#capacity = capacity ?? image.length
     this.#stepBytes = Math.min(stepBytesMax, image.length / 4)
@@ -165,7 +160,7 @@ export class SortedWriter {
     writeUint64(words, (end + sortedFooter.blockBytes) >>> 2, segment.blockBytes)
     writeUint64(words, (end + sortedFooter.savedBytes) >>> 2, segment.savedBytes)
     words[(end + sortedFooter.checksum) >>> 2] = crc32c(seed, bytes, end, end + sortedFooter.checksum)
-    this.#withSpace(() => segment.file.write(bytes, end, sortedFooterBytes, this.#end))
+    segment.file.write(bytes, end, sortedFooterBytes, this.#end)
     await segment.file.sync()
     segment.end = segment.writtenEnd = segment.zeroedEnd = segment.durableEnd = this.#end
     segment.maxRevision = bounds.maxRevision
@@ -182,7 +177,7 @@ export class SortedWriter {
     const { bytes, seed, file, writtenEnd } = this.segment
     crc32cMany(seed, bytes, this.#spans, this.#spanCount)
     this.#spanCount = 0
-    this.#withSpace(() => file.write(bytes, writtenEnd - this.#from, this.#end - writtenEnd, writtenEnd))
+    file.write(bytes, writtenEnd - this.#from, this.#end - writtenEnd, writtenEnd)
     this.segment.writtenEnd = this.#checkedEnd = this.#end
     if (bytes.length < this.#capacity) this.#from = this.#end
   }
