@@ -34,11 +34,22 @@ describe('closing', () => {
       () => store.delete('k'),
       () => store.getAsync('k'),
       () => store.flush(),
+      () => store.holdFiles(),
       () => store.verify(),
+      () => store.compact(),
+      () => store.compactTo(1),
+      () => store.contentHash(1),
+      () => store.backup('/backups'),
+      () => store.getManyAsync(['k']),
+      () => store.hasAsync('k'),
+      () => store.transact(() => {}),
+      () => store.leases.grant(1000),
+      () => store.leases.keepAlive(1),
+      () => store.leases.revoke(1),
       () => batch.commit(),
       () => snapshot.getAsync('k'),
     ]
-    for (const call of promises) await assert.rejects(async () => call(), refused)
+    for (const call of promises) await assert.rejects(call(), refused)
     snapshot.close()
   })
 

@@ -331,10 +331,9 @@ export class EngineStore extends StoreReader implements Store {
     return this.#watches.watch(keyspace, options, ready)
   }
 
-  flush(): Promise<void> {
+  async flush(): Promise<void> {
     this.assertReadable()
-    if (this.role === 'follower') return this.engine.sync().then(() => {})
-    return this.#writes.settle({ durability: 'always' })
+    await (this.role === 'follower' ? this.engine.sync() : this.#writes.settle({ durability: 'always' }))
   }
 
   async compactTo(revision: number): Promise<void> {
@@ -410,10 +409,10 @@ export class EngineStore extends StoreReader implements Store {
     this.engine.observeSyncs?.(observe)
   }
 
-  holdFiles(): Promise<FilesHold> {
+  async holdFiles(): Promise<FilesHold> {
     this.assertReadable()
-    const held = this.engine.holdFiles?.()
-    return held ?? Promise.reject(engineErrors.not_supported({ engine: this.engine.name, what: 'be copied by files' }))
+    if (this.engine.holdFiles !== undefined) return this.engine.holdFiles()
+    throw engineErrors.not_supported({ engine: this.engine.name, what: 'be copied by files' })
   }
 
   close(): Promise<void> {
