@@ -14,6 +14,7 @@ export {
 export { crc32c, crc32cMany, crc32cTables } from './crc32c.ts'
 export { compileGlob, type Glob } from './glob.ts'
 export {
+  discardPages,
   freeBuffer,
   largeBuffer,
   largeBufferPlacement,

@@ -60,6 +60,14 @@ export function freeBuffer({ buffer }: ArrayBufferView<ArrayBuffer>): void {
   if (!buffer.detached) buffer.transfer(0)
 }
 
+/**
+ * Frees the memory behind a view without detaching it, for a part of a buffer, or for shared memory, which cannot be
+ * detached. The view stays usable, but its contents are then unspecified. Does nothing without the native addon.
+ */
+export function discardPages(bytes: Uint8Array): void {
+  native?.discardPages(bytes)
+}
+
 /** Whether the kernel accepted each placement request for the last large buffer; undefined if none was made. */
 export function largeBufferPlacement(): {
   readonly hugePages: boolean | undefined

@@ -14,6 +14,7 @@ napi_value map_memory(napi_env env, napi_callback_info info);
 napi_value unmap_file(napi_env env, napi_callback_info info);
 napi_value advise(napi_env env, napi_callback_info info);
 napi_value take_pages(napi_env env, napi_callback_info info);
+napi_value discard_pages(napi_env env, napi_callback_info info);
 napi_value resident_bytes(napi_env env, napi_callback_info info);
 napi_value prefer_node(napi_env env, napi_callback_info info);
 napi_value node_of(napi_env env, napi_callback_info info);

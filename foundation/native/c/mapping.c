@@ -504,6 +504,20 @@ static bool whole_pages(const struct bytes *bytes, uintptr_t *from, uintptr_t *t
 }
 
 /**
+ * discardPages(bytes): gives the whole pages of a Uint8Array back to the system. Their contents are lost, but they
+ * remain usable. Best effort.
+ */
+napi_value discard_pages(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  struct bytes bytes;
+  if (!read_arguments(env, info, 1, values)) return NULL;
+  if (!read_bytes(env, values[0], "bytes", &bytes)) return NULL;
+  uintptr_t from, to;
+  if (whole_pages(&bytes, &from, &to)) madvise((void *)from, to - from, MADV_DONTNEED);
+  return NULL;
+}
+
+/**
  * preferNode(buffer, node): prefers a NUMA node for the buffer's pages, and migrates existing ones. Returns false if the
  * node does not exist or the policy cannot be set.
  */

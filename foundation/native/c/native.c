@@ -35,6 +35,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("unmap", unmap_file),
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),
+      FUNCTION("discardPages", discard_pages),
       FUNCTION("residentBytes", resident_bytes),
       FUNCTION("preferNode", prefer_node),
       FUNCTION("nodeOf", node_of),

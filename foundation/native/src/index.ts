@@ -45,6 +45,8 @@ export interface NativeBinding {
    * effort. For a file mapping, only cached pages are mapped, and only for reading.
    */
   takePages(buffer: ArrayBuffer, start: number, length: number): void
+  /** Gives the whole pages of a view back to the system (MADV_DONTNEED). Their contents are lost. Best effort. */
+  discardPages(bytes: Uint8Array): void
   /** How many bytes of a range of a mapping are resident (mincore). `start` must be a multiple of the page size. */
   residentBytes(buffer: ArrayBuffer, start: number, length: number): number
   /** Prefers a NUMA node for the buffer's pages. Returns false if the node does not exist or the policy cannot be set. */
@@ -158,6 +160,7 @@ const functionNames = [
   'unmap',
   'advise',
   'takePages',
+  'discardPages',
   'residentBytes',
   'preferNode',
   'nodeOf',

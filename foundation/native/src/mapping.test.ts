@@ -160,6 +160,16 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     assert.throws(() => addon.takePages(gone, 0, 1), { code: 'ERR_ORBITKV_ARGUMENT' })
   })
 
+  test('discarding frees the whole pages of a view, and keeps every byte around it', { skip: !isLinux }, () => {
+    const buffer = addon.mapMemory(fileBytes)
+    const bytes = new Uint8Array(buffer).fill(7)
+    addon.discardPages(bytes.subarray(100, -100))
+    assert.ok(addon.residentBytes(buffer, 0, fileBytes) <= 2 * 65_536)
+    assert.ok([...bytes.subarray(0, 100), ...bytes.subarray(-100)].every((byte) => byte === 7))
+    addon.unmap(buffer)
+    addon.discardPages(bytes)
+  })
+
   test('prefaulted file pages stay shared with the file, so later writes are visible', {
     skip: !isLinux,
   }, async () => {

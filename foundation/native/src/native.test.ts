@@ -138,6 +138,7 @@ describe('invalid arguments', { skip }, () => {
       ['start', 0],
       ['length', 10],
     ],
+    discardPages: [['bytes', bytes]],
     residentBytes: [
       ['buffer', buffer],
       ['start', 0],
