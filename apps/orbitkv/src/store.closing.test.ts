@@ -53,6 +53,14 @@ describe('closing', () => {
     snapshot.close()
   })
 
+  storeTest('reads through the owner fail, instead of finding no key in the freed memory', async ({ store }) => {
+    await store.put('k', 'v')
+    await store.close()
+    const { owner } = store
+    const calls = [() => owner.get(0, Buffer.from('k'), 0, 1), () => [...owner.range(0, {})], () => owner.count(0)]
+    for (const call of calls) assert.throws(call, { code: 'engine.closed' })
+  })
+
   storeTest('closing twice closes once, and both calls wait for it', async ({ store, disk }) => {
     const hold = disk.holdSyncs()
     const writing = store.put('k', 'v')

@@ -97,6 +97,7 @@ export abstract class LogState {
   protected abstract get isCheckpointing(): boolean
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
+    this.assertOpen()
     if (at >= 0) this.assertKept(at)
     return handOut(this.#reader.get(keyspace, key, start, end, at), this.tiering)
   }
@@ -110,6 +111,7 @@ export abstract class LogState {
   }
 
   async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
+    this.assertOpen()
     if (at >= 0) this.assertKept(at)
     return withFetchedValue(handOut(await readCold(this.#log, this.index, keyspace, key, at), this.tiering))
   }
@@ -160,6 +162,7 @@ export abstract class LogState {
   }
 
   #assertReadable(keyspace: Keyspace, range: Range): void {
+    this.assertOpen()
     if (range.at !== undefined && range.at >= 0) this.assertKept(range.at)
     this.#lostKeys?.assertRangeComplete(keyspace, range, (key, at) =>
       this.#reader.get(keyspace, key, 0, key.length, at),

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { KiB, Random } from '@orbitkv/base'
+import { encodeText, largeBufferPlacement } from '@orbitkv/bytes'
 import { realClock, realDisk } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { applyTo, get, type Operation, openTree, scan, sorted, untilIdle, write } from './tree-suite.ts'
@@ -41,6 +42,23 @@ test('memory stays bounded while the event loop never turns', async (t) => {
   const reopened = await openTree(realDisk(), directory)
   assert.deepEqual(scan(reopened), sorted(model))
   await reopened.close()
+})
+
+const cannotDiscard = (!largeBufferPlacement().isPossible || process.platform !== 'linux') && 'needs the addon on Linux'
+
+test('closing frees the memtables without waiting for a garbage collection', { skip: cannotDiscard }, async () => {
+  const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 1024 * KiB })
+  const putAndView = (key: string) => {
+    write(tree, [[key, 'v'.repeat(256 * KiB)]])
+    return tree.get(encodeText(key), 0, key.length) as Uint8Array
+  }
+  const inSpare = putAndView('a')
+  await tree.flush()
+  const inActive = putAndView('b')
+  const middleBytes = () => [inSpare[128 * KiB], inActive[128 * KiB]]
+  assert.deepEqual(middleBytes(), [0x76, 0x76])
+  await tree.close()
+  assert.deepEqual(middleBytes(), [0, 0], 'discarded pages read as zeros')
 })
 
 test('a kill during flushes and compaction keeps every flushed batch whole', async (t) => {

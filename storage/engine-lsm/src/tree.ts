@@ -8,6 +8,7 @@
  */
 
 import { second } from '@orbitkv/base'
+import { discardPages } from '@orbitkv/bytes'
 import {
   EmptyRanges,
   engineErrors,
@@ -201,6 +202,8 @@ export class LsmTree implements Table {
       await this.#channel.close()
     }
     this.#failOutstanding(engineErrors.closed({ path: this.#context.directory }))
+    // Shared memory does not prompt a garbage collection, so it could stay for as long as the process runs.
+    for (const memtable of [...this.#memtables, this.#spare]) if (memtable !== undefined) discardPages(memtable.bytes)
     await this.#files.close()
   }
 

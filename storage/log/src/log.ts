@@ -10,7 +10,7 @@
  */
 
 import { assert, hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
-import { align8 } from '@orbitkv/bytes'
+import { align8, freeBuffer } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
@@ -81,6 +81,8 @@ export class Log {
   prefaults = false
   /** Whether any segment added so far may hold pointers to cold values. */
   mayHaveColdValues = false
+  /** Whether scans may outlive `close`, which then leaves the segments' memory to the garbage collector. */
+  isReadAfterClose = false
   readonly #options: LogOptions
   /** Indexed by segment number. Removed segments leave holes. */
   readonly segments: (Segment | undefined)[] = []
@@ -114,6 +116,7 @@ export class Log {
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
     this.images = new Images(align8(segmentBytes), keepsImages ? imageBytesMax : 0, options.clock)
     this.images.writtenBytes = () => this.#writtenBytes
+    this.images.active = () => this.#active
     this.windows = new Images(align8(Math.max(windowBytesMin[compression], segmentBytes / windowsPerSegment)))
     this.blocks = new Blocks({ bytesMax: unpackedBytesMax, checksReads: checksums === 'always' })
   }
@@ -459,7 +462,11 @@ export class Log {
 
   close(): void {
     this.publisher?.close()
-    for (const segment of this.inOrder()) segment.close()
+    for (const segment of this.inOrder()) {
+      if (this.isReadAfterClose) segment.mapping = undefined
+      else if (segment.mapping === undefined) freeBuffer(segment.bytes as Uint8Array<ArrayBuffer>)
+      segment.close()
+    }
     this.images.close()
     this.windows.close()
   }

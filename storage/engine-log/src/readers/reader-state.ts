@@ -260,7 +260,7 @@ export class ReaderState {
 
   #closeUnused(): void {
     if (this.#users > 0) return
-    for (const segment of this.#log.inOrder()) segment.mapping = undefined
+    this.#log.isReadAfterClose = true
     void this.engine.close()
   }
 

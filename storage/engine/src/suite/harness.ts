@@ -56,12 +56,18 @@ export function engineTests(open: () => Promise<EngineHarness>): EngineTest {
   return (title, body, needs) => {
     test(title, async (t) => {
       const harness = await open()
+      let { engine } = harness
+      const reopen = async (old: Engine): Promise<Engine> => {
+        harness.check?.(old)
+        engine = await harness.reopen(old)
+        return engine
+      }
       try {
-        if (needs !== undefined && !harness.engine.capabilities[needs]) return t.skip(`the engine lacks ${needs}`)
-        await body(harness.engine, harness)
-        harness.check?.(harness.engine)
+        if (needs !== undefined && !engine.capabilities[needs]) return t.skip(`the engine lacks ${needs}`)
+        await body(engine, { ...harness, reopen })
+        harness.check?.(engine)
       } finally {
-        await harness.engine.close()
+        await engine.close()
       }
     })
   }

@@ -267,16 +267,12 @@ export function logSuite(withEngine: EngineTest): void {
       commit(engine, put('a', '2'), remove('b'))
       assert.equal(await engine.sync(), 2)
       const again = await harness.reopen(engine)
-      try {
-        assert.equal(read(again, 'a'), '2')
-        assert.equal(read(again, 'b'), undefined)
-        assert.deepEqual([again.publishedPosition, again.publishedRevision], [2, 2])
-        assert.deepEqual([find(again, 'a')?.version, find(again, 'a')?.createRevision], [2, 1])
-        assert.equal(read(again, 'b', 1), '1')
-        assert.equal(commit(again, put('c', '1')), 3)
-      } finally {
-        await again.close()
-      }
+      assert.equal(read(again, 'a'), '2')
+      assert.equal(read(again, 'b'), undefined)
+      assert.deepEqual([again.publishedPosition, again.publishedRevision], [2, 2])
+      assert.deepEqual([find(again, 'a')?.version, find(again, 'a')?.createRevision], [2, 1])
+      assert.equal(read(again, 'b', 1), '1')
+      assert.equal(commit(again, put('c', '1')), 3)
     },
     'durable',
   )

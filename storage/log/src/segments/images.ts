@@ -7,13 +7,13 @@
  *
  * A new image costs a page fault per page, so unused (spare) images are reused. Every image after the first is
  * allocated as a memory mapping, since an ordinary allocation of this size triggers a V8 garbage collection. A spare
- * that will not be needed soon is freed, so only a fast-growing log keeps one.
+ * that will not be needed soon is freed, so only a fast-growing log keeps one. So is the unused end of a reused image.
  *
  * Invariant: no view of an image remains in use after it is returned to the pool.
  */
 
 import { MiB } from '@orbitkv/base'
-import { freeBuffer, largeBuffer, mappedBuffer, takePages } from '@orbitkv/bytes'
+import { discardPages, freeBuffer, largeBuffer, mappedBuffer, takePages } from '@orbitkv/bytes'
 import { type Clock, comfortBytes, type Timer } from '@orbitkv/runtime'
 import type { Segment } from './segment.ts'
 
@@ -48,6 +48,8 @@ export class Images {
   roomBytes = (): number => Number.POSITIVE_INFINITY
   /** Bytes appended to the log so far. */
   writtenBytes = (): number => 0
+  /** The segment that receives appends, if any. */
+  active = (): Segment | undefined => undefined
   readonly #clock: Clock | undefined
   #spareTimer: Timer | undefined
   #allocations = 0
@@ -87,8 +89,9 @@ export class Images {
    * Prefaults the active segment's buffer ahead of the log, because allocating and zeroing a 2 MiB page can block the
    * event loop for milliseconds. Skipped at the start of a segment, to keep small stores small.
    */
-  prefault({ number, bytes, zeroedEnd }: Segment): void {
-    const from = Math.max(zeroedEnd, this.#prefaultedTo.segment === number ? this.#prefaultedTo.bytes : 0)
+  prefault(segment: Segment): void {
+    const { number, bytes, zeroedEnd } = segment
+    const from = this.#prefaultedEnd(segment)
     if (zeroedEnd < pagesAheadBytes || from >= zeroedEnd + pagesAheadBytes) return
     const to = Math.min(from + 2 * pagesAheadBytes, bytes.length)
     takePages(bytes, from, to - from)
@@ -161,6 +164,7 @@ export class Images {
     this.#freeSpares()
     totalHeldBytes -= this.heldBytes
     this.#kept.length = 0
+    this.active = () => undefined
   }
 
   /** Schedules the freeing of unused buffers. One is kept for as long as the log grows fast enough to need it soon. */
@@ -170,8 +174,20 @@ export class Images {
     this.#spareTimer = this.#clock?.after(spareCheckMs, () => {
       const isGrowing = this.writtenBytes() - writtenBefore >= this.#bytes * growthShareMin
       this.#freeSpares(isGrowing ? 1 : 0)
-      if (this.#spares.length > 0) this.#expireSpares()
+      if (isGrowing) this.#expireSpares()
+      else this.#freeUnusedEnds()
     })
+  }
+
+  /** A reused image occupies memory up to its capacity, however little its segment holds. */
+  #freeUnusedEnds(): void {
+    for (const { bytes, end } of this.#kept) discardPages(bytes.subarray(end))
+    const active = this.active()
+    if (active !== undefined) discardPages(active.bytes.subarray(this.#prefaultedEnd(active)))
+  }
+
+  #prefaultedEnd({ number, end, zeroedEnd }: Segment): number {
+    return Math.max(end, zeroedEnd, this.#prefaultedTo.segment === number ? this.#prefaultedTo.bytes : 0)
   }
 
   #dropSpares(): void {
