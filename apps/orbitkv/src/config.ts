@@ -24,7 +24,7 @@ const settings = {
     default: 0,
     min: 0,
     max: 2 ** 53 - 1,
-    why: "memory budget of the whole process, from which buffers and caches are sized; 0 means the container's limit in a server, and none in an embedded store",
+    why: "memory budget of the whole process, from which buffers and caches are sized; 0 means the container's limit, which in an embedded store lowers only the sizes left at their defaults",
   }),
   ...storeConfig.settings,
   ...logConfig.settings,

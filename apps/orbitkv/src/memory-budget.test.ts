@@ -5,11 +5,12 @@ import { once } from 'node:events'
 import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { GiB, KiB, MiB } from '@orbitkv/base'
+import { largeBufferPlacement } from '@orbitkv/bytes'
 import { MemoryShare } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openConfig } from './config.ts'
 import { type OpenOptions, open, type Store } from './index.ts'
-import { fitToShare } from './memory-budget.ts'
+import { fitDefaults, fitToShare } from './memory-budget.ts'
 import { smallSegments } from './store-suite.ts'
 
 const value = new Uint8Array(1 * KiB)
@@ -25,6 +26,42 @@ test('a small share lowers default and smaller sizes, keeps raised ones, and a l
   assert.deepEqual([segmentBytes, lsmMemtableBytes, lsmCacheBytes], [16 * MiB, 32 * MiB, 1 * GiB])
   assert.deepEqual(fitToShare(values, 16 * GiB, 6), values)
   assert.doesNotThrow(() => openConfig.parse(fitToShare({ ...values, zeroAheadBytes: 32 * MiB }, 1, 6)))
+})
+
+test('without a budget, a container lowers the default sizes and keeps the chosen ones', (t) => {
+  t.mock.method(process, 'constrainedMemory', () => 384 * MiB)
+  const chosen = { backend: 'lsm_tree', lsmCacheBytes: 100 * MiB } as const
+  const { segmentBytes, lsmMemtableBytes, lsmCacheBytes } = fitDefaults(openConfig.parse(chosen), chosen, 1)
+  assert.deepEqual([segmentBytes, lsmMemtableBytes, lsmCacheBytes], [20 * MiB, 40 * MiB, 100 * MiB])
+})
+
+test('closing frees the log images without waiting for a garbage collection', async () => {
+  const store = await openSmall({})
+  for (let key = 0; key < 40; key++) await store.put(`key${key}`, value)
+  const images = ['key0', 'key39'].map((key) => store.view(key, (bytes) => bytes) as Uint8Array)
+  assert.notEqual(images[0], images[1])
+  await store.close()
+  assert.deepEqual([images[0].length, images[1].length], [0, 0])
+})
+
+/** Discarded pages read as zeros on Linux. */
+const skip = (!largeBufferPlacement().isPossible || process.platform !== 'linux') && 'needs the addon on Linux'
+const pagesWith = (bytes: Uint8Array, byte: number) => bytes.filter((each) => each === byte).length / (4 * KiB)
+
+test('an idle log frees the unused end of a reused image, and goes on writing in it', { skip }, async () => {
+  const clock = new SimulatedClock()
+  const store = await openSmall({ segmentBytes: 1 * MiB, imageBytesMax: 0 }, clock)
+  const put = (key: number, byte: number) => store.put(`key${key}`, new Uint8Array(100 * KiB).fill(byte))
+  for (let key = 0; key < 20; key++) await put(key, 1)
+  await put(20, 2)
+  const image = store.view('key20', (bytes) => bytes) as Uint8Array
+  assert.ok(pagesWith(image, 1) > 200, 'the image holds what its previous segment left')
+  await clock.advanceAwaiting(4000)
+  assert.ok(pagesWith(image, 1) < 33)
+  await put(21, 3)
+  for (const byte of [1, 2, 3]) assert.deepEqual(store.get(`key${18 + byte}`), new Uint8Array(100 * KiB).fill(byte))
+  assert.deepEqual((await store.verify()).faults, [])
+  await store.close()
 })
 
 test('stores of all threads share the budget, until they close or fail to open', async () => {

@@ -2,6 +2,7 @@
 
 import { MiB } from '@orbitkv/base'
 import type { LsmSizes } from '@orbitkv/engine-lsm'
+import { memoryBytes, shareOfBudget } from '@orbitkv/runtime'
 import { type OpenValues, openConfig } from './config.ts'
 
 /** The smallest log segment size. Smaller segments would make too many files. */
@@ -31,6 +32,16 @@ export function fitToShare(values: OpenValues, shareBytes: number, stores: numbe
     // RocksDB has one cache for the whole process.
     rocksdbBlockCacheBytes: fit(values, 'rocksdbBlockCacheBytes', part(stores / 4)),
   }
+}
+
+/**
+ * For a store without a budget: reduces the default sizes to what the container or machine allows. Those in `chosen`
+ * stay as they are.
+ */
+export function fitDefaults(values: OpenValues, chosen: Partial<OpenValues>, stores: number): OpenValues {
+  const fitted = fitToShare(values, shareOfBudget(memoryBytes(), stores), stores)
+  const kept = Object.entries(values).filter(([name]) => chosen[name as keyof OpenValues] !== undefined)
+  return { ...fitted, ...Object.fromEntries(kept) }
 }
 
 /** Returns the LSM buffer sizes as getters, so that they follow changes in the store's share of the memory budget. */

@@ -17,7 +17,7 @@ import { EmbeddedStore, type Store } from './backup.ts'
 import { type OpenValues, openConfig } from './config.ts'
 import { finishConversion } from './convert.ts'
 import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
-import { fitToShare } from './memory-budget.ts'
+import { fitDefaults, fitToShare } from './memory-budget.ts'
 import { type TierOptions, withTiering } from './tiering.ts'
 
 export interface OpenOptions extends Partial<OpenValues> {
@@ -39,8 +39,8 @@ export interface OpenOptions extends Partial<OpenValues> {
    */
   readonly syncOnLoop?: boolean
   /**
-   * The number of stores that are expected to share `memoryBytesMax`. If more are opened, each gets a smaller share.
-   * Default: 1.
+   * The number of stores that are expected to share `memoryBytesMax`, or else the container's memory. With
+   * `memoryBytesMax`, each gets a smaller share if more are opened. Default: 1.
    */
   readonly memoryShares?: number
   /** Warm and cold tiers (docs/operating/tiering.md). */
@@ -100,7 +100,8 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   const given = openConfig.parse({ ...raw })
   await finishConversion(own, path)
   const memory = given.memoryBytesMax === 0 ? undefined : new MemoryShare(given.memoryBytesMax, memoryShares)
-  const values = memory === undefined ? given : fitToShare(given, memory.bytes, memoryShares)
+  const values =
+    memory === undefined ? fitDefaults(given, raw, memoryShares) : fitToShare(given, memory.bytes, memoryShares)
   const engineOptions = {
     disk: own,
     clock,

@@ -14,6 +14,11 @@ const counterKey = 'orbitkv.openStores'
 const openStores = (getEnvironmentData(counterKey) ?? new Int32Array(new SharedArrayBuffer(4))) as Int32Array
 setEnvironmentData(counterKey, openStores)
 
+/** The share of each of this many stores in a budget. */
+export function shareOfBudget(budgetBytes: number, stores: number): number {
+  return Math.floor((budgetBytes * storesFraction) / stores)
+}
+
 export class MemoryShare {
   readonly #budgetBytes: number
   readonly #storesExpected: number
@@ -26,8 +31,7 @@ export class MemoryShare {
   }
 
   get bytes(): number {
-    const stores = Math.max(this.#storesExpected, Atomics.load(openStores, 0))
-    return Math.floor((this.#budgetBytes * storesFraction) / stores)
+    return shareOfBudget(this.#budgetBytes, Math.max(this.#storesExpected, Atomics.load(openStores, 0)))
   }
 
   release(): void {
