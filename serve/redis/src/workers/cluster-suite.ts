@@ -13,6 +13,7 @@ import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtim
 import { ShardHost } from '@orbitkv/shard'
 import { type AckLevel, EngineStore, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
+import { ClientCount } from '../connection/client-count.ts'
 import type { RedisServer } from '../server/options.ts'
 import { TestClient } from '../server/server-suite.ts'
 import { hostRedis } from '../server/start.ts'
@@ -44,15 +45,18 @@ export class TestCluster {
   }))
   /** The acknowledgement levels requested from leaders. */
   readonly levels: AckLevel[] = []
+  /** How long a server takes to accept a new lane. */
+  acceptMs = 0
   readonly #slots = SlotMap.even(2)
   readonly #random = new Random(1)
   readonly #errors: unknown[] = []
   readonly #cutOff = new Set<string>()
   readonly #onCutOff = new Map<string, () => void>()
 
-  static async start(context: TestContext, seed = 1): Promise<TestCluster> {
+  /** The servers named in `workers` are the workers of one node. */
+  static async start(context: TestContext, seed = 1, workers: readonly string[] = []): Promise<TestCluster> {
     const cluster = new TestCluster(seed)
-    for (const name of [...replicas, 'c']) await cluster.#addNode(name)
+    for (const name of [...replicas, 'c']) await cluster.#addNode(name, workers)
     cluster.elect(0, 'a')
     cluster.elect(1, 'b')
     context.after(() => cluster.#close())
@@ -135,7 +139,7 @@ export class TestCluster {
     host.attach(id, stores[id], { role: 'follower', epoch: 0 })
   }
 
-  async #addNode(name: string): Promise<void> {
+  async #addNode(name: string, workers: readonly string[]): Promise<void> {
     const { clock, shards } = this
     const slots = this.#slots
     const network = this.network.host(name)
@@ -157,8 +161,19 @@ export class TestCluster {
       endOfTurn: (run) => void clock.after(0.01, run),
       cluster: {
         slots,
+        ...(workers.includes(name) && {
+          workers: {
+            index: workers.indexOf(name),
+            ids: workers,
+            clientCount: new ClientCount(),
+            hasReplica: () => true,
+          },
+        }),
         map: () => ({ self: name, slots, nodes: nodes(), shards, isCutOff: this.#cutOff.has(name) }),
-        openStream: (node) => network.connect(this.nodes[node].peer),
+        openStream: async (node) => {
+          if (this.acceptMs > 0) await clock.sleep(this.acceptMs)
+          return network.connect(this.nodes[node].peer)
+        },
         isCutOff: () => this.#cutOff.has(name),
         onCutOff: (listener) => void this.#onCutOff.set(name, listener),
         onStream: (handler) => {

@@ -245,6 +245,14 @@ test('messages and key events reach every node once, and settings survive a role
   }
 })
 
+test('a command for all workers waits for one that is slow to accept its lane', async (t) => {
+  const cluster = await TestCluster.start(t, 1, ['a', 'b'])
+  const [client, other] = [await cluster.connect('a'), await cluster.connect('b')]
+  cluster.acceptMs = 1500
+  assert.equal(await ask(client, 'CONFIG SET slowlog-max-len 77', 1800), '+OK')
+  assert.match(await ask(other, 'CONFIG GET slowlog-max-len'), / 77$/)
+})
+
 test('CLUSTER and MOVED name the current leader', async (t) => {
   const cluster = await TestCluster.start(t)
   const client = await cluster.connect('b')

@@ -32,7 +32,7 @@ interface PrivateLane {
 }
 
 const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quorum' }
-/** The timeout for opening a lane. Commands on a shared lane then retry on a new one, until their own deadline. */
+/** The timeout for opening a shared lane to a shard or another node. Commands for a shard then retry on a new one. */
 const openMsMax = 1000
 const stallCheckMs = 1000
 
@@ -62,7 +62,10 @@ export class Lanes implements LaneHost {
   shared(target: number, mode: LaneMode = defaultMode): Lane {
     const known = this.find(target, mode)
     if (known !== undefined && !known.isClosed) return known
-    const lane = new Lane(this.#options.placement.connect(target, openMsMax), this)
+    const { placement, limits } = this.#options
+    // Commands for all workers of this node are not retried, and their failure closes the client's connection.
+    const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
+    const lane = new Lane(placement.connect(target, waitMs), this)
     switchMode(lane, defaultMode, mode)
     this.#shared.set(target * laneModeCount + laneModeOf(mode), lane)
     return lane
