@@ -7,6 +7,7 @@ import { schemas } from '@orbitkv/node'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, parseDocument, Run } from '../support/orbit.ts'
+import { eventually } from '../support/wait.ts'
 
 test('a development cluster serves, refuses peers without a certificate and stops whole', {
   skip: missingOpenssl(),
@@ -31,7 +32,11 @@ test('a development cluster serves, refuses peers without a certificate and stop
   assert.ok((await fetch(`${nodes[0].http}/v1/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
   assert.equal(await (await fetch(`${nodes[1].http}/v1/kv/greeting`)).text(), 'hello')
 
-  const withoutTls = await orbit(['cluster', 'status', '--coordinator', coordinator])
+  // The status names the cause only if the shard has a leader to ask, which it lacks during a handover.
+  const withoutTls = await eventually(async () => {
+    const status = await orbit(['cluster', 'status', '--coordinator', coordinator])
+    return /^shard 0: /m.test(status.stdout) ? status : undefined
+  })
   assert.equal(withoutTls.code, 6)
   assert.match(withoutTls.stdout, /node-2 +up.*shard 0: .*TLS/s)
 

@@ -93,6 +93,8 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
       execFileSync('etcdctl', args, { stdio: 'ignore', env: { ...process.env, ETCDCTL_API: '3' } })
     etcdctl('--endpoints', cluster.etcd.urls[0], 'snapshot', 'save', snapshot)
     await run(0, 'split', '0')
+    // An election that loses its coordinator leaves the shard without a leader until the recovery.
+    await cluster.untilSettled()
     await ask(n1, 'ACL', 'SETUSER', 'ada')
     await etcd.wipe()
     etcdctl('snapshot', 'restore', snapshot, '--data-dir', etcd.data)
@@ -103,6 +105,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await assertKeys(n2)
     await run(0, 'recover', '--peers', `127.0.0.1:${n1.ports.peer}`)
     await runJson(schemas.clusterStatus, 'status', '--wait', '2m')
+    await cluster.untilSettled()
     await runJson(schemas.clusterVerify, 'verify')
   })
 
