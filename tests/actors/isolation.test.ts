@@ -1,7 +1,8 @@
 /** Actor code on a real server: what its slips, crashes and reloads do to the calls around them. */
 
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { randomUUID } from 'node:crypto'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
@@ -75,12 +76,15 @@ test('a stray rejection, a throwing timer and process.exit fail their own call o
 
 test('while a method blocks its process, keys and other actors are served, and it then commits once', async () => {
   const gate = join(folder, 'block')
+  const pid = await actors.get(Unruly, 'blocker').pid()
   const blocked = actors.get(Unruly, 'blocker').block(gate)
   await eventually(() => runsOf(`${gate}.runs`))
   await client.put('key', 'value')
   assert.deepEqual(await Promise.all([1, 2, 3].map(() => actors.get(Unruly, 'other').add())), [1, 2, 3])
   writeFileSync(gate, '')
   assert.deepEqual([await blocked, runsOf(`${gate}.runs`)], [1, 1])
+  // A late alarm of the watchdog can keep new actors away for a moment. The next test needs two in one process.
+  await eventually(async () => (await actors.get(Unruly, randomUUID()).pid()) === pid)
 })
 
 test('an endless loop fails at its deadline, is logged with its line, and a waiting call runs again', async () => {
@@ -147,7 +151,11 @@ test('a runner that the watchdog closes at the very end of a slow load takes cal
 test('--watch reloads ordinary TypeScript outside a project, and keeps the old module if the new one fails', async (t) => {
   const project = join(folder, 'project')
   mkdirSync(join(project, 'lib'), { recursive: true })
-  const setEdition = (text: string) => writeFileSync(join(project, 'lib/index.ts'), text)
+  // In one step, since a pause between truncating and writing the file would cause two reloads.
+  const setEdition = (text: string) => {
+    writeFileSync(join(folder, 'edition'), text)
+    renameSync(join(folder, 'edition'), join(project, 'lib/index.ts'))
+  }
   const edition = (name: string, methods: string) =>
     setEdition(
       `export enum Edition { Name = '${name}' }\nexport interface Shape {}\nexport const more = { ${methods} }`,
