@@ -93,5 +93,6 @@ test('compose forms a cluster, and every dashboard query has data', { skip }, as
     }
     return (await query('sum(up)'))[0] === 3
   })
-  assert.ok((await query('min(orbit_storage_used_bytes)'))[0] > 0)
+  // A scrape that outlasts the short interval fails, and hides its node's series until the next.
+  await eventually(async () => (await query('min(orbit_storage_used_bytes)'))[0] > 0)
 })

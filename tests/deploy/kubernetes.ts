@@ -80,7 +80,9 @@ export async function startKubernetes(t: TestContext, etcdUrl?: string, moreFlag
   daemons.push(apiServer, ...etcd.members)
   await apiServer.start()
   const { helm, kubectl } = tools(directory)
-  await eventually(() => kubectl('create namespace kv'))
+  // It takes requests before it can give a Service an address, or has its default roles.
+  await eventually(() => kubectl('get --raw /readyz'))
+  await kubectl('create namespace kv')
   await kubectl('label namespace kv pod-security.kubernetes.io/warn=restricted')
   return { helm, kubectl, port, caFile, apiServer, token }
 }
