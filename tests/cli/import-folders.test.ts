@@ -11,8 +11,9 @@ import { Random } from '@orbitkv/base'
 import { schemas } from '@orbitkv/node'
 import { ClassicLevel } from 'classic-level'
 import { open } from 'orbitkv'
-import { afterChanges, temporaryFolder } from '../support/files.ts'
-import { orbit, orbitJson, orbitOk, Run, startServer } from '../support/orbit.ts'
+import { temporaryFolder } from '../support/files.ts'
+import { orbit, orbitJson, orbitOk, startServer } from '../support/orbit.ts'
+import { signalImport } from './signals.ts'
 
 interface Summary {
   readonly resumed_at: number
@@ -46,13 +47,10 @@ async function assertImported(path: string): Promise<void> {
 
 /** Interrupts an import into `store` once it has stored something. */
 async function interrupt(source: string, folder: string): Promise<void> {
-  // The directory changes a few times before the first record is stored, and the import may finish before the signal
-  // arrives.
+  // The directory changes a few times before the first record is stored.
   for (let changes = 4; changes < 24; changes += 4) {
-    const run = new Run(['import', source, '--data', 'store'], { folder })
-    await afterChanges(join(folder, 'store', 'log-00'), changes, run.finished)
-    run.child.kill('SIGINT')
-    const { code, stderr } = await run.finished
+    const stop = { folder, log: join(folder, 'store', 'log-00'), changes, signal: 'SIGINT' } as const
+    const { code, stderr } = await signalImport([source, '--data', 'store'], stop)
     assert.equal(code, 130, stderr)
     const printed = new RegExp(`([\\d,]+) records of ${source} imported; run the same command to continue`).exec(stderr)
     if (printed?.[1] !== '0') return
@@ -65,11 +63,8 @@ test(`a killed import resumes after its last key, seed ${seed}`, async (context)
   const folder = temporaryFolder(context).path
   await fillLevel(join(folder, 'level'))
   await (await open(join(folder, 'store'))).close()
-  const random = new Random(seed)
-  const run = new Run(['import', 'level', '--data', 'store'], { folder })
-  await afterChanges(join(folder, 'store', 'log-00'), random.between(3, 12), run.finished)
-  run.child.kill('SIGKILL')
-  await run.finished
+  const [log, changes] = [join(folder, 'store', 'log-00'), new Random(seed).between(3, 12)]
+  await signalImport(['level', '--data', 'store'], { folder, log, changes, signal: 'SIGKILL' })
   await interrupt('level', folder)
   const summary = await orbitJson<Summary>(['import', 'level', '--data', 'store'], schemas.import.fields, { folder })
   assert.ok(summary.resumed_at > 0, 'it restarted at the first record')

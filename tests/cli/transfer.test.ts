@@ -8,8 +8,11 @@ import { Random } from '@orbitkv/base'
 import { differences, schemas } from '@orbitkv/node'
 import { open } from 'orbitkv'
 import { afterChanges, noOrders, ordersFile, temporaryFolder } from '../support/files.ts'
-import { orbit, orbitJson, orbitOk, Run, startServer } from '../support/orbit.ts'
+import { orbit, orbitJson, orbitOk, preferThisProcess, Run, startServer } from '../support/orbit.ts'
 import type { Finished } from '../support/process.ts'
+import { signalImport } from './signals.ts'
+
+preferThisProcess()
 
 interface Summary {
   readonly records: number
@@ -248,10 +251,8 @@ async function importThroughKills(
 ): Promise<number> {
   let resumed = 0
   for (let kills = 0; kills < 8; kills++) {
-    const run = new Run(['import', 'big.csv', '--key', 'id', '--value', 'text', ...args], { folder })
-    await afterChanges(log, random.between(3, 24), run.finished)
-    run.child.kill('SIGKILL')
-    const { stderr, signal } = await run.finished
+    const stop = { folder, log, changes: random.between(3, 24), signal: 'SIGKILL', mayFinish: resumed > 0 } as const
+    const { stderr, signal } = await signalImport(['big.csv', '--key', 'id', '--value', 'text', ...args], stop)
     if (/^continuing big\.csv after record [\d,]+$/m.test(stderr)) resumed++
     if (signal === null) return resumed
   }
@@ -284,11 +285,9 @@ test(`a repeatedly killed import through a server ends with exactly the contents
 })
 
 /** Interrupts an import after its first log writes. */
-async function interrupted(args: readonly string[], folder: string, signal: NodeJS.Signals): Promise<Finished> {
-  const run = new Run(['import', 'big.csv', '--key', 'id', '--value', 'text', '--data', 'store', ...args], { folder })
-  await afterChanges(join(folder, 'store', 'log-00'), 20, run.finished)
-  run.child.kill(signal)
-  return run.finished
+function interrupted(folder: string, signal: NodeJS.Signals): Promise<Finished> {
+  const stop = { folder, log: join(folder, 'store', 'log-00'), changes: 20, signal }
+  return signalImport(['big.csv', '--key', 'id', '--value', 'text', '--data', 'store'], stop)
 }
 
 test('an interrupted import says how to resume, rejects changed options or a changed file, and starts over with --restart', async (context) => {
@@ -297,13 +296,13 @@ test('an interrupted import says how to resume, rejects changed options or a cha
   const file = join(folder.path, 'big.csv')
   const wanted = makeFile(file, 120_000, new Random(seed))
   await (await open(join(folder.path, 'store'))).close()
-  const stopped = await interrupted([], folder.path, 'SIGINT')
+  const stopped = await interrupted(folder.path, 'SIGINT')
   assert.equal(stopped.code, 130, stopped.stderr)
   assert.match(
     stopped.stderr,
     /orbit: interrupted; [\d,]+ records of big\.csv imported; run the same command to continue \(cli\.interrupted\)\n$/,
   )
-  const terminated = await interrupted([], folder.path, 'SIGTERM')
+  const terminated = await interrupted(folder.path, 'SIGTERM')
   assert.equal(terminated.code, 143, terminated.stderr)
   assert.match(terminated.stderr, /^continuing big\.csv after record [\d,]+\norbit: terminated; /)
 
