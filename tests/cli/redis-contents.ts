@@ -9,6 +9,7 @@ import type { RawClient, Reply } from '../redis/resp.ts'
 
 export const seed = Number(process.env.ORBIT_SEED ?? 1)
 const hour = 3_600_000
+const keysAtOnce = 500
 
 export type Command = (string | number)[]
 
@@ -64,12 +65,17 @@ async function readStream(client: RawClient, key: string): Promise<string[]> {
 async function contents(client: RawClient): Promise<Map<string, readonly unknown[]>> {
   const keys = textsOf(await client.call('KEYS', '*')).filter((key) => !key.startsWith('\0orbit\0'))
   const found = new Map<string, readonly unknown[]>()
-  for (const key of keys.sort()) {
-    const type = textOf(await client.call('TYPE', key))
-    if (type === 'none') continue
+  const read = async (key: string, type: string, expiry: string): Promise<void> => {
+    if (type === 'none') return
     const reader = readers[type]
     assert.ok(reader !== undefined, `${key} is a ${type}`)
-    found.set(key, [type, textOf(await client.call('PEXPIRETIME', key)), await reader(client, key)])
+    found.set(key, [type, expiry, await reader(client, key)])
+  }
+  for (let first = 0; first < keys.length; first += keysAtOnce) {
+    const some = keys.slice(first, first + keysAtOnce)
+    const ask = async (name: string) => (await client.pipeline(some.map((key) => [name, key]))).map(textOf)
+    const [types, expiries] = [await ask('TYPE'), await ask('PEXPIRETIME')]
+    await Promise.all(some.map((key, i) => read(key, types[i], expiries[i])))
   }
   return found
 }
@@ -77,7 +83,7 @@ async function contents(client: RawClient): Promise<Map<string, readonly unknown
 export async function assertEqual(target: RawClient, source: RawClient): Promise<number> {
   const wanted = await contents(source)
   const found = await contents(target)
-  assert.deepEqual([...found.keys()], [...wanted.keys()])
+  assert.deepEqual([...found.keys()].sort(), [...wanted.keys()].sort())
   for (const [key, value] of wanted) assert.deepEqual(found.get(key), value, `the key ${key}`)
   return wanted.size
 }
