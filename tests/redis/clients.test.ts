@@ -6,6 +6,7 @@ import { after, before, describe, test } from 'node:test'
 import { Redis } from 'ioredis'
 import { BasicClientSideCache, createClient } from 'redis'
 import { type OurServer, startOurs } from './servers.ts'
+import { isSameTtl } from './ttl.ts'
 
 let ours: OurServer & { readonly errors: unknown[] }
 
@@ -33,9 +34,10 @@ describe('ioredis', () => {
   })
 
   test('values, numbers and expiry', async () => {
+    const startMs = Date.now()
     assert.equal(await client.set('io:a', 'ü', 'EX', 100), 'OK')
     assert.equal(await client.get('io:a'), 'ü')
-    assert.equal(await client.ttl('io:a'), 100)
+    assert.ok(isSameTtl(await client.ttl('io:a'), 100, startMs))
     assert.equal(await client.incrby('io:n', 5), 5)
     assert.equal(await client.get('io:none'), null)
     const bytes = Buffer.from([0, 255, 13, 10])

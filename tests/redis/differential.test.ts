@@ -16,6 +16,7 @@ import { RawClient, type Reply } from './resp.ts'
 import { scriptTable } from './script-table.ts'
 import { missing, type OurServer, type RealRedis, startOurs, startRealRedis } from './servers.ts'
 import { streamTable } from './stream-table.ts'
+import { areSameTtlReplies } from './ttl.ts'
 
 const seed = Number(process.env.ORBIT_SEED ?? 20_240_901)
 const skip = missing('redis-server')
@@ -56,8 +57,10 @@ describe(`replies match a real Redis, ORBIT_SEED=${seed}`, { skip }, () => {
       test(`${name}, RESP${protocol}`, async () => {
         await both(['HELLO', protocol])
         await both(['FLUSHALL'])
+        const startMs = Date.now()
         for (const command of commands) {
           const [theirs, mine] = await both(command)
+          if (areSameTtlReplies(command, mine, theirs, startMs)) continue
           assert.deepEqual(mine, theirs, `the reply to ${JSON.stringify(command)} must match Redis`)
         }
         assert.deepEqual(ours.errors, [])

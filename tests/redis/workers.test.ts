@@ -17,6 +17,7 @@ import { table } from './differential-table.ts'
 import { keyTable } from './key-table.ts'
 import { RawClient, type Reply } from './resp.ts'
 import { missing, type RealRedis, startRealRedis } from './servers.ts'
+import { areSameTtlReplies } from './ttl.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'orbit-workers-'))
 after(() => rmSync(folder, { recursive: true, force: true }))
@@ -142,10 +143,12 @@ describe('replies match a real Redis on keys of one slot', { skip: missing('redi
       const ours = await RawClient.connect(server.port)
       for (const name of parts) {
         await Promise.all([theirs.call('FLUSHALL'), ours.call('FLUSHALL')])
+        const startMs = Date.now()
         for (const command of tables[name] ?? assert.fail(`there is no part ${name}`)) {
           if (shardDependent.test(String(command[0]))) continue
           const tagged = tagKeys(command, tag, await theirs.call('COMMAND', 'GETKEYS', ...command))
           const [expected, found] = await Promise.all([theirs.call(...tagged), ours.call(...tagged)])
+          if (areSameTtlReplies(command, found, expected, startMs)) continue
           assert.deepEqual(found, expected, `${name}: ${JSON.stringify(tagged)}`)
         }
       }
