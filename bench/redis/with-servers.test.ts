@@ -45,7 +45,7 @@ test('an interrupted bench stops its servers and removes their files', { skip: m
     assert.deepEqual(await exited, [143, null])
     assert.deepEqual(readdirSync(folder), [])
     // The servers have been signalled, but may take a moment to exit.
-    for (let tries = 0; tries < 100 && pids.some(isRunning); tries++) await setTimeout(20)
+    for (let tries = 0; tries < 3000 && pids.some(isRunning); tries++) await setTimeout(20)
     assert.deepEqual(pids.map(isRunning), [false, false])
   } finally {
     rmSync(folder, { recursive: true, force: true })

@@ -44,7 +44,8 @@ test('orbit demo', { skip: noChromium }, async (t) => {
       Actors: async () => {
         await page.getByRole('link', { name: /^customer-1 / }).click()
         await page.getByRole('table', { name: 'Reminders' }).waitFor()
-        assert.match(await page.getByLabel('State').inputValue(), /product:\d+/)
+        // A checkout leaves the cart empty until its next item.
+        await eventually(async () => /product:\d+/.test(await page.getByLabel('State').inputValue()))
       },
       Orders: () => stat('Spread', /^0\.\d\d$/),
       Storage: () => stat('Keys', /^[1-9]/),

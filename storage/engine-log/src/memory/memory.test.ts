@@ -145,11 +145,11 @@ test('residentBytesMax is enforced on the native disk', {
   const engine = await openLogEngine(path, { disk, clock, config: { ...config, residentBytesMax } })
   await fill(engine)
   assertAll(engine)
-  // Pages are evicted in background rounds, one second apart. A round also needs real event loop turns to finish.
+  // Pages are evicted in background rounds, one second apart. A round also waits for the thread pool, in real time.
   let details = engine.stats().details
-  for (let tries = 0; tries < 1000 && !((details.releasedBytes as number) > 0); tries++) {
+  for (let tries = 0; tries < 12_000 && !((details.releasedBytes as number) > 0); tries++) {
     clock.advance(1000)
-    await realClock.turn()
+    await realClock.sleep(5)
     details = engine.stats().details
   }
   assert.ok((details.releasedBytes as number) > 0, 'pages were evicted')
