@@ -39,6 +39,12 @@ export class IndexReferences {
     bits[bit >>> 5] = bits[bit >>> 5] | (1 << (bit & 31))
   }
 
+  /** Prefetches a record's bit. */
+  touch(segment: number, offset8: number): number {
+    const bits = this.#bits[segment]
+    return bits === undefined ? 0 : bits[offset8 >>> (unitShift + 5)]
+  }
+
   mayContain(segment: number, offset8: number): boolean {
     const bits = this.#bits[segment]
     if (bits === undefined) return true

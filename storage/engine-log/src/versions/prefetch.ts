@@ -1,14 +1,16 @@
 /**
- * Prefetches what upcoming lookups need: point index slots, records, and their bits in the `Superseded` bitmap. Each
- * pass is a short loop of independent loads, so the CPU overlaps their cache misses; sequential lookups would wait for
- * each in turn.
+ * Prefetches what upcoming lookups need: point index slots, records, and their bits in the `Superseded` and
+ * `IndexReferences` bitmaps. Each pass is a short loop of independent loads, so the CPU overlaps their cache misses;
+ * sequential lookups would wait for each in turn. The fewer instructions a loop has, the more of its misses overlap.
  *
  * Prefetching affects only speed. A `locations` array holds (segment, offset8) pairs.
  */
 
 import type { Change, Keyspace } from '@orbitkv/engine'
 import { type Log, LogRecord, type Segment } from '@orbitkv/log'
+import type { IndexReferences } from '../ordered/index-references.ts'
 import type { PointIndex } from '../point/point-index.ts'
+import type { IndexParts } from './index-parts.ts'
 import type { Superseded } from './superseded.ts'
 import { segmentMask } from './versions.ts'
 
@@ -18,6 +20,7 @@ export const prefetchKeysMax = 64
 export class Prefetch {
   readonly #point: PointIndex
   readonly #superseded: Superseded
+  readonly #references: IndexReferences
   readonly #bytesOf: readonly Uint8Array[]
   readonly #wordsOf: readonly Uint32Array[]
   readonly #record = new LogRecord()
@@ -27,12 +30,13 @@ export class Prefetch {
    * disk.
    */
   beforeRecords: ((locations: Uint32Array, count: number) => void) | undefined
-  /** Sink for the reads of `records`, so that the compiler does not eliminate them. */
+  /** Sink for the prefetching reads, so that the compiler does not eliminate them. */
   touched = 0
 
-  constructor({ bytesOf, wordsOf }: Pick<Log, 'bytesOf' | 'wordsOf'>, point: PointIndex, superseded: Superseded) {
+  constructor({ bytesOf, wordsOf }: Pick<Log, 'bytesOf' | 'wordsOf'>, { point, superseded, references }: IndexParts) {
     this.#point = point
     this.#superseded = superseded
+    this.#references = references
     this.#bytesOf = bytesOf
     this.#wordsOf = wordsOf
   }
@@ -85,20 +89,23 @@ export class Prefetch {
   }
 
   /**
-   * Reads the keys of the records at `locations`, and prefetches what lookups of those keys will read. Takes at most
-   * `prefetchKeysMax` records, none of which may be a range delete.
+   * Takes the superseded records that ordered index entries point to, and prefetches what `VersionReader.newest` needs
+   * to update those entries. Takes at most `prefetchKeysMax` records, none of which may be a range delete.
    */
   keysAt(locations: Uint32Array, count: number): void {
-    this.records(locations, count)
+    this.#lines(locations, count)
     const record = this.#record
+    const newest = this.#locations
     for (let i = 0; i < count; i++) {
       const segment = locations[2 * i] & segmentMask
       const start = locations[2 * i + 1] << 3
       record.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], start)
       const { keyspace, bytes, keyStart, keyBytes } = record
-      this.#locations[2 * i] = this.#point.hashOf(keyspace, bytes, keyStart, keyStart + keyBytes)
+      newest[2 * i] = this.#point.hashOf(keyspace, bytes, keyStart, keyStart + keyBytes)
     }
-    this.#hashed(count)
+    this.#point.bringIn(newest, count)
+    this.#bits(this.#references, newest, count)
+    this.#lines(newest, count)
   }
 
   #hashed(count: number): void {
@@ -107,24 +114,28 @@ export class Prefetch {
     this.records(this.#locations, count)
   }
 
-  /**
-   * Prefetches the first three cache lines of each record, enough for 100 bytes; the hardware prefetcher does the rest.
-   * The first pass touches one line per record: nearly every record is on a different page, so the page walks overlap.
-   */
+  /** Prefetches records, and the bits that tell whether they are superseded. */
   records(locations: Uint32Array, count: number): void {
+    this.#bits(this.#superseded, locations, count)
+    this.#lines(locations, count)
+  }
+
+  #bits(bitmap: Superseded | IndexReferences, locations: Uint32Array, count: number): void {
+    let sum = 0
+    for (let i = 0; i < 2 * count; i += 2) sum ^= bitmap.touch(locations[i] & segmentMask, locations[i + 1])
+    this.touched = sum
+  }
+
+  /** Loads the first three cache lines of each record, enough for 100 bytes. The hardware prefetcher does the rest. */
+  #lines(locations: Uint32Array, count: number): void {
     const wordsOf = this.#wordsOf
     let sum = 0
-    for (let i = 0; i < count; i++) {
-      const segment = locations[2 * i] & segmentMask
-      if (segment !== 0) sum ^= wordsOf[segment][locations[2 * i + 1] << 1]
-    }
-    for (let i = 0; i < count; i++) {
-      const segment = locations[2 * i] & segmentMask
+    for (let i = 0; i < 2 * count; i += 2) {
+      const segment = locations[i] & segmentMask
       if (segment === 0) continue
       const words = wordsOf[segment]
-      const word = locations[2 * i + 1] << 1
-      const last = word + 31 < words.length ? word + 31 : word
-      sum ^= words[word + 15] ^ words[last] ^ this.#superseded.touch(segment, word >>> 1)
+      const word = locations[i + 1] << 1
+      if (word + 32 < words.length) sum ^= words[word] ^ words[word + 16] ^ words[word + 32]
     }
     this.touched = sum
   }

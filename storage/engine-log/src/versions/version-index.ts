@@ -98,7 +98,7 @@ export class VersionIndex {
     this.deletedKeys = new DeletedKeys(parts)
     this.relocation = new Relocation(log, parts)
     this.sortedReplay = new SortedReplay(parts)
-    this.prefetch = new Prefetch(log, this.#point, this.#superseded)
+    this.prefetch = new Prefetch(log, parts)
   }
 
   /** Returns a keyspace's index, creating it if needed. */
