@@ -54,11 +54,22 @@ describe('closing', () => {
   })
 
   storeTest('reads through the owner fail, instead of finding no key in the freed memory', async ({ store }) => {
-    await store.put('k', 'v')
-    await store.close()
     const { owner } = store
-    const calls = [() => owner.get(0, Buffer.from('k'), 0, 1), () => [...owner.range(0, {})], () => owner.count(0)]
-    for (const call of calls) assert.throws(call, { code: 'engine.closed' })
+    const key = Buffer.from('k')
+    await store.put(key, 'v')
+    await store.put('l', 'v')
+    const changes = owner.changes(0)
+    await store.close()
+    const calls = [
+      () => owner.get(0, key, 0, 1),
+      () => [...owner.range(0, {})],
+      () => owner.count(0),
+      () => owner.deletedAt(0, key),
+      () => owner.changes(1),
+      () => changes.next(),
+    ]
+    for (const call of calls) assert.throws(call, { code: 'engine.closed' }, String(call))
+    assert.equal(store.health.status, 'ok')
   })
 
   storeTest('closing twice closes once, and both calls wait for it', async ({ store, disk }) => {

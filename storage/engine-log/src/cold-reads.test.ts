@@ -135,6 +135,24 @@ test('a record truncated during a fetch is not confused with the data that repla
   await engine.close()
 })
 
+test('a read that waits for the disk until the engine has closed fails, instead of finding no key', async () => {
+  const reads: (() => void)[] = []
+  const disk = new SimulatedDisk({
+    schedule: (run, operation) => (operation === 'read' ? reads.push(run) : queueMicrotask(run)),
+  })
+  const engine = await openLogEngine('/store', { disk, config })
+  const key = nthKey(1)
+  appendNumbered(engine, 1, 59)
+  // Once the record is verified, a single read fetches it.
+  engine.get(0, key, 0, key.length, latest)
+  disk.readsAreResident = false
+  const reading = engine.getAsync(0, key, latest)
+  engine.append({ changes: [putChange(0, key, encodeText('new'))], revision: 60, time: 60 })
+  await engine.close()
+  for (const run of reads) run()
+  await assert.rejects(reading, { code: 'engine.closed' })
+})
+
 test('a verified read completes while compaction removes its segment', async () => {
   const disk = new SimulatedDisk()
   const engine = await openLogEngine('/store', { disk, config: { ...config, checksums: 'always' } })

@@ -184,6 +184,7 @@ function guarded(
   fetched: ReadonlySet<string>,
   find: () => LogRecord | undefined,
 ): LogRecord | undefined | ColdPage {
+  log.assertReadable()
   index.records.guard = (segment, offset8) => {
     const cold = coldKey(log, segment, offset8 << 3)
     if (cold !== undefined && !fetched.has(`${cold.segment}:${cold.offset}`)) throw cold

@@ -103,6 +103,7 @@ export abstract class LogState {
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
+    this.assertOpen()
     return this.#reader.deletedAt(keyspace, key)
   }
 

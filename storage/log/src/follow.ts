@@ -47,6 +47,7 @@ export class LogFollower implements IterableIterator<CommittedBatch> {
 
   next(): IteratorResult<CommittedBatch, undefined> {
     const { log } = this.#options
+    log.assertReadable()
     const published = this.#options.publishedPosition()
     while (this.#position < published) {
       let segment = log.segments[this.#segment]

@@ -100,6 +100,7 @@ export class Log {
   #unsyncedBytes = 0
   #writtenBytes = 0
   #poison: string | undefined
+  #isFreed = false
   readonly reserveFile: ReserveFile
   /** Whether the last attempt to allocate disk space succeeded. */
   #didAllocate = true
@@ -460,7 +461,13 @@ export class Log {
     await writeDurableWatermark(this.#options.disk, this.directory, this.#durable)
   }
 
+  /** Throws once `close` has freed the segments' memory, in which a read would find no key, or apparent damage. */
+  assertReadable(): void {
+    if (this.#isFreed) throw engineErrors.closed({ path: this.directory })
+  }
+
   close(): void {
+    this.#isFreed = !this.isReadAfterClose
     this.publisher?.close()
     for (const segment of this.inOrder()) {
       if (this.isReadAfterClose) segment.mapping = undefined

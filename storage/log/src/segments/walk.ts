@@ -18,6 +18,7 @@ export function* walkBatches(
   position: number,
   isDamaged: boolean,
 ): Iterable<{ segment: Segment; head: BatchHead }> {
+  log.assertReadable()
   const from = directory.before('position', position + 1) ?? directory.first()
   if (from === undefined) return
   const head = newBatchHead()
