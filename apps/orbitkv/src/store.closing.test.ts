@@ -59,6 +59,8 @@ describe('closing', () => {
     await store.put(key, 'v')
     await store.put('l', 'v')
     const changes = owner.changes(0)
+    const scan = owner.range(0, {})[Symbol.iterator]()
+    scan.next()
     await store.close()
     const calls = [
       () => owner.get(0, key, 0, 1),
@@ -67,6 +69,7 @@ describe('closing', () => {
       () => owner.deletedAt(0, key),
       () => owner.changes(1),
       () => changes.next(),
+      () => scan.next(),
     ]
     for (const call of calls) assert.throws(call, { code: 'engine.closed' }, String(call))
     assert.equal(store.health.status, 'ok')

@@ -88,6 +88,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   next(): IteratorResult<LogRecord> {
     const index = this.#index
     const { reader } = this.#versions
+    this.#versions.assertReadable()
     if (!this.isOpen) this.#open()
     while (this.#left > 0) {
       if (this.#changes !== index.changeCount) this.#reposition()

@@ -101,6 +101,11 @@ export class VersionIndex {
     this.prefetch = new Prefetch(log, parts)
   }
 
+  /** See `Log.assertReadable`. */
+  assertReadable(): void {
+    this.#log.assertReadable()
+  }
+
   /** Returns a keyspace's index, creating it if needed. */
   space(keyspace: Keyspace): KeyspaceIndex {
     const present = this.#spaces.get(keyspace)
