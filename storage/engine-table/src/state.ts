@@ -68,6 +68,7 @@ export class TableState implements Sources {
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
+    this.assertOpen()
     const id = idOf(key, 0, key.length)
     const pending = this.overlay.find(keyspace, id, latestView)
     const newest = pending?.version ?? this.stored.newest(keyspace, key, 0, key.length)
