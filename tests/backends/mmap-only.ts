@@ -5,6 +5,8 @@ export const mmapOnlyFiles: readonly string[] = [
   'store.readers.',
   // The files, checkpoints and recovery of the log engine.
   'store.opening.',
+  // Sorted segments on a full simulated disk. It runs its other cases on `lsm_tree` itself.
+  'store.reserve.',
 ]
 
 /** Patterns of test names. */
