@@ -22,7 +22,8 @@ function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-
 
 test('the golden store opens whole, and its pending message is delivered', async (t) => {
   const clock = new SimulatedClock(goldenTime + 1000)
-  await using actors = await openActors(copyOfFixture(t), { actors: [Counter, Golden], store: { clock } })
+  const actors = await openActors(copyOfFixture(t), { actors: [Counter, Golden], store: { clock } })
+  t.after(() => actors.close())
   assert.equal(await actors.get(Golden, 'g', { idempotencyKey: 'k' }).fill(), 'filled')
   const { state, version, reminders, deadLetters } = await actors.inspect(Golden, 'g')
   assert.deepEqual([state, version, reminders[0].at], [{ fills: 1 }, 2, goldenTime + day])
@@ -40,7 +41,8 @@ test('the golden store opens whole, and its pending message is delivered', async
 test('a state has the bytes that the format page shows, and a newer format is refused', async (t) => {
   const path = copyOfFixture(t)
   const key = Buffer.from('3c87636f756e746572006100', 'hex')
-  await using actors = await openActors(path, { actors: [Counter], store: { clock: new SimulatedClock(goldenTime) } })
+  const actors = await openActors(path, { actors: [Counter], store: { clock: new SimulatedClock(goldenTime) } })
+  t.after(() => actors.close())
   const { owner } = actors.store
   assert.equal(Buffer.from(copyValue(owner.get(352, key, 0, key.length)!)).toString('hex'), '01310a7b226e223a327d')
   owner.write([putChange(352, key, Buffer.of(3))])
@@ -50,7 +52,8 @@ test('a state has the bytes that the format page shows, and a newer format is re
 test('the golden store of format 2 opens whole, and its interrupted attempts count', async (t) => {
   const clock = new SimulatedClock(goldenTime + 1000)
   const options = { actors: [Lobby], store: { clock }, onError: () => {} }
-  await using actors = await openActors(copyOfFixture(t, 'actors-v2'), options)
+  const actors = await openActors(copyOfFixture(t, 'actors-v2'), options)
+  t.after(() => actors.close())
   const firstBytes = (keyspace: number) =>
     Array.from(actors.store.owner.range(keyspace, {}), (record) =>
       Buffer.from(copyValue(record)).toString('latin1', 0, 1),

@@ -143,16 +143,22 @@ function readsOf(store: Store, model: Model): (() => void)[] {
   ]
 }
 
+async function withStore(path: string, use: (store: Store) => unknown): Promise<void> {
+  const store = await open(path, settings)
+  try {
+    await use(store)
+  } finally {
+    await store.close()
+  }
+}
+
 async function backUpAndRestore(path: string, model: Model): Promise<boolean> {
   const [repository, restored] = [newDirectory(), newDirectory()]
-  const isBackedUp = await succeeds(async () => {
-    await using store = await open(path, settings)
-    await store.backup(repository)
-  }, [...damageCodes, 'engine.read_only', 'backup.source_damaged'])
+  const backUp = () => withStore(path, (store) => store.backup(repository))
+  const isBackedUp = await succeeds(backUp, [...damageCodes, 'engine.read_only', 'backup.source_damaged'])
   if (!isBackedUp) return false
   await restore(repository, restored)
-  await using store = await open(restored, settings)
-  assert.deepEqual([stateOf(store), store.health.status], [model, 'ok'])
+  await withStore(restored, (store) => assert.deepEqual([stateOf(store), store.health.status], [model, 'ok']))
   return true
 }
 
@@ -169,20 +175,21 @@ async function checkCell(path: string, model: Model): Promise<void> {
   assert.ok(isBackedUp || faults.length > 0, 'a store that verifies is backed up')
 
   let failedReads = 0
-  const opens = await succeeds(async () => {
-    await using store = await open(path, settings)
+  const readAll = async (store: Store) => {
     for (const read of readsOf(store, model)) failedReads += Number(!(await succeeds(read)))
     if (failedReads > 0) assert.equal(store.health.status, 'damaged')
     if (faults.length === 0) await store.put('new', 'value')
-  })
+  }
+  const opens = await succeeds(() => withStore(path, readAll))
   if (faults.length === 0) return assert.deepEqual([opens, failedReads], [true, 0], 'a store that verifies can be read')
 
-  await using repaired = await open(target, settings)
-  const state = stateOf(repaired)
-  if (repair.lost.length === 0) assert.deepEqual(state, model, 'a repair that reports no loss has none')
-  if (opens && failedReads === 0) assert.deepEqual(state, model, 'a repair keeps what could be read')
-  await repaired.put('new', 'value')
-  assert.deepEqual([(await repaired.verify()).faults, repaired.health.status], [[], 'ok'])
+  await withStore(target, async (repaired) => {
+    const state = stateOf(repaired)
+    if (repair.lost.length === 0) assert.deepEqual(state, model, 'a repair that reports no loss has none')
+    if (opens && failedReads === 0) assert.deepEqual(state, model, 'a repair keeps what could be read')
+    await repaired.put('new', 'value')
+    assert.deepEqual([(await repaired.verify()).faults, repaired.health.status], [[], 'ok'])
+  })
 }
 
 /** The first file of each kind that holds state. */

@@ -36,41 +36,44 @@ async function flipMarker(path: string, marker: Buffer): Promise<void> {
     const names = globSync(`${path}/table/*`).filter(hasMarker)
     return names.length === 1 ? names[0] : undefined
   })
-  await using file = await openFile(name, 'r+')
+  const file = await openFile(name, 'r+')
   await file.write(Uint8Array.of(marker[0]! ^ 1), 0, 1, readFileSync(name).indexOf(marker))
+  await file.close()
 }
 
 for (const backend of tableBackends) {
   describe(backend, () => {
-    test('repair loses only the keys around a flipped bit, and says which', async () => {
+    test('repair loses only the keys around a flipped bit, and says which', async (t) => {
       const { path, store, marker } = await filled(backend)
       await store.close()
       await flipMarker(path, marker)
       const target = newDirectory()
       const { lost } = await repairStore(path, { target, config })
-      await using repaired = await open(target, config)
+      const repaired = await open(target, config)
+      t.after(() => repaired.close())
       const missing = keys.filter((key) => repaired.get(key) === undefined)
       assert.ok(missing.includes(keyOf(1000)) && missing.length <= 80, `${missing.length} keys are lost`)
       const [after, before] = [lost[0]!.keys!.after!, lost[0]!.keys!.before!].map((key) => Buffer.from(key).toString())
       assert.ok(lost.length === 1 && missing.every((key) => key > after && key < before), `${after} to ${before}`)
     })
 
-    test('repair needs no manifest or root', async () => {
+    test('repair needs no manifest or root', async (t) => {
       const { path, store } = await filled(backend)
       await store.close()
       for (const file of globSync(`${path}/{orbit.json,table/{manifest,MANIFEST-*,OPTIONS-*,root}}`)) rmSync(file)
       const target = newDirectory()
       assert.deepEqual((await repairStore(path, { target, config })).lost, [])
-      await using repaired = await open(target, config)
+      const repaired = await open(target, config)
+      t.after(() => repaired.close())
       assert.equal([...repaired.range()].length, keys.length)
     })
 
-    test('the scrub finds damage that a cache hides, and backups then refuse', async () => {
+    test('the scrub finds damage that a cache hides, and backups then refuse', async (t) => {
       // Only the wait for the next pass is shortened.
       const after = (ms: number, run: () => void) => realClock.after(ms > 60_000 ? 50 : ms, run)
       const clock = Object.assign(Object.create(realClock), { after })
       const { path, store, marker } = await filled(backend, { clock, scrubEveryMs: 20 * 86_400_000 })
-      await using _ = store
+      t.after(() => store.close())
       await eventually(() => store.stats().details.scrubbedBytes)
       assert.equal(store.health.status, 'ok')
       await flipMarker(path, marker)
@@ -80,7 +83,7 @@ for (const backend of tableBackends) {
   })
 }
 
-test('rocksdb: a MANIFEST record whose type is damaged is reported, and repair loses nothing', async () => {
+test('rocksdb: a MANIFEST record whose type is damaged is reported, and repair loses nothing', async (t) => {
   const { path, store } = await filled('rocksdb')
   await store.close()
   const [file] = globSync(`${path}/table/MANIFEST-*`) as [string]
@@ -97,7 +100,8 @@ test('rocksdb: a MANIFEST record whose type is damaged is reported, and repair l
   }
   const target = newDirectory()
   assert.deepEqual((await repairStore(path, { target, config })).lost, [])
-  await using repaired = await open(target, config)
+  const repaired = await open(target, config)
+  t.after(() => repaired.close())
   assert.equal([...repaired.range()].length, keys.length)
 })
 

@@ -65,11 +65,13 @@ for (const backend of backends) {
 
 test('a backup goes to Azure and is restored from there', { skip }, async (t) => {
   const { root, data } = directories(t)
-  await using store = await openTiered(data, undefined)
+  const store = await openTiered(data, undefined)
+  t.after(() => store.close())
   await fill(store)
   await store.backup('azure://data/backups')
   await restore('azure://data/backups', `${root}/restored`)
-  await using restored = await openTiered(`${root}/restored`, undefined)
+  const restored = await openTiered(`${root}/restored`, undefined)
+  t.after(() => restored.close())
   await assertWhole(restored)
 })
 

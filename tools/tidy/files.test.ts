@@ -39,7 +39,11 @@ export function checkLeftovers(files: readonly SourceFile[]): string[] {
     const printed = mayPrint
       ? []
       : linesMatching(file, /\bconsole\.\w+\(/, 'writes to the console; only apps, tools and benchmarks may')
-    return [...marks, ...inCode, ...printed]
+    // Benchmarks run only on the pinned Node.
+    const tooNew = file.path.startsWith('bench/')
+      ? []
+      : linesMatching(file, /^\s*(await )?using \w+ =/, 'declares with `using`, which Node 22 cannot parse')
+    return [...marks, ...inCode, ...printed, ...tooNew]
   })
 }
 
@@ -67,7 +71,7 @@ test('canary: a file without a header and an oversized file are found', () => {
 
 test('canary: leftovers are found', () => {
   const bad = ['// TODO', 'test.only(1)', '  debugger', 'x as any', '// @ts-ignore', 'assert.rejects(f)']
-  for (const line of [...bad, 'console.log(1)']) {
+  for (const line of [...bad, 'console.log(1)', 'await using store = await open()']) {
     assert.equal(checkLeftovers([fileNamed('storage/a/src/a.ts', line)]).length, 1, line)
   }
   const fine = ['await assert.rejects(f)', '// has any', 'const only = 1']

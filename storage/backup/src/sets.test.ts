@@ -13,11 +13,12 @@ test('a former leader loses its backups only if all of them are readable and sup
   const { vault, disk, clock } = fixture
   const members = []
   for (const path of ['/former', '/current']) {
-    await using store = await fixture.openAt(path)
+    const store = await fixture.openAt(path)
     await store.put('key', 'value')
     const { manifest } = await backUp(store, { vault, disk, clock, kind: 'full', bytesPerSecond: 0 })
     members.push({ set: 'set', shard: 0, directory: 'shard-0', storeId: manifest!.storeId })
     clock.stepWall(hour)
+    await store.close()
   }
   const [former, current] = members
   const damaged = manifestKey(former.storeId, 2)
