@@ -22,6 +22,8 @@ const program = `
 
 function largestBytes(...extraFlags: string[]): number {
   const flags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning', '--input-type=module']
+  // V8 may otherwise decide to allocate the survivors in the old generation, after which the young one stops growing.
+  flags.push('--no-allocation-site-pretenuring')
   return Number(execFileSync(process.execPath, [...flags, ...extraFlags, '--eval', program], { env: {} }))
 }
 
