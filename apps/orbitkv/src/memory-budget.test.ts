@@ -35,6 +35,15 @@ test('without a budget, a container lowers the default sizes and keeps the chose
   assert.deepEqual([segmentBytes, lsmMemtableBytes, lsmCacheBytes], [20 * MiB, 40 * MiB, 100 * MiB])
 })
 
+test('a store that is opened in a container without a budget gets the lowered sizes', async (t) => {
+  t.mock.method(process, 'constrainedMemory', () => 384 * MiB)
+  const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock() })
+  t.after(() => store.close())
+  await store.put('key', value)
+  const imageBytes = store.view('key', (image) => image.length)
+  assert.equal(imageBytes, 24 * MiB)
+})
+
 test('closing frees the log images without waiting for a garbage collection', async () => {
   const store = await openSmall({})
   for (let key = 0; key < 40; key++) await store.put(`key${key}`, value)
@@ -71,8 +80,9 @@ test('stores of all threads share the budget, until they close or fail to open',
   assert.equal(share.bytes, 3 * MiB)
   const code = `import('${import.meta.resolve('@orbitkv/runtime')}').then(({ MemoryShare }) => {
     const share = new MemoryShare(${12 * MiB})
-    require('node:worker_threads').parentPort.postMessage(share.bytes)
+    const { bytes } = share
     share.release()
+    require('node:worker_threads').parentPort.postMessage(bytes)
   })`
   assert.deepEqual(await once(new Worker(code, { eval: true }), 'message'), [2 * MiB])
   await store.close()
