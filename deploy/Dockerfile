@@ -1,4 +1,4 @@
-# From the root of the repository: docker build -f deploy/Dockerfile -t orbitkv:0.1.0 .
+# From the root of the repository: docker build -f deploy/Dockerfile -t orbitkv:local .
 
 FROM node:24-bookworm AS build
 WORKDIR /src

@@ -149,7 +149,6 @@ async function buildAssets(one) {
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  // To stderr: as `prepack` this runs within `npm pack --json`, whose standard output is read by programs.
   const print = console.error
   await runTool(async () => {
     const only = process.argv[2]

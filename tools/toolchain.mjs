@@ -113,7 +113,6 @@ export function npmCommand() {
  * @typedef {object} WorkspacePackage
  * @property {string} folder relative to the root, such as `storage/engine`
  * @property {string} name
- * @property {boolean} isPrivate
  * @property {boolean} hasSource whether src/index.ts exists
  * @property {string[]} needs names of the workspace packages it depends on
  */
@@ -133,7 +132,6 @@ export function workspacePackages() {
   const packages = [...manifests].map(([folder, manifest]) => ({
     folder,
     name: manifest.name,
-    isPrivate: manifest.private === true,
     hasSource: existsSync(join(root, folder, 'src', 'index.ts')),
     needs: Object.keys(manifest.dependencies ?? {}).filter((name) => names.has(name)),
   }))

@@ -2,7 +2,7 @@
 name: orbitkv
 
 x-node: &node
-  image: orbitkv:0.1.0
+  image: orbitkv:local
   pull_policy: never
   restart: unless-stopped
   stop_grace_period: 30s

@@ -46,10 +46,9 @@ function resourcesOf(manifests: string): Resource[] {
   return parseAllDocuments(manifests).map((document) => document.toJS())
 }
 
-test('the chart and the compose file name the version of the package', () => {
+test('the chart names the version of the package', () => {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
   assert.equal(parse(readFileSync(join(chart, 'Chart.yaml'), 'utf8')).appVersion, version)
-  assert.ok(readFileSync(join(root, 'deploy/compose/compose.yaml'), 'utf8').includes(`image: orbitkv:${version}\n`))
 })
 
 test('bad values fail at render and name the field', { skip: noHelm }, async (t) => {

@@ -10,7 +10,7 @@ import { createInterface } from 'node:readline'
 import { after, before, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
 import { importsOf } from '../../tools/tidy/repository.ts'
-import { pinnedNode, readJson, root } from '../../tools/toolchain.mjs'
+import { pinnedNode, readJson, root, toolEnvironment } from '../../tools/toolchain.mjs'
 import { npmOutput, output } from './npm.ts'
 
 const node = pinnedNode()
@@ -19,6 +19,19 @@ const subpaths = Object.keys(readJson(join(root, 'apps/orbitkv/package.json')).e
 const entryPoints = [...subpaths, './level']
   .filter((path) => path !== './package.json')
   .map((path) => `orbitkv${path.slice(1)}`)
+
+const typedProgram = `
+  import { jsonOf, open, utf8 } from 'orbitkv'
+  import { OrbitLevel } from 'orbitkv/level'
+  export const store = await open('./typed')
+  export const value: Uint8Array | undefined = store.get('key')
+  // @ts-expect-error a key is text or bytes
+  await store.put({}, 'Ada')
+  const users = store.keyspace('users', { key: utf8, value: jsonOf<{ age: number }>(), indexes: { byAge: { by: (user) => user.age } } })
+  export const oldest: number | undefined = users.index('byAge').get(36)?.value.age
+  // @ts-expect-error it has no such index
+  users.index('byName')
+  export const found: object | undefined = await new OrbitLevel<string, object>('./level', { valueEncoding: 'json' }).get('key')`
 
 /** `specifier` returns what to pass to `npm install`. */
 export function installedSuite(specifier: (folder: string) => Promise<string>): void {
@@ -70,12 +83,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
   test('every entry point can be required and has types', async () => {
     const loads = `${JSON.stringify(entryPoints)}.every((name) => Object.keys(require(name)).length > 0)`
     assert.equal(await output(node, ['--input-type=commonjs', '-p', loads], folder, env), 'true\n')
-    const program = [
-      ...entryPoints.map((name, index) => `export * as entry${index} from '${name}'`),
-      `import { open } from 'orbitkv'`,
-      `export const store = await open('./typed')`,
-      `export const value: Uint8Array | undefined = store.get('key')`,
-    ]
+    const program = [...entryPoints.map((name, index) => `export * as entry${index} from '${name}'`), typedProgram]
     writeFileSync(join(folder, 'typed.ts'), program.join('\n'))
     const flags = ['--strict', '--declaration', '--noEmit', '--module', 'nodenext', '--types', 'node']
     const compiler = join(root, 'node_modules/typescript/bin/tsc')
@@ -123,13 +131,16 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     }
     const program = `import { OrbitLevel } from 'orbitkv/level'; import { statSync } from 'node:fs'
       for (const name of ['orders.proto', 'orders.toml']) statSync(new URL(import.meta.resolve('orbitkv/' + name)))
-      const db = new OrbitLevel('./level'); await db.put('a', '1'); console.log(await db.get('a')); await db.close()`
-    assert.equal(await evaluate(program), '1\n')
+      const db = new OrbitLevel('./level'); await db.put('a', '1'); console.log(await db.get('a')); await db.close()
+      const store = await (await import('orbitkv')).open('./level'); console.log(store.has('a')); await store.close()`
+    assert.equal(await evaluate(program), '1\ntrue\n')
   })
 
   test('the command has two names and finds its assets', async () => {
     const { version } = readJson(join(root, 'package.json'))
     assert.equal(await output(command('orbitkv'), ['--version'], folder, env), `orbit ${version}\n`)
+    const viaNpx = await npmOutput(['exec', '--no', '--', 'orbit', '--version'], folder, toolEnvironment(node))
+    assert.equal(viaNpx, `orbit ${version}\n`)
     assert.match(await orbit('plan', '--preset', 'orbit-1pb'), /nodes/)
   })
 

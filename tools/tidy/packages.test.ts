@@ -1,6 +1,6 @@
 /**
- * Tidy rules for packages: each has the required files and manifest fields, all share one version, the lockfile matches the
- * manifests, and every third-party dependency has a documented reason.
+ * Tidy rules for packages: each has the required files and manifest fields, none is published by itself, the lockfile matches
+ * the manifests, and every third-party dependency has a documented reason.
  */
 
 import assert from 'node:assert/strict'
@@ -21,14 +21,15 @@ const nodeRange = '>=22.18.0'
 const license = 'Apache-2.0'
 
 export function checkPackages(packages: readonly Package[], exists: (path: string) => boolean): string[] {
-  const versions = new Map(packages.map(({ manifest }) => [manifest.name, manifest.version]))
+  const own = new Set(packages.map(({ manifest }) => manifest.name))
   return packages.flatMap(({ folder, manifest }) => {
     const problems = filesOfAPackage.filter((name) => !exists(`${folder}/${name}`)).map((name) => `has no ${name}`)
     if (manifest.engines?.node !== nodeRange) problems.push(`engines.node is not ${nodeRange}`)
     if (manifest.license !== license) problems.push(`its license is not ${license}`)
+    if (manifest.private !== true) problems.push('is not private')
+    if (manifest.version !== undefined) problems.push("has a version; the only one is in the root's package.json")
     for (const [name, range] of Object.entries(manifest.dependencies ?? {})) {
-      const version = versions.get(name)
-      if (version !== undefined && version !== range) problems.push(`wants ${name} ${range}, which is at ${version}`)
+      if (own.has(name) && range !== '*') problems.push(`wants ${name} ${range} instead of *`)
     }
     return problems.map((problem) => `${folder}: ${problem}`)
   })
@@ -93,16 +94,14 @@ test('canary: an incomplete package, a stale lockfile and an undocumented depend
     folder: 'storage/right',
     manifest: {
       name: 'right',
-      version: '2.0.0',
+      private: true,
       license,
       engines: { node: nodeRange },
       dependencies: { left: '1.0.0' },
     },
   }
-  assert.equal(checkPackages([left], () => false).length, filesOfAPackage.length + 2)
-  assert.deepEqual(checkPackages([left, right], () => true).slice(2), [
-    'storage/right: wants left 1.0.0, which is at 2.0.0',
-  ])
+  assert.equal(checkPackages([left], () => false).length, filesOfAPackage.length + 4)
+  assert.deepEqual(checkPackages([left, right], () => true).slice(4), ['storage/right: wants left 1.0.0 instead of *'])
   assert.equal(checkLockfile({ packages: { 'storage/right': {} } }, [right]).length, 1)
   assert.deepEqual(checkReasons('| `gone` | x |', [right]).length, 2)
 })

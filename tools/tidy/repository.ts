@@ -23,7 +23,7 @@ export interface SourceFile {
 
 export interface Manifest {
   readonly name: string
-  readonly version: string
+  readonly version?: string
   readonly private?: boolean
   readonly license?: string
   readonly engines?: Readonly<Record<string, string>>

@@ -1,12 +1,16 @@
-/** The version of this package, from its package.json. */
+/** OrbitKV's version, which only the root's package.json holds. */
 
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
+import { assert } from '@orbitkv/base'
 
-interface Manifest {
-  readonly version: string
+/** The root is at another depth in the installed package than in a checkout. The manifests below it have no version. */
+function findVersion(folder: URL): string {
+  const path = new URL('package.json', folder)
+  const manifest: { version?: string } = existsSync(path) ? JSON.parse(readFileSync(path, 'utf8')) : {}
+  if (manifest.version !== undefined) return manifest.version
+  const parent = new URL('..', folder)
+  assert(parent.href !== folder.href, 'a package.json above this file has a version')
+  return findVersion(parent)
 }
 
-// The same relative path works from src and from dist.
-const manifest = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8')) as Manifest
-
-export const version = manifest.version
+export const version: string = findVersion(new URL('..', import.meta.url))
