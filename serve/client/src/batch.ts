@@ -20,7 +20,7 @@ import {
   writeOperation,
 } from '@orbitkv/wire'
 import { jsonOf, type Response } from './channel.ts'
-import { decodeBytes, encodeBytes, type JsonEntry, type NamedKeyspace } from './encoding.ts'
+import { alignedCopy, decodeBytes, encodeBytes, type JsonEntry, type NamedKeyspace } from './encoding.ts'
 import { clientErrors, type ErrorBody, ServerError } from './errors.ts'
 import { type Attempt, mayHaveRun, retry, wasNotRun } from './retry.ts'
 import { isStrong, type Transport } from './transport.ts'
@@ -219,7 +219,9 @@ interface JsonResult {
 }
 
 function packedResultsIn({ body }: Response): PackedResult[] {
-  return readResults(body)
+  return readResults(body).map((result) =>
+    typeof result === 'object' && 'value' in result ? { ...result, value: alignedCopy(result.value) } : result,
+  )
 }
 
 function jsonResultsIn(response: Response): PackedResult[] {

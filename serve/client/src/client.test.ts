@@ -1,13 +1,14 @@
 /** The client against a healthy server. */
 
 import assert from 'node:assert/strict'
+import { Agent } from 'node:https'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MiB, Random, seedsFor } from '@orbitkv/base'
 import { u64, utf8 } from '@orbitkv/codecs'
 import { collect, openShards, type Shards, serve, textOf } from '@orbitkv/http/suite'
 import { clientOf, testBoth } from './client-suite.ts'
-import { type Client, connect, type Entry, type RangeOptions } from './index.ts'
+import { type Client, type ConnectOptions, connect, type Entry, type RangeOptions } from './index.ts'
 import { scenarios } from './portable-suite.ts'
 
 async function start(t: TestContext, shardCount: number): Promise<Shards & { db: Client }> {
@@ -158,3 +159,12 @@ testBoth('options of the wrong type are refused, also beside other calls', async
   await assert.rejects(db.get('a', { signal: new AbortController() as never }), refused)
   assert.equal(await db.get('b'), undefined)
 })
+
+/** Never run: only its types are checked. */
+export async function tlsTypes(authorities: readonly Uint8Array[]): Promise<Agent> {
+  const options: ConnectOptions = { tls: { ca: authorities, cert: '', key: Buffer.of() } }
+  await connect('', options)
+  // @ts-expect-error: not a certificate
+  await connect('', { tls: { ca: 1 } })
+  return new Agent({ ...options.tls })
+}

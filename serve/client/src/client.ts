@@ -24,6 +24,7 @@ import type {
   ReadOptions,
   Snapshot,
   SnapshotOptions,
+  TlsOptions,
   Tokens,
   Transaction,
   TransactOptions,
@@ -33,7 +34,10 @@ import type {
 } from './types.ts'
 import { RemoteWriter } from './writer.ts'
 
-export type Connect = (url: string | readonly string[], options?: ConnectOptions) => Promise<Client>
+export type Connect = (
+  url: string | readonly string[],
+  options?: ConnectOptions & { readonly tls?: TlsOptions },
+) => Promise<Client>
 
 export function connectWith(platform: Platform): Connect {
   return async (url, options = {}) => {

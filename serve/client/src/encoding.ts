@@ -99,6 +99,15 @@ export function decodeBytes(json: JsonBytes = ''): Uint8Array {
   return isText ? encodeText(json) : fromLatin1(atob(json.base64))
 }
 
+/**
+ * Copies a value out of a reply, so that keeping it does not keep the reply, and so that a typed array can view it. The
+ * copy starts at a multiple of 8. Node takes a small one from its pool, which is much faster than a new buffer.
+ */
+export function alignedCopy(bytes: Uint8Array): Uint8Array {
+  const buffer = globalThis.Buffer?.from(bytes)
+  return buffer === undefined ? bytes.slice() : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
+}
+
 export function decodeEntry({ key, value, revision, expiresAt, type, time }: JsonEntry): Entry {
   return {
     key: decodeBytes(key),

@@ -25,6 +25,18 @@ export const scenarios: Record<string, (db: Client) => Promise<void>> = {
     )
   },
 
+  async 'values start at a multiple of 8, and do not keep their reply in memory'(db) {
+    const sizes = [1, 3, 8, 100, 6144, 6145, 70_000]
+    const keys = sizes.map((size) => `{a}${size}`)
+    await Promise.all(keys.map((key, i) => db.put(key, new Uint8Array(sizes[i]).fill(255))))
+    const entries = [...(await Promise.all(keys.map((key) => db.getEntry(key)))), ...(await collect(db.range()))]
+    for (const value of [...(await db.getMany(keys)), ...entries.map((entry) => entry?.value)]) {
+      const { byteOffset, buffer, length } = value!
+      equal([byteOffset % 8, value![length - 1]], [0, 255])
+      equal(buffer.byteLength <= Math.max(length, globalThis.Buffer?.poolSize ?? 0), true)
+    }
+  },
+
   async 'a watch that is read late loses nothing'(db) {
     const watch = db.watch({ key: 'a' })
     const values = Array.from({ length: 40 }, (_, i) => String(i).padEnd(30_000))

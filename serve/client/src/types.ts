@@ -18,6 +18,13 @@ export interface TlsOptions {
   readonly servername?: string | undefined
 }
 
+/**
+ * The `tls` of a `ConnectOptions` value. It takes any `TlsOptions` and can also be passed to Node's own functions, which
+ * declare only Buffers. No checked type does both, so `connect` checks the fields instead.
+ */
+// biome-ignore lint/suspicious/noExplicitAny: see above
+type SharedTlsOptions = { readonly [Field in keyof TlsOptions]: Field extends 'servername' ? TlsOptions[Field] : any }
+
 export interface ConnectOptions {
   /** The user to log in as. By default, the username and password come from the first URL. */
   readonly username?: string
@@ -28,7 +35,7 @@ export interface ConnectOptions {
    */
   readonly token?: string | (() => string | PromiseLike<string>)
   /** TLS options for `https:` URLs. Not available in browsers. */
-  readonly tls?: TlsOptions
+  readonly tls?: SharedTlsOptions
   /** How requests are sent. Default: `websocket`, which falls back to HTTP if the WebSocket upgrade fails. */
   readonly transport?: 'websocket' | 'http'
   /** The time limit for a call, including all its retries, in milliseconds. Default: 15,000. */
