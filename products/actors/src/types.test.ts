@@ -7,12 +7,14 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
   type ActorContext,
+  type ActorDefinition,
   type ActorEvent,
   type ActorReference,
   type ActorSubscription,
   type Actors,
   type ActorType,
   defineActor,
+  type Methods,
   type StateOf,
 } from './api/index.ts'
 
@@ -132,3 +134,32 @@ export async function genericCaller<Type extends ActorType>(actors: Actors, type
   const state: StateOf<Type> = (await actors.query(type)).actors[0].value
   return { reference, events, state }
 }
+
+/** Never run: a definition with a generic state can be called, queried and wrapped. */
+export async function genericDefinition<Value>(actors: Actors, first: Value) {
+  const Cell = defineActor({
+    name: 'cell',
+    state: () => ({ value: first }),
+    methods: { read: (ctx) => ctx.state.value, write: (ctx, value: Value) => Object.assign(ctx.state, { value }) },
+    views: { value: (ctx, _unused: number) => [ctx.state.value] },
+  })
+  await actors.get(Cell, 'a').write(first)
+  const read: Value = await actors.get(Cell, 'a').read()
+  const stored: Value = (await actors.query(Cell)).actors[0].value.value
+  const viewed: Value[] = (await actors.query(Cell, { view: 'value', args: [1] })).actors[0].value
+  const events: ActorSubscription = actors.subscribe(Cell, 'a')
+  const wrap = <State, M extends Methods<State>>(definition: ActorDefinition<State, M>): ActorDefinition<State, M> =>
+    defineActor({ ...definition, timeout: 1 })
+  const Bare = defineActor({ name: 'bare', state: () => first, methods: { read: (ctx) => ctx.state } })
+  const bare: Value = await actors.get(Bare, 'a').read()
+  return { read, stored, viewed, events, wrap, bare }
+}
+
+test('a list of definitions takes a new one that differs only in its name', () => {
+  const types = [defineActor({ name: 'counter', state: () => ({ n: 0 }), methods: {} })]
+  types.push(defineActor({ name: 'visits', state: () => ({ n: 0 }), methods: {} }))
+  assert.deepEqual(
+    types.map(({ name }) => name),
+    ['counter', 'visits'],
+  )
+})

@@ -70,11 +70,13 @@ export function defineActor<
   Name extends string = string,
   const Internal extends boolean | readonly string[] = boolean | readonly string[],
   Codec extends ActorCodec = ActorCodec,
+  // This is inferred only from where the result goes, so a new definition fits a list of those with another name.
+  ExpectedName extends string = Name,
 >(
   definition: ActorDefinition<State, M, V, Caller, Types> &
     Literals<Name, Internal, Codec> &
     NoInfer<DefinitionCheck<State, M, Types, Codec>>,
-): ActorDefinition<State, M, V, Caller, Types> & Literals<Name, Internal, Codec> & StateCheck<State, Codec> {
+): ActorDefinition<State, M, V, Caller, Types> & Literals<ExpectedName, Internal, Codec> & StateCheck<State, Codec> {
   const problem = problemOf(definition)
   if (problem !== undefined) throw actorErrors.bad_definition({ type: String(definition?.name), problem })
   // The symbol is global, so that definitions are recognised across copies of the package.

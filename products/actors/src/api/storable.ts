@@ -60,4 +60,4 @@ export type Refusal<Paths, Problem extends string> = [Paths] extends [never]
 
 export type Unusable<Paths> = [Paths] extends [never]
   ? unknown
-  : { readonly problem: `${Paths & string} cannot be stored as JSON; set codec to superjson` }
+  : { readonly reason: `${Paths & string} cannot be stored as JSON; set codec to superjson` }

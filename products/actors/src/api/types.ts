@@ -252,11 +252,14 @@ export type DefinitionCheck<State, M, Types, Codec> = Refusal<
 /**
  * For a definition without a codec, makes every use of the definition a compile error if its state can never be stored
  * as JSON. Reporting the error in `defineActor` itself would also reject generic states, which the compiler cannot
- * evaluate.
+ * evaluate. The check is inside a property, because at the top level it would leave the methods of a generic
+ * definition unresolved too.
  */
 export type StateCheck<State, Codec> = ActorCodec extends Codec
-  ? Unusable<SurelyUnstorable<State, 'state'>>
+  ? { readonly problem?: NoProblem & Unusable<SurelyUnstorable<State, 'state'>> }
   : { readonly codec: Codec }
+
+type NoProblem = { readonly checked?: true }
 
 type UnstorableInMethods<M> = {
   [Name in keyof M & string]:
@@ -283,7 +286,7 @@ export interface ActorType {
   readonly methods: object
   readonly views?: object
   /** Exists only at compile time; see `StateCheck`. */
-  readonly problem?: undefined
+  readonly problem?: (NoProblem & { readonly reason?: undefined }) | undefined
 }
 
 export type StateOf<Type extends ActorType> = ReturnType<Type['state']>
