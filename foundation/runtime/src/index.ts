@@ -12,6 +12,7 @@ export {
   mappingsSeeWrites,
   type OpenMode,
 } from './disk.ts'
+export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
 export { makeDurableDirectory } from './durable-directory.ts'
 export { commitFile, replaceFile, stagedPathOf, writeFileSynced } from './durable-file.ts'
 export { diskErrors, networkErrors } from './errors.ts'

@@ -9,7 +9,7 @@
 import type { Transferable } from 'node:worker_threads'
 import type { Family, MachineResources } from '@orbitkv/metrics'
 import type { Router } from '@orbitkv/routing'
-import type { Address, Clock, Network } from '@orbitkv/runtime'
+import type { Address, Clock, Disk, DiskMonitor, Network } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import type { OpenOptions } from 'orbitkv'
 import type { Configuration, Env } from '../config/load.ts'
@@ -55,6 +55,9 @@ export interface WorkerContext extends NodeOptions {
   readonly serviceShards: readonly ServiceShard[]
   readonly host: ShardHost
   readonly router: Router
+  /** The disk for everything in the data directory. `diskMonitor` measures it, together with the other workers' disks. */
+  readonly disk: Disk
+  readonly diskMonitor: DiskMonitor
   /**
    * Returns this worker's singleton for `create`, creating it on first use. Components share users, TLS and routes this
    * way.

@@ -7,6 +7,7 @@
  */
 
 import { type Family, type MachineResources, type MetricsPage, mergeFamilies } from '@orbitkv/metrics'
+import { DiskMonitor } from '@orbitkv/runtime'
 import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
 import { loadComponents } from './components/index.ts'
 import type { DataDirectory } from './data-directory.ts'
@@ -86,11 +87,12 @@ export async function startServer(options: NodeOptions, directory: DataDirectory
 function createWorkers(options: WorkerOptions, layout: Layout, modules: readonly ComponentModule[]): WorkerControl[] {
   const workerCount = layout.shardsByWorker.length
   const sharesByModule = modules.map((module) => module.share?.(workerCount))
+  const diskMemory = new DiskMonitor({ clock: options.clock, workerCount }).memory
   const bytesDone: number[] = []
   const bytesTotal: number[] = []
   return layout.shardsByWorker.map((_, index) => {
     const shares = sharesByModule.map((byWorker) => byWorker?.[index])
-    const setup = { index, layout, shares: shares.map((share) => share?.data) }
+    const setup = { index, layout, diskMemory, shares: shares.map((share) => share?.data) }
     if (workerCount === 1) return new LocalWorker(options, setup, modules)
     const recovering = (done: number, total: number): void => {
       bytesDone[index] = done

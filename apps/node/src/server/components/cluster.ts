@@ -9,7 +9,7 @@ import { ClusterNode, defaultShardCount, GuardedClock, type NodeOptions, WorkerS
 import { installSnapshot } from '@orbitkv/log'
 import { Region } from '@orbitkv/regions'
 import { endpointName, shardCountMax } from '@orbitkv/routing'
-import { onProgress, realDisk } from '@orbitkv/runtime'
+import { onProgress } from '@orbitkv/runtime'
 import { open, removeWarmFiles, repairStore } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { clusterPath } from '../../directory/cluster.ts'
@@ -103,18 +103,17 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
 }
 
 function replicaStorage(
-  { config, serviceShards }: WorkerContext,
+  { config, disk, serviceShards }: WorkerContext,
   clock: GuardedClock,
   replicasPerNode: number,
 ): NodeOptions['storage'] {
-  const disk = realDisk()
   const options = shareOfMachine(storeOptions(config), replicasPerNode)
   const warmDirectory = config.get('data_tiering.warm_directory')
   return {
     disk,
     open(shard, path, createIfMissing) {
       const own = serviceShards.find(({ id }) => id === shard)?.options
-      return open(path, { ...options, ...own, durability: 'always', replica: true, createIfMissing, clock })
+      return open(path, { ...options, ...own, durability: 'always', replica: true, createIfMissing, clock, disk })
     },
     install: (path, chunks) => installSnapshot(disk, path, chunks),
     salvage: (path, request) => repairStore(path, { ...request, disk }),

@@ -8,6 +8,7 @@
 import type { MachineResources } from '@orbitkv/metrics'
 import { type Family, mergeFamilies } from '@orbitkv/metrics'
 import { Router, SlotMap } from '@orbitkv/routing'
+import { DiskMonitor, realDisk } from '@orbitkv/runtime'
 import { ShardHost } from '@orbitkv/shard'
 import { countUserKeys } from '@orbitkv/store'
 import type { Component, ComponentModule, Layout, Listeners, NodeOptions, WorkerContext } from '../component.ts'
@@ -18,6 +19,8 @@ export interface WorkerSetup {
   readonly layout: Layout
   /** For each component, the data that its `share` function created for this worker. */
   readonly shares: readonly unknown[]
+  /** The memory of the node's `DiskMonitor`. */
+  readonly diskMemory: SharedArrayBuffer
 }
 
 export interface WorkerReport {
@@ -48,7 +51,8 @@ export class LocalWorker implements WorkerControl {
   readonly #releases: (() => unknown)[] = []
   readonly #shared = new Map<unknown, unknown>()
 
-  constructor(options: WorkerOptions, { index, layout, shares }: WorkerSetup, modules: readonly ComponentModule[]) {
+  constructor(options: WorkerOptions, setup: WorkerSetup, modules: readonly ComponentModule[]) {
+    const { index, layout, shares, diskMemory } = setup
     const { clock, config, logger } = options
     this.#modules = modules
     this.#shares = shares
@@ -58,6 +62,7 @@ export class LocalWorker implements WorkerControl {
       logger.log('error', `background work failed on shard ${shard}`, error)
     const host = new ShardHost({ clock, router, onError })
     this.#releases.push(() => host.stop())
+    const diskMonitor = new DiskMonitor({ clock, worker: index, memory: diskMemory })
     this.context = {
       ...options,
       index,
@@ -66,6 +71,8 @@ export class LocalWorker implements WorkerControl {
       serviceShards: modules.flatMap((module) => module.serviceShards?.(config) ?? []),
       host,
       router,
+      disk: diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir')),
+      diskMonitor,
       shared: <Value>(create: (worker: WorkerContext) => Value): Value => {
         if (!this.#shared.has(create)) this.#shared.set(create, create(this.context))
         return this.#shared.get(create) as Value
