@@ -5,14 +5,18 @@
  *   npm test                        everything, with fixed seeds
  *   npm run test:all  (--all)       the same with new seeds
  *   npm test -- storage/engine-log  only the tests whose path contains this text
- *   npm run check  (--check)        types, lint, and every test but the slow ones in tests/
- *   npm run test:unit  (--unit)     those tests alone
+ *   npm run test:unit  (--unit)     every test but the slow ones in tests/, without types and lint
+ *   npm run check  (--check)        types, and the lint and tests of what has changed (see changes.mjs), with one seed
+ *   npm run check -- --since=HEAD~3 the same for the changes since a commit other than main
  *
  * Every step runs even if one before it failed, so that one run shows every failure; the exit code is 0 only
  * if all passed. The output ends with the totals of all test runs together, in the format of node:test.
  */
 
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import { build } from './build.mjs'
+import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
 import { hasCompiler } from './debian.mjs'
 import { installTestServers, setup } from './setup.mjs'
 import { addTotals, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
@@ -20,15 +24,24 @@ import { writeTestBundles } from './test-bundles.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
 await runTool(async () => {
-  const flags = new Set(process.argv.slice(2).filter((arg) => arg.startsWith('--')))
-  const [filter, ...others] = process.argv.slice(2).filter((arg) => !arg.startsWith('--'))
+  const args = process.argv.slice(2)
+  const flags = new Set(args.filter((arg) => arg.startsWith('--')))
+  const [filter, ...others] = args.filter((arg) => !arg.startsWith('--'))
   if (others.length > 0) throw new ToolError(`expected one path filter, but also got ${others.join(', ')}`)
   const isFast = flags.has('--check') || flags.has('--unit')
+  const isOfChanges = flags.has('--check') && filter === undefined
+  const since = isOfChanges ? args.find((arg) => arg.startsWith('--since=')) : undefined
   for (const flag of flags)
-    if (!['--all', '--check', '--unit'].includes(flag)) throw new ToolError(`unknown flag ${flag}`)
+    if (!['--all', '--check', '--unit', since].includes(flag)) throw new ToolError(`unknown flag ${flag}`)
 
-  const files = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
+  const changed = isOfChanges ? changedFiles(since?.slice('--since='.length)) : undefined
+  const found = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
+  const files = changed ? affectedTests(found, changed) : found
   if (files.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
+  const folders = changed ? affectedFolders(changed) : ['.']
+  if (changed) console.log(`test: ${changed.length} changed files affect ${folders.join(', ') || 'no package'}`)
+  const linted = [...folders, ...(changed ?? []).filter((path) => existsSync(join(root, path)))]
+  const seeds = flags.has('--all') ? { TEST_SEEDS: 'new' } : changed && { ORBIT_SEED: process.env.ORBIT_SEED ?? '1' }
 
   /** @type {string[]} */
   const failures = []
@@ -37,9 +50,7 @@ await runTool(async () => {
   const runPass = async (name, paths, variables) => {
     if (paths.length === 0) return
     console.log(`test: ${name}, ${paths.length} files`)
-    const result = await runTests(paths, {
-      variables: { ...variables, ...(flags.has('--all') && { TEST_SEEDS: 'new' }) },
-    })
+    const result = await runTests(paths, { variables: { ...variables, ...seeds } })
     totals = addTotals(totals, result.totals)
     if (result.exitCode !== 0 || result.totals.failed > 0) failures.push(name)
   }
@@ -52,7 +63,7 @@ await runTool(async () => {
     const steps = await Promise.all([
       // Only the slow tests use the built packages; all others run from source.
       files.some(isSlow) ? buildStep() : [],
-      filter === undefined && !flags.has('--unit') ? staticChecks() : [],
+      filter === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())
     if (!isFast) await runPass('tests on the plain JavaScript disk', onDisk(files), { ORBIT_NATIVE: '0' })
@@ -80,22 +91,22 @@ async function buildStep() {
   }
 }
 
-/** Types and lint; returns the names of those that failed. */
-async function staticChecks() {
+/**
+ * Checks the types of everything, and lints the given paths. Returns the names of the steps that failed.
+ * @param {readonly string[]} linted
+ */
+async function staticChecks(linted) {
   const node = pinnedNode()
   const env = toolEnvironment(node)
-  const failed = []
-  const steps = [
-    { name: 'types', args: ['node_modules/typescript/bin/tsc', '-p', '.'] },
-    { name: 'types of the console', args: ['node_modules/typescript/bin/tsc', '-p', 'apps/console/web'] },
-    {
-      name: 'lint',
-      args: ['node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings', '--diagnostic-level=warn', '.'],
-    },
-  ]
-  for (const { name, args } of steps) {
-    console.log(`test: ${name}`)
-    if ((await run(node, args, { cwd: root, env })) !== 0) failed.push(name)
+  // Each of the compiler's threads would check the shared declarations again, and the linter needs a core too.
+  const types = ['node_modules/typescript/bin/tsc', '--singleThreaded', '--incremental', '--tsBuildInfoFile']
+  const lint = ['node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings', '--diagnostic-level=warn']
+  const steps = {
+    types: [...types, '.cache/types.tsbuildinfo', '-p', '.'],
+    'types of the console': [...types, '.cache/console.tsbuildinfo', '-p', 'apps/console/web'],
+    ...(linted.length > 0 && { lint: [...lint, '--no-errors-on-unmatched', '--files-ignore-unknown=true', ...linted] }),
   }
-  return failed
+  console.log(`test: ${Object.keys(steps).join(', ')}`)
+  const codes = await Promise.all(Object.values(steps).map((args) => run(node, args, { env })))
+  return Object.keys(steps).filter((_, index) => codes[index] !== 0)
 }

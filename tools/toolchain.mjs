@@ -115,6 +115,7 @@ export function npmCommand() {
  * @property {string} name
  * @property {boolean} hasSource whether src/index.ts exists
  * @property {string[]} needs names of the workspace packages it depends on
+ * @property {string[]} testNeeds names of those that only its tests depend on
  */
 
 /** All packages of the workspace, each after those that it depends on. @returns {WorkspacePackage[]} */
@@ -134,6 +135,7 @@ export function workspacePackages() {
     name: manifest.name,
     hasSource: existsSync(join(root, folder, 'src', 'index.ts')),
     needs: Object.keys(manifest.dependencies ?? {}).filter((name) => names.has(name)),
+    testNeeds: Object.keys(manifest.devDependencies ?? {}).filter((name) => names.has(name)),
   }))
   return inDependencyOrder(packages)
 }
