@@ -12,21 +12,22 @@ import { assert } from '@orbitkv/base'
 import { WriteBatch } from '@orbitkv/records'
 import type { ShardOwner, Transaction } from '@orbitkv/store'
 import { add, subtract } from './amounts.ts'
+import { DeprecatedBook } from './book-deprecated.ts'
 import { endEvent, endOf, finishesOrder, isExecution, orderOf, typeOf } from './chunks.ts'
 import { EventBuffer } from './event-buffer.ts'
 import { type Counters, type Instrument, Instruments, type Settings } from './instruments.ts'
 import { KeptEvents } from './kept.ts'
 import { recordOf } from './open/rows.ts'
 import { Outbox } from './outbox.ts'
-import { activeOrders, depthOf, type FinishedOrder, findRef, finishedOf, orderAt } from './queries.ts'
+import { depthOf } from './queries.ts'
 import { idOf, priceOf, sideOf, unfilledOf } from './record.ts'
 import { loadInstruments, loadOrders } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
 import { formatVersion, keyspaces, putValue } from './schema.ts'
-import type { ActiveQuery, Depth, Order, OrderRef } from './types.ts'
+import type { Depth } from './types.ts'
 import { assertFitsV1, needsUpgrade } from './v1.ts'
 
-export class Book {
+export class Book extends DeprecatedBook {
   readonly owner: ShardOwner
   readonly instruments: Instruments
   readonly kept: KeptEvents = new KeptEvents(this)
@@ -44,6 +45,7 @@ export class Book {
 
   /** Loads the instruments and their open orders. With `loadsOrders: false`, the caller runs `loadOrders` itself. */
   constructor(owner: ShardOwner, rules: ReadonlyMap<string, InstrumentRules>, { loadsOrders = true } = {}) {
+    super()
     this.owner = owner
     this.revision = owner.revision
     this.instruments = new Instruments(rules)
@@ -53,25 +55,6 @@ export class Book {
 
   depth(name: string, levelCount: number): Depth {
     return depthOf(this.instruments.loaded(name), levelCount)
-  }
-
-  /** @deprecated Use `Orders.active`. */
-  active(query: ActiveQuery): Order[] {
-    return activeOrders(this, query)
-  }
-
-  /**
-   * The row of an open order, for `orderAt`, or a finished order.
-   * @deprecated Use `Orders.get`.
-   */
-  find(instrument: Instrument, ref: OrderRef): number | FinishedOrder | undefined {
-    const found = findRef(this, instrument, ref)
-    return typeof found === 'object' ? finishedOf(found, instrument) : found
-  }
-
-  /** @deprecated Use `Orders.get`. */
-  orderAt(row: number, instrument: Instrument): Order {
-    return orderAt(instrument, row)
   }
 
   /** Whether the instrument's records must still be written in storage format 1, because older nodes may read them. */

@@ -4,30 +4,9 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import { assertKnownField, assertKnownFields, badRequest, isReturned, termFields } from './checks.ts'
 import type { CommandBatch, CommandDraft, Outcome } from './draft.ts'
-import {
-  type Amendment,
-  type Command,
-  commandTypes,
-  type OrderRef,
-  type Placement,
-  type Result,
-  type Trade,
-} from './types.ts'
-
-const orderFields = ['type', ...termFields]
-const tradeFields = [
-  'type',
-  'instrument',
-  'tradeId',
-  'buyId',
-  'sellId',
-  'price',
-  'quantity',
-  'buyVersion',
-  'sellVersion',
-]
+import { assertField, assertFields, isReturned } from './fields.ts'
+import type { Amendment, Command, OrderRef, Placement, Result, Trade } from './types.ts'
 
 export class ObjectBatch implements CommandBatch {
   readonly results: Result[]
@@ -64,8 +43,6 @@ export class ObjectBatch implements CommandBatch {
   }
 }
 
-export const badType = (): Error => badRequest('type', `one of ${commandTypes.join(', ')}`)
-
 export function readRef(ref: OrderRef, draft: CommandDraft): void {
   draft.id = ref.id
   draft.user.setString(ref.user)
@@ -76,7 +53,7 @@ function readTerms(
   command: Amendment & Partial<Pick<Placement, 'side' | 'expiresAt' | 'data'>>,
   draft: CommandDraft,
 ): void {
-  for (const field in command) if (!isCommonField(field)) assertKnownField(command, field, orderFields)
+  for (const field in command) if (!isCommonField(field)) assertField(command, field, 'order')
   readRef(command, draft)
   draft.version = command.version
   draft.side = command.side
@@ -88,7 +65,7 @@ function readTerms(
   if (draft.type === 'place' && isReturned(command)) draft.id = draft.version = undefined
 }
 
-/** Recognises the most common members of `orderFields`. The switch is faster than searching the array. */
+/** Recognises the most common fields of an order. The switch is faster than searching the array. */
 function isCommonField(field: string): boolean {
   switch (field) {
     case 'type':
@@ -106,7 +83,7 @@ function isCommonField(field: string): boolean {
 }
 
 function readTrade(trade: Trade, draft: CommandDraft): void {
-  assertKnownFields(trade, tradeFields)
+  assertFields(trade, 'trade')
   draft.id = trade.buyId
   draft.version = trade.buyVersion
   draft.sellId = trade.sellId

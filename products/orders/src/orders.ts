@@ -4,10 +4,10 @@ import { hasCode, OrbitError } from '@orbitkv/base'
 import { type CallOptions, clusterVersions, type Router, toPlainError } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { CallBatcher, isRepeatable } from './call-batcher.ts'
-import { assertKnownFields, badRequest, termFields } from './checks.ts'
-import { badType } from './commands.ts'
+import { badRequest } from './checks.ts'
 import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
+import { assertFields, assertTypeOf } from './fields.ts'
 import { slotOfInstrument } from './instruments.ts'
 import { assertInstrumentName, type InstrumentRules } from './rules.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
@@ -17,7 +17,6 @@ import {
   type Amendment,
   type Command,
   type CommandType,
-  commandTypes,
   type Depth,
   type DepthQuery,
   type EventPage,
@@ -123,7 +122,7 @@ export class Orders {
    * result or error, even if its shard fails.
    */
   async execute(commands: readonly Command[], options?: ExecuteOptions): Promise<Result[]> {
-    assertKnownFields(options, ['atomic'])
+    assertFields(options, 'execute')
     const { atomic = false } = options ?? {}
     if (typeof atomic !== 'boolean') throw badRequest('atomic', 'true or false')
     if (atomic) return this.executeAtomically(commands)
@@ -134,7 +133,7 @@ export class Orders {
 
   /** Cancels the matching orders in batches, and resolves to their number. It is not atomic. */
   async cancelAll(filter: OrderFilter): Promise<number> {
-    assertKnownFields(filter, ['user', 'instrument', 'side'])
+    assertFields(filter, 'cancelAll')
     let total = 0
     for (;;) {
       const counts = await this.#callSome<number>(filter?.instrument, { kind: 'cancelAll', filter: { ...filter } }, {})
@@ -145,14 +144,13 @@ export class Orders {
 
   /** Finds open, finished and archived orders. */
   async get(ref: OrderRef, options?: ReadOptions): Promise<Order | undefined> {
-    // A whole command is accepted as a reference to its order.
-    assertKnownFields(ref, ['type', ...termFields])
+    assertFields(ref, 'get')
     return this.#call(ref?.instrument, { kind: 'get', ref }, reading(options))
   }
 
   /** A page of a user's open orders, by instrument and id. */
   async active(query: ActiveQuery, options?: ReadOptions): Promise<Order[]> {
-    assertKnownFields(query, ['user', 'instrument', 'after', 'limit'])
+    assertFields(query, 'active')
     if (query?.user === undefined) throw badRequest('user', 'given; snapshot lists the orders of all users')
     const request = { kind: 'active', query: { ...query } } as const
     const pages = await this.#callSome<Order[]>(query?.instrument, request, reading(options))
@@ -168,21 +166,21 @@ export class Orders {
    * events.
    */
   async snapshot(query: SnapshotQuery, options?: ReadOptions): Promise<SnapshotPage> {
-    assertKnownFields(query, ['instrument', 'cursor', 'limit'])
+    assertFields(query, 'snapshot')
     this.#assertUpgraded('a snapshot')
     return this.#call(query?.instrument, { kind: 'snapshot', query }, reading(options))
   }
 
   /** A page of a user's finished orders in one instrument. */
   async orderHistory(query: OrderHistoryQuery, options?: ReadOptions): Promise<OrderHistoryPage> {
-    assertKnownFields(query, ['instrument', 'user', 'before', 'limit'])
+    assertFields(query, 'orderHistory')
     this.#assertUpgraded('the order history')
     return this.#call(query?.instrument, { kind: 'orderHistory', query }, reading(options))
   }
 
   /** A page of an order's executions, oldest first. Fails with `orders.not_found`. */
   async executions(query: ExecutionQuery, options?: ReadOptions): Promise<Execution[]> {
-    assertKnownFields(query, ['instrument', 'id', 'user', 'clientOrderId', 'after', 'limit'])
+    assertFields(query, 'executions')
     this.#assertUpgraded('a list of executions')
     return this.#call(query?.instrument, { kind: 'executions', query }, reading(options))
   }
@@ -202,7 +200,7 @@ export class Orders {
    * every few seconds.
    */
   async *depthChanges(query: DepthQuery, { signal }: StreamOptions = {}): AsyncGenerator<Depth> {
-    assertKnownFields(query, ['instrument', 'levels'])
+    assertFields(query, 'depth')
     this.#assertUpgraded('the depth feed')
     const { instrument, levels = 20 } = query ?? {}
     let view = await this.depth(instrument, levels)
@@ -250,7 +248,7 @@ export class Orders {
 
   /** The stored events that follow `after`, a page at a time. */
   async history(query: EventQuery): Promise<EventPage> {
-    assertKnownFields(query, ['instrument', 'after', 'user'])
+    assertFields(query, 'events')
     return this.#call(query?.instrument, { kind: 'events', query, wait: false }, reading())
   }
 
@@ -316,10 +314,7 @@ export class Orders {
   #single(type: CommandType, terms: Pick<Command, 'instrument'>): Promise<Ack> {
     try {
       this.assertOpen()
-      // A valid `type` in the argument is overridden by the method that was called. An unknown one, such as `stop`, is
-      // rejected rather than ignored.
-      const given = (terms as Partial<Command> | undefined)?.type
-      if (given !== undefined && !commandTypes.includes(given)) throw badType()
+      assertTypeOf(terms)
       assertInstrumentName(terms?.instrument)
       const shard = this.#router.slots.shardOfSlot(slotOfInstrument(terms.instrument))
       return this.#singles.add(shard, { ...terms, type } as Command)

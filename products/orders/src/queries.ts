@@ -15,7 +15,7 @@ import type { Instrument } from './instruments.ts'
 import { type Archived, finishedOrderOf, type KeptEvent } from './kept.ts'
 import type { Position } from './open/open-orders.ts'
 import { recordOf } from './open/rows.ts'
-import { hasClientOrderId, hasUser, idOf, readOrder, stateOf, versionOf } from './record.ts'
+import { hasClientOrderId, hasUser, idOf, readOrder } from './record.ts'
 import { u48Max } from './schema.ts'
 import {
   type ActiveQuery,
@@ -34,12 +34,6 @@ import {
 
 /** The result of a look-up: the row of an open order, the last event of a finished order, or undefined. */
 export type Found = number | KeptEvent | undefined
-
-/**
- * The result of `Book.find` for a finished order. It has the full order or, once archived, the id of its archive batch.
- */
-export type FinishedOrder = Pick<Order, 'id' | 'version' | 'state' | 'user' | 'clientOrderId'> &
-  ({ readonly order: Order } | { readonly order?: undefined; readonly batch: number })
 
 const draft = new CommandDraft()
 
@@ -96,19 +90,6 @@ export const orderAt = ({ open, name }: Instrument, row: number): Order =>
 export function findRef(book: Book, instrument: Instrument, ref: OrderRef): Found {
   readRef(ref, draft)
   return findOrder(book, instrument, draft)
-}
-
-export function finishedOf(kept: KeptEvent, { name }: Instrument): FinishedOrder {
-  const order = finishedOrderOf(kept, name)
-  const { id, user, clientOrderId } = order
-  const receipt = {
-    id,
-    version: versionOf(kept.view, kept.order),
-    state: stateOf(kept.view, kept.order),
-    user,
-    clientOrderId,
-  }
-  return 'batch' in order ? { ...receipt, batch: order.batch } : { ...receipt, order }
 }
 
 export function getOrder(book: Book, ref: OrderRef): Order | Archived | undefined {

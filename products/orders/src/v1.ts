@@ -272,7 +272,7 @@ export function receiptsAsV1(chunk: DataView, { firstScales }: Origin): Uint8Arr
   return new Uint8Array(view.buffer, 0, end)
 }
 
-function storedFingerprint(view: DataView, at: number, scales: Scales): number {
+export function storedFingerprint(view: DataView, at: number, scales: Scales): number {
   const { placedPrice, placedQuantity } = readPlacedAmounts(view, at, scales, amounts)
   if (placedQuantity === 0) return Number(placedPrice)
   return fingerprintOf(sideOf(view, at), Number(placedPrice), Number(placedQuantity), expiryOf(view, at))
