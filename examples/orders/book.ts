@@ -41,7 +41,7 @@ export class Book {
   }
 
   /**
-   * The next trade, at the price of the older order. The versions make it fail if either order has changed meanwhile, and
+   * The next trade, at the price of the order that was resting. The versions make it fail if either order has changed meanwhile, and
    * they make its id the same in every matcher that finds it, so a repetition changes nothing.
    */
   match(): Match | undefined {
@@ -51,7 +51,7 @@ export class Book {
       instrument,
       tradeId: `${bid.id}.${bid.version}-${ask.id}.${ask.version}`,
       ...{ buyId: bid.id, buyVersion: bid.version, sellId: ask.id, sellVersion: ask.version },
-      price: bid.id < ask.id ? bid.price : ask.price,
+      price: bid.priority! < ask.priority! ? bid.price : ask.price,
       quantity: BigInt(bid.remaining) < BigInt(ask.remaining) ? bid.remaining : ask.remaining,
     }
     return { trade, buyer: bid.user, seller: ask.user }
@@ -60,7 +60,7 @@ export class Book {
   /** A real matcher would keep its levels sorted. */
   #best(side: Order['side'], sign: bigint): Order | undefined {
     const candidates = [...this.#orders.values()].filter((order) => order.side === side)
-    return candidates.sort((a, b) => Number(sign * (BigInt(a.price) - BigInt(b.price))) || a.id - b.id)[0]
+    return candidates.sort((a, b) => Number(sign * (BigInt(a.price) - BigInt(b.price))) || a.priority! - b.priority!)[0]
   }
 }
 

@@ -7,7 +7,7 @@
 
 import { toPlainError } from '@orbitkv/routing'
 import type { Transaction } from '@orbitkv/store'
-import { type Amount, add, subtract } from './amounts.ts'
+import { type Amount, add, isMultiple, subtract } from './amounts.ts'
 import type { Book } from './book.ts'
 import { assertText, badRequest, badSide, integerIn } from './checks.ts'
 import { beginEvent, sequenceOf, type Taken } from './chunks.ts'
@@ -230,10 +230,10 @@ export class Executor {
     else {
       const { rules, open } = instrument
       if (type === 'fill') assertNotHalted(instrument)
-      const quantity = rules.quantity.parse(command.quantity)
+      const quantity = rules.quantity.units(command.quantity)
       const isAtLimit = type === 'reduce' || !command.price.isGiven
       const price = isAtLimit ? open.priceAt(row) : executionPrice(instrument, row, command)
-      checkTaking(instrument, row, type, price, quantity)
+      checkTaking(instrument, [row], type, price, quantity)
       const isExecution = type === 'fill' && !this.#book.writesV1(instrument)
       this.#take(instrument, row, type, { price, quantity, executedAt: isExecution ? this.#nowMs : 0 })
     }
@@ -305,12 +305,11 @@ export class Executor {
       return
     }
     assertNotHalted(instrument)
-    const quantity = instrument.rules.quantity.parse(command.quantity)
+    const quantity = instrument.rules.quantity.units(command.quantity)
     const buy = this.#tradedRow(instrument, 'buy', buyId, command.version)
     const sell = this.#tradedRow(instrument, 'sell', sellId, command.sellVersion)
     const price = executionPrice(instrument, sell, command)
-    checkTaking(instrument, buy, 'fill', price, quantity)
-    checkTaking(instrument, sell, 'fill', price, quantity)
+    checkTaking(instrument, [buy, sell], 'fill', price, quantity)
     const executedAt = this.#nowMs
     const outcome = this.#outcome
     this.#take(instrument, buy, 'fill', { price, quantity, executedAt, trade: { tradeId, counterpart: sellId } })
@@ -417,33 +416,42 @@ export class Executor {
  * Parses a fill's price. It may be negative if the rules allow that, or if the order was placed at a negative price
  * under earlier rules.
  */
-function executionPrice({ open, rules }: Instrument, row: number, { price }: CommandDraft): Amount {
-  return rules.price.parse(price, rules.price.min < 0 || open.priceAt(row) < 0)
+function executionPrice({ open, rules }: Instrument, row: number, { type, price }: CommandDraft): Amount {
+  const isSigned = rules.price.min < 0 || open.priceAt(row) < 0
+  // The limits of its two orders bound the price of a trade.
+  return type === 'trade' ? rules.price.units(price, isSigned) : rules.price.parse(price, isSigned)
 }
 
+/**
+ * Checks a fill or partial cancel of one order, or a trade of two. The quantity must be whole lots, or leave one of the
+ * orders with whole lots or nothing. So the smaller remainder of two crossing orders can trade under any rules.
+ */
 function checkTaking(
   { open, rules }: Instrument,
-  row: number,
+  rows: readonly number[],
   command: 'fill' | 'reduce',
   price: Amount,
   quantity: Amount,
 ): void {
   const { view } = open.rows
-  const order = recordOf(row)
-  const id = idOf(view, order)
-  const unfilled = unfilledOf(view, order, open)
-  const limit = priceOf(view, order, open)
-  if (quantity > unfilled)
-    throw ordersErrors.overfill({
-      command,
-      id,
-      value: rules.quantity.format(quantity),
-      remaining: rules.quantity.format(unfilled),
-    })
-  // An order placed before the lot size changed can always be filled completely.
-  if (quantity < unfilled) rules.quantity.checkStep(quantity)
-  if (sideOf(view, order) === 'buy' ? price > limit : price < limit)
-    throw ordersErrors.fill_price({ id, value: rules.price.format(price), limit: rules.price.format(limit) })
+  const leavesLots = (row: number): boolean =>
+    isMultiple(subtract(unfilledOf(view, recordOf(row), open), quantity), rules.quantity.step)
+  for (const row of rows) {
+    const order = recordOf(row)
+    const id = idOf(view, order)
+    const unfilled = unfilledOf(view, order, open)
+    const limit = priceOf(view, order, open)
+    if (quantity > unfilled)
+      throw ordersErrors.overfill({
+        command,
+        id,
+        value: rules.quantity.format(quantity),
+        remaining: rules.quantity.format(unfilled),
+      })
+    if (!rows.some(leavesLots)) rules.quantity.checkStep(quantity)
+    if (sideOf(view, order) === 'buy' ? price > limit : price < limit)
+      throw ordersErrors.fill_price({ id, value: rules.price.format(price), limit: rules.price.format(limit) })
+  }
 }
 
 function assertNotHalted({ name, settings }: Instrument): void {

@@ -54,7 +54,9 @@ async function assertWhole(orders: Orders, { events, depth, accepted }: Fixture,
     const found = []
     while (found.length < events[instrument].length)
       found.push(...(await orders.history({ instrument, after: found.length })).events)
-    assert.equal(JSON.stringify(found), JSON.stringify(events[instrument]))
+    // The results of the earlier formats had no priority.
+    const earlier = (field: string, value: unknown) => (field === 'priority' ? undefined : value)
+    assert.equal(JSON.stringify(found, earlier), JSON.stringify(events[instrument], earlier))
     assert.deepEqual(await orders.depth(instrument, 100), depth[instrument])
     for (const { order } of found) latest.set(instrument + order.id, order)
   }

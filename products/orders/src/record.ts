@@ -216,7 +216,7 @@ export function readOrder(view: DataView, at: number, instrument: string): Order
   const quantityScale = quantityScaleOf(view, at)
   const unfilled = amountAt(view, at, offsets.unfilled)
   const filled = amountAt(view, at, offsets.filled)
-  const order = {
+  const order: { -readonly [Field in keyof Order]: Order[Field] } = {
     instrument,
     id: idOf(view, at),
     clientOrderId: clientOrderIdOf(view, at),
@@ -233,5 +233,7 @@ export function readOrder(view: DataView, at: number, instrument: string): Order
     expiresAt: expiryOf(view, at),
   }
   const dataBytes = dataBytesOf(view, at)
-  return dataBytes === 0 ? order : { ...order, data: readText(view, dataStartOf(view, at), dataBytes) }
+  if (dataBytes > 0) order.data = readText(view, dataStartOf(view, at), dataBytes)
+  if (!isFinished(view, at)) order.priority = priorityOf(view, at)
+  return order
 }

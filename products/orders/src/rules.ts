@@ -73,6 +73,7 @@ export function checkRules(name: string, rules: InstrumentRules, spell?: Spellin
 export function problemOf(name: string, rules: InstrumentRules, spell: Spelling = (rule) => rule): Error | undefined {
   try {
     if (name !== '*') assertInstrumentName(name)
+    assertNotNested(name, rules)
     checkShape(rules, spell)
     new Rules(rules, scalesOf(rules), spell)
     return undefined
@@ -80,6 +81,15 @@ export function problemOf(name: string, rules: InstrumentRules, spell: Spelling 
     return ordersErrors.bad_config({ problem: `${JSON.stringify(name)}: ${(error as Error).message}` }, error)
   }
 }
+
+/** TOML reads `[instruments.BRK.B]` as a table `B` inside the rules of `BRK`. */
+function assertNotNested(name: string, rules: unknown, isNested = false): void {
+  const [key, inner] = Object.entries(rules ?? {}).find(([, value]) => isTable(value)) ?? []
+  if (key !== undefined && !ruleNames.includes(key)) assertNotNested(`${name}.${key}`, inner, true)
+  if (isNested) throw new Error(`a name with a dot needs quotes: [instruments.${JSON.stringify(name)}]`)
+}
+
+const isTable = (value: unknown): boolean => typeof value === 'object' && value !== null && !Array.isArray(value)
 
 function decimalOf(text: unknown): DecimalInput {
   const decimal = new DecimalInput()
@@ -140,6 +150,15 @@ class Measure {
    * `check`. By default, a negative value is accepted only if `min` is negative.
    */
   parse(input: DecimalInput, isSigned: boolean = this.min < 0): Amount {
+    const units = this.units(input, isSigned)
+    if (typeof units === 'number' || (units <= amountMax && units >= -amountMax)) return units
+    throw ordersErrors.overflow({ what: `the ${this.what}`, max: this.format(amountMax) })
+  }
+
+  /**
+   * Like `parse`, for a value that resting orders bound. Their amounts may exceed `amountMax` once the scale has grown.
+   */
+  units(input: DecimalInput, isSigned: boolean = this.min < 0): Amount {
     if (input.scale < 0 || (input.digits < 0 && !isSigned)) {
       const expected = `${isSigned ? 'a' : 'an unsigned'} decimal string, such as "12.5"`
       throw ordersErrors.bad_request({ field: this.what, expected })
@@ -147,8 +166,7 @@ class Measure {
     const units = input.unitsAt(this.scale)
     if (units === undefined || (units === 0 && this.what === 'quantity'))
       throw this.#offStep(formatUnits(input.digits, input.scale))
-    if (typeof units === 'number' || (units <= amountMax && units >= -amountMax)) return units
-    throw ordersErrors.overflow({ what: `the ${this.what}`, max: this.format(amountMax) })
+    return units
   }
 
   checkStep(units: Amount): void {

@@ -47,6 +47,12 @@ export interface Order {
   readonly expiresAt: number
   /** The `data` of the placement, if it had any. */
   readonly data?: string
+  /**
+   * The order's place in the queue at its price: the lowest trades first. It is the sequence number of the placement, or
+   * of the last amendment that lost priority, so of two crossing orders the lower one was resting. Absent once the order
+   * has finished.
+   */
+  readonly priority?: number
 }
 
 export interface Placement {

@@ -69,6 +69,7 @@ const order = message({
   updatedAt: int53(13),
   expiresAt: int53(14),
   data: optional(string(15)),
+  priority: optional(int53(16)),
 })
 
 const level = message({ price: string(1), quantity: string(2), orders: uint32(3) })

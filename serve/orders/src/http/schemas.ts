@@ -75,6 +75,7 @@ export const order = v.object({
   ...{ instrument: text, id: integer(), clientOrderId: text, user: text, side, state },
   ...{ price: decimal, quantity: decimal, filled: decimal, remaining: decimal, version: integer() },
   ...{ createdAt: integer(), updatedAt: integer(), expiresAt: integer(), data: maybe(text) },
+  priority: maybe(integer()),
 })
 
 export const execution = v.object({
