@@ -13,6 +13,7 @@ export {
   type OpenMode,
 } from './disk.ts'
 export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
+export { type DiskProblem, diskProblem } from './disk-verdict.ts'
 export { makeDurableDirectory } from './durable-directory.ts'
 export { commitFile, replaceFile, stagedPathOf, writeFileSynced } from './durable-file.ts'
 export { diskErrors, networkErrors } from './errors.ts'
