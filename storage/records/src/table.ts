@@ -35,10 +35,8 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
   }
 
   /** All current records, in no particular order. */
-  *[Symbol.iterator](): Generator<View<F>> {
-    this.#host.stateAt(undefined)
-    const { table, view } = this.#views
-    for (let row = 1; row < table.rows.end; row++) if (table.has(row)) yield view(row) as View<F>
+  [Symbol.iterator](): Generator<View<F>> {
+    return this.#views.scan(() => this.#host.stateAt(undefined)) as Generator<View<F>>
   }
 
   prepare<const Match extends FieldName<F> = FieldName<F>>(
