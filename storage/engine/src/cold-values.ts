@@ -136,19 +136,21 @@ export function coldFetchOf(error: unknown): Promise<void> | undefined {
 
 /**
  * Calls `run`. Whenever it throws because a cold value is not cached, this waits for the fetch, calls `resume`, and
- * calls `run` again. `run` must have changed nothing when it throws.
+ * calls `run` again. `run` must have changed nothing when it throws. `earlier` is what the request's earlier attempts
+ * hold, or only their number.
  */
 export function retryCold<Result>(
   run: () => Result,
   resume?: () => void,
-  values?: ColdValues,
+  earlier: ColdValues | number = 0,
 ): Result | Promise<Result> {
   try {
-    return values === undefined ? run() : values.run(run)
+    return typeof earlier === 'number' ? run() : earlier.run(run)
   } catch (error) {
     const fetched = coldFetchOf(error)
-    if (fetched === undefined || values?.retries === coldRetriesMax) throw error
-    const held = values ?? new ColdValues()
+    if (fetched === undefined) throw error
+    const held = typeof earlier === 'number' ? Object.assign(new ColdValues(), { retries: earlier }) : earlier
+    if (held.retries === coldRetriesMax) throw error
     return held
       .wait(fetched)
       .then(resume)

@@ -482,3 +482,16 @@ describe('ordered index', () => {
     assert.equal(pair.index.height, 1)
   })
 })
+
+test('the third argument learns of each location, under either name of its method', () => {
+  const [keys, key] = [new MemoryKeys(), encodeText('a')]
+  const offset8 = keys.add(key)
+  const seen: number[] = []
+  const see = (_segment: number, at: number): void => void seen.push(at)
+  for (const references of [{ mark: see }, { note: see }]) {
+    const index = new LearnedIndex(keys, undefined, references)
+    index.find(key, 0, 1)
+    index.insert(key, 0, 1, segmentOf(offset8), offset8)
+  }
+  assert.deepEqual(seen, [offset8, offset8])
+})

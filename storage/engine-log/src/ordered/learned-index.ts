@@ -51,12 +51,15 @@ export interface LeafEntries {
   readonly slots: Uint32Array
 }
 
+/** Learns of each location that an entry points to. The constructor also takes the method under its older name, `note`. */
+type References = Pick<IndexReferences, 'mark'>
+
 export class LearnedIndex {
   readonly #keys: KeySource
   readonly #tree: LearnedTree
   readonly #growth: Growth
   readonly #shrink: Shrink
-  readonly #references: IndexReferences
+  readonly #references: References
   #changes = 0
 
   // The current position, set by the last find, and the slot that the model predicted.
@@ -83,9 +86,9 @@ export class LearnedIndex {
   constructor(
     keys: KeySource,
     store: ChunkStore = new ChunkStore(),
-    references: IndexReferences = new IndexReferences(),
+    references: References | { note: References['mark'] } = new IndexReferences(),
   ) {
-    this.#references = references
+    this.#references = 'mark' in references ? references : { mark: references.note.bind(references) }
     this.#keys = keys
     this.#tree = new LearnedTree(keys, store)
     const layout = new Layout(this.#tree)
