@@ -11,6 +11,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import type { Sources } from './messages.ts'
 
 const ownPackage = /^@?orbitkv($|\/)/
+const namedImport = /^[ \t]*import\s+(?!type\s)([^'";]{1,2000}?)\s+from\s*('[^']+'|"[^"]+")(?!\s*with\b)/gm
 const textFormats = ['module', 'commonjs', 'json']
 
 /**
@@ -91,7 +92,9 @@ function compile(url: string): { format: string; source: string; shortCircuit: t
       // This replaces all of amaro's defaults. Class fields must stay native, as when Node strips the types.
       transform: { verbatimModuleSyntax: false, nativeClassProperties: true },
     } as const
-    const { code, map = '' } = transformSync(text, options)
+    const first = transformSync(text, options)
+    const kept = withUnusedImportsKept(text, first.code, url)
+    const { code, map = '' } = kept === text ? first : transformSync(kept, options)
     const isCommonJs =
       url.endsWith('.cts') || (!/^(import|export)\b/m.test(code) && /\b(require\(|exports\b)/.test(code))
     const source = `${code}\n//# sourceMappingURL=data:application/json;base64,${Buffer.from(map).toString('base64')}`
@@ -100,4 +103,24 @@ function compile(url: string): { format: string; source: string; shortCircuit: t
     const { message, startLine } = Object(error)
     throw new SyntaxError(`${filename}:${startLine}: ${message}`)
   }
+}
+
+/**
+ * The compiler drops an import that no value needs. That is right for types, but an import whose names the file never
+ * mentions is there for its side effects, and Node would run it. This adds a bare import of each such module that exists.
+ */
+function withUnusedImportsKept(text: string, compiled: string, url: string): string {
+  const words = text.match(/[\w$]+/g) ?? []
+  return text.replace(namedImport, (statement, clause: string, literal: string) => {
+    const names: string[] = clause.match(/[\w$]+(?=\s*[,}]|\s*$)/g) ?? []
+    const mentions = (list: string[]): number => list.filter((word) => names.includes(word)).length
+    if (mentions(words) > mentions(statement.match(/[\w$]+/g)!) || compiled.includes(literal)) return statement
+    try {
+      const isCode = /(?<!\.d)\.[cm]?[jt]s$/.test(createRequire(url).resolve(literal.slice(1, -1)))
+      return isCode ? `import ${literal}; ${statement}` : statement
+    } catch {
+      // Node could not have run it.
+      return statement
+    }
+  })
 }
