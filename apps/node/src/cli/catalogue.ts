@@ -288,7 +288,15 @@ const config: Command = {
     'Flags override ORBIT_* variables, which override orbit.toml. `check` lists errors, keys without effect, and each effective value with its source. `show` prints the effective values as TOML.',
   ],
   operands: [{ name: 'ACTION', help: 'The action to run.', required: true, choices: ['check', 'show'] }],
-  flags: [...serveFlags, ...commonFlags],
+  flags: [
+    {
+      name: 'skip-files',
+      kind: 'switch',
+      help: 'Check only the settings, not the files and the actor module that they name.',
+    },
+    ...serveFlags,
+    ...commonFlags,
+  ],
   examples: [
     { line: 'orbit config check', does: 'check before a restart' },
     { line: 'orbit config check --config /etc/orbit.toml --json', does: 'check a specific file and print JSON' },

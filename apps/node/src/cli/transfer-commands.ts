@@ -72,6 +72,7 @@ export const importCommand: Command = {
       value: 'TEXT',
       help: "Key template with {COLUMN} and {row}, such as 'order:{id}:{row}'.",
     },
+    { name: 'exact-keys', kind: 'switch', help: 'Keep the spaces around a key, and accept an empty key.' },
     { name: 'separator', kind: 'text', value: 'TEXT', default: ':', help: 'Separator of the --key columns.' },
     {
       name: 'value',

@@ -12,8 +12,8 @@ import { exitCodes } from '../exit-codes.ts'
 const hidden = '***'
 
 export async function config(given: Context): Promise<number> {
-  const isCheck = given.args.operand(0) !== 'show'
-  const context = isCheck
+  const checksFiles = given.args.operand(0) !== 'show' && !given.args.on('skip-files')
+  const context = checksFiles
     ? { ...given, config: await (await import('./config-files.ts')).checkFiles(given.config, given.clock) }
     : given
   const { args, config, output, json } = context

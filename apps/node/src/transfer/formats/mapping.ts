@@ -39,6 +39,8 @@ export interface MappingFlags {
   readonly keyTemplate: string | undefined
   readonly separator: string
   readonly value: string | undefined
+  /** Whether keys keep their surrounding spaces, and may be empty. */
+  readonly hasExactKeys?: boolean
 }
 
 /** `{row}` is zero-padded to this width, so keys sort in row order for up to 10^10 rows. */
@@ -78,7 +80,7 @@ export function csvMapping(
   if (parts === undefined) {
     if (findColumn(header, 'key') < 0 || findColumn(header, 'value') < 0)
       throw cliErrors.key_needed({ file, columns: listed })
-    return checkingWidth(header, exportedCsv(header))
+    return checkingWidth(header, exportedCsv(header, flags))
   }
   const keyFields = parts.map((part) => (typeof part === 'string' ? part : part.row ? -1 : indexOf(part.column)))
   const valueIndex = flags.value === undefined ? undefined : indexOf(flags.value)
@@ -91,11 +93,12 @@ export function csvMapping(
     let key = ''
     let isEmpty = true
     for (const part of keyFields) {
-      const text = typeof part === 'string' ? part : part < 0 ? rowText(number) : (fields[part] ?? '').trim()
+      const text = typeof part === 'string' ? part : part < 0 ? rowText(number) : keyPart(fields[part] ?? '', flags)
       isEmpty &&= typeof part === 'string' || text === ''
       key += text
     }
-    if (isEmpty) return { fault: emptyKey, field: keyFields.find((part) => typeof part === 'number') ?? 0 }
+    if (isEmpty && !flags.hasExactKeys)
+      return { fault: emptyKey, field: keyFields.find((part) => typeof part === 'number') ?? 0 }
     return entry(key, encodeText(valueIndex === undefined ? rowJson(fields) : (fields[valueIndex] ?? '')), 0)
   })
 }
@@ -125,12 +128,12 @@ export function ndjsonMapping(flags: MappingFlags, unused = new Set<string>()): 
     let key = ''
     let isEmpty = true
     for (const part of parts) {
-      const text = typeof part === 'string' ? part : part.row ? rowText(number) : keyText(record, part.column)
+      const text = typeof part === 'string' ? part : part.row ? rowText(number) : keyText(record, part.column, flags)
       if (typeof text !== 'string') return text
       isEmpty &&= typeof part === 'string' || text === ''
       key += text
     }
-    if (isEmpty) return { fault: emptyKey, field: 0 }
+    if (isEmpty && !flags.hasExactKeys) return { fault: emptyKey, field: 0 }
     if (flags.value === undefined) return entry(key, encodeText(record.text), 0)
     for (const name in record.fields) {
       if (unused.size < unusedNamesMax && !unused.has(name) && !wanted.includes(name) && findColumn(wanted, name) < 0)
@@ -139,6 +142,10 @@ export function ndjsonMapping(flags: MappingFlags, unused = new Set<string>()): 
     const value = valueBytes(record, flags.value)
     return value instanceof Uint8Array ? entry(key, value, 0) : fieldFault(flags.value, value.fault)
   }
+}
+
+function keyPart(text: string, { hasExactKeys }: MappingFlags): string {
+  return hasExactKeys ? text : text.trim()
 }
 
 function fieldFault(name: string, fault: string): Unmapped {
@@ -152,12 +159,12 @@ function fieldName({ fields }: JsonRecord, wanted: string): string | undefined {
 }
 
 /** Returns a JSON field as text for a key. Numbers keep their original digits, which a double might not represent. */
-function keyText(record: JsonRecord, wanted: string): string | Unmapped {
+function keyText(record: JsonRecord, wanted: string, flags: MappingFlags): string | Unmapped {
   const name = fieldName(record, wanted)
   if (name === undefined) return fieldFault(wanted, 'is missing')
   const found = record.fields[name]
   if (typeof found === 'number') return memberText(record.text, name).replace(/\.0+$/, '')
-  if (typeof found === 'string' || typeof found === 'boolean') return String(found).trim()
+  if (typeof found === 'string' || typeof found === 'boolean') return keyPart(String(found), flags)
   return fieldFault(wanted, 'must be a string or a number to be part of a key')
 }
 
@@ -238,9 +245,11 @@ const decoders = new Map<string, (cell: string) => Uint8Array | undefined>([
   ['escaped', (cell) => encodeText(unescapeCell(cell))],
 ])
 
-function exportedCsv(header: readonly string[]): Mapping<readonly string[]> {
+function exportedCsv(header: readonly string[], flags: MappingFlags): Mapping<readonly string[]> {
   const [key = 0, value = 0, encoding = 0, expiresAt = 0] = exportedColumns.map((column) => findColumn(header, column))
   const unnamed = [...header.keys()].filter((index) => header[index]?.trim() === '')
+  // A file with an encoding column comes from `orbit export`.
+  const isExact = encoding >= 0 || flags.hasExactKeys
   return (fields) => {
     const extra = unnamed.find((index) => fields[index]?.trim())
     if (extra !== undefined) return { fault: 'has a value in an unnamed column, which would be lost', field: extra }
@@ -248,10 +257,8 @@ function exportedCsv(header: readonly string[]): Mapping<readonly string[]> {
     const decode = decoders.get(form)
     if (decode === undefined)
       return { fault: `encoding is ${JSON.stringify(form.slice(0, 60))}, not utf8, escaped or base64`, field: encoding }
-    // Trim the key, unless the file has an encoding column. Such a file comes from `orbit export`, so its keys are
-    // exact.
-    const keyCell = encoding < 0 ? fields[key].trim() : fields[key]
-    if (encoding < 0 && keyCell === '') return { fault: emptyKey, field: key }
+    const keyCell = isExact ? fields[key] : fields[key].trim()
+    if (!isExact && keyCell === '') return { fault: emptyKey, field: key }
     const keyBytes = decode(keyCell)
     if (keyBytes === undefined) return { fault: 'key is not base64', field: key }
     const valueBytes = decode(fields[value])

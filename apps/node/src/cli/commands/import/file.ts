@@ -199,6 +199,7 @@ function planOf(context: Context, format: FileFormat): Plan {
     keyTemplate: args.text('key-template'),
     separator: args.text('separator') ?? ':',
     value: args.text('value'),
+    hasExactKeys: args.on('exact-keys'),
   }
   if (mapping.value !== undefined && mapping.key === undefined && mapping.keyTemplate === undefined) {
     throw cliErrors.flag_needs_flag({ flag: '--value', other: '--key' })
@@ -210,6 +211,7 @@ function planOf(context: Context, format: FileFormat): Plan {
     `--format ${format}`,
     ...deciding.flatMap((name) => (args.text(name) === undefined ? [] : [`--${name} ${args.text(name)}`])),
     ...(headerLine === undefined ? [] : [`--header-line ${headerLine}`]),
+    ...(mapping.hasExactKeys ? ['--exact-keys'] : []),
   ].join(' ')
   return {
     file,

@@ -11,6 +11,7 @@ const redisOnly: readonly ImportFormat[] = ['redis']
 const flagsOf: Readonly<Record<string, readonly ImportFormat[]>> = {
   key: files,
   'key-template': files,
+  'exact-keys': files,
   separator: files,
   value: files,
   delimiter: files,
