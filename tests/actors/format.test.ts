@@ -1,4 +1,4 @@
-/** The golden stores of docs/formats/actors-v1.md and actors-v2.md: every kind of record in them still means what it did. */
+/** The golden stores of docs/formats/actors-v1.md to actors-v3.md: every kind of record in them still means what it did. */
 
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
@@ -12,6 +12,7 @@ import { root, temporaryFolder } from '../support/files.ts'
 import { eventually } from '../support/wait.ts'
 import { Golden, goldenTime } from './golden.ts'
 import { Lobby } from './golden-v2.ts'
+import { Hall } from './golden-v3.ts'
 import { Counter, take } from './harness.ts'
 
 function copyOfFixture(t: Parameters<typeof temporaryFolder>[0], name = 'actors-v1'): string {
@@ -45,7 +46,7 @@ test('a state has the bytes that the format page shows, and a newer format is re
   t.after(() => actors.close())
   const { owner } = actors.store
   assert.equal(Buffer.from(copyValue(owner.get(352, key, 0, key.length)!)).toString('hex'), '01310a7b226e223a327d')
-  owner.write([putChange(352, key, Buffer.of(3))])
+  owner.write([putChange(352, key, Buffer.of(4))])
   await assert.rejects(actors.get(Counter, 'a').add(1), { code: 'engine.newer_format' })
 })
 
@@ -69,4 +70,16 @@ test('the golden store of format 2 opens whole, and its interrupted attempts cou
   assert.equal((await actors.inspect(Lobby, 'failed')).deadLetters[0].error.stack, 'at fail (lobby.ts:1:1)')
   assert.deepEqual(await actors.get(Lobby, 'l').read(), ['2026-01-01T00:00:00.000Z', 'bigint', 'ann'])
   assert.equal((await take(actors.subscribe(Lobby, 'gone', { from: '0' }), 1))[0].name, 'closed')
+})
+
+test('the golden store of format 3 opens whole, and its dismissed connection ends', async (t) => {
+  const clock = new SimulatedClock(goldenTime + 1000)
+  const actors = await openActors(copyOfFixture(t, 'actors-v3'), { actors: [Hall], store: { clock } })
+  t.after(() => actors.close())
+  const [event] = Array.from(actors.store.owner.range(358, {}), (record) => Buffer.from(copyValue(record)).toString())
+  assert.equal(event[0], '\x03')
+  assert.match(event, /"name":"\\u0000disconnect".*\n"closing time"$/)
+  assert.equal(await actors.get(Hall, 'h').online(), 0)
+  await clock.advanceAwaiting(1000)
+  assert.deepEqual((await actors.inspect(Hall, 'h')).state, { left: 1 })
 })

@@ -13,7 +13,9 @@ export const clusterVersions = {
   initial: 1,
   /** The formats and peer messages that docs/formats marks "cluster version 2". */
   second: 2,
+  /** The formats and peer messages that docs/formats marks "cluster version 3". */
+  third: 3,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.second
+export const clusterVersionMax: number = clusterVersions.third

@@ -6,9 +6,11 @@
  * can therefore be abandoned at any moment, with nothing to undo.
  */
 
+import type { PlainError } from '@orbitkv/routing'
 import type { KeyListOptions, TypeInfo } from './api/types.ts'
 import type { HostedType } from './hosted-type.ts'
 import type { ActorName } from './protocol.ts'
+import type { Reader } from './protocol-clients.ts'
 import type { NewReminder } from './schedule.ts'
 
 /**
@@ -31,6 +33,8 @@ export interface ActorCode {
   view(start: ViewStart, keys: KeySource): string[] | Promise<string[]>
   /** Runs the type's `authenticate` on JSON text, and resolves to its result as JSON text. */
   authenticate(type: string, input: string): Promise<string>
+  /** Runs the type's `authorize` for each of an actor's readers. Returns the refusal of each, or null. */
+  authorize(start: AuthorizeStart, keys: KeySource): Refusals | Promise<Refusals>
 }
 
 export interface InstanceStart extends ActorName {
@@ -64,12 +68,19 @@ export interface StoredState {
   readonly text: string
 }
 
+/**
+ * `call` marks a call from outside, which `authorize` must allow. `subscribe` marks a run of `onConnect` that only
+ * admits a subscription.
+ */
+export type Access = 'call' | 'subscribe'
+
 export interface TurnStart {
   readonly isHook: boolean
   readonly method: string
   readonly args: string
   readonly caller?: string | undefined
   readonly connection?: string | undefined
+  readonly access?: Access | undefined
   readonly stored: StoredState | undefined
 }
 
@@ -117,6 +128,9 @@ export interface OutgoingMessage {
   readonly args: string
 }
 
+/** The name of the event that ends the connection to which it is sent. No user's event has NUL in its name. */
+export const disconnectEvent = '\0disconnect'
+
 export interface EmittedEvent {
   readonly name: string
   readonly data: string
@@ -142,6 +156,8 @@ export interface TurnHost extends KeySource {
   now(): number
   /** The actor's connections, as JSON text. */
   connections(): string
+  /** The actor's stored reminders, or only the one with this name. */
+  reminders(name?: string): [name: string, stored: ReminderChange][]
   stream(text: string): void
   call(message: OutgoingMessage): Promise<string>
   /** Releases the actor's lock, so that its other calls can run while a reentrant method waits. */
@@ -160,3 +176,10 @@ export interface ViewStart {
   readonly args: string
   readonly rows: readonly (StoredState & { readonly id: string })[]
 }
+
+export interface AuthorizeStart extends ActorName {
+  readonly stored: StoredState | undefined
+  readonly readers: readonly Reader[]
+}
+
+export type Refusals = (PlainError | null)[]

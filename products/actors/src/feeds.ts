@@ -4,11 +4,12 @@
  * falls behind and polls separately, so nothing is buffered for it.
  */
 
-import type { Router } from '@orbitkv/routing'
+import { fromPlainError, type Router } from '@orbitkv/routing'
 import { decodeValue } from './api/json.ts'
 import type { ActorEvent, OutputInfo } from './api/types.ts'
+import type { Refusals } from './code.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
-import type { EventsReply, EventsRequest, OutputChunk } from './protocol-clients.ts'
+import type { EventsReply, EventsRequest, OutputChunk, Reader } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
@@ -26,7 +27,7 @@ export interface EventStep {
 
 export type Cursor = Pick<EventsRequest, 'after' | 'mark'>
 
-export interface Page {
+export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded'> {
   /** The cursor before the first step. */
   readonly start: string
   readonly steps: readonly EventStep[]
@@ -38,6 +39,7 @@ export interface Page {
 }
 
 export interface PageReader {
+  readonly identity: Reader
   onPage(page: Page): void
   end(reason: unknown): void
 }
@@ -92,15 +94,13 @@ export class Feed {
   follow({ next, nextKey }: Page, reader: PageReader): void {
     if (this.#polls.get(nextKey)?.push(reader) !== undefined) return
     const readers = [reader]
-    const tell = (what: (one: PageReader) => void): void => {
-      this.#polls.delete(nextKey)
-      readers.forEach(what)
-    }
     this.#polls.set(nextKey, readers)
-    this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true }).then(
-      (page) => tell((one) => one.onPage(page)),
-      (error: unknown) => tell((one) => one.end(error)),
-    )
+    this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
+      .finally(() => this.#polls.delete(nextKey))
+      .then((page) => this.#deliver(page, readers))
+      .catch((error: unknown) => {
+        for (const one of readers) one.end(error)
+      })
   }
 
   /**
@@ -111,6 +111,20 @@ export class Feed {
     this.#held.add(held)
     if (!this.#isRenewing) void this.#renew()
     return () => this.#held.delete(held)
+  }
+
+  /** Passes a page to its readers, except those that `authorize` no longer allows. One request checks them all. */
+  async #deliver(page: Page, readers: readonly PageReader[]): Promise<void> {
+    let refusals: Refusals | undefined
+    if (page.isGuarded && page.steps.length > 0) {
+      const request = { kind: 'authorize', ...this.#actor, readers: readers.map(({ identity }) => identity) } as const
+      refusals = await callActor<Refusals | undefined>(this.#router, request, { idempotent: true })
+    }
+    for (const [index, reader] of readers.entries()) {
+      const refusal = refusals?.[index]
+      if (refusal) reader.end(fromPlainError(refusal))
+      else reader.onPage(page)
+    }
   }
 
   async #renew(): Promise<void> {
@@ -129,9 +143,17 @@ export class Feed {
 
   async #poll(request: EventsRequest): Promise<Page> {
     const reply = await callActor<EventsReply>(this.#router, request, { idempotent: true })
-    const { after, events, mark, time = 0 } = reply
+    const { after, events, mark, time = 0, caller, isGuarded = false } = reply
     const next = { after: events.at(-1)?.sequence ?? after, mark }
-    return { start: String(after), steps: stepsOf(reply), next, nextKey: `${next.after} ${mark}`, time }
+    return {
+      start: String(after),
+      steps: stepsOf(reply),
+      next,
+      nextKey: `${next.after} ${mark}`,
+      time,
+      caller,
+      isGuarded,
+    }
   }
 }
 

@@ -4,7 +4,15 @@ import { minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
 
-const hookNames = ['authenticate', 'onActivate', 'onDeactivate', 'onConnect', 'onDisconnect', 'onDeadLetter'] as const
+const hookNames = [
+  'authenticate',
+  'authorize',
+  'onActivate',
+  'onDeactivate',
+  'onConnect',
+  'onDisconnect',
+  'onDeadLetter',
+] as const
 const retryMsMax = minute
 const shownCharsMax = 2000
 

@@ -24,6 +24,22 @@ export interface EventsReply {
   /** `eventsBefore` is the number of this reply's events that precede the chunk. */
   readonly output?: (OutputChunk & { readonly eventsBefore: number })[] | undefined
   readonly mark?: string | undefined
+  /** The result of `authenticate`, in the reply to a subscriber's first request. */
+  readonly caller?: string | undefined
+  /** The type has `authorize`, so the gateway must check each subscriber before it passes the page on. */
+  readonly isGuarded?: boolean
+}
+
+/** An open subscription or connection. `caller` is the result of `authenticate`, as JSON text. */
+export interface Reader {
+  readonly kind: 'subscribe' | 'connect'
+  readonly caller: string | undefined
+}
+
+/** Asks whether readers may still receive the actor's events. The reply has the refusal of each, or null. */
+export interface AuthorizeRequest extends ActorName {
+  readonly kind: 'authorize'
+  readonly readers: readonly Reader[]
 }
 
 export interface StoredEvent {
@@ -79,4 +95,4 @@ export interface RenewRequest extends ActorName {
   readonly connections: readonly string[]
 }
 
-export type ClientRequest = EventsRequest | OutputRequest | ConnectionRequest | RenewRequest
+export type ClientRequest = EventsRequest | AuthorizeRequest | OutputRequest | ConnectionRequest | RenewRequest

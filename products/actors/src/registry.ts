@@ -3,8 +3,9 @@
 import { actorErrors } from './api/errors.ts'
 import { encodeValue } from './api/json.ts'
 import type { ActorType, TypeInfo } from './api/types.ts'
-import type { ActorCode, Instance, InstanceStart, KeySource, ViewStart } from './code.ts'
+import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
 import { failureOf } from './failure.ts'
+import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
 import { LocalInstance } from './runner/turn.ts'
 import { runView } from './runner/view.ts'
@@ -53,6 +54,14 @@ export class Registry implements ActorCode {
 
   view(start: ViewStart, keys: KeySource): string[] {
     return runView(this.get(start.type), start, keys)
+  }
+
+  authorize(start: AuthorizeStart, keys: KeySource): Refusals {
+    try {
+      return authorizeReaders(this.get(start.type), start, keys)
+    } catch (error) {
+      throw failureOf(error, start, 'authorize')
+    }
   }
 
   async authenticate(type: string, input: string): Promise<string> {

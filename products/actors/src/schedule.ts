@@ -4,7 +4,8 @@ import { day, isDate, messageOf, minute } from '@orbitkv/base'
 import { Cron } from 'croner'
 import { actorErrors } from './api/errors.ts'
 import { checkInteger } from './api/reference.ts'
-import type { ReminderOptions } from './api/types.ts'
+import type { ReminderInfo, ReminderOptions } from './api/types.ts'
+import type { ReminderChange } from './code.ts'
 import type { Reminder } from './storage/records.ts'
 
 /** A reminder that is not stored yet. It gets its sequence number when it is written. */
@@ -12,7 +13,7 @@ export type NewReminder = Omit<Reminder, 'sequence'>
 
 const delayMsMax = 1000 * 365 * day
 const cronCharsMax = 256
-const fields = ['method', 'args', 'after', 'at', 'every', 'cron', 'timeZone', 'late', 'grace']
+const fields = ['method', 'args', 'after', 'at', 'every', 'cron', 'timeZone', 'late', 'grace', 'keep']
 
 /** Creates a reminder from the options of `ctx.remind`. Throws `actors.bad_argument`. */
 export function reminderOf(method: string, options: ReminderOptions, now: number): NewReminder {
@@ -22,7 +23,19 @@ export function reminderOf(method: string, options: ReminderOptions, now: number
   if (!['once', 'all', 'skip'].includes(late)) throw badOption('late', 'once, all or skip')
   if (every !== undefined) checkInteger(every, 'every', 1, delayMsMax)
   if (grace !== undefined) checkInteger(grace, 'grace', 1, delayMsMax)
+  if (options.keep && every === undefined && cron === undefined) throw badOption('keep', 'given with every or cron')
   return { method, at: firstTime(options, now), every, cron, timeZone, late, grace, attempts: 0 }
+}
+
+/** Whether two reminders differ at most in their progress: their next time and failed attempts. */
+export function isSameReminder(a: ReminderChange, b: ReminderChange): boolean {
+  const compared = ['method', 'every', 'cron', 'timeZone', 'late', 'grace'] as const
+  return a.args === b.args && compared.every((field) => a.reminder[field] === b.reminder[field])
+}
+
+export function describeReminder([name, { reminder, args }]: readonly [string, ReminderChange]): ReminderInfo {
+  const { method, at, every, cron, attempts } = reminder
+  return { name, method, args: JSON.parse(args), at, every, cron, attempts }
 }
 
 /** The reminder's next occurrence, or undefined if it does not repeat. */

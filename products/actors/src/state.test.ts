@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { defineActor, type KeyListOptions } from './api/index.ts'
-import { Counter, outcomeOf, take, World } from './world-suite.ts'
+import { Counter, outcomeOf, scripted, take, World } from './world-suite.ts'
 
 test('states are migrated step by step, and a newer or unreachable one is left intact', async (t) => {
   const V3 = defineActor({
@@ -138,4 +138,30 @@ test('subscribers resume where they left off, and learn of events that are gone'
   await world.pass(4000)
   await actors.close()
   assert.deepEqual(await endedByClose, [])
+})
+
+test('a migration that returns nothing is refused, and the corrected one finds the state', async (t) => {
+  const world = new World(t)
+  const upgraded = (migration: (old: { n: number }) => unknown) =>
+    world.open([defineActor({ ...Counter, version: 2, migrations: { 2: migration } })])
+  await (await world.open([Counter])).get(Counter, 'a').add(3)
+  await assert.rejects((await upgraded((old) => void old.n++)).get(Counter, 'a').read(), {
+    code: 'actors.bad_migration',
+  })
+  assert.equal(await (await upgraded((old) => ({ n: old.n + 1 }))).get(Counter, 'a').read(), 4)
+})
+
+test('a listing of keys without a limit is complete, or fails', async (t) => {
+  const { type, script } = scripted()
+  const actor = (await new World(t).open([type])).get(type, 'a')
+  const fill = script((ctx) => {
+    for (let i = 0; i < 1000; i++) ctx.keys.set(`k${ctx.state.n++}`, 0)
+  })
+  for (let i = 0; i < 10; i++) await actor.run(fill)
+  assert.equal(await actor.run(script((ctx) => ctx.keys.list().length)), 10_000)
+  const oneMore = script((ctx) => {
+    ctx.keys.set('last', 0)
+    return ctx.keys.list().length
+  })
+  await assert.rejects(actor.run(oneMore), { code: 'actors.too_large', message: /without a limit/ })
 })

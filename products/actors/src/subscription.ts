@@ -8,8 +8,10 @@ import { actorErrors } from './api/errors.ts'
 import { decodeValue } from './api/json.ts'
 import { checkPosition } from './api/reference.ts'
 import type { ActorEvent, ActorSubscription, OnOutput } from './api/types.ts'
+import { disconnectEvent } from './code.ts'
 import type { Cursor, EventStep, Feed, Feeds, Page, PageReader } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
+import type { Reader } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
@@ -48,6 +50,7 @@ export function randomKey(): string {
  * the cost of an event. Await each `next` before calling it again.
  */
 class Follower implements Steps, PageReader {
+  identity!: Reader
   readonly #feeds: Feeds
   readonly #actor: ActorName
   readonly #options: FollowOptions
@@ -101,7 +104,9 @@ class Follower implements Steps, PageReader {
   #advance(page: Page): void {
     const step = this.#take(page)
     if (step === undefined) this.#feed.follow(page, this)
-    else {
+    else if (step.event?.name === disconnectEvent) {
+      this.end(actorErrors.disconnected({ actor: labelOf(this.#actor), reason: String(step.event.data) }))
+    } else {
       this.#toldAt = page.time
       this.#resolve({ done: false, value: step })
     }
@@ -129,6 +134,7 @@ class Follower implements Steps, PageReader {
     })
     // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
     const page = await this.#feed.first(this.#start, sender)
+    this.identity = { kind: sender.connection === undefined ? 'subscribe' : 'connect', caller: page.caller }
     if (sender.connection !== undefined && this.#failure === undefined) await this.#connect(sender.connection)
     this.#page = page
     this.#toldAt = page.time

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { day, hour } from '@orbitkv/base'
 import { type ActorType, defineActor, type ReminderOptions } from './api/index.ts'
-import { Counter, World } from './world-suite.ts'
+import { Counter, scripted, World } from './world-suite.ts'
 
 const Alarm = defineActor({
   name: 'alarm',
@@ -160,4 +160,37 @@ test('messages and reminders of a type that is not hosted wait for it, messages 
   const actors = await world.downtime(31 * day, [Alarm, Counter])
   assert.equal((await actors.inspect(Alarm, 'a')).deadLetters[0].error.code, 'actors.message_expired')
   assert.equal(await actors.get(Counter, 'c').read(), 1)
+})
+
+test('a recurring reminder that onActivate sets fires, although each firing activates the actor', async (t) => {
+  for (const schedule of [{ every: 1000 }, { every: 1000, after: 1000 }, { cron: '* * * * * *' }]) {
+    const Job = defineActor({ ...Counter, onActivate: (ctx) => ctx.remind('add', { ...schedule, args: [1] }) })
+    const world = new World(t)
+    const actors = await world.open([Job], { idleTimeout: 200 })
+    await actors.get(Job, 'a').read()
+    await world.pass(3050)
+    assert.deepEqual((await actors.inspect(Job, 'a')).state, { n: 3 })
+  }
+})
+
+test('keep leaves an unchanged reminder alone, and an actor reads its reminders with its own changes', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const actor = (await world.open([type])).get(type, 'a')
+  const dueIn = async (options: object, cancelled = 'none') => {
+    const set = script((ctx) => {
+      ctx.cancelReminder(cancelled)
+      ctx.remind('run', { every: 9000, args: [0], ...options })
+      return ctx.reminders().map(({ name, at }) => `${name} ${at - ctx.now()}`)
+    })
+    await world.pass(100)
+    return actor.run(set)
+  }
+  await actor.run(script((ctx) => ctx.remind('other', { after: 5000, args: [0] })))
+  assert.deepEqual(await dueIn({ keep: true }), ['other 4900', 'run 9000'])
+  assert.deepEqual(await dueIn({ keep: true }, 'other'), ['run 8900'])
+  assert.deepEqual(await dueIn({}), ['run 9000'])
+  assert.deepEqual(await dueIn({ keep: true, args: [1] }), ['run 9000'])
+  assert.deepEqual(await dueIn({ keep: true, args: [1] }, 'run'), ['run 9000'])
+  await assert.rejects(dueIn({ keep: true, every: undefined, after: 1 }), { code: 'actors.bad_argument' })
 })

@@ -56,6 +56,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onDeactivate: checkFunction,
   onDeadLetter: checkFunction,
   authenticate: checkFunction,
+  authorize: checkFunction,
   onConnect: checkFunction,
   onDisconnect: checkFunction,
 }

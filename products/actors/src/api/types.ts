@@ -4,6 +4,7 @@
  */
 
 import type { StandardSchema } from '@orbitkv/store'
+import type { ReminderInfo } from './caller-types.ts'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
 
 export type * from './caller-types.ts'
@@ -13,7 +14,7 @@ export interface KeyListOptions {
   /** Continues after this key, in the direction of the listing. */
   readonly after?: string
   readonly reverse?: boolean
-  /** The most entries to return. Default: 100. */
+  /** The most entries to return. Without it, the listing is complete, or fails if it has more than 10,000. */
   readonly limit?: number
 }
 
@@ -51,6 +52,11 @@ export interface ReminderOptions {
   readonly late?: 'once' | 'all' | 'skip'
   /** How late a reminder with `late: 'skip'` may still fire. Default: one minute. */
   readonly grace?: number
+  /**
+   * Whether a recurring reminder keeps its next time if it is already set with the same method, arguments and
+   * recurrence. Default: true in `onActivate` and for `cron`.
+   */
+  readonly keep?: boolean
 }
 
 /** The right of one node to run an actor. Each call renews it; a leader change ends it and raises `epoch`. */
@@ -139,11 +145,18 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
   /** Sets or replaces the reminder of this name. */
   remind(...reminder: RemindArguments<Types>): void
   cancelReminder(name: string): void
+  /** The actor's reminders, sorted by name, including this call's changes. */
+  reminders(): ReminderInfo[]
   emit(...event: EmitArguments<Types>): void
   /** Sends data to the caller and the subscribers at once. It is not stored, and not retracted if the call fails. */
   stream(data: Output<Types>): void
   /** The actor's open connections, oldest first. */
   connections(): ConnectionInfo<Caller>[]
+  /**
+   * Ends a connection when the call succeeds. Its client receives the events emitted so far, and then fails with
+   * `actors.disconnected` and does not reconnect.
+   */
+  disconnect(connection: string, reason?: string): void
   /** In a reentrant method, lets other calls run until the promise settles. */
   wait<Value>(promise: PromiseLike<Value>): Promise<Value>
   /** Deletes the actor when the call succeeds. Messages that it has sent are still delivered. */
@@ -154,7 +167,17 @@ export interface ConnectionContext<State, Caller = unknown, Types = DeclaredType
   extends ActorContext<State, Caller, Types> {
   readonly caller: Caller
   readonly connection: string
+  /** True if `onConnect` runs only to admit a subscription. Its changes are discarded, and no `onDisconnect` follows. */
+  readonly isSubscription?: boolean
 }
+
+export interface AuthorizationContext<State, Caller = unknown> extends ViewContext<Readonly<State>> {
+  readonly caller: Caller
+}
+
+export type AccessRequest =
+  | { readonly kind: 'call'; readonly method: string; readonly args: readonly unknown[] }
+  | { readonly kind: 'subscribe' | 'connect'; readonly method?: undefined; readonly args?: undefined }
 
 export interface AuthenticationRequest {
   /** The id of the actor. */
@@ -222,10 +245,15 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
    * it before `methods`, so that its type is inferred.
    */
   readonly authenticate?: (request: AuthenticationRequest) => Caller | PromiseLike<Caller>
+  /**
+   * Allows an external call, subscription or connection by returning true. It runs before each call, and again before
+   * an open stream receives more events. It must be synchronous and change nothing.
+   */
+  readonly authorize?: (ctx: NoInfer<AuthorizationContext<State, Caller>>, request: AccessRequest) => boolean
   readonly onActivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
   /** Runs before the actor leaves memory, except after a crash or an unplanned leader change. */
   readonly onDeactivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
-  /** Runs when a client connects. Throw to refuse the connection. */
+  /** Runs when a client connects or subscribes. Throw to refuse it. */
   readonly onConnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown

@@ -14,9 +14,12 @@ import type {
   ConnectionInfo,
   EmitOptions,
   MessageReference,
+  ReminderInfo,
   ReminderOptions,
 } from '../api/types.ts'
-import { reminderOf } from '../schedule.ts'
+import { disconnectEvent } from '../code.ts'
+import { shownCharsMax } from '../failure.ts'
+import { describeReminder, isSameReminder, reminderOf } from '../schedule.ts'
 import { Keys } from './keys.ts'
 import type { Turn } from './turn.ts'
 
@@ -32,6 +35,10 @@ export class Context implements ActorContext<unknown> {
     this.caller = decodeValue(turn.start.caller ?? '')
     this.connection = turn.start.connection
     this.#turn = turn
+  }
+
+  get isSubscription(): boolean {
+    return this.#turn.start.access === 'subscribe'
   }
 
   get keys(): ActorKeys {
@@ -88,12 +95,26 @@ export class Context implements ActorContext<unknown> {
   }
 
   remind(name: string, options: ReminderOptions): void {
-    const { effects, instance } = this.#turn
+    const { effects, instance, host } = this.#turn
     const { method = name, args = [] } = options ?? {}
     checkId(name, 'the name of a reminder')
     instance.type.assertMethod(method)
     const reminder = reminderOf(method, options ?? {}, this.now())
-    effects.reminders.set(name, { reminder, args: effects.admit(encodeArguments(args)) })
+    const change = { reminder, args: encodeArguments(args) }
+    // A reminder activates its actor, so restarting its schedule in `onActivate` would keep it from ever firing.
+    const { keep = reminder.cron !== undefined || (reminder.every !== undefined && this.#isHook('onActivate')) } =
+      options
+    const stored = keep && !effects.reminders.has(name) ? host.reminders(name).at(0)?.[1] : undefined
+    if (stored !== undefined && isSameReminder(stored, change)) return
+    effects.admit(change.args)
+    effects.reminders.set(name, change)
+  }
+
+  reminders(): ReminderInfo[] {
+    const { effects, host } = this.#turn
+    return [...new Map([...host.reminders(), ...effects.reminders])]
+      .flatMap(([name, change]) => (change === null ? [] : describeReminder([name, change])))
+      .sort((a, b) => Buffer.from(a.name).compare(Buffer.from(b.name)))
   }
 
   cancelReminder(name: string): void {
@@ -119,6 +140,14 @@ export class Context implements ActorContext<unknown> {
     return JSON.parse(this.#turn.host.connections())
   }
 
+  disconnect(connection: string, reason = 'no reason was given'): void {
+    const { effects } = this.#turn
+    const to = checkId(connection, 'the id of a connection')
+    if (to === this.connection && this.#isHook('onDisconnect')) return
+    const data = effects.admit(JSON.stringify(String(reason).slice(0, shownCharsMax)))
+    effects.events.push({ name: disconnectEvent, data, to })
+  }
+
   wait<Value>(promise: PromiseLike<Value>): Promise<Value> {
     return this.#turn.wait(promise)
   }
@@ -126,5 +155,9 @@ export class Context implements ActorContext<unknown> {
   delete(): void {
     this.#turn.assertRunning()
     this.#turn.deletesActor = true
+  }
+
+  #isHook(name: string): boolean {
+    return this.#turn.start.isHook && this.#turn.start.method === name
   }
 }

@@ -1,6 +1,7 @@
 /** The keys of one actor: its stored values, overlaid with the call's uncommitted changes. */
 
 import { decodeStored } from '../api/codec.ts'
+import { actorErrors } from '../api/errors.ts'
 import { checkId, checkInteger, checkPrefix } from '../api/reference.ts'
 import type { KeyListOptions, KeyReader } from '../api/types.ts'
 import type { KeyEntry, KeyRange, KeySource } from '../code.ts'
@@ -24,14 +25,18 @@ export class Keys implements KeyReader {
     return decodeStored(this.#changes?.get(key) ?? this.#source.getKey(this.#id, key)) as Value | undefined
   }
 
-  list<Value>({ prefix, after, reverse = false, limit = 100 }: KeyListOptions = {}): { key: string; value: Value }[] {
+  list<Value>({ prefix, after, reverse = false, limit }: KeyListOptions = {}): { key: string; value: Value }[] {
     const range: KeyRange = {
       prefix: checkPrefix(prefix),
       ...(after !== undefined && { after: checkId(after, 'after') }),
       reverse: Boolean(reverse),
-      limit: checkInteger(limit, 'limit', 1, listedMax),
+      limit: limit === undefined ? listedMax + 1 : checkInteger(limit, 'limit', 1, listedMax),
     }
-    return this.#entries(range).map(([key, text]) => ({ key, value: decodeStored(text) as Value }))
+    const entries = this.#entries(range)
+    if (entries.length > listedMax) {
+      throw actorErrors.too_large({ what: 'a listing of keys without a limit', max: listedMax, unit: 'keys' })
+    }
+    return entries.map(([key, text]) => ({ key, value: decodeStored(text) as Value }))
   }
 
   #entries(range: KeyRange): KeyEntry[] {

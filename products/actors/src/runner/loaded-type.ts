@@ -77,7 +77,11 @@ export class LoadedType extends HostedType {
     for (let to = version + 1; to <= this.version; to++) {
       const migration = this.definition.migrations?.[to]
       if (migration === undefined) throw actorErrors.no_migration({ ...details, to })
-      state = migration(state as never)
+      const migrated = migration(state as never)
+      if (migrated === undefined && this.definition.state(id) !== undefined) {
+        throw actorErrors.bad_migration({ ...details, to })
+      }
+      state = migrated
     }
     return state
   }

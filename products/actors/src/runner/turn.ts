@@ -21,8 +21,10 @@ import type {
 } from '../code.ts'
 import { failureOf } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
+import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
 import { PendingEffects } from './effects.ts'
+import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
 
 export class LocalInstance implements Instance {
@@ -100,10 +102,10 @@ export class Turn {
     const { isHook, method, args, stored } = this.start
     try {
       this.#context.state = this.#load(stored)
-      const value = (isHook ? type.hook(method) : type.method(method))(
-        this.#context,
-        ...type.argumentsFor(method, args),
-      )
+      const run = isHook ? type.hook(method) : type.method(method)
+      const values = type.argumentsFor(method, args)
+      if (this.start.access === 'call' && type.definition.authorize !== undefined) this.#authorize(values)
+      const value = run(this.#context, ...values)
       return isThenable(value) || this.#pause !== undefined ? this.#finishLater(value) : this.#finish(value)
     } catch (error) {
       throw this.#fail(error)
@@ -122,6 +124,12 @@ export class Turn {
     // Avoid an unhandled rejection, which would end the process, if the method does not await a nested call that fails.
     result.catch(() => {})
     return result
+  }
+
+  #authorize(args: readonly unknown[]): void {
+    const { id, state, caller } = this.#context
+    const ctx = { id, state: state as object, keys: new Keys(this.host, id), caller }
+    assertAuthorized(this.instance.type, ctx, { kind: 'call', method: this.start.method, args })
   }
 
   #finishLater(pending: unknown): RunningTurn {

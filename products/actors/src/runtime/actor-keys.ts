@@ -1,9 +1,9 @@
-/** Reads the stored keys of one actor. */
+/** Reads the stored keys and reminders of one actor. */
 
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { KeyEntry, KeyRange } from '../code.ts'
-import type { ActorAddress } from '../storage/keys.ts'
+import type { KeyEntry, KeyRange, ReminderChange } from '../code.ts'
+import { type ActorAddress, reminderTag } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 
 const listedBytesMax = 4 * actorLimits.effectBytesMax
@@ -30,4 +30,19 @@ export function listKeys(records: Records, address: ActorAddress, range: KeyRang
     found.push([key.toString('utf8', address.prefix.length), text])
   }
   return found
+}
+
+/** Yields the actor's reminders in the order of their names, or only the one with this name. */
+export function* readReminders(
+  records: Records,
+  address: ActorAddress,
+  name?: string,
+): Generator<[name: string, stored: ReminderChange]> {
+  const { gte, lt } = address.range(reminderTag + (name ?? ''))
+  let bytes = 0
+  for (const { key, header, text } of records.range('timers', name === undefined ? { gte, lt } : { gte, lte: gte })) {
+    bytes += text.length
+    if (bytes > listedBytesMax) throw actorErrors.too_large({ what: 'the listing', max: listedBytesMax, unit: 'bytes' })
+    yield [key.toString('utf8', address.prefix.length + reminderTag.length), { reminder: header.reminder!, args: text }]
+  }
 }

@@ -6,8 +6,13 @@
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
 import type { Timer } from '@orbitkv/runtime'
 import { actorErrors } from '../api/errors.ts'
+import type { Refusals } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
+import type { Reader } from '../protocol-clients.ts'
+import { ActorAddress } from '../storage/keys.ts'
+import type { Records } from '../storage/records.ts'
+import { getKey, listKeys } from './actor-keys.ts'
 import { type Environment, resume } from './environment.ts'
 
 /** How long an accepted caller is cached. Tokens are rechecked at the same interval. */
@@ -48,6 +53,25 @@ export class Admission {
       resume(this.#environment)
       return admitted(caller)
     })
+  }
+
+  /** Runs `authorize` for readers of an actor's events. It reads the newest state, and does not wait for the mailbox. */
+  async authorize({ type, id }: ActorName, readers: readonly Reader[]): Promise<Refusals> {
+    const { registry, records } = this.#environment
+    const address = new ActorAddress({ type, id })
+    const current = (): Records => {
+      resume(this.#environment)
+      return records
+    }
+    const state = current().get('states', address.prefix)
+    const stored = state && { version: state.header, text: state.text }
+    return registry.authorize(
+      { type, id, stored, readers },
+      {
+        getKey: (_, key) => getKey(current(), address, key),
+        listKeys: (_, range) => listKeys(current(), address, range),
+      },
+    )
   }
 
   #callerOf(type: HostedType, { id, credentials, user }: ActorName & Sender): Promise<string> {

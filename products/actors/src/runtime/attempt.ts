@@ -14,7 +14,7 @@ import { assert } from '@orbitkv/base'
 import { fromPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import { type Instance, TurnLost, type TurnResult } from '../code.ts'
+import { disconnectEvent, type Instance, TurnLost, type TurnResult } from '../code.ts'
 import type { HookName, HostedType } from '../hosted-type.ts'
 import { labelOf, type Outcome } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -155,6 +155,7 @@ export class Attempt {
   *#steps(): Steps<string> {
     const { activation, job } = this
     try {
+      if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
       if (!activation.mailbox.tryLock(this)) {
         const recorded = job.guard?.find()
         if (recorded !== undefined) return replay(recorded)
@@ -171,6 +172,22 @@ export class Attempt {
     } finally {
       this.releasePermit()
       activation.mailbox.leave(this)
+    }
+  }
+
+  /**
+   * Runs a job that writes nothing without the lock, so that it does not wait for a long call. Returns false if the
+   * actor must be activated first.
+   */
+  *#runBesideOthers(): Steps<boolean> {
+    const { instance, isActive } = this.activation
+    if (!isActive || instance?.status !== 'current') return false
+    try {
+      yield* this.#runTurn(instance, this.job)
+      return true
+    } catch (error) {
+      if (error instanceof TurnLost) return false
+      throw error
     }
   }
 
@@ -306,7 +323,7 @@ export class Attempt {
       const started = turn.run(instance)
       const outcome = 'finished' in started ? ((yield started.finished) as TurnResult) : started
       turn.end()
-      return this.#write(job, turn, outcome)
+      return job.access === 'subscribe' ? '' : this.#write(job, turn, outcome)
     } catch (error) {
       turn.end(error)
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
@@ -336,6 +353,9 @@ export class Attempt {
     batch.write()
     if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++
     if (effects?.events.length) this.#environment.onEvents(activation.address)
+    for (const { name, to } of effects?.events ?? []) {
+      if (name === disconnectEvent) this.#environment.onDismissed(activation.address, to!)
+    }
     if (deletesActor) activation.isActive = false
     return result
   }

@@ -14,11 +14,12 @@ import type { ConnectionInfo } from '../api/types.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
 import type { ConnectionRequest, RenewRequest } from '../protocol-clients.ts'
 import { Batch } from '../storage/batch.ts'
-import { ActorAddress, keyspaces } from '../storage/keys.ts'
+import { ActorAddress } from '../storage/keys.ts'
 import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
+import { digest } from './receipt.ts'
 import { Waiters } from './waiters.ts'
 
 /** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
@@ -39,6 +40,8 @@ interface Lease {
   expiresAtMs: number
   /** The subscription that currently uses the connection. It is unknown after a leader change. */
   holder?: string
+  /** The actor has ended the connection, so it cannot be renewed or taken over. */
+  isDismissed?: boolean
   /** Set while `onDisconnect` waits or runs. */
   ending?: Promise<void> | undefined
 }
@@ -58,15 +61,27 @@ export class Connections {
     this.#environment = activations.environment
     this.#activations = activations
     this.#renewals = new Waiters(this.#environment.shard.clock)
-    for (const key of this.#environment.records.keys(keyspaces.connections, {})) {
+    for (const { key, header } of this.#environment.records.range('connections', {})) {
       const { address, suffix } = ActorAddress.parse(key)
-      this.#grant(address, suffix)
+      this.#grant(address, suffix).isDismissed = header.isDismissed === true
     }
   }
 
   has(actor: ActorName, id: string): boolean {
     const lease = this.#leases.get(nameOf(actor, id))
-    return lease !== undefined && lease.ending === undefined
+    return lease !== undefined && lease.ending === undefined && !lease.isDismissed
+  }
+
+  dismiss(actor: ActorName, id: string): void {
+    const lease = this.#leases.get(nameOf(actor, id))
+    if (lease !== undefined) lease.isDismissed = true
+  }
+
+  /** Runs `onConnect` for a subscriber and discards its changes, so that whoever it refuses cannot subscribe instead. */
+  async admitSubscriber(actor: ActorName, caller: string | undefined): Promise<void> {
+    const connection = digest(this.#environment.uniqueKey())
+    await this.#activations.submit(actor, () => ({ ...hookJob('onConnect', connection, caller), access: 'subscribe' }))
+    resume(this.#environment)
   }
 
   /**
@@ -75,10 +90,13 @@ export class Connections {
   async connect(request: ConnectionRequest, caller: string | undefined): Promise<void> {
     const { connection: id, holder } = request
     const address = new ActorAddress(request)
-    const ending = this.#leases.get(nameOf(address, id))?.ending
+    const lease = this.#leases.get(nameOf(address, id))
+    const ending = lease?.isDismissed ? this.#startEnding(lease) : lease?.ending
     if (ending !== undefined) {
       await ending
       resume(this.#environment)
+      if (this.#leases.get(nameOf(address, id))?.isDismissed)
+        throw actorErrors.not_connected({ actor: labelOf(address) })
     }
     if (!this.has(address, id)) {
       this.#assertRoom(address)
@@ -110,10 +128,8 @@ export class Connections {
     this.#checkedAtMs = nowMs
     let endings = 0
     for (const lease of this.#leases.values()) {
-      if (lease.expiresAtMs > nowMs || lease.ending !== undefined) continue
-      lease.ending = this.#end(lease).finally(() => {
-        lease.ending = undefined
-      })
+      if ((lease.expiresAtMs > nowMs && !lease.isDismissed) || lease.ending !== undefined) continue
+      void this.#startEnding(lease)
       if (++endings === endingsPerCheckMax) return
     }
   }
@@ -133,6 +149,13 @@ export class Connections {
     lease.expiresAtMs = this.#nowMs + leaseMs
     this.#leases.set(nameOf(address, id), lease)
     return lease
+  }
+
+  #startEnding(lease: Lease): Promise<void> {
+    lease.ending ??= this.#end(lease).finally(() => {
+      lease.ending = undefined
+    })
+    return lease.ending
   }
 
   #assertRoom(address: ActorAddress): void {
@@ -181,7 +204,7 @@ export function listConnections({ records, owner }: Environment, address: ActorA
   const all: ConnectionInfo[] = []
   for (const { key, header, text } of records.range('connections', address.range())) {
     const id = key.toString('utf8', address.prefix.length)
-    if (hook !== 'onDisconnect' || id !== job.connection)
+    if (!header.isDismissed && (hook !== 'onDisconnect' || id !== job.connection))
       all.push({ id, caller: decodeValue(text), since: header.since })
   }
   if (hook === 'onConnect') all.push({ id: job.connection!, caller: decodeValue(job.caller ?? ''), since: owner.now() })
@@ -212,7 +235,8 @@ function removalMark(key: Buffer, { header, text }: Stored<'connections'>): Atte
   return {
     dueAt: since,
     isMarked: () => attempts >= interruptionsMax,
-    setMark: (batch, isMarked) => batch.put('connections', key, { since, attempts: attempts + Number(isMarked) }, text),
+    setMark: (batch, isMarked) =>
+      batch.put('connections', key, { ...header, attempts: attempts + Number(isMarked) }, text),
   }
 }
 
@@ -220,7 +244,7 @@ function hookJob(
   method: 'onConnect' | 'onDisconnect',
   connection: string,
   caller: string | undefined,
-  guard: Guard,
+  guard?: Guard,
 ): Job {
   return { kind: 'hook', method, args: '[]', caller, connection, guard }
 }

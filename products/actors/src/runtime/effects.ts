@@ -3,7 +3,7 @@
 import { minute } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { Effects, EmittedEvent, OutgoingMessage, TurnResult } from '../code.ts'
+import { disconnectEvent, type Effects, type EmittedEvent, type OutgoingMessage, type TurnResult } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { labelOf } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
@@ -34,6 +34,10 @@ export function addChanges(
       throw actorErrors.outbox_full({ actor: labelOf(address), max: outboxMax })
     }
     for (const message of effects.messages) addMessage(batch, records, address, message)
+  }
+  for (const { name, to } of effects?.events ?? []) {
+    const stored = name === disconnectEvent ? records.get('connections', address.key(to!)) : undefined
+    if (stored) batch.put('connections', address.key(to!), { ...stored.header, isDismissed: true }, stored.text)
   }
   if (deletesActor) {
     deleteActor(batch, records, address, effects?.events)

@@ -26,6 +26,8 @@ export interface Environment extends BatchTarget {
   readonly observer: ActorObserver | undefined
   /** Called after the write of an actor's events. */
   onEvents(actor: ActorName): void
+  /** Called after the write in which an actor ends one of its connections. */
+  onDismissed(actor: ActorName, connection: string): void
   onDeadLetter(actor: ActorName, source: string, cause: Error): void
   /** Reports a chunk of a call's streamed output. `index` counts from 0 in each run of the method. */
   onOutput(actor: ActorName, output: { readonly call: string; readonly index: number; readonly text: string }): void
@@ -69,7 +71,7 @@ export function resume({ shard, owner }: Environment): void {
 }
 
 /** These errors persist until another definition is deployed, so messages and reminders wait instead of failing. */
-const awaitingDeployment = ['actors.unknown_type', 'actors.newer_state', 'actors.no_migration']
+const awaitingDeployment = ['actors.unknown_type', 'actors.newer_state', 'actors.no_migration', 'actors.bad_migration']
 
 /**
  * Whether an error is a failure of the call itself, rather than of the store, the network or a missing deployment. Only

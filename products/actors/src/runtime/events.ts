@@ -78,14 +78,15 @@ export class EventPolls {
   #read(request: EventsRequest): EventsReply {
     const { after, events } = this.#readEvents(new ActorAddress(request), request.after)
     const time = this.#environment.owner.now()
-    if (request.mark === undefined) return { after, events, time }
+    const isGuarded = this.#environment.registry.find(request.type)?.hasHook('authorize') === true
+    if (request.mark === undefined) return { after, events, time, isGuarded }
     const label = labelOf(request)
     let eventsBefore = 0
     const output = this.#output.after(label, request.mark).map(({ call, index, text, afterEvent }) => {
       while (events[eventsBefore]?.sequence <= afterEvent) eventsBefore++
       return { call, index, text, eventsBefore }
     })
-    return { after, events, time, output, mark: this.#output.newestMark(label) }
+    return { after, events, time, isGuarded, output, mark: this.#output.newestMark(label) }
   }
 
   #readOutput(request: OutputRequest): OutputReply {

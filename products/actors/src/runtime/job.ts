@@ -1,6 +1,7 @@
 /** A unit of work for an actor: a call, a message, a reminder, a hook or its deletion. */
 
 import type { OrbitError } from '@orbitkv/base'
+import type { Access } from '../code.ts'
 import type { Origin, Outcome } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
 
@@ -46,5 +47,6 @@ export interface Job {
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined
   readonly connection?: string | undefined
+  readonly access?: Access | undefined
   readonly streamId?: string | undefined
 }

@@ -3,11 +3,12 @@
 import { storedAsJson } from '../api/codec.ts'
 import { decodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { ActorInfo, ReminderInfo } from '../api/types.ts'
+import type { ActorInfo } from '../api/types.ts'
 import type { KeySource, ViewStart } from '../code.ts'
 import type { InspectRequest, QueryReply, QueryRequest } from '../protocol.ts'
+import { describeReminder } from '../schedule.ts'
 import { ActorAddress, directoryKeyspace, rangeOf, reminderTag } from '../storage/keys.ts'
-import { Records, type Reminder } from '../storage/records.ts'
+import { Records } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { letterOf } from './dead-letters.ts'
@@ -62,10 +63,9 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     outbox: records.count('outbox', address.range()),
     mailbox: activation?.mailbox.waiters.length ?? 0,
     lease: activation?.isActive ? activation.lease : undefined,
-    reminders: firstPage(reminders).map(({ key, header, text }): ReminderInfo => {
-      const { method, at, every, cron, attempts } = header.reminder as Reminder
+    reminders: firstPage(reminders).map(({ key, header, text }) => {
       const name = key.toString('utf8', address.prefix.length + reminderTag.length)
-      return { name, method, args: JSON.parse(text), at, every, cron, attempts }
+      return describeReminder([name, { reminder: header.reminder!, args: text }])
     }),
     deadLetters: firstPage(letters).map(letterOf),
   }

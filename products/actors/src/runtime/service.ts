@@ -1,10 +1,12 @@
 /** The actor service of one shard. It runs on the leader only and is rebuilt from the store at every leader change. */
 
+import { fromPlainError } from '@orbitkv/routing'
 import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
 import { type ActorRequest, type CallRequest, type DeleteRequest, labelOf, serviceName } from '../protocol.ts'
+import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { dueKeyOf, dueKeyspace, keyspaces, parseDueKey } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
@@ -12,7 +14,7 @@ import { Activations } from './activations.ts'
 import { Admission } from './admission.ts'
 import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
-import type { ActorObserver, Environment } from './environment.ts'
+import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
 import type { Job } from './job.ts'
 import { deliverChannel, receive } from './messages.ts'
@@ -83,6 +85,7 @@ export class ActorService implements Service<ActorRequest> {
       records: new Records(owner),
       onScheduled: (dueKey) => this.#scheduler.onScheduled(dueKey),
       onEvents: (actor) => this.#polls.onEvents(actor),
+      onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
       onOutput: (actor, chunk) => this.#polls.onOutput(actor, chunk),
       listConnections: (address, job) => listConnections(environment, address, job),
       onParked: (what) => {
@@ -125,7 +128,9 @@ export class ActorService implements Service<ActorRequest> {
         return inspect(this.#activations, request)
       case 'events':
         if (request.isAdmitted) return this.#polls.poll(request)
-        return this.#admission.admit(request, () => this.#polls.poll(request))
+        return this.#admission.admit(request, (caller) => this.#firstPage(request, caller))
+      case 'authorize':
+        return this.#admission.authorize(request, request.readers)
       case 'output':
         return this.#polls.pollOutput(request)
       case 'connect':
@@ -202,11 +207,25 @@ export class ActorService implements Service<ActorRequest> {
     this.#activations.stop(this.#environment.shard.signal.reason)
   }
 
+  /** Admits a new subscriber. `authorize` runs after the read, so that it sees a state no older than the events. */
+  async #firstPage(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
+    const kind = request.connection === undefined ? 'subscribe' : 'connect'
+    const page = await this.#polls.poll(request)
+    const [refusal] = page.isGuarded ? await this.#admission.authorize(request, [{ kind, caller }]) : []
+    if (refusal) throw fromPlainError(refusal)
+    if (kind === 'subscribe' && this.#environment.registry.get(request.type).hasHook('onConnect')) {
+      resume(this.#environment)
+      await this.#connections.admitSubscriber(request, caller)
+    }
+    return { ...page, caller }
+  }
+
   #callMethod(request: CallRequest, caller: string | undefined): string | Promise<string> {
     const { method, args, origin, streamId } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
-    return this.#submit(request, { kind: 'method', method, args, origin, streamId, caller, connection })
+    const access = origin === undefined ? 'call' : undefined
+    return this.#submit(request, { kind: 'method', method, args, origin, streamId, caller, connection, access })
   }
 
   #submit(request: CallRequest | DeleteRequest, job: Job): string | Promise<string> {

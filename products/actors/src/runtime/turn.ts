@@ -14,6 +14,7 @@ import type {
   KeyEntry,
   KeyRange,
   OutgoingMessage,
+  ReminderChange,
   RunningTurn,
   StoredState,
   TurnHost,
@@ -22,7 +23,7 @@ import type {
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../protocol.ts'
 import type { Activation } from './activation.ts'
-import { getKey, listKeys } from './actor-keys.ts'
+import { getKey, listKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
 import { type Environment, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
@@ -70,9 +71,9 @@ export class Turn implements TurnHost {
   }
 
   run(instance: Instance): TurnResult | RunningTurn {
-    const { kind, method, args, caller, connection } = this.#job
+    const { kind, method, args, caller, connection, access } = this.#job
     const started = instance.run(
-      { isHook: kind === 'hook', method, args, caller, connection, stored: this.#load() },
+      { isHook: kind === 'hook', method, args, caller, connection, access, stored: this.#load() },
       this,
     )
     if ('finished' in started) {
@@ -119,8 +120,13 @@ export class Turn implements TurnHost {
     return this.#environment.listConnections(this.#activation.address, this.#job)
   }
 
+  reminders(name?: string): [string, ReminderChange][] {
+    this.#enter()
+    return [...readReminders(this.#environment.records, this.#activation.address, name)]
+  }
+
   stream(text: string): void {
-    if (this.#isEnded) return
+    if (this.#isEnded || this.#job.access === 'subscribe') return
     const output = { call: this.#job.streamId ?? digest(this.#attempt.identity), index: this.#outputs++, text }
     this.#environment.onOutput(this.#activation.address, output)
   }

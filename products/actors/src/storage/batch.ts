@@ -27,6 +27,11 @@ interface TimerChange {
   readonly text: string
 }
 
+/** The cluster version from which each record format may be written, and the features that need the format. */
+const formats: Readonly<Record<number, { readonly clusterVersion: number; readonly what: string }>> = {
+  2: { clusterVersion: clusterVersions.second, what: 'a value of the codec, or an event for one connection,' },
+  3: { clusterVersion: clusterVersions.third, what: 'ctx.disconnect' },
+}
 const empty = new Uint8Array(0)
 
 export class Batch {
@@ -55,8 +60,9 @@ export class Batch {
   }
 
   put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
-    if (!this.isUpgraded && formatOf(header, text) > 1) {
-      throw actorErrors.not_upgraded({ what: 'a value of the codec, or an event for one connection,' })
+    const format = formatOf(header, text)
+    if (format > 1 && this.#target.shard.router.clusterVersion < formats[format].clusterVersion) {
+      throw actorErrors.not_upgraded({ what: formats[format].what })
     }
     const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }
     this.#changes.push(putChange(keyspaces[table], key, encodeRecord(header, text), options))

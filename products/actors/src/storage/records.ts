@@ -1,5 +1,5 @@
 /**
- * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md and actors-v2.md
+ * Encodes and reads the values of actor records. Spec: docs/formats/actors-v1.md to actors-v3.md
  *
  *   u8 format | header as JSON | 0a | the user's value as JSON, or nothing
  */
@@ -8,9 +8,10 @@ import { decodeText } from '@orbitkv/bytes'
 import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/engine'
 import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
+import { disconnectEvent } from '../code.ts'
 import { keyspaces } from './keys.ts'
 
-const formatMax = 2
+const formatMax = 3
 
 /** A reminder, or the next delivery of the messages from one sender to one receiver. */
 export interface Timer {
@@ -62,8 +63,13 @@ export interface Headers {
     /** The actor has been deleted. The event expires soon, and is delivered only to existing subscribers. */
     readonly isDeleted?: true
   }
-  /** `attempts` counts the runs of `onDisconnect` that were recorded as started and have no outcome. */
-  readonly connections: { readonly since: number; readonly attempts?: number }
+  readonly connections: {
+    readonly since: number
+    /** The number of runs of `onDisconnect` that were recorded as started and have no outcome. */
+    readonly attempts?: number
+    /** The actor has ended the connection, and `onDisconnect` has yet to run. */
+    readonly isDismissed?: true
+  }
   readonly deadLetters: {
     readonly time: number
     readonly source: string
@@ -80,10 +86,11 @@ export interface Stored<Name extends Table> {
 }
 
 /**
- * Returns a record's format version. It is 2 only if a reader of format 1 would misread the record: for a superjson
- * value, or an event for one connection.
+ * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
+ * connection needs 2, and the event that ends a connection needs 3.
  */
 export function formatOf(header: Headers[Table], text: string): number {
+  if (typeof header === 'object' && Object(header).name === disconnectEvent) return 3
   return text[0] === '~' || (typeof header === 'object' && Object(header).to !== undefined) ? 2 : 1
 }
 

@@ -12,9 +12,9 @@ const codes = (...names: string[]): string[] => names.map((name) => `actors.${na
 export const statuses: Statuses = {
   400: codes('bad_argument', 'invalid'),
   // Use 403 because a 401 would close the client's WebSocket, and fail all its other calls.
-  403: codes('unauthenticated', 'internal'),
+  403: codes('unauthenticated', 'forbidden', 'disconnected', 'internal'),
   404: codes('unknown_type', 'unknown_method'),
-  409: codes('deadlock', 'conflict', 'newer_state', 'no_migration', 'cancelled', 'still_hosted'),
+  409: codes('deadlock', 'conflict', 'newer_state', 'no_migration', 'bad_migration', 'cancelled', 'still_hosted'),
   410: codes('events_expired'),
   413: codes('too_large'),
   422: codes('method_failed', 'not_json', 'idempotency_mismatch', 'bad_module', 'bad_definition'),

@@ -8,12 +8,14 @@
 
 import {
   type ActorCode,
+  type AuthorizeStart,
   actorErrors,
   HostedType,
   type Instance,
   type InstanceStart,
   type KeySource,
   labelOf,
+  type Refusals,
   type RunningTurn,
   type TurnHost,
   TurnLost,
@@ -104,6 +106,10 @@ export class IsolatedCode implements ActorCode {
 
   authenticate(type: string, input: string): Promise<string> {
     return this.#run({ kind: 'authenticate', type, input }, type, 'authenticate', {})
+  }
+
+  authorize(start: AuthorizeStart, keys: KeySource): Promise<Refusals> {
+    return this.#run({ kind: 'authorize', start }, start.type, 'authorize', keys)
   }
 
   /** Whether work can avoid a blocked runner, because another runner is responsive or one more may be started. */

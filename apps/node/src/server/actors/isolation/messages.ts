@@ -3,7 +3,14 @@
  * message is one line of JSON. The messages of one event loop turn are sent in a single write.
  */
 
-import type { InstanceStart, OutgoingMessage, TurnStart, TypeManifest, ViewStart } from '@orbitkv/actors/runner'
+import type {
+  AuthorizeStart,
+  InstanceStart,
+  OutgoingMessage,
+  TurnStart,
+  TypeManifest,
+  ViewStart,
+} from '@orbitkv/actors/runner'
 import type { PlainError } from '@orbitkv/routing'
 
 /** The file descriptors of the pipes in the runner process. */
@@ -71,6 +78,7 @@ export interface CodeLocation {
 export type Work =
   | { readonly kind: 'turn'; readonly instance: number; readonly start: TurnStart; readonly now: number }
   | { readonly kind: 'view'; readonly start: ViewStart }
+  | { readonly kind: 'authorize'; readonly start: AuthorizeStart }
   | { readonly kind: 'authenticate'; readonly type: string; readonly input: string }
 
 export type Command =
@@ -87,7 +95,7 @@ export type Command =
    */
   | { readonly kind: 'reopen'; readonly lastSent: number }
 
-export type Read = 'getKey' | 'listKeys' | 'connections'
+export type Read = 'getKey' | 'listKeys' | 'connections' | 'reminders'
 
 export type Report =
   | { readonly kind: 'loaded'; readonly types: readonly TypeManifest[]; readonly sources: Sources }

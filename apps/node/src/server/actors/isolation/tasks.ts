@@ -98,6 +98,7 @@ export class Tasks {
       this.#onStart()
       try {
         if (work.kind === 'view') task.end({ value: this.#registry.view(work.start, task) })
+        else if (work.kind === 'authorize') task.end({ value: this.#registry.authorize(work.start, task) })
         else if (work.kind === 'authenticate') task.follow(this.#registry.authenticate(work.type, work.input))
         else {
           const started = this.#instance(work.instance).instance.run(work.start, task)
@@ -114,6 +115,7 @@ export class Tasks {
   #originOf(task: number, work: Work): Origin {
     if (work.kind === 'view')
       return { task, type: work.start.type, id: '*', method: work.start.view ?? 'the migration' }
+    if (work.kind === 'authorize') return { task, type: work.start.type, id: work.start.id, method: 'authorize' }
     if (work.kind === 'authenticate') return { task, type: work.type, id: '*', method: 'authenticate' }
     const { type, id } = this.#instance(work.instance).actor
     return { task, type, id, method: work.start.method }
@@ -187,6 +189,10 @@ class Task implements TurnHost {
 
   connections(): string {
     return this.#read('connections', [])
+  }
+
+  reminders(name?: string): ReturnType<TurnHost['reminders']> {
+    return this.#read('reminders', name === undefined ? [] : [name])
   }
 
   stream(text: string): void {

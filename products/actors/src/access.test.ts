@@ -1,0 +1,135 @@
+/** Who may reach an actor and its events: `authorize`, refusals by `onConnect`, and `ctx.disconnect`. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { type ActorSubscription, defineActor } from './api/index.ts'
+import { Counter, gate, outcomeOf, take, World } from './world-suite.ts'
+
+const Room = defineActor({
+  name: 'room',
+  state: () => ({ members: ['ann', 'bob'], log: [] as string[] }),
+  authenticate: ({ credentials = '' }) => credentials,
+  authorize: ({ state, keys, caller }, { kind, method }) =>
+    state.members.includes(caller) || method === 'log' || (kind === 'subscribe' && keys.get(caller) === 'guest'),
+  onConnect: (ctx) => ctx.state.log.push(`+${ctx.caller}`),
+  onDisconnect(ctx) {
+    ctx.state.log.push(`-${ctx.caller}`)
+    ctx.disconnect(ctx.connection)
+  },
+  methods: {
+    say: (ctx, text: string) => ctx.emit('said', text),
+    later: (ctx) => ctx.remind('say', { after: 1, args: ['reminded'] }),
+    admit: (ctx, guest: string) => ctx.keys.set(guest, 'guest'),
+    remove(ctx, name: string) {
+      ctx.state.members = ctx.state.members.filter((member) => member !== name)
+      ctx.emit('said', 'secret')
+    },
+    kick(ctx, name: string) {
+      ctx.emit('said', 'goodbye')
+      for (const { id, caller } of ctx.connections()) if (caller === name) ctx.disconnect(id, 'too loud')
+      ctx.emit('said', 'secret')
+    },
+    online: (ctx) => ctx.connections().map(({ caller }) => caller),
+    log: (ctx) => ctx.state.log.join(' '),
+  },
+})
+const as = (credentials: string) => ({ credentials })
+
+async function untilFailure(events: ActorSubscription): Promise<unknown[]> {
+  const seen: unknown[] = []
+  try {
+    for await (const { data } of events) seen.push(data)
+  } catch (error) {
+    seen.push(Object(error).message)
+  }
+  return seen
+}
+
+test('authorize reads the state and keys, and guards calls, subscriptions and connections but not reminders', async (t) => {
+  const world = new World(t)
+  const actors = await world.open([Room])
+  const attempts = () =>
+    Promise.all(
+      [
+        actors.get(Room, 'a', as('eve')).say('hello'),
+        actors.connect(Room, 'a', as('eve')).ready,
+        actors.subscribe(Room, 'a', { ...as('eve'), from: 'start' }).ready,
+      ].map(outcomeOf),
+    )
+  assert.deepEqual(await attempts(), Array(3).fill('actors.forbidden'))
+  assert.equal(await actors.get(Room, 'a', as('eve')).log(), '')
+  await actors.get(Room, 'a', as('ann')).admit('eve')
+  assert.deepEqual(await attempts(), ['actors.forbidden', 'actors.forbidden', undefined])
+  await actors.get(Room, 'a', as('ann')).later()
+  await world.pass(100)
+  assert.equal((await take(actors.subscribe(Room, 'a', { ...as('eve'), from: 'start' }), 1))[0].data, 'reminded')
+})
+
+test('a slip in authorize denies access', async (t) => {
+  const world = new World(t)
+  for (const [authorize, code] of [
+    [() => undefined, 'actors.forbidden'],
+    [() => assert.fail('a slip'), 'actors.forbidden'],
+    [async () => true, 'actors.bad_definition'],
+  ] as const) {
+    const actors = await world.open([defineActor({ ...Counter, authorize: authorize as never })])
+    const attempts = [actors.get(Counter, 'a').add(1), actors.subscribe(Counter, 'a').ready]
+    assert.deepEqual(await Promise.all(attempts.map(outcomeOf)), [code, code])
+  }
+})
+
+test('the open streams of a removed member receive nothing from the removal on', async (t) => {
+  const actors = await new World(t).open([Room])
+  const ann = actors.connect(Room, 'a', as('ann'))
+  const ofBob = [actors.connect(Room, 'a', as('bob')), actors.subscribe(Room, 'a', as('bob'))]
+  await Promise.all([ann, ...ofBob].map(({ ready }) => ready))
+  await ann.actor.say('hello')
+  for (const events of [ann, ...ofBob]) assert.equal((await events.next()).value.data, 'hello')
+  const endings = Promise.all(ofBob.map(untilFailure))
+  const next = ann.next()
+  await ann.actor.remove('bob')
+  assert.deepEqual(await endings, [
+    ['room/a denied access: the caller may not connect to it'],
+    ['room/a denied access: the caller may not subscribe to it'],
+  ])
+  assert.equal((await next).value.data, 'secret')
+})
+
+test('onConnect also admits subscribers, without changes and without waiting for a long call', async (t) => {
+  const { opened, open } = gate()
+  const Club = defineActor({
+    name: 'club',
+    state: () => ({ joins: 0 }),
+    authenticate: ({ credentials }) => credentials,
+    onConnect(ctx) {
+      if (ctx.caller !== 'ann' && !(ctx.caller === 'guest' && ctx.isSubscription)) throw new Error('no entry')
+      ctx.emit('joined', ++ctx.state.joins)
+    },
+    methods: { wait: () => opened },
+  })
+  const actors = await new World(t).open([Club])
+  const subscribing = () =>
+    Promise.all(['eve', 'ann', 'guest'].map((name) => outcomeOf(actors.subscribe(Club, 'a', as(name)).ready)))
+  assert.deepEqual(await subscribing(), ['actors.method_failed', undefined, undefined])
+  assert.equal(await outcomeOf(actors.connect(Club, 'a', as('guest')).ready), 'actors.method_failed')
+  const waiting = actors.get(Club, 'a').wait()
+  assert.deepEqual(await subscribing(), ['actors.method_failed', undefined, undefined])
+  open()
+  await waiting
+  assert.equal((await actors.inspect(Club, 'a')).exists, false)
+})
+
+test('disconnect ends one connection in order with the events, also across a leader change', async (t) => {
+  const world = new World(t)
+  const { actors, changeLeader } = await world.host([Room])
+  const [ann, bob] = [actors.connect(Room, 'a', as('ann')), actors.connect(Room, 'a', as('bob'))]
+  t.after(() => ann.close())
+  await Promise.all([ann.ready, bob.ready])
+  await ann.actor.kick('bob')
+  assert.deepEqual(await ann.actor.online(), ['ann'])
+  assert.deepEqual(await untilFailure(bob), ['goodbye', 'room/a ended the connection: too loud'])
+  assert.deepEqual([(await ann.next()).value.data, (await ann.next()).value.data], ['goodbye', 'secret'])
+  changeLeader()
+  await world.pass(1000)
+  assert.equal(await actors.get(Room, 'a', as('ann')).log(), '+ann +bob -bob')
+})

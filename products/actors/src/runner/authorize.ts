@@ -1,0 +1,47 @@
+/** Runs a type's `authorize` hook. Only the result true allows a request, so a slip in the hook denies access. */
+
+import { isPromise } from '@orbitkv/base'
+import { toPlainError } from '@orbitkv/routing'
+import { actorErrors } from '../api/errors.ts'
+import { decodeValue } from '../api/json.ts'
+import type { AccessRequest, AuthorizationContext } from '../api/types.ts'
+import type { AuthorizeStart, KeySource, Refusals } from '../code.ts'
+import { failureOf } from '../failure.ts'
+import { labelOf } from '../protocol.ts'
+import { Keys } from './keys.ts'
+import type { LoadedType } from './loaded-type.ts'
+
+/** Throws `actors.forbidden`. */
+export function assertAuthorized(type: LoadedType, ctx: AuthorizationContext<unknown>, request: AccessRequest): void {
+  const { authorize } = type.definition
+  if (authorize === undefined) return
+  const name = { type: type.name, id: ctx.id }
+  const actor = labelOf(name)
+  let verdict: unknown
+  try {
+    verdict = authorize(ctx, request)
+  } catch (error) {
+    const { details, message } = failureOf(error, name, 'authorize')
+    throw actorErrors.forbidden({ reason: message, ...details, actor }, error)
+  }
+  if (verdict === true) return
+  if (!isPromise(verdict)) {
+    throw actorErrors.forbidden({ actor, reason: `the caller may not ${request.kind} ${request.method ?? 'to it'}` })
+  }
+  verdict.catch(() => {})
+  throw actorErrors.bad_definition({ type: type.name, problem: 'authorize must be synchronous' })
+}
+
+export function authorizeReaders(type: LoadedType, start: AuthorizeStart, source: KeySource): Refusals {
+  const { id, stored, readers } = start
+  const state = stored === undefined ? type.definition.state(id) : type.migrate(id, stored.version, stored.text)
+  const keys = new Keys(source, id)
+  return readers.map(({ kind, caller = '' }) => {
+    try {
+      assertAuthorized(type, { id, state: state as object, keys, caller: decodeValue(caller) }, { kind })
+      return null
+    } catch (error) {
+      return toPlainError(error)
+    }
+  })
+}
