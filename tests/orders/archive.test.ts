@@ -1,7 +1,7 @@
 /** Both archives, the real ClickHouse server among them, through outages and interrupted batches. */
 
 import assert from 'node:assert/strict'
-import { cpSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { realClock } from '@orbitkv/runtime'
@@ -152,6 +152,25 @@ test('the Parquet files of version 2 are read, and written the same way', async 
     const rowsIn = (path: string) => parquetReadObjects({ file: new Uint8Array(readFileSync(join(path, name))).buffer })
     assert.deepEqual(await rowsIn(fresh), await rowsIn(golden))
   }
+})
+
+test('a Parquet file that was removed has no rows, but an empty directory is an outage', async (t) => {
+  const { path } = temporaryFolder(t)
+  const archive = await parquetArchive(path)
+  const { orders } = await Embedded.open(t, { ...manual, archive })
+  for (const prefix of ['a', 'b']) {
+    await finishOrders(orders, prefix, 1)
+    await orders.archiveNow()
+  }
+  const { signal } = new AbortController()
+  const findBoth = () => Promise.all([1, 3].map((id) => archive.find({ instrument: 'BTC', id, batch: id + 1 }, signal)))
+  rmSync(join(path, 'BTC/000000000000002.parquet'))
+  assert.deepEqual(
+    (await findBoth()).map((order) => order?.clientOrderId),
+    [undefined, 'b0'],
+  )
+  rmSync(join(path, 'BTC'), { recursive: true })
+  await assert.rejects(findBoth(), { code: 'orders.archive_unavailable' })
 })
 
 test('a process exits with an idle archive, but not while it waits for one', async (t) => {

@@ -45,6 +45,11 @@ export const ordersErrors = defineErrors('orders', {
   too_many_streams: { retry: 'later', text: 'the shard already has {max} waiting event streams' },
   package_missing: { retry: 'no', text: 'the archive needs the package {name}; install it: npm install {name}' },
   archive_unavailable: { retry: 'later', text: 'the order archive is unavailable: {reason}' },
+  archive_damaged: { retry: 'no', text: 'the order archive is damaged: {problem}; run `orbit orders repair-archive`' },
+  archive_too_narrow: {
+    retry: 'no',
+    text: 'the orders of {instruments} stay in the store, because the column {column} in ClickHouse cannot hold {value}; {remedy}',
+  },
   archive_mismatch: {
     retry: 'no',
     text: 'the archive lacks order {id} of {instrument} or holds a different one; give each store an archive of its own',

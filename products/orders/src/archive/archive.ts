@@ -11,6 +11,7 @@ export interface ArchiveBatch {
   readonly instrument: string
   /** The sequence number at which the batch ends. */
   readonly id: number
+  /** Never empty, unless the archive sets `sizesMax`. */
   readonly orders: readonly Order[]
   /** The batch's executions, including those of orders that are still open. */
   readonly executions?: readonly Execution[]
@@ -25,7 +26,15 @@ export interface ArchiveLocation {
 export interface Archive {
   /** Stores the rows that the archive lacks. Resolves only after all the batches have been read back unchanged. */
   store(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<void>
-  find(location: ArchiveLocation, signal: AbortSignal): Promise<Order | undefined>
+  /**
+   * Resolves to undefined if the archive does not have the order, for example because a retention rule removed it.
+   * `known` is what the store remembers of the order. The Parquet archive completes a damaged row with it.
+   */
+  find(
+    location: ArchiveLocation,
+    signal: AbortSignal,
+    known?: Pick<Order, 'side' | 'state'>,
+  ): Promise<Order | undefined>
   close(): void | Promise<void>
   /**
    * How long after `store` resolves a power cut may still lose a batch. Default: 0. The order store keeps its own copy
@@ -35,7 +44,9 @@ export interface Archive {
   holdMs?(signal: AbortSignal): Promise<number>
   contains?(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<boolean>
   /**
-   * The maximum number of orders and executions in one call of `store` (`round`) and in one batch. Default: 5,000 each.
+   * The maximum number of orders and executions in one call of `store` (`round`) and in one batch. An archive that sets
+   * it may get a batch that has only executions. Otherwise the limits are 5,000 each, and executions wait until an order
+   * of their instrument finishes, even if their batch then exceeds the limits.
    */
   readonly sizesMax?: { readonly round: number; readonly batch: number }
 }

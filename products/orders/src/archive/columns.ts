@@ -66,6 +66,16 @@ export const executionRelation: Relation<Execution> = {
   constants: {},
 }
 
+/** Stands for a `side` or `state` that a shifted Parquet file has lost. */
+export const lostValue = ''
+
+export const isIncomplete = (row: { side: string; state?: string }): boolean =>
+  row.side === lostValue || row.state === lostValue
+
+/** Whether a row that was read has the values of `whole`, apart from those that it has lost. */
+export const agreesWith = <Row>({ columns }: Relation<Row>, row: Row, whole: Row): boolean =>
+  columns.every(({ field }) => row[field] === whole[field] || row[field] === lostValue)
+
 export const textOfKey = ({ instrument, id }: RowKey): string => `${instrument} ${id}`
 
 /** Builds a row object from its values, which are in column order. */

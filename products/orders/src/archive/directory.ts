@@ -4,12 +4,50 @@
  */
 
 import { dirname } from 'node:path'
-import type { ObjectStore } from '@orbitkv/objects'
-import { type Disk, makeDurableDirectory, replaceFile } from '@orbitkv/runtime'
+import { hasCode } from '@orbitkv/base'
+import { type ObjectStore, objectsErrors, openObjects, type S3Config } from '@orbitkv/objects'
+import {
+  type Disk,
+  type DiskFile,
+  makeDurableDirectory,
+  realClock,
+  realDisk,
+  realRandomUint32,
+  replaceFile,
+} from '@orbitkv/runtime'
 
 export type ArchiveFiles = Pick<ObjectStore, 'put' | 'get' | 'close'> & {
   /** Undefined if the file does not exist. */
   head(key: string, options: { signal: AbortSignal }): Promise<unknown>
+}
+
+/** Opens the files of an archive in a directory or under a URL such as `s3://BUCKET/PREFIX`. */
+export async function openFiles(
+  target: string,
+  s3: Partial<S3Config>,
+): Promise<ArchiveFiles & { list(prefix: ''): Iterable<string> | AsyncIterable<string> }> {
+  const disk = realDisk()
+  if (/^(?![a-z][a-z0-9+.-]*:\/\/)./i.test(target))
+    return { ...directoryFiles(disk, target), list: () => keysIn(disk, target, '') }
+  return openObjects(target, { disk, clock: realClock, randomUint32: realRandomUint32, s3 })
+}
+
+/** Lists the files in a folder and in those of its subfolders that an archive can have made. */
+function* keysIn(disk: Disk, directory: string, folder: string): Generator<string> {
+  for (const name of disk.list(`${directory}/${folder}`)) {
+    const isFolder = /^(executions\/)?(executions|([A-Z0-9-]|_[0-9a-f]{2})+)$/.test(folder + name)
+    yield* isFolder ? keysIn(disk, directory, `${folder}${name}/`) : [folder + name]
+  }
+}
+
+/** Fails with `objects.not_found` if the file is gone. An empty directory does not prove that: it may not be mounted. */
+function openStored(disk: Disk, directory: string, key: string): DiskFile {
+  try {
+    return disk.open(`${directory}/${key}`, 'read')
+  } catch (error) {
+    const isGone = hasCode(error, 'disk.not_found') && disk.list(directory).length > 0
+    throw isGone ? objectsErrors.not_found({ key, where: directory }, error) : error
+  }
 }
 
 export function directoryFiles(disk: Disk, directory: string): ArchiveFiles {
@@ -27,7 +65,7 @@ export function directoryFiles(disk: Disk, directory: string): ArchiveFiles {
       await replaceFile(disk, path, body)
     },
     async get(key) {
-      const file = disk.open(`${directory}/${key}`, 'read')
+      const file = openStored(disk, directory, key)
       try {
         const bytes = new Uint8Array(file.size())
         return bytes.subarray(0, await file.readAsync(bytes, 0, bytes.length, 0))

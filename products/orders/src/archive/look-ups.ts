@@ -1,9 +1,10 @@
 /** Coalesces the look-ups of one event loop turn, such as those for a page of a user's history, into one query. */
 
 import type { Clock } from '@orbitkv/runtime'
+import { ordersErrors } from '../errors.ts'
 import type { Order } from '../types.ts'
 import type { Archive, ArchiveLocation, Backend } from './archive.ts'
-import { textOfKey } from './columns.ts'
+import { isIncomplete, textOfKey } from './columns.ts'
 
 interface Group {
   readonly locations: ArchiveLocation[]
@@ -20,7 +21,7 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
     return new Map((await findAll(locations, signal)).map((order) => [textOfKey(order), order]))
   }
 
-  return async (location, signal) => {
+  return async (location, signal, known) => {
     let group = groups.get(signal)
     if (group === undefined) {
       const locations: ArchiveLocation[] = []
@@ -28,6 +29,9 @@ export function joinedLookUps(findAll: Backend['findAll'], clock: Clock): Archiv
       groups.set(signal, group)
     }
     group.locations.push(location)
-    return (await group.found).get(textOfKey(location))
+    const order = (await group.found).get(textOfKey(location))
+    if (order === undefined || !isIncomplete(order)) return order
+    if (known !== undefined) return { ...order, side: known.side, state: known.state }
+    throw ordersErrors.archive_damaged({ problem: `order ${order.id} of ${order.instrument} lacks its side or state` })
   }
 }

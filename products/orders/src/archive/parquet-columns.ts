@@ -27,7 +27,7 @@ class Page {
   protected begin(bytesMax: number): number {
     if (this.end + bytesMax > this.bytes.length) {
       const larger = Buffer.allocUnsafeSlow(4 * (this.end + bytesMax))
-      larger.set(this.page())
+      this.bytes.copy(larger, 0, 0, this.end)
       this.bytes = larger
       this.view = viewOfBytes(larger)
     }

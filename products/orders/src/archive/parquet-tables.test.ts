@@ -1,15 +1,19 @@
 /** Tests the Parquet files that are written from stored events, by reading them back. */
 
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import { formatUnits } from '@orbitkv/records'
+import { realDisk } from '@orbitkv/runtime'
 import { parquetReadObjects } from 'hyparquet'
 import type { Archive, ArchiveBatch } from '../index.ts'
 import { Embedded, placement, temporaryFolder } from '../orders-suite.ts'
 import { executionRelation, orderRelation, type Relation, rowOf } from './columns.ts'
+import { directoryFiles } from './directory.ts'
+import { parquetArchive } from './parquet.ts'
+import { TextColumn } from './parquet-columns.ts'
 import { parquetArchiveAt } from './thread.ts'
 
 async function rowsIn<Row>(relation: Relation<Row>, path: string): Promise<Row[]> {
@@ -44,4 +48,20 @@ test('the files have the orders and executions of their batch, whatever their am
     assert.deepEqual(await rowsIn(orderRelation, join(folder, name)), batch.orders)
     assert.deepEqual(await rowsIn(executionRelation, join(folder, 'executions', name)), batch.executions)
   }
+})
+
+test('a fault of the encoder leaves the orders in the store, and no file', async (t) => {
+  const folder = temporaryFolder(t)
+  const archive = await parquetArchive(directoryFiles(realDisk(), folder))
+  const { orders } = await Embedded.open(t, { archive, archiveIntervalMs: 3_600_000 })
+  await orders.place(placement('a'))
+  await orders.cancelAll({ instrument: 'BTC' })
+  const fault = t.mock.method(TextColumn.prototype, 'addAmount', function (this: TextColumn) {
+    this.add('1')
+  })
+  await assert.rejects(orders.archiveNow(), /does not decode to its rows/)
+  assert.deepEqual(readdirSync(folder), [])
+  fault.mock.restore()
+  await orders.archiveNow()
+  assert.deepEqual([readdirSync(folder), (await orders.get({ instrument: 'BTC', id: 1 }))?.price], [['BTC'], '100'])
 })

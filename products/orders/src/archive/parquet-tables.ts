@@ -50,6 +50,9 @@ export function tablesOf(batch: ArchiveBatch): { orders: ParquetTable; execution
   }
 }
 
+export const tableOfRows = <Row>(relation: Relation<Row>, rows: readonly Row[]): ParquetTable =>
+  tableOf(relation, relation.name === 'orders' ? new OrderColumns() : new ExecutionColumns(), rows)
+
 function addEvents(instrument: string, chunk: DataView, orders: OrderColumns, executions: ExecutionColumns): void {
   for (let event = firstEvent, end = chunk.byteLength; event < end; event = endOf(chunk, event)) {
     if (isExecution(chunk, event)) executions.add(instrument, chunk, event)

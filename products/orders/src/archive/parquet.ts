@@ -3,13 +3,25 @@
  * adds nothing.
  */
 
+import { hasCode } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
-import { type Archive, type ArchiveBatch, type Backend, groupBy, loadPackage } from './archive.ts'
-import { executionRelation, mismatch, missingFrom, orderRelation, type Relation, rowOf } from './columns.ts'
+import { ordersErrors } from '../errors.ts'
+import type { Execution, Order } from '../types.ts'
+import { type Archive, type ArchiveBatch, type Backend, groupBy } from './archive.ts'
+import {
+  agreesWith,
+  executionRelation,
+  isIncomplete,
+  mismatch,
+  missingFrom,
+  orderRelation,
+  type Relation,
+} from './columns.ts'
 import type { ArchiveFiles } from './directory.ts'
 import { joinedLookUps } from './look-ups.ts'
 import { loadEncoder } from './parquet-file.ts'
-import { tablesOf } from './parquet-tables.ts'
+import { loadDecoder } from './parquet-reader.ts'
+import { type ParquetTable, tablesOf } from './parquet-tables.ts'
 
 /** The maximum number of batches that are read or written concurrently. */
 const concurrencyMax = 8
@@ -20,37 +32,49 @@ const concurrencyMax = 8
  */
 export async function parquetArchive(objects: ArchiveFiles): Promise<Archive> {
   const { store, findAll, close } = await openParquet(objects)
-  return { store, find: joinedLookUps(findAll, realClock), close }
+  return { store, find: joinedLookUps(findAll, realClock), close, sizesMax: { round: 5000, batch: 5000 } }
 }
 
 export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
   const encode = await loadEncoder()
-  const { parquetReadObjects } = await loadPackage('hyparquet', () => import('hyparquet'))
+  const decode = await loadDecoder()
 
-  async function decode<Row>(relation: Relation<Row>, file: Uint8Array, ids?: ReadonlySet<number>): Promise<Row[]> {
-    const names = relation.columns.map(({ name }) => name)
-    const records = await parquetReadObjects({ file: new Uint8Array(file).buffer })
-    const wanted = ids === undefined ? records : records.filter((record) => ids.has(Number(record.id)))
-    return wanted.map((record) =>
-      rowOf(
-        relation,
-        names.map((name) => record[name]),
-      ),
-    )
-  }
-
-  async function storeFile<Row extends object>(
+  /** Encodes a table, and checks that the file decodes to `rows`, which did not pass through the encoder. */
+  async function encodeChecked<Row>(
     relation: Relation<Row>,
     key: string,
-    file: Uint8Array | undefined,
+    table: ParquetTable,
+    rows: readonly Row[],
+  ): Promise<Uint8Array> {
+    const file = encode(table)!
+    const { rows: read, isShifted } = await decode(relation, key, file)
+    const isSame = (row: Row, index: number): boolean =>
+      relation.columns.every(({ field }) => (row[field] ?? '') === (read[index]![field] ?? ''))
+    if (!isShifted && read.length === rows.length && rows.every(isSame)) return file
+    throw ordersErrors.archive_unavailable({ reason: `${key} was not written, because it does not decode to its rows` })
+  }
+
+  async function storeFile<Row extends Order | Execution>(
+    relation: Relation<Row>,
+    key: string,
+    table: ParquetTable,
+    rows: readonly Row[],
     signal: AbortSignal,
   ): Promise<void> {
-    if (file === undefined) return
+    if (rows.length === 0) return
+    const file = await encodeChecked(relation, key, table, rows)
     if ((await objects.head(key, { signal })) === undefined) await objects.put(key, file, { signal })
-    const stored = await objects.get(key, { signal })
+    let stored = await objects.get(key, { signal })
     if (Buffer.compare(file, stored) === 0) return
-    // Another release may have encoded the same rows differently.
-    const [missing] = missingFrom(relation, await decode(relation, stored), await decode(relation, file))
+    // Another release may have encoded the same rows differently, or wrongly.
+    const found = await decode(relation, key, stored)
+    const isOwn =
+      found.rows.length === rows.length && found.rows.every((row, at) => agreesWith(relation, row, rows[at]!))
+    if (isOwn && (found.isShifted || found.rows.some(isIncomplete))) {
+      await objects.put(key, file, { signal })
+      stored = await objects.get(key, { signal })
+    }
+    const [missing] = missingFrom(relation, (await decode(relation, key, stored)).rows, rows)
     if (missing !== undefined) throw mismatch(relation.keyOf(missing))
   }
 
@@ -58,8 +82,8 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     const key = objectKey(batch.instrument, batch.id)
     const { orders, executions } = tablesOf(batch)
     return allOf([
-      storeFile(orderRelation, key, encode(orders), signal),
-      storeFile(executionRelation, `executions/${key}`, encode(executions), signal),
+      storeFile(orderRelation, key, orders, batch.orders, signal),
+      storeFile(executionRelation, `executions/${key}`, executions, batch.executions ?? [], signal),
     ])
   }
 
@@ -69,9 +93,14 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     },
     async findAll(locations, signal) {
       const byKey = groupBy(locations, ({ instrument, batch }) => objectKey(instrument, batch))
-      const found = await inGroups([...byKey], async ([key, wanted]) =>
-        decode(orderRelation, await objects.get(key, { signal }), new Set(wanted.map(({ id }) => id))),
-      )
+      const found = await inGroups([...byKey], async ([key, wanted]) => {
+        const file = await objects.get(key, { signal }).catch((error: unknown) => {
+          // A retention rule may have removed the file.
+          if (!hasCode(error, 'objects.not_found')) throw error
+        })
+        const ids = new Set(wanted.map(({ id }) => id))
+        return file === undefined ? [] : (await decode(orderRelation, key, file, ids)).rows
+      })
       return found.flat()
     },
     close: () => objects.close(),

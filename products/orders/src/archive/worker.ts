@@ -2,13 +2,12 @@
 
 import { constants, getPriority, setPriority } from 'node:os'
 import { parentPort, workerData } from 'node:worker_threads'
-import { openObjects } from '@orbitkv/objects'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
-import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { realClock } from '@orbitkv/runtime'
 import type { Backend } from './archive.ts'
 import { asArchiveError } from './archiver.ts'
 import { openClickHouse } from './clickhouse.ts'
-import { directoryFiles } from './directory.ts'
+import { openFiles } from './directory.ts'
 import { openParquet } from './parquet.ts'
 import { unpacked } from './stored-batch.ts'
 import type { ArchiveTarget, NumberedRequest } from './thread.ts'
@@ -64,8 +63,5 @@ function run(archive: Backend, request: NumberedRequest, signal: AbortSignal): u
 
 async function open(target: ArchiveTarget): Promise<Backend> {
   if (target.kind === 'clickhouse') return openClickHouse(target.options, realClock)
-  const disk = realDisk()
-  if (/^(?![a-z][a-z0-9+.-]*:\/\/)./i.test(target.target)) return openParquet(directoryFiles(disk, target.target))
-  const options = { disk, clock: realClock, randomUint32: realRandomUint32, s3: target.s3 }
-  return openParquet(await openObjects(target.target, options))
+  return openParquet(await openFiles(target.target, target.s3))
 }

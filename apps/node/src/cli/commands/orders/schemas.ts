@@ -4,6 +4,7 @@ import type { Field, Schema } from '../../schemas.ts'
 
 const where = 'standard output, one document'
 const number = (means: string): Field => ({ type: 'number', means })
+const file: Field = { type: 'text', means: 'The path of the file in the archive.' }
 const levels = (means: string): Field => ({
   type: 'list',
   means,
@@ -62,6 +63,33 @@ export const ordersSchemas = {
     where,
     fields: {
       rules: { type: 'object', means: 'The effective rules, named as in the HTTP API. Empty if there are none.' },
+    },
+  },
+  ordersRepairArchive: {
+    name: 'orders repair-archive',
+    where,
+    fields: {
+      files: number('Parquet files examined.'),
+      repaired: {
+        type: 'list',
+        means: 'The files that were rewritten, or that would be without --dry-run.',
+        fields: { file },
+      },
+      unreadable: {
+        type: 'list',
+        means: 'Files with other damage, which are left as they are.',
+        fields: { file, reason: { type: 'text', means: 'Why it cannot be read.' } },
+      },
+      lost: {
+        type: 'list',
+        means: 'The rows whose side or state is still unknown.',
+        fields: {
+          file,
+          instrument: { type: 'text', means: 'Instrument name.' },
+          orderId: number('The id of the order.'),
+          sequence: { type: 'number', optional: true, means: 'The sequence number, if the row is an execution.' },
+        },
+      },
     },
   },
 } as const satisfies Record<string, Schema>
