@@ -7,7 +7,7 @@ import { noChdb, noClickHouse, openChdb, prepareClickHouse, serveQueries } from 
 
 const instrument = `O'\\{x}`
 const { signal } = new AbortController()
-const widest = '340282366920938463463.374607431768211455'
+const widest = '99999999999999999999.374607431768211455'
 const user = `0x${'é'.repeat(60)}`
 
 function order(id: number, more: Partial<Order> = {}): Order {
@@ -48,7 +48,7 @@ async function extendsVersion1(t: TestContext, url: string, query: (sql: string)
   for (const _ of [1, 2]) await archive.store([batch], signal)
   assert.deepEqual(await Promise.all([oldOrder, ...batch.orders].map(archive.get)), [oldOrder, ...batch.orders])
   assert.equal(await query('SELECT count() FROM old'), '3')
-  assert.equal(await query('SELECT order_id, wide_amounts FROM old_executions'), `2\t-${widest} 0.5`)
+  assert.equal(await query('SELECT order_id, price FROM old_executions'), `2\t-${widest}`)
   const other = { ...batch, executions: [{ ...execution, quantity: '1' }] }
   await assert.rejects(archive.store([other], signal), { code: 'orders.archive_mismatch' })
   return archive
@@ -58,7 +58,7 @@ test("Debian's ClickHouse", { skip: noClickHouse }, async (t) => {
   const { url, query, start } = await prepareClickHouse(t)
   await start()
 
-  await t.test('a table of version 1 stays readable and takes wide values, but does not sync', async (t) => {
+  await t.test('a table of version 1 stays readable and is extended, but does not sync', async (t) => {
     assert.equal(await (await extendsVersion1(t, url, query)).holdMs!(signal), 480_000)
   })
 

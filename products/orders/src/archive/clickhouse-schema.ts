@@ -30,6 +30,14 @@ export interface Guarantees {
 }
 
 /**
+ * The overflow column, which is only read. Earlier rows with an amount of over 20 digits have 0 in that amount's column,
+ * and all their amounts in this one, separated by spaces.
+ */
+export const wideColumn = 'wide_amounts'
+/** Holds every amount, since none has more than 39 digits before the point or 18 after it. */
+export const wideDecimal = 'Decimal(76, 18)'
+
+/**
  * The table settings that turn on fsync, which is off by default. Merges and fetches from other replicas replace synced
  * parts, so their output must be synced too.
  */
@@ -53,9 +61,10 @@ export async function serverOf(sql: Sql): Promise<string> {
   return String(await sql.rows('SELECT hostName(), metadata_path FROM system.databases WHERE name = currentDatabase()'))
 }
 
-export async function columnNamesOf(sql: Sql, table: string): Promise<Set<string>> {
-  const query = `SELECT name FROM system.columns WHERE database = currentDatabase() AND table = '${table}'`
-  return new Set((await sql.rows(query)).flat())
+/** The type of each column that the table has, by name. */
+export async function columnsOf(sql: Sql, table: string): Promise<Map<string, string>> {
+  const query = `SELECT name, type FROM system.columns WHERE database = currentDatabase() AND table = '${table}'`
+  return new Map((await sql.rows(query)) as [string, string][])
 }
 
 /**
@@ -107,7 +116,7 @@ async function create(sql: Sql, { name: table, columns }: Schema): Promise<void>
 
 /** Migrates a table from format version 1. */
 async function extend(sql: Sql, { name: table, columns }: Schema, engine: string): Promise<void> {
-  const present = await columnNamesOf(sql, table)
+  const present = await columnsOf(sql, table)
   const additions = [...columns].flatMap(([name, type]) => (present.has(name) ? [] : `ADD COLUMN ${name} ${type}`))
   if (additions.length > 0) {
     const statement = `ALTER TABLE ${table} ${additions.join(', ')}`
@@ -117,6 +126,25 @@ async function extend(sql: Sql, { name: table, columns }: Schema, engine: string
   }
   // If this is refused, the table counts as not durable, and the store keeps its copies for longer.
   if (!isSynced(engine)) await sql.run(`ALTER TABLE ${table} MODIFY SETTING ${syncClause}`).catch(() => {})
+}
+
+/**
+ * Gives a table's amounts a type that holds every amount, and fills in those that earlier rows have only in the overflow
+ * column. Returns undefined if it succeeds, and otherwise what the operator can do.
+ */
+export async function widenAmounts(sql: Sql, table: string, amounts: readonly string[]): Promise<string | undefined> {
+  if (!(await isAtLeast(sql, 21, 8))) return 'upgrade ClickHouse to 21.8 or later, or archive to Parquet'
+  const exact = (index: number): string => `toDecimal256(splitByChar(' ', ${wideColumn})[${index + 1}], 18)`
+  const statements = [
+    `ALTER TABLE ${table} ${amounts.map((name) => `MODIFY COLUMN ${name} ${wideDecimal}`).join(', ')}`,
+    `ALTER TABLE ${table} UPDATE ${amounts.map((name, index) => `${name} = ${exact(index)}`).join(', ')} WHERE ${wideColumn} != ''`,
+  ]
+  try {
+    for (const statement of statements) await sql.run(statement)
+    return undefined
+  } catch (error) {
+    return `widening it failed (${messageOf(error).trim()}); have an administrator run: ${statements.join('; ')}`
+  }
 }
 
 function needsStatement(problem: string, statement: string, cause: unknown): Error {

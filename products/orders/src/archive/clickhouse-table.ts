@@ -3,10 +3,21 @@
  * back.
  */
 
+import { KiB } from '@orbitkv/base'
 import { type Clock, pause } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
 import { groupBy } from './archive.ts'
-import { columnNamesOf, type Guarantees, prepareTable, type Schema, type Sql, serverOf } from './clickhouse-schema.ts'
+import {
+  columnsOf,
+  type Guarantees,
+  prepareTable,
+  type Schema,
+  type Sql,
+  serverOf,
+  wideColumn,
+  wideDecimal,
+  widenAmounts,
+} from './clickhouse-schema.ts'
 import { missingFrom, type Relation, type RowKey, rowOf, textOfKey } from './columns.ts'
 import { InsertQueue } from './insert-queue.ts'
 
@@ -17,14 +28,13 @@ export interface Connection {
 }
 
 const sqlTypes = { text: 'String', optional: 'String', integer: 'UInt64', decimal: 'Decimal(38, 18)' }
-/**
- * The overflow column. If any decimal of a row has too many digits for its own column, this one holds all the row's
- * decimals, separated by spaces.
- */
-const wideColumn = 'wide_amounts'
+/** An amount with more digits before the point than `Decimal(38, 18)` has. */
 const tooWide = /^-?\d{21}/
-/** Keeps a query below ClickHouse's limit of 256 KiB. */
-const queryIdsMax = 10_000
+/** These keep a query below ClickHouse's limits of 256 KiB and of 50,000 elements in its syntax tree. */
+const conditionBytesMax = 200 * KiB
+const queryKeysMax = 10_000
+/** From this number of keys, an instrument gets queries of its own. A set of ids is cheaper to parse than one of pairs. */
+const ownQueryKeysMin = 1000
 /** The delays between attempts to read missing rows. A load balancer may have chosen a replica that is behind. */
 const rereadDelaysMs = [20, 100, 400, 1500]
 const escapes: Readonly<Record<string, string>> = { '\t': '\\t', '\n': '\\n', '\r': '\\r' }
@@ -61,6 +71,33 @@ export class ClickHouseTable<Row extends object> {
     this.#guarantees = await prepareTable(sql, this.#schema)
     this.#insertSettings = this.#guarantees.insertSettings
     return this.#guarantees
+  }
+
+  /**
+   * Widens the table if one of the rows has an amount that it cannot hold. If that is impossible, it fails with
+   * `orders.archive_too_narrow`, which names the instruments of all such rows.
+   */
+  async makeRoom(rows: readonly Row[], signal: AbortSignal): Promise<void> {
+    const { name: table } = this.#schema
+    const amounts = this.#relation.columns.filter(({ type }) => type === 'decimal')
+    const wideAmountOf = (row: Row) => amounts.find(({ field }) => tooWide.test(row[field] as string))
+    const wide = rows.filter(wideAmountOf)
+    if (wide.length === 0) return
+    await this.prepare(signal)
+    const sql = this.#connection.sql(signal)
+    const types = await columnsOf(sql, table)
+    const names = amounts.map(({ name }) => name)
+    if (names.every((name) => types.get(name) === wideDecimal)) return
+    const remedy = await widenAmounts(sql, table, names)
+    if (remedy === undefined) return
+    const instruments = [...new Set(wide.map((row) => this.#relation.keyOf(row).instrument))].join(', ')
+    const { name, field } = wideAmountOf(wide[0]!)!
+    throw ordersErrors.archive_too_narrow({
+      instruments,
+      column: `${table}.${name}`,
+      value: String(wide[0]![field]),
+      remedy,
+    })
   }
 
   async store(rows: readonly Row[], signal: AbortSignal): Promise<void> {
@@ -107,7 +144,7 @@ export class ClickHouseTable<Row extends object> {
     const sql = this.#connection.sql(signal)
     const { name, columns } = this.#schema
     // A table of format version 1 lacks the newer columns until the next insert migrates it.
-    const present = this.#guarantees === undefined ? await columnNamesOf(sql, name) : columns
+    const present = this.#guarantees === undefined ? await columnsOf(sql, name) : columns
     // Columns are selected as text, since JSON numbers would be parsed into floats.
     const selected = [...columns.keys()].map(
       (one, index) => `${present.has(one) ? `toString(${one})` : "''"} AS c${index}`,
@@ -122,15 +159,11 @@ export class ClickHouseTable<Row extends object> {
 
   #lineOf(row: Row): string {
     let line = ''
-    let isWide = false
     for (const { field, type } of this.#relation.columns) {
       const text = String(row[field] ?? '')
-      const overflows = type === 'decimal' && text.length > 20 && tooWide.test(text)
-      isWide ||= overflows
-      line += `${overflows ? '0' : type === 'integer' ? text : escaped(text)}\t`
+      line += `${type === 'integer' ? text : escaped(text)}\t`
     }
-    if (!isWide) return `${line}\n`
-    return `${line}${this.#decimalIndexes.map((index) => row[this.#relation.columns[index]!.field]).join(' ')}\n`
+    return `${line}\n`
   }
 
   #rowOf(values: string[]): Row {
@@ -144,23 +177,25 @@ export class ClickHouseTable<Row extends object> {
 }
 
 /**
- * Yields WHERE conditions that together select these keys, each short enough for one query. An instrument's name counts
- * as ten ids towards `queryIdsMax`.
+ * Yields WHERE conditions that together select these keys, each short enough for one query. Each is a test for
+ * membership of a set, because ClickHouse evaluates every branch of an OR for every row that it reads.
  */
 function* conditionsFor(keys: readonly RowKey[], idColumn: string): Generator<string> {
-  let matches: string[] = []
-  let room = queryIdsMax
+  const pairs: string[] = []
   for (const [instrument, group] of groupBy(keys, (key) => key.instrument)) {
+    const name = `'${escaped(instrument)}'`
     const ids = group.map(({ id }) => id).sort((a, b) => a - b)
-    while (ids.length > 0) {
-      const part = ids.splice(0, room)
-      matches.push(`(instrument = '${escaped(instrument)}' AND ${idColumn} IN (${part}))`)
-      room -= part.length + 10
-      if (room > 0) continue
-      yield matches.join(' OR ')
-      matches = []
-      room = queryIdsMax
-    }
+    if (ids.length < ownQueryKeysMin) pairs.push(...ids.map((id) => `(${name},${id})`))
+    else for (const set of setsOf(ids.map(String))) yield `instrument = ${name} AND ${idColumn} IN (${set})`
   }
-  if (matches.length > 0) yield matches.join(' OR ')
+  for (const set of setsOf(pairs)) yield `(instrument, ${idColumn}) IN (${set})`
+}
+
+/** Divides the elements into lists that each fit in a query. */
+function* setsOf(elements: readonly string[]): Generator<string[]> {
+  for (let start = 0, end = 0; start < elements.length; start = end) {
+    for (let bytes = 0; end < elements.length && end - start < queryKeysMax && bytes < conditionBytesMax; end++)
+      bytes += elements[end]!.length + 1
+    yield elements.slice(start, end)
+  }
 }

@@ -55,8 +55,11 @@ export async function openClickHouse(options: ClickHouseOptions, clock: Clock): 
   const executions = new ClickHouseTable(connectionOf(client), `${table}_executions`, executionRelation, clock)
   return {
     async store(batches, signal) {
-      await orders.store(ordersOf(batches), signal)
-      await executions.store(executionsOf(batches), signal)
+      const rows = { orders: ordersOf(batches), executions: executionsOf(batches) }
+      await orders.makeRoom(rows.orders, signal)
+      await executions.makeRoom(rows.executions, signal)
+      await orders.store(rows.orders, signal)
+      await executions.store(rows.executions, signal)
     },
     async holdMs(signal) {
       const tables = [await orders.prepare(signal), await executions.prepare(signal)]
