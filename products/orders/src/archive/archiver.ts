@@ -12,7 +12,7 @@
  * Invariant: no event is replaced by a receipt before the archive has it durably.
  */
 
-import { KiB, messageOf, OrbitError, second } from '@orbitkv/base'
+import { hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax, firstEvent } from '../chunks.ts'
@@ -21,7 +21,7 @@ import type { Instrument } from '../instruments.ts'
 import type { Span } from '../outbox.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 import { Held } from './held.ts'
-import { consumesBatches, lazyBatch } from './stored-batch.ts'
+import { consumesBatches, hasOrders, lazyBatch, takesExecutionsAlone } from './stored-batch.ts'
 
 /** The default limits are small because a user-supplied archive decodes its batches on the trading thread. */
 const sizesMaxDefault = { round: 5000, batch: 5000 }
@@ -33,6 +33,8 @@ const retryMsMax = 30 * second
 interface Pass {
   /** Returns the range of an instrument's next batch, ending at or before `lastMax`, or undefined if there is none. */
   plan(instrument: Instrument, eventsMax: number, lastMax: number): Span | undefined
+  /** Moves the end of the planned batch. Only a pass whose batches must each have a finished order has this. */
+  extend?: ((instrument: Instrument, last: number) => void) | undefined
   send(batches: readonly ArchiveBatch[]): Promise<void>
   complete(instrument: Instrument, span: Span): void | Promise<void>
 }
@@ -41,6 +43,13 @@ export function asArchiveError(error: unknown): OrbitError {
   if (error instanceof OrbitError && error.code.startsWith('orders.')) return error
   return ordersErrors.archive_unavailable({ reason: messageOf(error) || String((error as OrbitError).code) }, error)
 }
+
+/** Whether the archive stored nothing of a round because it cannot hold this instrument's amounts. */
+const refuses = (error: unknown, instrument: string): boolean =>
+  hasCode(error, 'orders.archive_too_narrow') &&
+  String((error as OrbitError).details.instruments)
+    .split(', ')
+    .includes(instrument)
 
 export class Archiver {
   archivedCount = 0
@@ -107,19 +116,20 @@ export class Archiver {
     for (const instrument of outbox.waiting()) await this.#retire(instrument)
     // Orders that finish meanwhile wait for the next run, so that batches stay large and every instrument gets its
     // turn.
-    const targets = new Map(outbox.waiting().map((instrument) => [instrument, instrument.counters.sequence]))
+    const needsOrders = !takesExecutionsAlone(archive)
+    const waiting = outbox.waiting().filter(({ counters }) => counters.finished > 0 || !needsOrders)
+    const targets = new Map(waiting.map((instrument) => [instrument, instrument.counters.sequence]))
     if (targets.size === 0) return
     const holdMs = (await archive.holdMs?.(signal)) ?? 0
     const failures: Error[] = []
     if (holdMs === 0) {
       this.#held.clear()
-      await this.#walk(
-        targets,
-        this.#retiring((batches) => archive.store(batches, signal)),
-        failures,
-      )
+      const storing = this.#retiring((batches) => archive.store(batches, signal))
+      if (needsOrders) storing.extend = (instrument, last) => this.#extendPlan(instrument, last)
+      await this.#walk(targets, storing, failures)
     } else {
-      await this.#walk(targets, this.#sendingAhead(), failures)
+      // The batches that are sent ahead are not recorded, so extending one writes nothing.
+      await this.#walk(targets, { ...this.#sendingAhead(), extend: needsOrders ? () => {} : undefined }, failures)
       const ripe = this.#held.sentBy(clock.monotonic() - holdMs)
       await this.#walk(
         ripe,
@@ -142,6 +152,14 @@ export class Archiver {
     }
   }
 
+  #extendPlan(instrument: Instrument, last: number): void {
+    this.#write(() =>
+      this.#book.write(() => {
+        this.#book.touch(instrument).archiving = last
+      }),
+    )
+  }
+
   #sendingAhead(): Pass {
     const { clock, signal } = this.#shard
     return {
@@ -161,52 +179,94 @@ export class Archiver {
   }
 
   /**
-   * Runs a pass over each instrument, up to its target sequence number. An unreadable instrument is added to `failures`
-   * and does not delay the others.
+   * Runs a pass over each instrument, up to its target sequence number. An instrument that is unreadable, or that the
+   * archive refuses, is added to `failures` and does not delay the others.
    */
   async #walk(targets: Map<Instrument, number>, pass: Pass, failures: Error[]): Promise<void> {
-    const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
-    const isTransferable = consumesBatches(this.#archive)
     while (targets.size > 0) {
-      const round = new Map<Instrument, Span>()
-      const batches: ArchiveBatch[] = []
-      let room = sizesMax.round
-      for (const [instrument, target] of targets) {
-        if (room < chunkEventsMax || round.size === roundInstrumentsMax) break
-        try {
-          const span = pass.plan(instrument, Math.min(room, sizesMax.batch), target)
-          if (span === undefined || span.last >= target) targets.delete(instrument)
-          if (span === undefined) continue
-          const chunks = await this.#read(instrument, span)
-          if (chunks.length > 0)
-            batches.push(lazyBatch({ instrument: instrument.name, id: span.last, chunks, isTransferable }))
-          round.set(instrument, span)
-          room -= Math.min(instrument.counters.finished + instrument.counters.executions, span.last - span.after)
-        } catch (error) {
-          failures.push(asUnreadable(instrument.name, error))
-          targets.delete(instrument)
-        }
-      }
+      const { round, batches } = await this.#readRound(targets, pass, failures)
       if (round.size === 0) continue
       // Commit first, so that the archive gets no event that a failover could undo.
       await this.#shard.commit()
-      if (batches.length > 0) await pass.send(batches)
-      for (const [instrument, span] of round) await pass.complete(instrument, span)
+      try {
+        if (batches.length > 0) await pass.send(batches)
+      } catch (error) {
+        const refused = [...round.keys()].filter(({ name }) => refuses(error, name))
+        if (refused.length === 0) throw error
+        failures.push(error as Error)
+        for (const instrument of refused) targets.delete(instrument)
+        continue
+      }
+      for (const [instrument, span] of round) {
+        await pass.complete(instrument, span)
+        if (span.last >= targets.get(instrument)!) targets.delete(instrument)
+      }
       await this.#shard.commit()
     }
   }
 
-  /** Reads a span's executions and order-finishing events as chunks. The result may be empty. */
-  async #read(instrument: Instrument, { after, last }: Span): Promise<Uint8Array<ArrayBuffer>[]> {
+  /** Plans and reads the batches for one call of `send`. Removes the targets that have no further batch. */
+  async #readRound(
+    targets: Map<Instrument, number>,
+    pass: Pass,
+    failures: Error[],
+  ): Promise<{ round: Map<Instrument, Span>; batches: ArchiveBatch[] }> {
+    const sizesMax = this.#archive.sizesMax ?? sizesMaxDefault
+    const isTransferable = consumesBatches(this.#archive)
+    const round = new Map<Instrument, Span>()
+    const batches: ArchiveBatch[] = []
+    let room = sizesMax.round
+    for (const [instrument, target] of targets) {
+      if (room < chunkEventsMax || round.size === roundInstrumentsMax) break
+      try {
+        const batch = await this.#readBatch(instrument, pass, Math.min(room, sizesMax.batch), target)
+        if (batch === undefined) {
+          targets.delete(instrument)
+          continue
+        }
+        const { after, last, chunks } = batch
+        if (chunks.length > 0)
+          batches.push(lazyBatch({ instrument: instrument.name, id: last, chunks, isTransferable }))
+        round.set(instrument, { after, last })
+        room -= Math.min(instrument.counters.finished + instrument.counters.executions, last - after)
+      } catch (error) {
+        failures.push(asUnreadable(instrument.name, error))
+        targets.delete(instrument)
+      }
+    }
+    return { round, batches }
+  }
+
+  /**
+   * Plans an instrument's next batch, and reads its executions and order-finishing events as chunks, of which there may
+   * be none. If the pass needs a finished order in each batch, a batch of executions grows until it has one.
+   */
+  async #readBatch(
+    instrument: Instrument,
+    pass: Pass,
+    eventsMax: number,
+    target: number,
+  ): Promise<(Span & { chunks: Uint8Array<ArrayBuffer>[] }) | undefined> {
+    const span = pass.plan(instrument, eventsMax, target)
+    if (span === undefined) return undefined
     const chunks: Uint8Array<ArrayBuffer>[] = []
-    while (after < last) {
+    let last = span.after
+    const readUpTo = async (end: number): Promise<Uint8Array> => {
       await this.#shard.clock.turn()
       this.#shard.signal.throwIfAborted()
-      const part = this.#book.outbox.read(instrument, after, last, bytesPerTurn)
-      if (part.chunk.length > firstEvent) chunks.push(part.chunk)
-      after = part.next
+      const { chunk, next } = this.#book.outbox.read(instrument, last, end, bytesPerTurn)
+      if (chunk.length > firstEvent) chunks.push(chunk)
+      last = next
+      return chunk
     }
-    return chunks
+    while (last < span.last) await readUpTo(span.last)
+    if (pass.extend === undefined || chunks.length === 0 || chunks.some(hasOrders)) return { ...span, chunks }
+    while (last < target) {
+      if (!hasOrders(await readUpTo(target))) continue
+      pass.extend(instrument, last)
+      return { after: span.after, last, chunks }
+    }
+    return undefined
   }
 
   async #retire(instrument: Instrument): Promise<void> {

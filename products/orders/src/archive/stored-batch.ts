@@ -3,7 +3,9 @@
  * them on the archive's worker thread.
  */
 
+import { endOf, finishesOrder, firstEvent } from '../chunks.ts'
 import { decodeOutbox } from '../outbox-decode.ts'
+import { viewOfBytes } from '../schema.ts'
 import type { Archive, ArchiveBatch } from './archive.ts'
 
 export interface PackedBatch extends Pick<ArchiveBatch, 'instrument' | 'id'> {
@@ -32,6 +34,20 @@ export function consumer<Value>(
  */
 export const consumesBatches = ({ store, contains }: Archive): boolean =>
   consumers.has(store) && consumers.has(contains!)
+
+/**
+ * Whether the archive may get a batch without orders. An archive that was written for format version 1 does not expect
+ * one. It sets no `sizesMax`, but may have copied that member from a built-in archive that it wraps.
+ */
+export const takesExecutionsAlone = (archive: Archive): boolean =>
+  consumers.has(archive.store) || (archive.sizesMax !== undefined && !consumers.has(archive.contains!))
+
+export function hasOrders(bytes: Uint8Array): boolean {
+  const chunk = viewOfBytes(bytes)
+  for (let event = firstEvent; event < chunk.byteLength; event = endOf(chunk, event))
+    if (finishesOrder(chunk, event)) return true
+  return false
+}
 
 export function lazyBatch(packed: PackedBatch): ArchiveBatch {
   let decoded: ReturnType<typeof decodeOutbox> | undefined
