@@ -113,6 +113,8 @@ export async function finishConversion(disk: Disk, path: string, warmDirectory?:
   try {
     if (!isCommitted()) return
     const syncBoth = (): Promise<unknown> => Promise.all([disk.syncDirectory(path), disk.syncDirectory(staging)])
+    // The run that made the last rename may have failed to sync it.
+    await syncBoth()
     if (disk.exists(`${staging}/replaced.json`)) {
       await removeWarmFiles(disk, path, warmDirectory)
       for (const part of dataDirectoryNames) await rm(`${path}/${part}`, { recursive: true, force: true })

@@ -1,12 +1,26 @@
 /** Creates directories durably. A directory entry survives power loss only after its parent has been synced. */
 
 import { dirname } from 'node:path'
+import { hasCode } from '@orbitkv/base'
 import type { Disk } from './disk.ts'
+import { isErrno } from './disk-failure.ts'
 
-/** Creates a directory and any missing parents. An existing directory is left unchanged. */
+/**
+ * Creates a directory and any missing parents. It is durable once this resolves, even if an earlier call created it and
+ * then failed or was killed.
+ */
 export async function makeDurableDirectory(disk: Disk, path: string): Promise<void> {
-  const missing: string[] = []
-  for (let at = path; !disk.exists(at); at = dirname(at)) missing.push(at)
-  disk.makeDirectory(path)
-  for (const made of missing) await disk.syncDirectory(dirname(made))
+  const parent = dirname(path)
+  if (!disk.exists(path)) {
+    // Levels are created one at a time, so only the deepest that exists can be unsynced.
+    if (parent !== path) await makeDurableDirectory(disk, parent)
+    disk.makeDirectory(path)
+    return disk.syncDirectory(parent)
+  }
+  try {
+    await disk.syncDirectory(parent)
+  } catch (error) {
+    // Someone else made the directory if this user may not open its parent, or if the parent cannot be synced at all.
+    if (!hasCode(error, 'disk.read_only') && !isErrno((error as Error).cause, 'EINVAL')) throw error
+  }
 }

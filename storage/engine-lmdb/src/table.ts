@@ -68,6 +68,7 @@ export function loadLmdb(): Promise<Binding> {
 
 interface Files {
   readonly data: DiskFile
+  readonly dataForBlockingSyncs: DiskFile
   readonly root: DiskFile
   readonly reader: TreeReader
 }
@@ -76,6 +77,11 @@ class LmdbTable implements Table {
   readonly #context: TableContext
   readonly #db: RootDatabase<Uint8Array, Uint8Array>
   readonly #data: DiskFile
+  /**
+   * Linux reports a failed write once to each open file. If `#saveRootNow` shared `#data` with a running `#saveRoot`, that
+   * sync could take the error, and the blocking one would report success.
+   */
+  readonly #dataForBlockingSyncs: DiskFile
   readonly #root: DiskFile
   readonly #reader: TreeReader
   /** A read transaction that keeps the pages of the last flushed tree from being reused. */
@@ -100,6 +106,7 @@ class LmdbTable implements Table {
       ? disk.open(stagedPath, disk.exists(stagedPath) ? 'write' : 'create')
       : openExisting(disk, rootPath, 'write')
     let data: DiskFile | undefined
+    let dataForBlockingSyncs: DiskFile | undefined
     let table: LmdbTable | undefined
     try {
       if (isNew) await disk.syncDirectory(directory)
@@ -108,7 +115,8 @@ class LmdbTable implements Table {
         isMapped: mappingsSeeWrites(disk),
       })
       if (!isNew) restoreRoot(readRoot(disk, directory), data)
-      table = new LmdbTable(binding, context, { data, root, reader })
+      dataForBlockingSyncs = disk.open(dataPath, 'write')
+      table = new LmdbTable(binding, context, { data, dataForBlockingSyncs, root, reader })
       reader.moveTo(table.#meta)
       // This also updates a second copy of the root that a crash left stale.
       await table.#saveRoot()
@@ -119,14 +127,15 @@ class LmdbTable implements Table {
       return table
     } catch (error) {
       if (table !== undefined) await table.close()
-      else for (const file of [root, data]) file?.close()
+      else for (const file of [root, data, dataForBlockingSyncs]) file?.close()
       throw error
     }
   }
 
-  private constructor(binding: Binding, context: TableContext, { data, root, reader }: Files) {
+  private constructor(binding: Binding, context: TableContext, { data, dataForBlockingSyncs, root, reader }: Files) {
     this.#context = context
     this.#data = data
+    this.#dataForBlockingSyncs = dataForBlockingSyncs
     this.#root = root
     this.#reader = reader
     this.#db = binding.open({
@@ -248,8 +257,7 @@ class LmdbTable implements Table {
     this.#held.clear()
     this.#reader.close()
     await this.#db.close()
-    this.#data.close()
-    this.#root.close()
+    for (const file of [this.#data, this.#dataForBlockingSyncs, this.#root]) file.close()
   }
 
   /** The last commit. */
@@ -289,7 +297,7 @@ class LmdbTable implements Table {
   #saveRootNow(): void {
     try {
       // The second sync completes a copy that `#saveRoot` may have begun.
-      if (!this.#data.trySync() || !this.#root.trySync()) return
+      if (!this.#dataForBlockingSyncs.trySync() || !this.#root.trySync()) return
       const root = captureRoot(this.#data)
       for (const offset of [0, rootBytes]) {
         this.#root.write(root, 0, rootBytes, offset)

@@ -13,9 +13,10 @@ import {
   runAtOnce,
   runInSlices,
   shardDirectoryOf,
+  syncStoreDirectories,
   WatermarkPublisher,
 } from '@orbitkv/log'
-import { makeDurableDirectory, realClock, realRandomUint32 } from '@orbitkv/runtime'
+import { realClock, realRandomUint32 } from '@orbitkv/runtime'
 import { removeCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
 import { configureBuffers } from './memory/memory.ts'
@@ -42,7 +43,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
   try {
     const { storeId } = await openManifest(disk, path, { randomUint32, now: clock.now() })
     const directory = logDirectoryOf(path)
-    await makeDurableDirectory(disk, directory)
+    disk.makeDirectory(directory)
     log = new Log({ disk, clock, directory, config, storeId, randomUint32 })
     // Tell readers in other processes how far they may read the log. An in-memory store has no such readers.
     if (disk.kind !== 'memory') log.publisher = new WatermarkPublisher({ disk, clock, path, log })
@@ -56,13 +57,14 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const steps = loadEngine({ ...loading, memory })
     // A replica shares the event loop with other shards, whose peers would declare a blocked node dead.
     const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2 }) : runAtOnce(steps)
-    const { engine, faults, gaps, cut, orphans, isFromCheckpoint, opening } = loaded!
+    const { engine, faults, gaps, cut, orphans, durable, isFromCheckpoint, opening } = loaded!
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
+      await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
       if (!isFromCheckpoint) await removeCheckpoint(disk, shard)
-      await log.start(cut)
+      await log.start(cut, durable)
       await log.finish()
       if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
     }

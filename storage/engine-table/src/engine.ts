@@ -276,7 +276,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   /** On a full disk, the changes wait until history is dropped, after which they need no undo entries. */
   get #isTableReady(): boolean {
-    return !this.#log.lacksRoom && this.stored.table.ready?.() === undefined
+    return !this.#log.space.lacksRoom && this.stored.table.ready?.() === undefined
   }
 
   /** Writers wait for the table once the overlay is a quarter full. */

@@ -91,7 +91,7 @@ export class Maintenance {
         options.stored.damage ??= fault
       },
     })
-    options.log.stateHeadroomBytes = (availableBytes) => {
+    options.log.space.stateHeadroomBytes = (availableBytes) => {
       const { diskBytes, headroomBytes } = this.tableStats()
       return Math.min(headroomBytes, headroomShareMax * (availableBytes + diskBytes + options.log.storedBytes))
     }
@@ -140,7 +140,7 @@ export class Maintenance {
   /** Call it after `stop`, once the log is durable. A large range delete is left for the next open. */
   async flushAtClose(): Promise<void> {
     try {
-      await this.#options.log.reserveFile.spendOn(() => {
+      await this.#options.log.space.reserveFile.spendOn(() => {
         this.#parts.applier.drain()
         return this.#flushTable()
       })
@@ -186,7 +186,7 @@ export class Maintenance {
     const { log, config, stored } = this.#options
     const quotaBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - this.tableBytes
     return {
-      freeBytes: Math.max(0, Math.min(log.budget().freeBytes, quotaBytes - log.storedBytes)),
+      freeBytes: Math.max(0, Math.min(log.space.budget().freeBytes, quotaBytes - log.storedBytes)),
       deadBytes: log.storedBytes - (log.newestLog?.end ?? 0) + stored.meta.undoBytes + this.#parts.engine.overlay.bytes,
     }
   }
@@ -198,7 +198,7 @@ export class Maintenance {
   }
 
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
-    return this.#exclusive(() => this.#options.log.reserveFile.spendOn(() => this.#compact(scope, pause)))
+    return this.#exclusive(() => this.#options.log.space.reserveFile.spendOn(() => this.#compact(scope, pause)))
   }
 
   compactTable(garbageBytes: number): Promise<number> {

@@ -24,10 +24,11 @@ import {
   segmentNumberOf,
   shardDirectoryOf,
   stageSegmentManifest,
+  syncStoreDirectories,
   tableDirectoryOf,
   walkBatches,
 } from '@orbitkv/log'
-import { type Disk, type DiskLock, makeDurableDirectory, realClock, realRandomUint32 } from '@orbitkv/runtime'
+import { type Disk, type DiskLock, realClock, realRandomUint32 } from '@orbitkv/runtime'
 import { TableEngine, type TableEngineOptions } from './engine.ts'
 import { readOnlyTable } from './read-only.ts'
 import { SegmentSummaries } from './segments.ts'
@@ -69,7 +70,8 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     if (!inspect) {
       await table?.close()
       table = undefined
-      for (const name of dataDirectoryNames) await makeDurableDirectory(disk, `${path}/${name}`)
+      for (const name of dataDirectoryNames) disk.makeDirectory(`${path}/${name}`)
+      await syncStoreDirectories(disk, path)
     }
     table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes).spendOn(() =>
       options.openTable(context),
@@ -154,7 +156,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   let lastPosition = tail?.position ?? base.position
   const recovering = { disk, log, storeId, tail, segmentBytes: config.segmentBytes, done: () => {} }
   const positionMax = inspect ? Number.POSITIVE_INFINITY : undefined
-  const { faults, gaps, cut, orphans } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
+  const { faults, gaps, cut, orphans, durable } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
     lastPosition = head.position
     if (head.position <= meta.position) engine.recover(segment, head, true)
     else {
@@ -179,7 +181,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
     for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) disk.remove(orphan)
-    await log.start(cut)
+    await log.start(cut, durable)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)
 

@@ -158,7 +158,7 @@ export class BatchLog {
 
   /** See `Log.keepSpaceForDeletes`. */
   async keepSpaceForDeletes(): Promise<void> {
-    if (this.#log.reserveFile.isHeld) return
+    if (this.#log.space.reserveFile.isHeld) return
     while (this.#isTruncating) await this.idle()
     this.seal()
     this.#log.keepSpaceForDeletes()

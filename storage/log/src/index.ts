@@ -6,7 +6,15 @@ export { type LogSettings, logSettings } from './config.ts'
 export { HeldFiles } from './held-files.ts'
 export * from './layout.ts'
 export { Log, type LogAddress } from './log.ts'
-export { backendOf, type Manifest, openManifest, prepareFolder, readManifest, writeManifest } from './manifest.ts'
+export {
+  backendOf,
+  type Manifest,
+  openManifest,
+  prepareFolder,
+  readManifest,
+  syncStoreDirectories,
+  writeManifest,
+} from './manifest.ts'
 export { NewestBatch } from './newest-batch.ts'
 export type { EngineOptions } from './open-options.ts'
 export { type PublishedWatermark, updateMode, WatermarkReader, WatermarkWriter } from './readers/published-watermark.ts'

@@ -1,24 +1,25 @@
 /**
  * The log: an ordered list of segments, of which the active one receives appends. The active segment is built in an
- * image, an in-memory copy of its file. Handles disk space, writing, syncing and truncation, and leaves the meaning of
- * batches to the engine.
+ * image, an in-memory copy of its file. Handles writing, syncing and truncation. It leaves the policy for disk space to
+ * log-space.ts, and the meaning of batches to the engine.
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
  * 2. `durable` covers only bytes that a completed sync covered.
  * 3. After a failed write or sync the log is poisoned and writes nothing more, because the kernel may have dropped the data.
+ * 4. Bytes that recovery found above the last known sync are written again before they count as durable.
  */
 
-import { assert, hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
+import { assert, hasCode, KiB, messageOf } from '@orbitkv/base'
 import { align8, freeBuffer } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore, writeZeros } from '@orbitkv/runtime'
+import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
-import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
 import { segmentFileName } from './layout.ts'
+import { LogSpace } from './log-space.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
-import { ReserveFile } from './reserve-file.ts'
+import { rewriteTail } from './recovery/rewrite-tail.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
 import { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
@@ -67,6 +68,7 @@ export class Log {
   readonly windows: Images
   /** Cache of the decompressed blocks of sorted segments. */
   readonly blocks: Blocks
+  readonly space: LogSpace
   /** Called when a segment that may hold compressed blocks is added. Readers must check for them from then on. */
   onBlocks = (): void => {}
   /** Called with each new segment of the log, before anything is appended to it. */
@@ -75,8 +77,6 @@ export class Log {
   onSync = (_ms: number): void => {}
   /** Returns how many bytes of a segment belong to records that have since been overwritten. */
   deadBytesOf: (segment: number) => number = () => 0
-  /** Returns how much of the available disk space puts must leave free for a backend that has files of its own. */
-  stateHeadroomBytes: (availableBytes: number) => number = () => 0
   /** Whether to prefault new mappings, for an engine that reads sealed segments randomly. */
   prefaults = false
   /** Whether any segment added so far may hold pointers to cold values. */
@@ -101,9 +101,6 @@ export class Log {
   #writtenBytes = 0
   #poison: string | undefined
   #isFreed = false
-  readonly reserveFile: ReserveFile
-  /** Whether the last attempt to allocate disk space succeeded. */
-  #didAllocate = true
   #nextNumber = 1
   #syncs = 0
   #cuts = 0
@@ -111,7 +108,7 @@ export class Log {
   constructor(options: LogOptions) {
     this.#options = options
     this.directory = options.directory
-    this.reserveFile = new ReserveFile(options.disk, options.directory, options.config.reserveBytes)
+    this.space = new LogSpace(options, this)
     const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
     // On the in-memory disk a mapping is the file itself, so keeping an image gains nothing.
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
@@ -231,12 +228,13 @@ export class Log {
   }
 
   /**
-   * Completes recovery: truncates a torn tail, then continues in the newest segment if it can be appended to, or else in a
-   * new one.
+   * Completes recovery: makes the batches that it found durable, truncates a torn tail, then continues in the newest segment
+   * if it can be appended to, or else in a new one. `durable` is how far earlier syncs are known to have reached.
    */
-  async start(tornAt: LogAddress | undefined): Promise<void> {
-    this.reserveFile.take()
+  async start(tornAt: LogAddress | undefined, durable: LogAddress): Promise<void> {
+    this.space.reserveFile.take()
     this.#active = this.newestLog
+    rewriteTail(this, durable)
     if (tornAt !== undefined) await this.cut(tornAt)
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
@@ -249,16 +247,18 @@ export class Log {
   /** Ensures that `bytes` can be appended to the active segment, or throws `engine.full` and changes nothing. */
   reserve(bytes: number, deletesOnly: boolean): void {
     this.#assertHealthy()
-    if (!deletesOnly && !this.reserveFile.take()) throw engineErrors.full({ path: this.directory })
+    if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
-    this.#didAllocate = false
-    const { diskFreeBytes, segmentBytes } = this.budget()
-    if (!deletesOnly) this.#assertSpace(bytes, diskFreeBytes)
+    this.space.didAllocate = false
+    const { diskFreeBytes, segmentBytes } = this.space.budget()
+    if (!deletesOnly) this.space.assertFits(bytes, diskFreeBytes)
     if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes)
       this.#startSegment(bytes, deletesOnly)
-    this.#zeroAhead(this.active, this.active.end + bytes, deletesOnly)
-    this.#didAllocate = true
+    const addedBytes = this.space.preallocate(this.active, this.active.end + bytes, deletesOnly)
+    if (this.#options.config.zeroAhead) this.#unsyncedBytes += addedBytes
+    if (addedBytes > 0) this.images.prefault(this.active)
+    this.space.didAllocate = true
   }
 
   /**
@@ -266,56 +266,17 @@ export class Log {
    * space that it freed. Like `reserve`, it may start a segment.
    */
   keepSpaceForDeletes(): void {
-    if (this.reserveFile.isHeld) return
-    const { end, zeroedEnd } = this.active
+    if (this.space.reserveFile.isHeld) return
     try {
-      this.reserve(Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.#freeBytes) >> 1, true)
+      this.reserve(this.space.bytesForDeletes(this.active), true)
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
     }
   }
 
-  /** Space that compaction can still gain by releasing the reserve file. The rest of that file is kept for deletes. */
-  get reservedBytes(): number {
-    const { reserveBytes, zeroAheadBytes } = this.#options.config
-    return this.reserveFile.isHeld ? reserveBytes - Math.min(zeroAheadBytes, reserveBytes >> 1) : 0
-  }
-
-  /** Infinite if unknown, in which case the allocation itself will report a full disk. */
-  get #freeBytes(): number {
-    try {
-      return this.#options.disk.freeBytes(this.directory)
-    } catch (error) {
-      if (!(error instanceof OrbitError)) throw error
-      return Number.POSITIVE_INFINITY
-    }
-  }
-
-  budget(): DiskBudget {
-    let availableBytes = this.#freeBytes
-    // Puts may resume only after the reserve file has been recreated, so leave space for it.
-    if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
-    availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
-    return diskBudget(availableBytes, this.inOrder(), this.#options.config)
-  }
-
-  /** Whether the last disk allocation failed or the reserve file has been released. */
-  get lacksRoom(): boolean {
-    return !this.#didAllocate || !this.reserveFile.isHeld
-  }
-
-  /** Throws if `bytes` exceeds the free space or the quota. Preallocated space is used without this check. */
-  #assertSpace(bytes: number, diskFreeBytes: number): void {
-    if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.directory })
-    const { storedBytesMax } = this.#options.config
-    if (storedBytesMax === 0) return
-    const { storedBytes } = this
-    if (storedBytes + bytes > storedBytesMax) throw engineErrors.store_full({ bytes: storedBytes, max: storedBytesMax })
-  }
-
   /** Whether `bytes` more can be appended without allocating. */
   hasRoom(bytes: number): boolean {
-    return this.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
+    return this.space.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
   }
 
   /** Writes all appended bytes to the file, without syncing. */
@@ -491,7 +452,7 @@ export class Log {
     const capacity = Math.max(config.segmentBytes, align8(segmentHeaderBytes + bytes))
     const path = `${this.directory}/${segmentFileName(number)}`
     const image = this.images.take(capacity)
-    const segment = this.withSpace(deletesOnly, () =>
+    const segment = this.space.allocate(deletesOnly, () =>
       createSegment(disk, path, { kind: 'log', number, image, createdAt: clock.now(), storeId, seed: randomUint32() }),
     )
     this.segments[number] = segment
@@ -547,44 +508,6 @@ export class Log {
     this.bytesOf[segment.number] = segment.bytes
     this.wordsOf[segment.number] = segment.words
     if (!this.#maps) noteLoadedStore(this.storedBytes)
-  }
-
-  #zeroAhead(segment: Segment, needed: number, deletesOnly: boolean): void {
-    const { zeroAheadBytes: step, zeroAhead } = this.#options.config
-    const stepEnd = Math.min(Math.ceil(needed / step) * step, segment.capacity)
-    this.withSpace(deletesOnly, () => {
-      // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
-      const aheadBytes = this.reserveFile.isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
-      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + aheadBytes))
-      const bytes = target - segment.zeroedEnd
-      if (bytes <= 0) return
-      if (zeroAhead) {
-        writeZeros(segment.file, segment.zeroedEnd, bytes)
-        this.#unsyncedBytes += bytes
-      } else segment.file.allocate(segment.zeroedEnd, bytes)
-      segment.zeroedEnd = target
-      this.images.prefault(segment)
-    })
-  }
-
-  /**
-   * Runs an operation that allocates disk space. If the disk is full, a delete releases the reserve file and retries.
-   * Any other operation throws `engine.full`.
-   */
-  withSpace<Result>(deletesOnly: boolean, allocate: () => Result): Result {
-    try {
-      return allocate()
-    } catch (error) {
-      if (!hasCode(error, 'disk.full')) throw error
-      const hasFreed = deletesOnly && this.reserveFile.isHeld && this.reserveFile.release()
-      if (!hasFreed) throw engineErrors.full({ path: this.directory }, error)
-    }
-    try {
-      return allocate()
-    } catch (error) {
-      if (hasCode(error, 'disk.full')) throw engineErrors.full({ path: this.directory }, error)
-      throw error
-    }
   }
 
   #assertHealthy(): void {

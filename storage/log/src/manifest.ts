@@ -9,6 +9,7 @@ import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
 import { type Disk, diskErrors, makeDurableDirectory, replaceFile, stagedPathOf } from '@orbitkv/runtime'
 import {
+  dataDirectoryNames,
   entriesOf,
   hasStore,
   lockName,
@@ -58,6 +59,16 @@ export async function prepareFolder(disk: Disk, path: string, createIfMissing: b
   }
   if (!createIfMissing) throw diskErrors.not_found({ path })
   await makeDurableDirectory(disk, path)
+}
+
+/**
+ * Makes every directory entry of a store durable. Its last writer may have created or renamed a file and then failed to sync
+ * the directory, so a new writer calls this before it relies on a file or removes those that the file replaces.
+ */
+export async function syncStoreDirectories(disk: Disk, path: string): Promise<void> {
+  await makeDurableDirectory(disk, path)
+  const directories = [path, ...dataDirectoryNames.map((name) => `${path}/${name}`)]
+  for (const directory of directories) if (disk.exists(directory)) await disk.syncDirectory(directory)
 }
 
 /** Reads the manifest, or writes one for a new store. The caller holds the lock, so only one of two openers creates the store. */

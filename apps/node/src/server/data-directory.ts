@@ -50,6 +50,8 @@ async function openNodeDirectory(root: string, workerCount: number): Promise<Dat
   const disk = realDisk()
   if (hasShards(disk, root) || hasStore(disk, root)) disk.lock(lockPath(root)).release()
   await makeDurableDirectory(disk, clusterPath(root))
+  // The last process may have replaced node.json and then failed to sync the directory.
+  await disk.syncDirectory(clusterPath(root))
   const lock = disk.lock(lockPath(clusterPath(root)))
   const shardsByWorker = Array.from({ length: workerCount }, () => [])
   return { ...unlocked({ kind: 'cluster', shardsByWorker, nodeId: '' }), release: () => lock.release() }

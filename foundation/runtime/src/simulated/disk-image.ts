@@ -9,6 +9,8 @@
  *    writes. A write may therefore be torn or lost, or may survive while an earlier one is lost.
  * 4. The size is journaled metadata. Truncations, with the zeros that they produce, survive in order or not at all.
  *    Growth may survive in part, in whole blocks.
+ * 5. A failed sync loses the writes that it covered, as on Linux. Their blocks stay readable but count as clean, so they
+ *    reach the disk only if they are written again.
  */
 
 import type { Random } from '@orbitkv/base'
@@ -29,8 +31,6 @@ interface Change {
   readonly data: Uint8Array | undefined
   readonly sizeAfter: number
   readonly isCut: boolean
-  /** Set if a sync that covered this change failed. The page cache then considers it clean, so later syncs skip it. */
-  abandoned: boolean
 }
 
 interface View {
@@ -44,7 +44,8 @@ export class FileImage {
   readonly #cache = new Pages()
   readonly #disk = new Pages()
   #changes: Change[] = []
-  #abandonedCount = 0
+  /** The clean blocks whose cached contents never reached the disk. */
+  readonly #abandoned = new Set<number>()
   /** One byte per block: 1 if it is allocated. */
   #blocks = new Uint8Array(16)
   #blockCount = 0
@@ -59,7 +60,7 @@ export class FileImage {
   }
 
   get isDirty(): boolean {
-    return this.#changes.length > 0
+    return this.#changes.length > 0 || this.#abandoned.size > 0
   }
 
   /** The sequence numbers of the uncommitted changes, ascending. */
@@ -75,19 +76,17 @@ export class FileImage {
 
   write(order: number, source: Uint8Array, start: number, length: number, offset: number): void {
     if (length === 0) return
-    this.#cache.write(source, start, length, offset)
-    for (const view of this.#views) {
-      const from = Math.max(offset, view.offset)
-      const to = Math.min(offset + length, view.offset + view.bytes.length)
-      if (from >= to) continue
-      const at = start + from - offset
-      view.bytes.set(source.subarray(at, at + to - from), from - view.offset)
-    }
+    this.#toCache(source, start, length, offset)
     this.#size = Math.max(this.#size, offset + length)
     this.#allocate(offset, length)
-    this.#rewriteAbandoned(offset, length)
-    const data = isZero(source, start, length) ? undefined : source.slice(start, start + length)
-    this.#changes.push({ order, offset, length, data, sizeAfter: this.#size, isCut: false, abandoned: false })
+    const dirty = this.#redirty(offset, length)
+    if (dirty === undefined) this.#noteWrite(order, source.subarray(start, start + length), offset)
+    else this.#noteWrite(order, dirty.bytes, dirty.offset)
+  }
+
+  #noteWrite(order: number, bytes: Uint8Array, offset: number): void {
+    const data = isZero(bytes, 0, bytes.length) ? undefined : new Uint8Array(bytes)
+    this.#changes.push({ order, offset, length: bytes.length, data, sizeAfter: this.#size, isCut: false })
   }
 
   resize(order: number, size: number): void {
@@ -101,7 +100,7 @@ export class FileImage {
     }
     this.#size = size
     const length = isCut ? Number.MAX_SAFE_INTEGER - size : 0
-    this.#changes.push({ order, offset: size, length, data: undefined, sizeAfter: size, isCut, abandoned: false })
+    this.#changes.push({ order, offset: size, length, data: undefined, sizeAfter: size, isCut })
   }
 
   /** How many bytes a write to this range would newly allocate. */
@@ -116,20 +115,30 @@ export class FileImage {
   commit(order: number): void {
     const rest: Change[] = []
     for (const change of this.#changes) {
-      if (change.order > order || change.abandoned) rest.push(change)
+      if (change.order > order) rest.push(change)
       else this.#toDisk(change, change.length)
     }
     this.#changes = rest
   }
 
-  /** Models a failed sync: later syncs skip the changes that it covered, until the same block is written again. */
+  /** Models a failed sync of the changes up to `order`. Their effect on the size is journaled, so it is kept. */
   abandon(order: number): void {
-    for (const change of this.#changes) {
-      // Size changes are journaled, so they are not dropped.
-      if (change.order > order || change.abandoned || change.isCut || change.length === 0) continue
-      change.abandoned = true
-      this.#abandonedCount++
+    this.#changes = this.#changes.map((change) => {
+      if (change.order > order || change.isCut || change.length === 0) return change
+      for (const block of blocksOf(change.offset, change.length)) this.#abandoned.add(block)
+      return { ...change, length: 0, data: undefined }
+    })
+  }
+
+  /** Drops the blocks that a failed sync left in the cache. They then read as they are on the disk. */
+  evict(): void {
+    const bytes = new Uint8Array(blockBytes)
+    for (const block of this.#abandoned) {
+      const offset = block * blockBytes
+      this.#disk.read(bytes, 0, blockBytes, offset)
+      this.#toCache(bytes, 0, Math.max(0, Math.min(blockBytes, this.#size - offset)), offset)
     }
+    this.#abandoned.clear()
   }
 
   /** Creates a mapping's view: a copy that tracks later writes, so that stray writes to it do not reach the file. */
@@ -219,7 +228,17 @@ export class FileImage {
   #settle(): void {
     for (const change of this.#changes) this.#toDisk(change, change.length)
     this.#changes = []
-    this.#abandonedCount = 0
+  }
+
+  #toCache(source: Uint8Array, start: number, length: number, offset: number): void {
+    this.#cache.write(source, start, length, offset)
+    for (const view of this.#views) {
+      const from = Math.max(offset, view.offset)
+      const to = Math.min(offset + length, view.offset + view.bytes.length)
+      if (from >= to) continue
+      const at = start + from - offset
+      view.bytes.set(source.subarray(at, at + to - from), from - view.offset)
+    }
   }
 
   #toDisk(change: Change, length: number): void {
@@ -280,22 +299,23 @@ export class FileImage {
 
   #afterCrash(): void {
     this.#changes = []
-    this.#abandonedCount = 0
+    this.#abandoned.clear()
     this.#views.clear()
     this.#size = this.#diskSize
     this.#cache.copyFrom(this.#disk)
     this.#free(this.#size)
   }
 
-  #rewriteAbandoned(offset: number, length: number): void {
-    if (this.#abandonedCount === 0) return
-    const from = Math.floor(offset / blockBytes) * blockBytes
-    const to = Math.ceil((offset + length) / blockBytes) * blockBytes
-    for (const change of this.#changes) {
-      if (!change.abandoned || change.offset >= to || change.offset + change.length <= from) continue
-      change.abandoned = false
-      this.#abandonedCount--
-    }
+  /** A write to an abandoned block makes all of that block dirty. Returns the widened range, if there is such a block. */
+  #redirty(offset: number, length: number): { offset: number; bytes: Uint8Array } | undefined {
+    if (this.#abandoned.size === 0) return undefined
+    const blocks = blocksOf(offset, length).filter((block) => this.#abandoned.delete(block))
+    if (blocks.length === 0) return undefined
+    const from = Math.min(offset, blocks[0] * blockBytes)
+    const to = Math.max(offset + length, Math.min(this.#size, (blocks.at(-1)! + 1) * blockBytes))
+    const bytes = new Uint8Array(to - from)
+    this.#cache.read(bytes, 0, bytes.length, from)
+    return { offset: from, bytes }
   }
 
   #allocate(offset: number, length: number): void {
@@ -321,4 +341,9 @@ export class FileImage {
       this.#blockCount--
     }
   }
+}
+
+function blocksOf(offset: number, length: number): number[] {
+  const first = Math.floor(offset / blockBytes)
+  return Array.from({ length: Math.ceil((offset + length) / blockBytes) - first }, (_, index) => first + index)
 }

@@ -371,6 +371,32 @@ describe('faults', () => {
     assert.deepEqual(contentsOf(disk, '/a'), new Uint8Array(8192).fill(1))
   })
 
+  for (const mode of ['keep-all', 'random', 'prefix'] as const) {
+    test(`only the blocks written again after a failed sync survive a ${mode} crash, even after a kill`, async () => {
+      const { disk, file } = await diskWith(new Uint8Array(8192).fill(1))
+      disk.fail({ operation: 'sync', error: 'failed' })
+      writeAll(file, 0, new Uint8Array(8192).fill(2))
+      await assert.rejects(file.sync(), code('failed'))
+      disk.kill()
+      assert.deepEqual(contentsOf(disk, '/a'), new Uint8Array(8192).fill(2))
+      const reopened = disk.open('/a', 'write')
+      writeAll(reopened, 5000, Uint8Array.of(2))
+      await reopened.sync()
+      disk.crash({ mode })
+      assert.deepEqual(contentsOf(disk, '/a'), new Uint8Array(8192).fill(1).fill(2, 4096))
+    })
+  }
+
+  test('what a failed sync left in the cache can be evicted', async () => {
+    const { disk, file } = await diskWith(new Uint8Array(100).fill(1))
+    disk.fail({ operation: 'sync', error: 'failed' })
+    writeAll(file, 50, new Uint8Array(100).fill(2))
+    await assert.rejects(file.sync(), code('failed'))
+    await file.sync()
+    disk.evict()
+    assert.deepEqual(contentsOf(disk, '/a'), new Uint8Array(150).fill(1, 0, 100))
+  })
+
   test('a full disk keeps the part of a write that fits, and stays full until a file is removed', () => {
     const disk = new SimulatedDisk({ capacityBytes: 40_960 })
     const bytes = new Uint8Array(30_000).fill(1)

@@ -73,7 +73,7 @@ export class SimulatedDisk implements Disk {
   readonly #schedule: (run: () => void, operation: DiskOperation, path: string) => void
   readonly #names = new Names()
   readonly #faults = new FaultPlan()
-  /** Files with uncommitted changes, including unlinked ones. */
+  /** Files whose cache differs from the disk, including unlinked ones. */
   readonly #dirty = new Set<FileImage>()
   /** The open count of each file. An unlinked file keeps its blocks while it is open. */
   readonly #openCounts = new Map<FileImage, number>()
@@ -212,17 +212,27 @@ export class SimulatedDisk implements Disk {
    */
   crash(options: { mode?: CrashMode; random?: Random } = {}): void {
     const { mode = 'random', random = this.#random } = options
+    this.#decide(mode, random)
+    this.#dirty.clear()
+    this.kill()
+  }
+
+  /** Simulates the death of the process. It is like `crash`, except that the page cache and the directories stay as they are. */
+  kill(): void {
     this.#life++
     const interrupted = [...this.#pending]
     this.#pending.clear()
     this.#held = undefined
     this.#locked.clear()
     this.#openCounts.clear()
-    this.#decide(mode, random)
-    this.#dirty.clear()
     this.#usedBytes = 0
     for (const image of this.#names.files()) this.#usedBytes += image.allocatedBytes
     for (const { operation, path, fail } of interrupted) fail(powerCut(operation, path))
+  }
+
+  /** Simulates memory pressure: what failed syncs left in the page cache reads as it is on the disk from now on. */
+  evict(): void {
+    for (const image of this.#dirty) image.evict()
   }
 
   /** Injects a fault. */

@@ -135,7 +135,7 @@ export class Maintenance {
     const { log, index } = this.#options
     let deadBytes = 0
     for (const { number } of log.inOrder()) deadBytes += index.relocation.deadBytes(number)
-    return { freeBytes: log.budget().freeBytes, deadBytes }
+    return { freeBytes: log.space.budget().freeBytes, deadBytes }
   }
 
   get #isShortOfSpace(): boolean {
@@ -172,7 +172,7 @@ export class Maintenance {
       if (scope === 'all') await this.sealActive()
       else if (
         !this.#isStopping &&
-        index.relocation.deadBytes(log.active.number) > Math.max(log.budget().freeBytes, log.active.end / 2)
+        index.relocation.deadBytes(log.active.number) > Math.max(log.space.budget().freeBytes, log.active.end / 2)
       ) {
         // If other programs have filled the disk, all the garbage may be in the segment that is still being written.
         // Seal it, so that it can be compacted.
@@ -228,11 +228,11 @@ export class Maintenance {
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
     const oldestNow = (): number => horizon().revision
-    const { freedBytes, writtenBytes, files } = await log.reserveFile.spendOn(async () => {
+    const { freedBytes, writtenBytes, files } = await log.space.reserveFile.spendOn(async () => {
       await makeDurableDirectory(disk, directory)
       await this.#checkpoints.forget()
       await keepSpaceForDeletes()
-      const config = { ...this.#options.config, segmentBytes: log.budget().segmentBytes }
+      const config = { ...this.#options.config, segmentBytes: log.space.budget().segmentBytes }
       return compactSegments({ ...this.#options, config, directory, ...how, oldestRevision, oldestNow }, inputs)
     })
     this.#options.directory.forgetBefore(log.contents.logStart)
@@ -249,7 +249,7 @@ export class Maintenance {
   #defersForCheckpoint(): boolean {
     const { path, disk, config, log } = this.#options
     const { deferralBytes } = this.#checkpoints
-    if (deferralBytes === 0 || log.lacksRoom || this.#isShortOfSpace) return false
+    if (deferralBytes === 0 || log.space.lacksRoom || this.#isShortOfSpace) return false
     const leftBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - log.storedBytes
     return Math.min(leftBytes, disk.freeBytes(path)) >= freeSpaceFactor * deferralBytes
   }
@@ -268,7 +268,7 @@ export class Maintenance {
       return this.#pickWith(scope, 0)
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
-      return this.#pickWith(scope, this.#options.log.reservedBytes)
+      return this.#pickWith(scope, this.#options.log.space.reservedBytes)
     }
   }
 

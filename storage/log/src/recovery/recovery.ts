@@ -32,6 +32,8 @@ export interface Recovered {
   readonly cut: LogAddress | undefined
   /** Segment files after the truncation point, to be removed. */
   readonly orphans: readonly string[]
+  /** How far the log is known to have been synced. What follows may exist only in the page cache. */
+  readonly durable: LogAddress
 }
 
 export interface RecoverOptions {
@@ -79,15 +81,21 @@ export function* recoverLogInSteps(
   options: RecoverOptions,
   visit: (segment: Segment, batch: BatchHead) => void,
 ): Steps<Recovered> {
-  const { disk, log, storeId, segmentBytes, done, positionMax } = options
+  const { disk, log, storeId, segmentBytes, positionMax } = options
   const numbers = segmentNumbers(disk, log, options.tail)
   const pathOf = (number: number): string => segmentPath(log, number)
   const opened: DiskFile[] = []
   const imageFor = (size: number): Uint8Array => log.images.take(align8(Math.max(size, segmentBytes)))
   const open = (path: string): DiskFile => disk.open(path, positionMax === undefined ? 'write' : 'read')
   const sourceOf = (number: number): Source => readSource(open, pathOf(number), number, storeId, imageFor, opened)
+  const closedAt = readDurableWatermark(disk, log.directory)
+  let durable = options.tail !== undefined && covers(options.tail, closedAt) ? options.tail : closedAt
+  const visitAndTrack = (segment: Segment, batch: BatchHead): void => {
+    durable = laterWatermark(durable, batch)
+    visit(segment, batch)
+  }
   try {
-    return yield* recoverSegments(options, numbers, sourceOf, visit, done)
+    return { ...(yield* recoverSegments(options, closedAt, numbers, sourceOf, visitAndTrack)), durable }
   } finally {
     const adopted = new Set(log.segments.map((segment) => segment?.file))
     for (const file of opened) if (!adopted.has(file)) file.close()
@@ -95,13 +103,12 @@ export function* recoverLogInSteps(
 }
 
 function* recoverSegments(
-  { disk, log, tail, positionMax = Number.POSITIVE_INFINITY }: RecoverOptions,
+  { log, tail, done, positionMax = Number.POSITIVE_INFINITY }: RecoverOptions,
+  closedAt: LogAddress,
   numbers: readonly number[],
   sourceOf: (number: number) => Source,
   visit: (segment: Segment, batch: BatchHead) => void,
-  done: (bytes: number) => void,
-): Steps<Recovered> {
-  const closedAt = readDurableWatermark(disk, log.directory)
+): Steps<Omit<Recovered, 'durable'>> {
   const faults = new LogFaults({ ...log.contents.base, ...tail?.lastBatch, ...(tail && { position: tail.position }) })
   const head = newBatchHead()
   let { position } = tail ?? log.contents.base
@@ -240,6 +247,12 @@ function covers(watermark: LogAddress, address: LogAddress): boolean {
   )
 }
 
+/** The later of a watermark and the one that a batch carries. */
+function laterWatermark(watermark: LogAddress, { durableSegment, durableBytes }: BatchHead): LogAddress {
+  const recorded = { segment: durableSegment, bytes: durableBytes }
+  return covers(recorded, watermark) ? recorded : watermark
+}
+
 /** The highest known durable watermark: from the last close, or from any valid batch at or after an offset. */
 function highestWatermark(
   closedAt: LogAddress,
@@ -254,8 +267,7 @@ function highestWatermark(
     const head = newBatchHead()
     let offset = start
     while (findBatch(from.bytes, from.words, from.seed, offset, end, head)) {
-      const recorded = { segment: head.durableSegment, bytes: head.durableBytes }
-      if (covers(recorded, watermark)) watermark = recorded
+      watermark = laterWatermark(watermark, head)
       offset = head.offset + head.batchBytes
     }
   }

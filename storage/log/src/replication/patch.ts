@@ -189,7 +189,7 @@ function imageOf(bytes: Uint8Array, seed: number): Image {
   return { bytes, words: new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2), seed }
 }
 
-function readExtent(disk: Disk, { path, start, end }: Extent): Uint8Array {
+function readExtent(disk: Disk, { path, start, end }: Omit<Extent, 'seed'>): Uint8Array {
   const bytes = new Uint8Array(end - start)
   const file = disk.open(path, 'read')
   try {
@@ -200,11 +200,16 @@ function readExtent(disk: Disk, { path, start, end }: Extent): Uint8Array {
   }
 }
 
+/** Durably overwrites damaged bytes. After a failure the file reads as damaged again, since the disk may still be. */
 export async function writeAt(disk: Disk, path: string, offset: number, bytes: Uint8Array): Promise<void> {
+  const damaged = readExtent(disk, { path, start: offset, end: offset + bytes.length })
   const file = disk.open(path, 'write')
   try {
     file.write(bytes, 0, bytes.length, offset)
-    await file.sync()
+    await file.sync().catch((error: unknown) => {
+      file.write(damaged, 0, damaged.length, offset)
+      throw error
+    })
   } finally {
     file.close()
   }

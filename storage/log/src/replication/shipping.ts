@@ -60,7 +60,7 @@ export class Shipping implements LogReplication {
   }
 
   get isDiskFull(): boolean {
-    const { diskFreeBytes, segmentBytes } = this.#options.log.budget()
+    const { diskFreeBytes, segmentBytes } = this.#options.log.space.budget()
     return diskFreeBytes < segmentBytes
   }
 

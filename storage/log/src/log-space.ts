@@ -1,0 +1,116 @@
+/**
+ * A log's policy for disk space: the quota, the reserve file and preallocation. log.ts asks it before a segment is created
+ * or grows. See docs/decisions/disk-space.md
+ */
+
+import { hasCode, OrbitError } from '@orbitkv/base'
+import { align8 } from '@orbitkv/bytes'
+import { engineErrors } from '@orbitkv/engine'
+import { type Disk, writeZeros } from '@orbitkv/runtime'
+import type { LogSettings } from './config.ts'
+import { type DiskBudget, diskBudget } from './disk-budget.ts'
+import { ReserveFile } from './reserve-file.ts'
+import type { Segment } from './segments/segment.ts'
+
+interface LogSpaceOptions {
+  readonly disk: Disk
+  readonly directory: string
+  readonly config: LogSettings
+}
+
+/** The log whose space is managed. */
+interface StoredSegments {
+  readonly storedBytes: number
+  inOrder(): Iterable<Segment>
+}
+
+export class LogSpace {
+  readonly reserveFile: ReserveFile
+  /** Returns how much of the available disk space puts must leave free for a backend that has files of its own. */
+  stateHeadroomBytes: (availableBytes: number) => number = () => 0
+  /** Whether the last attempt to allocate disk space succeeded. */
+  didAllocate = true
+  readonly #options: LogSpaceOptions
+  readonly #log: StoredSegments
+
+  constructor(options: LogSpaceOptions, log: StoredSegments) {
+    this.#options = options
+    this.#log = log
+    this.reserveFile = new ReserveFile(options.disk, options.directory, options.config.reserveBytes)
+  }
+
+  /** Whether the last disk allocation failed or the reserve file has been released. */
+  get lacksRoom(): boolean {
+    return !this.didAllocate || !this.reserveFile.isHeld
+  }
+
+  /** Space that compaction can still gain by releasing the reserve file. The rest of that file is kept for deletes. */
+  get reservedBytes(): number {
+    const { reserveBytes, zeroAheadBytes } = this.#options.config
+    return this.reserveFile.isHeld ? reserveBytes - Math.min(zeroAheadBytes, reserveBytes >> 1) : 0
+  }
+
+  /** How much of the active segment to keep allocated for deletes once the reserve file is gone. */
+  bytesForDeletes({ end, zeroedEnd }: Segment): number {
+    return Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.#freeBytes) >> 1
+  }
+
+  budget(): DiskBudget {
+    let availableBytes = this.#freeBytes
+    // Puts may resume only after the reserve file has been recreated, so leave space for it.
+    if (!this.reserveFile.isHeld) availableBytes = Math.max(0, availableBytes - 2 * this.#options.config.reserveBytes)
+    availableBytes = Math.max(0, availableBytes - this.stateHeadroomBytes(availableBytes))
+    return diskBudget(availableBytes, this.#log.inOrder(), this.#options.config)
+  }
+
+  /** Throws if `bytes` exceeds the free space or the quota. Preallocated space is used without this check. */
+  assertFits(bytes: number, diskFreeBytes: number): void {
+    if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.#options.directory })
+    const { storedBytesMax } = this.#options.config
+    if (storedBytesMax === 0) return
+    const { storedBytes } = this.#log
+    if (storedBytes + bytes > storedBytesMax) throw engineErrors.store_full({ bytes: storedBytes, max: storedBytesMax })
+  }
+
+  /** Extends a segment's file with zeros, at least to offset `needed`. Returns the number of bytes added. */
+  preallocate(segment: Segment, needed: number, deletesOnly: boolean): number {
+    const { zeroAheadBytes: step, zeroAhead } = this.#options.config
+    const stepEnd = Math.min(Math.ceil(needed / step) * step, segment.capacity)
+    return this.allocate(deletesOnly, () => {
+      // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
+      const aheadBytes = this.reserveFile.isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
+      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + aheadBytes))
+      const bytes = target - segment.zeroedEnd
+      if (bytes <= 0) return 0
+      if (zeroAhead) writeZeros(segment.file, segment.zeroedEnd, bytes)
+      else segment.file.allocate(segment.zeroedEnd, bytes)
+      segment.zeroedEnd = target
+      return bytes
+    })
+  }
+
+  /**
+   * Runs an operation that allocates disk space. If the disk is full, a delete releases the reserve file and retries.
+   * Any other operation throws `engine.full`.
+   */
+  allocate<Result>(deletesOnly: boolean, run: () => Result): Result {
+    try {
+      return run()
+    } catch (error) {
+      if (!hasCode(error, 'disk.full')) throw error
+      const hasFreed = deletesOnly && this.reserveFile.isHeld && this.reserveFile.release()
+      if (!hasFreed) throw engineErrors.full({ path: this.#options.directory }, error)
+      return this.allocate(false, run)
+    }
+  }
+
+  /** Infinite if unknown, in which case the allocation itself will report a full disk. */
+  get #freeBytes(): number {
+    try {
+      return this.#options.disk.freeBytes(this.#options.directory)
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      return Number.POSITIVE_INFINITY
+    }
+  }
+}
