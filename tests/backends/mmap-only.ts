@@ -7,6 +7,8 @@ export const mmapOnlyFiles: readonly string[] = [
   'store.opening.',
   // Sorted segments on a full simulated disk. It runs its other cases on `lsm_tree` itself.
   'store.reserve.',
+  // A simulated disk. It runs its cases on `lsm_tree` itself, and failed-sync.test.ts covers every backend.
+  'store.failed-sync.',
 ]
 
 /** Patterns of test names. */
