@@ -24,7 +24,7 @@ export {
   summarize,
 } from './admin/status.ts'
 export { requestTransfer } from './admin/transfer.ts'
-export { type ShardCheck, verifyShard } from './admin/verify.ts'
+export { type ShardCheck, verifyCluster, verifyShard } from './admin/verify.ts'
 export { ClusterClient } from './client.ts'
 export { type NodeCondition, type NodeProblem, problemKinds } from './condition.ts'
 export { clusterErrors } from './errors.ts'

@@ -8,11 +8,15 @@ import { type Replica, replicationErrors } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import { type ClusterClient, voterNodes } from '../client.ts'
 import type { Workers } from '../workers.ts'
+import { type ClusterStatus, clusterStatus } from './status.ts'
 
 const pinMs = 10_000
 const pollMs = 20
 /** Housekeeping that takes no revision can make the newest one differ for a moment. */
 const attemptsMax = 3
+/** How long a shard with sound replicas may be between leaders. */
+const electionMsMax = 15_000
+const statusPollMs = 250
 
 export interface ReplicaCheck {
   readonly node: string
@@ -26,6 +30,22 @@ export interface ShardCheck {
   readonly result: 'ok' | 'diverged' | 'damaged' | 'incomplete'
   readonly revision: number
   readonly replicas: readonly ReplicaCheck[]
+}
+
+/** Checks every shard, and returns the results with the status, which says whether every slot is served. */
+export async function verifyCluster(
+  client: ClusterClient,
+  onProgress: (shardsDone: number) => void,
+): Promise<{ shards: ShardCheck[]; status: ClusterStatus }> {
+  const { clock } = client
+  const shards: ShardCheck[] = []
+  for (const id of client.plan.keys()) onProgress(shards.push(await verifyShard(client, id)))
+  const areSound = shards.every(({ result }) => result === 'ok')
+  for (const deadlineMs = clock.monotonic() + electionMsMax; ; await clock.sleep(statusPollMs)) {
+    const status = await clusterStatus(client)
+    const isBetweenLeaders = status.unservedSlots.length > 0 && status.shards.some(({ leader }) => leader === undefined)
+    if (!areSound || !isBetweenLeaders || clock.monotonic() >= deadlineMs) return { shards, status }
+  }
 }
 
 export async function verifyShard(client: ClusterClient, id: number): Promise<ShardCheck> {

@@ -9,10 +9,9 @@ import {
   drainNode,
   recoverCluster,
   removeNode,
-  type ShardCheck,
   shardsOn,
   undrainNode,
-  verifyShard,
+  verifyCluster,
 } from '@orbitkv/cluster'
 import { nodeErrors } from '../../../directory/cluster-errors.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -111,11 +110,7 @@ function isSettled({ health }: ClusterStatus): boolean {
 async function verify({ progress: surface, clock }: Context, client: ClusterClient): Promise<Outcome> {
   await client.metadata.refresh()
   const progress = new Progress({ surface, clock, label: 'verifying', unit: 'shards', total: client.plan.size })
-  const shards: ShardCheck[] = []
-  for (const id of client.plan.keys()) {
-    shards.push(await verifyShard(client, id))
-    progress.update(shards.length, shards.length)
-  }
+  const { shards, status } = await verifyCluster(client, (done) => progress.update(done, done))
   progress.finish()
   const rows = shards.flatMap(({ id, result, revision, replicas }) =>
     replicas.map(({ node, hash, problem = '' }) => [
@@ -126,7 +121,6 @@ async function verify({ progress: surface, clock }: Context, client: ClusterClie
       hash?.slice(0, 16) ?? problem,
     ]),
   )
-  const status = await clusterStatus(client)
   const { unservedSlots } = status
   const isCoordinatorOutdated = status.nodes.some(({ problems }) =>
     problems.some(({ kind }) => kind === 'coordinator-outdated'),
