@@ -54,8 +54,6 @@ test('inspecting a cluster', { skip: missingEtcd }, async (t) => {
   const keys = Array.from({ length: 8 }, (_, i) => `hash:${i}`)
 
   await t.test('any node shows the collections of every shard, and counts each as one key', async () => {
-    // A scan starts again from the first element if its shard changes leader between two pages.
-    await cluster.untilSettled()
     const fields = Array.from({ length: 600 }, (_, i) => [`f${i}`, 'x']).flat()
     for (const key of keys) await eventually(() => workers[0].hset(key, fields).then(() => true))
     for (const node of nodes) {

@@ -6,6 +6,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { hour } from '@orbitkv/base'
+import { connect } from '@orbitkv/client'
 import { type Fields, schemas } from '@orbitkv/node'
 import { Redis } from 'ioredis'
 import { root } from '../support/files.ts'
@@ -54,6 +55,27 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     const { id } = (await cluster.leaderOf(0)) === n1 ? n2 : n1
     assert.deepEqual(await runJson(schemas.clusterTransfer, 'transfer', '0', id), { shard: 0, leader: id })
     assert.match((await cluster.command('transfer', '0')).stderr, /needs a shard and the id of a node/)
+  })
+
+  await t.test('scans continue after a transfer, and after their leader has been stopped', async (t) => {
+    const scan = async (cursor: string) =>
+      (await eventually(() => ask(n1, 'SCAN', cursor, 'COUNT', 1))) as [string, string[]]
+    const client = await connect(n1.url)
+    t.after(() => client.close())
+    const snapshot = await client.snapshot()
+    const firstPage = await snapshot.page({ limit: 1 })
+    await run(0, 'transfer', '0', n3.id)
+    const [afterFirst, first] = await scan('0')
+    await run(0, 'transfer', '0', n2.id)
+    const [afterSecond, second] = await scan(afterFirst)
+    assert.equal(await n2.kill('SIGTERM'), 0)
+    await n2.start()
+    const [, third] = await scan(afterSecond)
+    const sorted = keys.toSorted()
+    assert.deepEqual([...first, ...second, ...third], sorted.slice(0, 3))
+    const { entries } = await snapshot.page({ limit: 1, cursor: firstPage.cursor })
+    assert.equal(Buffer.from(entries[0].key).toString(), sorted[1])
+    await cluster.untilSettled()
   })
 
   await t.test('a leader with a wrong clock gives way until the clock is corrected', async () => {
@@ -105,7 +127,6 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await assertKeys(n2)
     await run(0, 'recover', '--peers', `127.0.0.1:${n1.ports.peer}`)
     await runJson(schemas.clusterStatus, 'status', '--wait', '2m')
-    await cluster.untilSettled()
     await runJson(schemas.clusterVerify, 'verify')
   })
 

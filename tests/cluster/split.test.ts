@@ -71,11 +71,10 @@ test('rebalancing splits a shard under load and keeps every kind of key', { skip
     }
   }
   const keyCount = 5 * names.length
-  // A scan repeats the keys of a shard that changes leader between two pages.
-  await cluster.untilSettled()
   assert.equal((await redis.scanStream({ count: 20 }).toArray()).flat().length, keyCount)
   await eventually(async () => (await shardLoads(await cluster.admin())).every(({ isSwept }) => isSwept))
   assert.equal(await redis.dbsize(), keyCount)
+  await cluster.untilSettled()
   assert.match((await cluster.command('split', '0', '--at', '16000')).stderr, /must begin at a slot from 1 to 4095/)
 })
 

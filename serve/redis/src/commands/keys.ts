@@ -111,7 +111,7 @@ export const keyCommands: readonly CommandSpec[] = [
     summary: 'Iterates over keys. Start with cursor 0, and pass each returned cursor until it is 0 again.',
     syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
     difference:
-      'Keys are returned in byte order, each once. A cursor is valid until the server stops and while it is among the newest (16 MiB of them are kept); an older one restarts the scan, so keys may repeat but none is missed.',
+      'Keys are returned in byte order, each once. A cursor is valid until the server stops and while it is among the newest (16 MiB of them are kept); in a cluster, it also outlasts a planned handover, but not a failover. Any other cursor restarts the scan, so keys may repeat but none is missed.',
     run: scan,
   },
   {

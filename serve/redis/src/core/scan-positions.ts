@@ -9,6 +9,9 @@
  * oldest entries, and is lost on restart. An unknown cursor restarts from the first key, so the scan returns duplicates,
  * which Redis allows, but misses nothing. Cursor numbers are derived from the start time, so they are never reused, even
  * across restarts. They stay below 2^53.
+ *
+ * In a cluster, a leader that hands over sends its cursors to the other servers, so that scans continue at the next
+ * leader. The epoch is part of a cursor's number, so two leaders do not issue the same one.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -25,22 +28,38 @@ const entryOverheadBytes = 128
  * issued them faster than this.
  */
 const cursorsPerMs = 1000
+/** Each epoch shifts the start time by this much, which is 2^28 cursors in a cluster. The shift repeats after `epochsMax`. */
+const msPerEpoch = 2 ** 28
+const epochsMax = 4096
+/** The most that a leader sends when it hands over: about 6,000 cursors with typical keys. */
+const handoverBytesMax = 1 * MiB
+
+export type ScanPosition = readonly [cursor: number, key: Uint8Array]
+
+/** The start time for the cursors of a cluster's leader. */
+export function cursorTimeOf(nowMs: number, epoch: number): number {
+  return nowMs + (epoch % epochsMax) * msPerEpoch
+}
 
 export class ScanPositions {
   /** In insertion order, which is also the eviction order. */
   readonly #keys = new Map<number, Uint8Array>()
+  /** The cursors that no client has continued from yet. Each stands for a scan that may be in progress. */
+  readonly #unused = new Set<number>()
   #bytes = 0
   readonly #shard: number
   /** The difference between consecutive cursors. A cursor modulo this step is the number of its shard. */
   readonly #step: number
   readonly #shardCount: () => number
+  readonly #inherited: ScanPositions | undefined
   #next: number
 
   /**
    * If shards can split, pass the maximum possible number of shards as `step`, so that cursors stay valid after a
-   * split.
+   * split. `inherited` holds the cursors that earlier leaders have sent to this server.
    */
-  constructor(nowMs: number, shard = 0, step = 1, shardCount = (): number => step) {
+  constructor(nowMs: number, shard = 0, step = 1, shardCount = (): number => step, inherited?: ScanPositions) {
+    this.#inherited = inherited
     this.#shard = shard
     this.#step = step
     this.#shardCount = shardCount
@@ -56,19 +75,46 @@ export class ScanPositions {
   remember(key: Uint8Array): number {
     const cursor = this.#next
     this.#next += this.#step
+    this.add([cursor, key])
+    return cursor
+  }
+
+  add([cursor, key]: ScanPosition): void {
+    if (this.#keys.has(cursor)) return
     this.#keys.set(cursor, key)
+    this.#unused.add(cursor)
     this.#bytes += key.length + entryOverheadBytes
     for (const [oldest, oldKey] of this.#keys) {
       if (this.#bytes <= tableBytesMax) break
       this.#keys.delete(oldest)
+      this.#unused.delete(oldest)
       this.#bytes -= oldKey.length + entryOverheadBytes
     }
-    return cursor
   }
 
   /** Returns the key to resume after, or undefined to start from the first. A cursor stays valid, because a client may retry. */
   find(cursor: number): Uint8Array | undefined {
-    return this.#keys.get(cursor)
+    this.#unused.delete(cursor)
+    return this.#keys.get(cursor) ?? this.#inherited?.find(cursor)
+  }
+
+  /**
+   * The positions to send to the next leader, the least important first. Unused cursors count most, then the newest of
+   * the others, which a client may retry.
+   */
+  toHandOver(): ScanPosition[] {
+    const tables = this.#inherited === undefined ? [this] : [this, this.#inherited]
+    const lists = [...tables.map((table) => table.#unused), ...tables.map((table) => table.#keys.keys())]
+    const chosen = new Map<number, Uint8Array>()
+    let bytes = 0
+    for (const cursor of lists.flatMap((list) => [...list].reverse())) {
+      if (cursor % this.#step !== this.#shard || chosen.has(cursor)) continue
+      const key = this.#keys.get(cursor) ?? this.#inherited!.#keys.get(cursor)!
+      bytes += key.length + entryOverheadBytes
+      if (bytes > handoverBytesMax && chosen.size > 0) break
+      chosen.set(cursor, key)
+    }
+    return [...chosen].reverse()
   }
 
   get count(): number {

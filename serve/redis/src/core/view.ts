@@ -15,6 +15,7 @@ import type { Message } from './messages.ts'
 import type { Monitors } from './monitors.ts'
 import type { Pauses } from './pauses.ts'
 import type { Saves } from './saves.ts'
+import type { ScanPositions } from './scan-positions.ts'
 import type { AccessControl, ChangeFeeds, DebugStore, KeyEvents, KeyTracking, ScriptRunner } from './services.ts'
 import type { Session } from './session.ts'
 import type { Settings } from './setting.ts'
@@ -90,6 +91,8 @@ export interface ServerView {
   /** Whether the running command's reply is held back until `shard` has committed. */
   readonly isGated: boolean
   readonly ledShards: readonly LocalShard[]
+  /** The SCAN cursors that leaders have sent when they handed over. */
+  readonly inheritedScans: ScanPositions
   readonly blockedClients: number
   readonly isCluster: boolean
   clusterMap(): ClusterMap

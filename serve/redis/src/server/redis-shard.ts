@@ -10,7 +10,7 @@ import { Blocking } from '../core/blocking.ts'
 import { Conditions } from '../core/conditions.ts'
 import { Databases } from '../core/databases.ts'
 import { MemoryLimit } from '../core/memory-limit.ts'
-import { ScanPositions } from '../core/scan-positions.ts'
+import { cursorTimeOf, ScanPositions } from '../core/scan-positions.ts'
 import type { Session } from '../core/session.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { ServerView } from '../core/view.ts'
@@ -88,7 +88,9 @@ export class RedisShard implements LocalShard {
     this.owner = owner
     this.databases = databases
     this.blocking = blocking
-    this.scans = new ScanPositions(clock.now(), id, placement && cursorStepOf(placement), shardCount)
+    const cursorTimeMs = cursorTimeOf(clock.now(), placement?.isCluster ? source.epoch : 0)
+    const cursorStep = placement && cursorStepOf(placement)
+    this.scans = new ScanPositions(cursorTimeMs, id, cursorStep, shardCount, server.inheritedScans)
     this.memoryLimit = new MemoryLimit(source.cache, source.stats()?.cache, shardCount())
     this.memoryLimit.onGarbage = (storageIndex) => databases.wakeCollector(storageIndex)
     this.conditions = new Conditions(this.memoryLimit)

@@ -33,6 +33,7 @@ import type { Message } from '../core/messages.ts'
 import { Monitors } from '../core/monitors.ts'
 import { Pauses } from '../core/pauses.ts'
 import { Saves } from '../core/saves.ts'
+import { ScanPositions } from '../core/scan-positions.ts'
 import type { Session } from '../core/session.ts'
 import type { Settings } from '../core/setting.ts'
 import { totalsOf } from '../core/shard.ts'
@@ -48,6 +49,7 @@ import { latin1 } from '../protocol/text.ts'
 import { Scripts } from '../scripts/scripts.ts'
 import type { WasmModule } from '../scripts/wasm.ts'
 import { discardReply, steppedDownByte } from '../workers/lane.ts'
+import { sendScans } from '../workers/lane-command.ts'
 import { mapOf, type Placement } from '../workers/placement.ts'
 import { Executor } from './executor.ts'
 import { callLocally, type LocalArgument, type LocalReply } from './local-call.ts'
@@ -70,6 +72,7 @@ export class Server implements RedisServer, ServerView {
   readonly channels = new Channels()
   readonly monitors = new Monitors(this)
   readonly compactLimits = new CompactLimits()
+  readonly inheritedScans = new ScanPositions(0)
   readonly pauses: Pauses
   readonly scripts: Scripts
   readonly saves: Saves
@@ -196,6 +199,15 @@ export class Server implements RedisServer, ServerView {
       this.message(lane, (reply) => reply.raw(Uint8Array.of(steppedDownByte)))
       lane.closeAfterReply()
     }
+  }
+
+  /** Gives the SCAN cursors of a shard that hands over to every server, this one included, since any may lead it next. */
+  async handOverScans(shard: RedisShard): Promise<void> {
+    const lanes = this.#turns.router?.lanes
+    const positions = this.isCluster && shard.isLeader ? shard.scans.toHandOver() : []
+    if (lanes === undefined || positions.length === 0) return
+    for (const position of positions) this.inheritedScans.add(position)
+    await sendScans(lanes, positions)
   }
 
   localShard(id: number): RedisShard | undefined {

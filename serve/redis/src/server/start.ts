@@ -69,11 +69,11 @@ export async function hostRedis(host: ShardHost, options: HostedRedisOptions): P
         apply: (work, records) => crossShard.apply(work, records),
         sweep: () => crossShard.sweep(),
         notify: (events) => shard.notify(events),
-        drain() {
+        async drain() {
           stop()
           // Ignore a failure of this commit: each pending reply has already requested its own commit and reports its
           // own error.
-          return hosted.commit().catch(() => {})
+          await Promise.all([hosted.commit().catch(() => {}), server.handOverScans(shard)])
         },
         stop,
       }

@@ -117,10 +117,10 @@ export class TestCluster {
   }
 
   /** Transfers a shard's leadership gracefully to its other replica. */
-  async handOver(id: number): Promise<void> {
+  async handOver(id: number, drainMs = 5): Promise<void> {
     const from = this.shards[id].leader!
     const to = from === 'a' ? 'b' : 'a'
-    await Promise.all([this.nodes[from].host.drain(id), this.clock.turn().then(() => this.pass(5))])
+    await Promise.all([this.nodes[from].host.drain(id), this.clock.turn().then(() => this.pass(drainMs))])
     this.depose(id)
     await this.ship(id, from, to)
     this.elect(id, to)

@@ -317,3 +317,59 @@ test('a partitioned node rejects commands immediately and closes its clients, ex
   assert.match(await ask(late, 'CLUSTER SLOTS; GET s', 500), /^-CLUSTERDOWN this node is cut off .* -CLUSTERDOWN/)
   assert.ok(late.isClosed)
 })
+
+/** Reads one page, and returns its cursor and the rest of the reply. */
+async function page(client: TestClient, command: string): Promise<[cursor: string, items: string]> {
+  const [, cursor, , ...items] = (await ask(client, command)).split(' ')
+  return [cursor, items.join(' ')]
+}
+
+test('every kind of scan continues through a handover after each page, on any node', async (t) => {
+  const cluster = await TestCluster.start(t)
+  const clients = [await cluster.connect('a'), await cluster.connect('b'), await cluster.connect('c')]
+  await ask(clients[0], 'HSET {s}h a 1 b 2 c 3; SADD {s}s a b c; ZADD {s}z 1 a 2 b 3 c')
+  const scans = {
+    SCAN: '{s}h,{s}s,{s}z',
+    'HSCAN {s}h': 'a 1,b 2,c 3',
+    'SSCAN {s}s': 'a,b,c',
+    'ZSCAN {s}z': 'a 1,b 2,c 3',
+  }
+  for (const [command, expected] of Object.entries(scans)) {
+    const pages: string[] = []
+    let cursor = '0'
+    for (const client of clients) {
+      const [next, items] = await page(client, `${command} ${cursor} COUNT 1`)
+      cursor = next
+      pages.push(items)
+      await cluster.handOver(0, 100)
+    }
+    assert.equal(pages.join(), expected)
+  }
+})
+
+test('a slow scan outlasts several handovers and the many cursors of a fast one', async (t) => {
+  const cluster = await TestCluster.start(t)
+  const client = await cluster.connect('a')
+  const long = 'x'.repeat(7000)
+  const members = Array.from({ length: 160 }, (_, i) => `SADD {s}long ${i}${long}`)
+  await ask(client, `SADD {s}s a b c; ${members.join('; ')}`, 1000)
+  const [slow] = await page(client, 'SSCAN {s}s 0 COUNT 1')
+  for (let [cursor, pages] = ['0', 0]; pages < 159; pages++)
+    [cursor] = await page(client, `SSCAN {s}long ${cursor} COUNT 1`)
+  for (let i = 0; i < 2; i++) await cluster.handOver(0, 500)
+  assert.deepEqual(await page(client, `SSCAN {s}s ${slow}`), ['0', 'b c'])
+})
+
+test("after a failover, a cursor restarts its scan instead of matching one of the new leader's", async (t) => {
+  const cluster = await TestCluster.start(t)
+  const [client, atNextLeader] = [await cluster.connect('a'), await cluster.connect('b')]
+  await ask(client, 'MSET {s}a 1 {s}b 1 {s}c 1')
+  // More cursors than milliseconds pass, so their numbers run ahead of the clock.
+  await ask(client, Array(2000).fill('SCAN 0 COUNT 1').join('; '))
+  const [cursor] = await page(client, 'SCAN 0 COUNT 1')
+  cluster.depose(0)
+  await cluster.ship(0, 'a', 'b')
+  cluster.elect(0, 'b')
+  await ask(atNextLeader, Array(2000).fill('SCAN 0 COUNT 2').join('; '))
+  assert.equal((await page(client, `SCAN ${cursor}`))[1], '{s}a {s}b {s}c')
+})

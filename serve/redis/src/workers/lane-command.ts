@@ -6,6 +6,9 @@
 import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import { type Call, lookUp } from '../core/command.ts'
+import type { ScanPosition } from '../core/scan-positions.ts'
+import { latin1 } from '../protocol/text.ts'
+import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
 
 export const laneCommand = 'ORBIT.LANE'
@@ -21,6 +24,18 @@ export function replyRevisions(call: Call): void {
   owner.endBatch()
 }
 
+/** Sends SCAN cursors to the other servers. Resolves once each has replied or failed. */
+export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]): Promise<void> {
+  const words = [
+    laneCommand,
+    'SCANS',
+    ...positions.flatMap(([cursor, key]) => [`${cursor}`, latin1(key, 0, key.length)]),
+  ]
+  const replies: Promise<unknown>[] = []
+  lanes.broadcast((lane) => replies.push(new Promise((done) => lane.sendWords(words, { feed: done, fail: done }))))
+  await Promise.all(replies)
+}
+
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {
   if (args.count === 2 && args.is(1, 'REVISION')) reply.integer(owner.revision)
   else if (args.count >= 2 && args.is(1, 'USER')) {
@@ -31,6 +46,10 @@ export function runLaneCommand({ arguments: args, owner, reply, server, session 
     const words = wordsOf(args)
     session.watched = new Map()
     for (let index = 2; index < words.length; index += 2) session.watched.set(words[index], Number(words[index + 1]))
+    reply.ok()
+  } else if (args.count >= 2 && args.is(1, 'SCANS')) {
+    for (let index = 2; index + 1 < args.count; index += 2)
+      server.inheritedScans.add([Number(args.text(index)), args.copy(index + 1)])
     reply.ok()
   } else reply.error('ERR unknown lane command')
 }
