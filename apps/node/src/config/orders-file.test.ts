@@ -22,6 +22,7 @@ test('errors name their cause', (t) => {
     [`${valid}open_orders_max =`, /orders.toml:4/],
     [`${valid}[archive]\nclickhouse = "127.0.0.1:1"`, /must start with http/],
     [`${valid}[archive]\nclickhouse = "http://127.0.0.1:1"\nhold = "long"`, /archive.hold/],
+    [valid.replace('X', 'BRK.B'), /needs quotes: \[instruments\."BRK\.B"\]/],
     ['', /at least one instrument/],
   ]
   for (const [text, message] of files) {
