@@ -15,6 +15,7 @@ import {
   realRandomUint32,
   replaceFile,
 } from '@orbitkv/runtime'
+import { ordersErrors } from '../errors.ts'
 
 export type ArchiveFiles = Pick<ObjectStore, 'put' | 'get' | 'close'> & {
   /** Undefined if the file does not exist. */
@@ -30,6 +31,18 @@ export async function openFiles(
   if (/^(?![a-z][a-z0-9+.-]*:\/\/)./i.test(target))
     return { ...directoryFiles(disk, target), list: () => keysIn(disk, target, '') }
   return openObjects(target, { disk, clock: realClock, randomUint32: realRandomUint32, s3 })
+}
+
+/** Writes a file, replacing any that exists, and reads it back. */
+export async function putChecked(
+  files: ArchiveFiles,
+  key: string,
+  bytes: Uint8Array,
+  options: { signal?: AbortSignal } = {},
+): Promise<void> {
+  await files.put(key, bytes, options)
+  if (Buffer.compare(bytes, await files.get(key, options)) === 0) return
+  throw ordersErrors.archive_unavailable({ reason: `${key} differs from what was just written` })
 }
 
 /** Lists the files in a folder and in those of its subfolders that an archive can have made. */

@@ -5,33 +5,39 @@
 
 import { ordersErrors } from '../errors.ts'
 import { loadPackage } from './archive.ts'
-import { lostValue, type Relation, rowOf } from './columns.ts'
+import { type Column, lostValue, type Relation, rowOf } from './columns.ts'
 
+/** In a shifted or partly repaired file, `side` and `state` may be `lostValue`. */
 export interface DecodedFile<Row> {
-  /** In a shifted or partly repaired file, `side` and `state` may be `lostValue`. */
-  readonly rows: Row[]
   readonly isShifted: boolean
+  /** Returns all rows, or only those whose number is in `ids`. */
+  rows(ids?: ReadonlySet<number>): Row[]
+  /** Whether the file has exactly these rows, in this order. It is faster than comparing the result of `rows`. */
+  equals(expected: readonly Row[]): boolean
 }
 
-/** Decodes the file that is stored under `key`. With `ids`, it returns only the rows of those orders. */
-export type Decode = <Row>(
-  relation: Relation<Row>,
-  key: string,
-  file: Uint8Array,
-  ids?: ReadonlySet<number>,
-) => Promise<DecodedFile<Row>>
+/** Decodes the file that is stored under `key`. */
+export type Decode = <Row>(relation: Relation<Row>, key: string, file: Uint8Array) => Promise<DecodedFile<Row>>
 
 const dictionaryColumns = ['instrument', 'side', 'state']
 /** The row at which the faulty encoder first shifted a column. */
 const firstShiftRow = 4096
 /** hyparquet's own decoder drops a U+FEFF at the start of a text. */
 const textDecoder = new TextDecoder('utf-8', { ignoreBOM: true })
-const parsers = { stringFromBytes: (bytes: Uint8Array): string => bytes && textDecoder.decode(bytes) }
+/** Up to this length, a loop is faster than a call of the decoder. */
+const shortTextBytes = 12
+
+function stringFromBytes(bytes: Uint8Array): string {
+  let text = ''
+  for (let at = 0; at < bytes.length && bytes.length <= shortTextBytes && bytes[at]! < 0x80; at++)
+    text += String.fromCharCode(bytes[at]!)
+  return text.length === bytes.length ? text : textDecoder.decode(bytes)
+}
 
 /** Imports hyparquet and returns the decoder. Fails with `orders.package_missing`. */
 export async function loadDecoder(): Promise<Decode> {
   const { parquetMetadata, parquetRead } = await loadPackage('hyparquet', () => import('hyparquet'))
-  return async (relation, key, bytes, ids) => {
+  return async (relation, key, bytes) => {
     const file = new Uint8Array(bytes).buffer
     const metadata = parquetMetadata(file)
     const count = Number(metadata.num_rows)
@@ -39,7 +45,7 @@ export async function loadDecoder(): Promise<Decode> {
     await parquetRead({
       file,
       metadata,
-      parsers,
+      parsers: { stringFromBytes: (bytes) => bytes && stringFromBytes(bytes) },
       onChunk({ columnName, columnData, rowStart }) {
         const values = columns.get(columnName) ?? new Array(count)
         for (let index = 0; index < columnData.length; index++) values[rowStart + index] = columnData[index]
@@ -58,14 +64,28 @@ export async function loadDecoder(): Promise<Decode> {
       if (values === undefined ? type === 'optional' : !values.includes(undefined)) return values
       throw ordersErrors.archive_damaged({ problem: `the column ${name} of ${key} lacks values` })
     })
-    const rows = []
-    for (let row = 0; row < count; row++) {
-      if (ids !== undefined && !ids.has(Number(ordered[1]![row]))) continue
-      const values = ordered.map((column) => column?.[row])
-      rows.push(rowOf(relation, values))
+    return {
+      isShifted,
+      rows(ids) {
+        const indexes = [...ordered[1]!.keys()].filter((index) => ids?.has(Number(ordered[1]![index])) ?? true)
+        return indexes.map((index) =>
+          rowOf(
+            relation,
+            ordered.map((values) => values?.[index]),
+          ),
+        )
+      },
+      equals: (expected) =>
+        expected.length === count &&
+        relation.columns.every((column, index) => hasValues(ordered[index] ?? [], column, expected)),
     }
-    return { rows, isShifted }
   }
+}
+
+function hasValues<Row>(values: readonly unknown[], { field, type }: Column<Row>, rows: readonly Row[]): boolean {
+  for (let index = 0; index < rows.length; index++)
+    if ((type === 'integer' ? Number(values[index]) : values[index]) !== (rows[index]![field] ?? '')) return false
+  return true
 }
 
 /**

@@ -8,11 +8,10 @@
 import { messageOf } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
 import type { Book } from '../book.ts'
-import { ordersErrors } from '../errors.ts'
 import { clientOrderIdOf, sideOf, stateOf, userOf } from '../record.ts'
 import type { Execution, Order } from '../types.ts'
 import { agreesWith, executionRelation, isIncomplete, orderRelation, type Relation } from './columns.ts'
-import { openFiles } from './directory.ts'
+import { openFiles, putChecked } from './directory.ts'
 import { loadEncoder } from './parquet-file.ts'
 import { loadDecoder } from './parquet-reader.ts'
 import { tableOfRows } from './parquet-tables.ts'
@@ -46,23 +45,18 @@ export async function repairParquetArchive(
   const files = await openFiles(target, s3)
   const report: ArchiveRepairReport = { files: 0, repaired: [], unreadable: [], lost: [] }
 
-  async function putChecked(key: string, bytes: Uint8Array): Promise<void> {
-    await files.put(key, bytes)
-    if (Buffer.compare(bytes, await files.get(key)) === 0) return
-    throw ordersErrors.archive_unavailable({ reason: `${key} differs from what was just written` })
-  }
-
   async function repair<Row extends Order | Execution>(relation: Relation<Row>, file: string): Promise<void> {
     const stored = await files.get(file)
     const decoded = await decode(relation, file, stored).catch((error: unknown) => {
       report.unreadable.push({ file, reason: messageOf(error) })
     })
     if (decoded === undefined) return
-    const rewrite = async (): Promise<void> => putChecked(file, encode(tableOfRows(relation, decoded.rows))!)
+    const rows = decoded.rows()
+    const rewrite = async (): Promise<void> => putChecked(files, file, encode(tableOfRows(relation, rows))!)
     // This comes first, because a server that does not recognise shifted files would recall the wrong values from one.
-    if (decoded.isShifted && !dryRun) await putChecked(`${file}.shifted`, stored).then(rewrite)
+    if (decoded.isShifted && !dryRun) await putChecked(files, `${file}.shifted`, stored).then(rewrite)
     let isCompleted = false
-    for (const row of decoded.rows.filter(isIncomplete)) {
+    for (const row of rows.filter(isIncomplete)) {
       const whole = { ...row, ...(await recall(row)) }
       // The store of another archive has other orders under the same ids.
       if (!isIncomplete(whole) && agreesWith(relation, row, whole)) {

@@ -17,7 +17,7 @@ import {
   orderRelation,
   type Relation,
 } from './columns.ts'
-import type { ArchiveFiles } from './directory.ts'
+import { type ArchiveFiles, putChecked } from './directory.ts'
 import { joinedLookUps } from './look-ups.ts'
 import { loadEncoder } from './parquet-file.ts'
 import { loadDecoder } from './parquet-reader.ts'
@@ -47,10 +47,8 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     rows: readonly Row[],
   ): Promise<Uint8Array> {
     const file = encode(table)!
-    const { rows: read, isShifted } = await decode(relation, key, file)
-    const isSame = (row: Row, index: number): boolean =>
-      relation.columns.every(({ field }) => (row[field] ?? '') === (read[index]![field] ?? ''))
-    if (!isShifted && read.length === rows.length && rows.every(isSame)) return file
+    const decoded = await decode(relation, key, file)
+    if (!decoded.isShifted && decoded.equals(rows)) return file
     throw ordersErrors.archive_unavailable({ reason: `${key} was not written, because it does not decode to its rows` })
   }
 
@@ -64,17 +62,14 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     if (rows.length === 0) return
     const file = await encodeChecked(relation, key, table, rows)
     if ((await objects.head(key, { signal })) === undefined) await objects.put(key, file, { signal })
-    let stored = await objects.get(key, { signal })
+    const stored = await objects.get(key, { signal })
     if (Buffer.compare(file, stored) === 0) return
     // Another release may have encoded the same rows differently, or wrongly.
-    const found = await decode(relation, key, stored)
-    const isOwn =
-      found.rows.length === rows.length && found.rows.every((row, at) => agreesWith(relation, row, rows[at]!))
-    if (isOwn && (found.isShifted || found.rows.some(isIncomplete))) {
-      await objects.put(key, file, { signal })
-      stored = await objects.get(key, { signal })
-    }
-    const [missing] = missingFrom(relation, (await decode(relation, key, stored)).rows, rows)
+    const decoded = await decode(relation, key, stored)
+    const found = decoded.rows()
+    const isOwn = found.length === rows.length && found.every((row, index) => agreesWith(relation, row, rows[index]!))
+    if (isOwn && (decoded.isShifted || found.some(isIncomplete))) return putChecked(objects, key, file, { signal })
+    const [missing] = missingFrom(relation, found, rows)
     if (missing !== undefined) throw mismatch(relation.keyOf(missing))
   }
 
@@ -99,7 +94,7 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
           if (!hasCode(error, 'objects.not_found')) throw error
         })
         const ids = new Set(wanted.map(({ id }) => id))
-        return file === undefined ? [] : (await decode(orderRelation, key, file, ids)).rows
+        return file === undefined ? [] : (await decode(orderRelation, key, file)).rows(ids)
       })
       return found.flat()
     },
