@@ -9,7 +9,8 @@ import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbit
 import { isBytes, isDate } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
 import { type Clock, type Disk, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
-import { EngineStore, type EngineStoreOptions, type Store as OpenStore, storeErrors } from '@orbitkv/store'
+import { EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
+import type { Store } from './store.ts'
 
 /** @deprecated Use `RepositoryOptions`. */
 export type PlaceOptions = RepositoryOptions
@@ -60,16 +61,6 @@ export interface RestoreOptions extends RepositoryOptions {
   /** The disk and clock to use instead of the real ones. */
   readonly disk?: Disk
   readonly clock?: Clock
-}
-
-/** An embedded store, as returned by `open`. */
-export interface Store extends OpenStore {
-  /**
-   * Backs up the store to a directory or to an `s3://`, `gs://` or `azure://` target, while reads and writes continue. The
-   * backup includes every write acknowledged before it started. Fails with `backup.*` or `objects.*` errors; a failure never
-   * harms earlier backups.
-   */
-  backup(target: string, options?: BackupOptions): Promise<Backup>
 }
 
 interface Environment {

@@ -92,12 +92,12 @@ export {
   type RepositoryOptions,
   type RestoreOptions,
   restore,
-  type Store,
 } from './backup.ts'
 export { type Backend, backends, openConfig } from './config.ts'
 export { type ConvertOptions, type ConvertReport, convert } from './convert.ts'
 export { exportStore } from './engines.ts'
 export { type OpenOptions, open } from './open.ts'
 export { type RepairOptions, repairStore } from './repair.ts'
+export type { Store } from './store.ts'
 export { removeWarmFiles, type TierOptions, tiersOf } from './tiering.ts'
 export { type VerifyOptions, verifyStore } from './verify.ts'

@@ -13,11 +13,12 @@ import {
   realRandomUint32,
 } from '@orbitkv/runtime'
 import { storeConfig, storeErrors } from '@orbitkv/store'
-import { EmbeddedStore, type Store } from './backup.ts'
+import { EmbeddedStore } from './backup.ts'
 import { type OpenValues, openConfig } from './config.ts'
 import { finishConversion } from './convert.ts'
 import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
+import type { Store } from './store.ts'
 import { type TierOptions, withTiering } from './tiering.ts'
 
 export interface OpenOptions extends Partial<OpenValues> {

@@ -1,5 +1,5 @@
 /**
- * The public interface of an embedded store (`Store`), and the lower-level interface that servers use (`Owner`).
+ * The interfaces of a store: the part for applications, what `Store` adds for servers, and the lower-level `Owner`.
  * store.ts and owner.ts implement them.
  */
 
@@ -184,7 +184,8 @@ export interface CompactOptions {
   readonly keepHistory?: boolean
 }
 
-export interface Store extends Reader, Replica, AsyncDisposable {
+/** The part of a store that applications use. */
+interface ApplicationStore extends Reader, AsyncDisposable {
   readonly path: string
   /** The newest revision that readers see. */
   readonly publishedRevision: number
@@ -228,19 +229,9 @@ export interface Store extends Reader, Replica, AsyncDisposable {
    */
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
-  /**
-   * Like `watch`, but uses a callback instead of promises and works on any keyspace. Intended for servers. `ready` is
-   * called when events become available, never from inside `take`. If `ready` throws, the watch ends.
-   */
-  watcher(keyspace: Keyspace, options: WatchOptions, ready: () => void): Watcher
   /** Resolves once all earlier writes are durable. */
   flush(): Promise<void>
   stats(): StoreStats
-  /**
-   * Registers a callback that receives the duration of each disk sync of the log. It replaces any earlier callback, and
-   * must not throw.
-   */
-  observeSyncs(observe: (ms: number) => void): void
   /**
    * Permanently discards the history before a revision. Its space is reclaimed once no snapshot or watch needs it. Fails
    * with `engine.not_yet` for a future revision.
@@ -254,12 +245,6 @@ export interface Store extends Reader, Replica, AsyncDisposable {
   compact(options?: CompactOptions): Promise<number>
   /** Checks all of the store's files for corruption, and resolves to a report. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
-  /**
-   * Keeps the files that hold all committed data from being removed, so that a backup can copy them while the store is
-   * in use. Release them promptly, because compaction cannot reclaim them meanwhile. Fails with `engine.not_supported`
-   * if the engine has no files.
-   */
-  holdFiles(): Promise<FilesHold>
   close(): Promise<void>
   /**
    * Turns cache mode on or off, or changes its settings. The change lasts until the store is closed. If `policy` or
@@ -267,10 +252,30 @@ export interface Store extends Reader, Replica, AsyncDisposable {
    * settings.
    */
   changeCache(settings: CacheSettings): void
-  /** Whether expired keys are deleted in the background. Reads hide them either way. True unless a test turns it off. */
-  removesExpired: boolean
   /** Whether the cache is full of keys that cannot be evicted. */
   readonly isCacheFull: boolean
+}
+
+/** A store as servers see it. The `Store` of the `orbitkv` package marks the members below as deprecated. */
+export interface Store extends ApplicationStore, Replica {
+  /**
+   * Like `watch`, but uses a callback instead of promises and works on any keyspace. Intended for servers. `ready` is
+   * called when events become available, never from inside `take`. If `ready` throws, the watch ends.
+   */
+  watcher(keyspace: Keyspace, options: WatchOptions, ready: () => void): Watcher
+  /**
+   * Registers a callback that receives the duration of each disk sync of the log. It replaces any earlier callback, and
+   * must not throw.
+   */
+  observeSyncs(observe: (ms: number) => void): void
+  /**
+   * Keeps the files that hold all committed data from being removed, so that a backup can copy them while the store is
+   * in use. Release them promptly, because compaction cannot reclaim them meanwhile. Fails with `engine.not_supported`
+   * if the engine has no files.
+   */
+  holdFiles(): Promise<FilesHold>
+  /** Whether expired keys are deleted in the background. Reads hide them either way. True unless a test turns it off. */
+  removesExpired: boolean
   /**
    * Whether the store may contain Redis collections (hashes, lists and so on), which a server stores as one key with a
    * type tag plus separate records for the elements.
