@@ -1,22 +1,27 @@
-/** The last release, built from this repository's history into the user's cache directory. */
+/** The release that `npm run test:upgrade` compares with: the last one, or the commit or checkout on its command line. */
 
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
 import { homedir } from 'node:os'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { root } from '../support/files.ts'
 
-const lastRelease = '6bd625e'
+const lastRelease = '91957502'
 
-/** Returns its checkout. A later call finds it built. */
-export function buildRelease(): string {
-  const checkout = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'releases', lastRelease)
+/** Builds a commit of this repository in the user's cache directory, and returns its checkout. A later call finds it built. */
+function buildRelease(commit: string): string {
+  const checkout = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'releases', commit)
   // The last file of the archive, so that an interrupted run unpacks it again.
   if (!existsSync(join(checkout, 'tsconfig.json'))) {
+    const input = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 2 ** 30 })
     mkdirSync(checkout, { recursive: true })
-    const input = execFileSync('git', ['archive', lastRelease], { cwd: root, maxBuffer: 2 ** 30 })
     execFileSync('tar', ['-x', '-C', checkout], { input })
   }
-  execFileSync(process.execPath, ['tools/setup.mjs'], { cwd: checkout, stdio: ['ignore', 2, 2] })
+  execFileSync(process.execPath, ['tools/setup.mjs', '--no-dist'], { cwd: checkout, stdio: ['ignore', 2, 2] })
   return checkout
 }
+
+const named = process.argv[2] ?? lastRelease
+
+/** The release's checkout. */
+export const release: string = existsSync(named) ? resolve(named) : buildRelease(named)

@@ -1,8 +1,11 @@
 /**
- * What programs can depend on in a checkout, one name a line: exports, commands, flags, settings, error codes and routes.
- * `fixtures/released.txt` holds the names of all releases. To add those of a new release, run on its commit:
+ * What programs can depend on, one name a line. `fixtures/released` holds the lists of the releases:
  *
- *   node tools/run.mjs tests/upgrade/surface.ts
+ *   names.txt              commands, flags, settings, error codes and routes
+ *   declarations.txt       what the entry points of the `orbitkv` package reach; see declarations.ts
+ *   workspace-exports.txt  what the private packages once exported. These names stay, and the list takes no new ones.
+ *
+ * To record a new release, run on its commit: `node tools/run.mjs tests/upgrade/surface.ts`
  */
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs'
@@ -13,28 +16,25 @@ import { textsOf } from '../cli/redis-contents.ts'
 import { RawClient } from '../redis/resp.ts'
 import { root } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
+import { declarationsOf, lineOf } from './declarations.ts'
 import { Installation } from './installation.ts'
 
-const listPath = join(root, 'fixtures', 'released.txt')
+type List = 'names' | 'declarations' | 'workspace-exports'
 
-export function releasedSurface(): string[] {
-  return readFileSync(listPath, 'utf8').trimEnd().split('\n')
+const pathOf = (list: List): string => join(root, 'fixtures/released', `${list}.txt`)
+
+export function released(list: List): string[] {
+  return readFileSync(pathOf(list), 'utf8').trimEnd().split('\n')
 }
 
-export async function surfaceOf(checkout: string): Promise<string[]> {
-  return [
-    ...packageExports(checkout),
-    ...errorCodes(checkout),
-    ...(await commandLine(checkout)),
-    ...(await routes(checkout)),
-  ]
+export async function namesOf(checkout: string): Promise<string[]> {
+  return [...errorCodes(checkout), ...(await commandLine(checkout)), ...(await routes(checkout))]
 }
 
 export function packageExports(checkout: string): string[] {
   return globSync('{foundation,storage,cluster,products,serve,apps}/*/package.json', { cwd: checkout }).flatMap(
     (path) => {
-      const { name, exports = {}, private: isPrivate } = JSON.parse(readFileSync(join(checkout, path), 'utf8'))
-      if (isPrivate) return []
+      const { name, exports = {} } = JSON.parse(readFileSync(join(checkout, path), 'utf8'))
       return Object.entries<{ 'orbit-source'?: string }>(exports).flatMap(([subpath, { 'orbit-source': source }]) => {
         const entry = posix.join(name, subpath)
         const names = source === undefined ? [] : exportsOf(checkout, join(checkout, dirname(path), source))
@@ -111,6 +111,9 @@ function matches(text: string, pattern: RegExp): string[] {
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  const names = new Set([...releasedSurface(), ...(await surfaceOf(process.argv[2] ?? root))])
-  writeFileSync(listPath, `${[...names].filter(Boolean).sort().join('\n')}\n`)
+  const checkout = process.argv[2] ?? root
+  const write = (list: List, lines: string[]) =>
+    writeFileSync(pathOf(list), `${[...new Set(lines)].sort().join('\n')}\n`)
+  write('names', [...released('names'), ...(await namesOf(checkout))])
+  write('declarations', declarationsOf(checkout).map(lineOf))
 }

@@ -1,0 +1,80 @@
+/**
+ * Runs a release's own tests, examples and type samples against this checkout.
+ *
+ * They run in a copy of the release in which each package's entry points forward to ours and its other source is deleted, so
+ * none of the release's implementation can answer. Tests that import a deleted file test internals, and are left out.
+ */
+
+import { cpSync, existsSync, globSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { basename, dirname, join, posix, relative } from 'node:path'
+import { run } from 'node:test'
+import { importsOf, isTest } from '../../tools/tidy/repository.ts'
+import { sourceFlags, testFlags } from '../../tools/toolchain.mjs'
+import { root } from '../support/files.ts'
+
+const layers = '{foundation,storage,cluster,products,serve,apps}'
+const generated = new Set(['node_modules', 'dist', 'build', '.cache', '.git'])
+/** The tests of the library, the client and the products. */
+const publicTests = [
+  '{apps/orbitkv,apps/level,storage/records,products/actors,products/orders,serve/client}/src/**/*.test.ts',
+  'tests/{actors,orders,http,upgrade/programs}/*.test.ts',
+]
+
+/** Copies the release into `folder`, and returns the test files that can run there. */
+export function graftRelease(release: string, folder: string): string[] {
+  cpSync(release, folder, { recursive: true, filter: (path) => !generated.has(basename(path)) })
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'))
+  for (const path of globSync(`${layers}/*/src/**/*.ts`, { cwd: folder })) if (!isTest(path)) rmSync(join(folder, path))
+  for (const path of globSync(`${layers}/*/package.json`, { cwd: folder })) {
+    const { name, exports } = JSON.parse(readFileSync(join(folder, path), 'utf8'))
+    for (const [subpath, { 'orbit-source': source }] of Object.entries<{ 'orbit-source'?: string }>(exports)) {
+      if (source === undefined) continue
+      const ours = new URL(import.meta.resolve(posix.join(name, subpath))).pathname
+      writeFileSync(join(folder, dirname(path), source), `export * from '${ours}'\n`)
+    }
+  }
+  rmSync(join(folder, 'apps/node/bin'), { recursive: true })
+  symlinkSync(join(root, 'apps/node/bin'), join(folder, 'apps/node/bin'))
+  // These programs were written for earlier releases, whichever release added them.
+  cpSync(join(root, 'tests/upgrade/programs'), join(folder, 'tests/upgrade/programs'), { recursive: true })
+  return globSync(publicTests, { cwd: folder })
+    .filter((path) => canLoad(join(folder, path)))
+    .sort()
+}
+
+function canLoad(file: string, seen = new Set<string>()): boolean {
+  if (seen.has(file)) return true
+  seen.add(file)
+  if (!existsSync(file)) return false
+  const imports = importsOf(readFileSync(file, 'utf8')).filter((name) => /^\.\.?\/.*\.ts$/.test(name))
+  // A program in a string has imports too, which name files that the test writes.
+  const isWritten = (name: string): boolean => !join(dirname(file), name).includes('/src/')
+  return imports.every((name) => canLoad(join(dirname(file), name), seen) || (isWritten(name) && !name.includes('../')))
+}
+
+/** Writes a TypeScript project of these files and the examples, and returns its path. */
+export function writeTypeProject(folder: string, files: readonly string[]): string {
+  const path = join(folder, 'tsconfig.released.json')
+  writeFileSync(path, JSON.stringify({ extends: './tsconfig.json', files, include: ['examples/*/*.ts'] }))
+  return path
+}
+
+export interface Outcomes {
+  /** Tests are named `FILE: TITLE`. */
+  readonly passed: string[]
+  readonly failed: Map<string, unknown>
+}
+
+export async function runReleasedTests(folder: string, files: readonly string[]): Promise<Outcomes> {
+  const outcomes: Outcomes = { passed: [], failed: new Map() }
+  // node:test refuses to start a run from within another.
+  delete process.env.NODE_TEST_CONTEXT
+  const execArgv = [...sourceFlags, ...testFlags, `--import=${join(folder, 'tools/whole-report.mjs')}`]
+  for await (const event of run({ cwd: folder, files, concurrency: 3, forceExit: true, timeout: 600_000, execArgv })) {
+    if (event.type !== 'test:pass' && event.type !== 'test:fail') continue
+    const name = `${relative(folder, event.data.file ?? folder)}: ${event.data.name}`
+    if (event.type === 'test:fail') outcomes.failed.set(name, event.data.details.error.cause)
+    else if (!event.data.skip) outcomes.passed.push(name)
+  }
+  return outcomes
+}
