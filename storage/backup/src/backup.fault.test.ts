@@ -52,6 +52,22 @@ async function makeWorld(random: Random): Promise<{ fixture: Fixture; cut: Power
   return { fixture, cut, storeId: await pickStore(fixture.vault, undefined) }
 }
 
+test('a restore that is resumed after a failed sync survives a power cut', async () => {
+  const { fixture } = await makeWorld(new Random(1))
+  for (let nth = 1; ; nth++) {
+    const disk = new SimulatedDisk({ seed: nth })
+    disk.fail({ operation: 'sync', nth, error: 'failed' })
+    const first = await restoreTo(fixture, '/restored', undefined, disk).catch(() => undefined)
+    if (first !== undefined) break
+    await restoreTo(fixture, '/restored', undefined, disk)
+    disk.crash({ mode: 'drop-all' })
+    const store = await fixture.openAt('/restored', disk)
+    assertSameState(stateOf(store), fixture.newest.state, `sync ${nth}`)
+    await store.close()
+  }
+  await fixture.store.close()
+})
+
 for (const seed of seedsFor('backup crashes', { kept: [], fresh: 1 })) {
   test(`a power cut at any step of a backup keeps earlier backups, and the next one succeeds, seed ${seed}`, async () => {
     const random = new Random(seed)

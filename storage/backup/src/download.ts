@@ -96,8 +96,10 @@ class Download {
       if (file.size() > bytes) file.truncate(bytes)
       for (const piece of pieces) {
         if (this.#hasFailed) return
-        const body = (await readIfWritten(file, piece, this.#plan.storeId)) ?? (await this.#fetch(file, piece, bytes))
+        const body = (await readIfWritten(file, piece, this.#plan.storeId)) ?? (await this.#fetch(piece))
         if (body === undefined) return
+        // Bytes that were read back are written again too: after a failed sync, they may exist only in the page cache.
+        await this.#write(file, body.subarray(0, Math.max(0, bytes - piece.from)), piece.from)
         this.#results.addBytes(piece, body)
         this.#bytesDone += Math.min(piece.to, bytes) - piece.from
         progress?.(Math.min(this.#bytesDone, this.#plan.bytes), this.#plan.bytes)
@@ -108,23 +110,22 @@ class Download {
     }
   }
 
-  /** Downloads a piece into `file` and returns its bytes. Returns undefined if the piece is missing or damaged. */
-  async #fetch(file: DiskFile, piece: Piece, fileBytes: number): Promise<Uint8Array | undefined> {
-    const { vault, clock } = this.#options
-    let body: Uint8Array
+  /** Returns undefined if the piece is missing or damaged. */
+  async #fetch(piece: Piece): Promise<Uint8Array | undefined> {
     try {
-      body = await vault.readPiece(this.#plan.storeId, piece)
+      return await this.#options.vault.readPiece(this.#plan.storeId, piece)
     } catch (error) {
       this.#results.addLoss(piece, error)
       this.#hasFailed = true
       return undefined
     }
-    const end = Math.min(body.length, fileBytes - piece.from)
-    for (let at = 0; at < end; at += writeBytes) {
-      file.write(body, at, Math.min(writeBytes, end - at), piece.from + at)
-      await clock.turn()
+  }
+
+  async #write(file: DiskFile, body: Uint8Array, offset: number): Promise<void> {
+    for (let at = 0; at < body.length; at += writeBytes) {
+      file.write(body, at, Math.min(writeBytes, body.length - at), offset + at)
+      await this.#options.clock.turn()
     }
-    return body
   }
 }
 

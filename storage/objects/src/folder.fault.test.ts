@@ -159,3 +159,12 @@ test('unrelated files in the folder are not listed as objects', async () => {
   for await (const key of objects.list('')) keys.push(key)
   assert.deepEqual(keys, ['a/b'])
 })
+
+test('a new object whose name could not be synced is absent', async () => {
+  const disk = new SimulatedDisk()
+  const objects = openOn(disk, new Random(1))
+  await objects.put('first', Buffer.from('1'))
+  disk.fail({ operation: 'syncDirectory', error: 'failed' })
+  await assert.rejects(objects.put('second', Buffer.from('2')), { code: 'disk.failed' })
+  assert.equal(await objects.head('second'), undefined)
+})

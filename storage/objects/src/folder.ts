@@ -98,8 +98,15 @@ export class FolderObjects implements ObjectStore {
       throw error
     }
     file.close()
+    const isNew = !disk.exists(path)
     disk.rename(staged, path)
-    await disk.syncDirectory(dirname(path))
+    try {
+      await disk.syncDirectory(dirname(path))
+    } catch (error) {
+      // The name may not survive a power loss, so a later backup must not find the object and build on it.
+      if (isNew) disk.remove(path)
+      throw error
+    }
   }
 
   get(key: string): Promise<Uint8Array> {
