@@ -11,7 +11,7 @@ import {
   PutObjectLockConfigurationCommand,
 } from '@aws-sdk/client-s3'
 import { MiB, Random } from '@orbitkv/base'
-import { FolderObjects } from '@orbitkv/objects'
+import { FolderObjects, openObjects } from '@orbitkv/objects'
 import { realClock, realDisk } from '@orbitkv/runtime'
 import { temporaryFolder } from '../support/files.ts'
 import { kmsKey, noMinio, openBucket, type S3Server, startFaulty, startS3 } from './servers.ts'
@@ -91,6 +91,25 @@ test("objects are encrypted with the bucket's KMS key, or else with AES256", { s
       assert.equal((await head(bucket, 'secret')).ServerSideEncryption, algorithm)
     }
   }
+})
+
+test('kms_key and storage_class apply to single and multipart uploads', { skip }, async () => {
+  const settings = { kms_key: kmsKey, storage_class: 'REDUCED_REDUNDANCY' }
+  const objects = await openBucket(server.endpoint, { settings })
+  for (const body of bodies) {
+    await objects.put('placed', body)
+    const { SSEKMSKeyId, StorageClass } = await head('bucket', 'placed')
+    assert.deepEqual([SSEKMSKeyId, StorageClass], [`arn:aws:kms:${kmsKey}`, 'REDUCED_REDUNDANCY'])
+  }
+})
+
+test('a gs:// target whose endpoint speaks only S3 still creates objects conditionally', { skip }, async () => {
+  const parts = { disk: realDisk(), clock: realClock, randomUint32: () => 1 }
+  const objects = await openObjects(`gs://bucket/google?endpoint=${server.endpoint}`, parts)
+  const puts = await Promise.allSettled(
+    ['a', 'b', 'c'].map((text) => objects.put('key', Buffer.from(text), { ifAbsent: true })),
+  )
+  assert.equal(puts.filter(({ status }) => status === 'fulfilled').length, 1)
 })
 
 test('a service without a KMS gets an error that names the setting', { skip }, async (context) => {

@@ -13,6 +13,7 @@
 
 import { hasCode, OrbitError, second } from '@orbitkv/base'
 import type { HeldColdObject, HeldFile, TieredHold } from '@orbitkv/engine'
+import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { Chain, type Continuation, continuation, logEndOf } from './chain.ts'
 import { copyRanges, type FileRange } from './copy.ts'
@@ -186,16 +187,20 @@ class Backup {
     if (signal?.aborted === true) throw backupErrors.stopped()
     if (sequence <= chain.sequence) throw backupErrors.conflict({ where: vault.where, sequence: chain.sequence })
     const replaced = kind === 'incremental' && how === 'follows' ? chain.archivesUpTo(this.#hold.position) : []
-    const manifest = this.#describe(chain, kind, how, sequence, [
-      ...replaced.flatMap(({ pieces }) => pieces),
-      ...copied,
-    ])
+    // An archive that the bucket retains may have been inherited by an earlier incremental backup.
+    const keyOf = (piece: Piece): string => vault.pieceKey(this.#hold.storeId, piece)
+    const listed = new Set(
+      replaced.length === 0 ? [] : chain.manifests.filter(isComplete).flatMap(({ pieces }) => pieces.map(keyOf)),
+    )
+    const inherited = replaced.flatMap(({ pieces }) => pieces).filter((piece) => !listed.has(keyOf(piece)))
+    const manifest = this.#describe(chain, kind, how, sequence, [...inherited, ...copied])
     await vault.writeManifest(manifest, signal)
     chain.add(manifest)
     // Delete the manifests of the replaced archives, whose pieces the new manifest now lists. Delete the newest first,
-    // so that a crash leaves an unbroken chain.
+    // so that a crash leaves an unbroken chain. They are redundant, so Object Lock may hide them before their time.
     for (const archive of replaced.toReversed()) {
-      await vault.objects.delete(manifestKey(archive.storeId, archive.sequence))
+      const key = manifestKey(archive.storeId, archive.sequence)
+      if (!(await tryDelete(vault.objects, key, { heedsLock: false }))) break
       chain.manifests.splice(chain.manifests.indexOf(archive), 1)
     }
     return { manifest, because, chain }

@@ -2,11 +2,12 @@
  * Removes expired backups, a whole chain at a time. The newest full backup that is older than the retention period is kept,
  * along with everything after it; none of those depend on earlier backups.
  *
- * Invariants: manifests are deleted before their pieces, newest first, so a crash leaves only complete backups. While an
- * unreadable manifest is kept, so is every piece that it may need.
+ * Invariants: a chain's manifests are deleted before its pieces, newest first, so a crash leaves only complete backups.
+ * While a manifest remains, because it is unreadable or the bucket retains it, so does every piece that it may need.
  */
 
 import { hasCode } from '@orbitkv/base'
+import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Clock } from '@orbitkv/runtime'
 import { dataPrefix, type Manifest, manifestKey, manifestPrefix, sequenceOf } from './manifest.ts'
 import type { BackupRepository } from './repository.ts'
@@ -24,6 +25,10 @@ export interface PruneReport {
   readonly backupsRemoved: number
   readonly piecesRemoved: number
   readonly backupsKept: number
+  /** Expired backups that the bucket does not allow to be deleted yet. They count as kept. Absent if there are none. */
+  readonly backupsRetained?: number
+  /** The same for pieces that no backup needs. */
+  readonly piecesRetained?: number
 }
 
 /** Deletes expired backups and unused pieces. If an unreadable manifest remains afterwards, throws its read error. */
@@ -31,18 +36,24 @@ export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: Pr
   const { manifests, unreadable } = await vault.history(storeId)
   const newer = unreadable.find(({ error }) => hasCode(error, 'backup.newer_format'))
   if (newer !== undefined) throw newer.error
-  const oldestKept = firstKept(manifests, clock.now() - keepMs)
+  const oldestWanted = firstKept(manifests, clock.now() - keepMs)
   const all = [...manifests.map(({ sequence }) => sequence), ...unreadable.map(({ key }) => sequenceOf(key))]
-  const removed = all.filter((sequence) => sequence < oldestKept).sort((a, b) => a - b)
-  const keptUnreadable = unreadable.filter(({ key }) => sequenceOf(key) >= oldestKept)
-  const kept = manifests.filter(({ sequence }) => sequence >= oldestKept)
+  all.sort((a, b) => a - b)
   const isStopped = (): boolean => signal?.aborted === true
-  let backupsRemoved = 0
-  for (const sequence of removed.toReversed()) {
-    if (isStopped()) break
-    await vault.objects.delete(manifestKey(storeId, sequence))
-    backupsRemoved++
+  const removed = new Set<number>()
+  let oldestKept = 0
+  // The oldest chain goes first, because its retention ends first.
+  chains: for (const { kind, sequence: nextChain } of manifests) {
+    if (kind !== 'full' || nextChain > oldestWanted) continue
+    for (const sequence of all.filter((one) => oldestKept <= one && one < nextChain).reverse()) {
+      if (isStopped() || !(await tryDelete(vault.objects, manifestKey(storeId, sequence)))) break chains
+      removed.add(sequence)
+    }
+    oldestKept = nextChain
   }
+  const backupsRetained = isStopped() ? 0 : all.filter((one) => one < oldestWanted).length - removed.size
+  const keptUnreadable = unreadable.filter(({ key }) => !removed.has(sequenceOf(key)))
+  const kept = manifests.filter(({ sequence }) => !removed.has(sequence))
   const needed = new Set(kept.flatMap(({ pieces }) => pieces.map((piece) => vault.pieceKey(storeId, piece))))
   // Pieces with a higher sequence number may belong to a backup in progress.
   const newest = kept.at(-1)?.sequence ?? 0
@@ -55,20 +66,23 @@ export async function pruneBackups({ vault, clock, storeId, keepMs, signal }: Pr
     )
   }
   let piecesRemoved = 0
+  let piecesRetained = 0
   for (const folder of [manifestPrefix(storeId), dataPrefix(storeId)]) await vault.objects.sweep(folder)
-  if (backupsRemoved === removed.length) {
+  if (!isStopped()) {
     const unneeded: string[] = []
     for await (const key of vault.objects.list(dataPrefix(storeId))) {
       if (sequenceOf(key) <= newest && !needed.has(key) && !mayBeNeeded(sequenceOf(key))) unneeded.push(key)
     }
     for (const key of unneeded) {
       if (isStopped()) break
-      await vault.objects.delete(key)
-      piecesRemoved++
+      if (await tryDelete(vault.objects, key)) piecesRemoved++
+      else piecesRetained++
     }
   }
-  if (keptUnreadable[0] !== undefined) throw keptUnreadable[0].error
-  return { backupsRemoved, piecesRemoved, backupsKept: all.length - backupsRemoved }
+  const damaged = keptUnreadable.find(({ key }) => sequenceOf(key) >= oldestWanted)
+  if (damaged !== undefined) throw damaged.error
+  const retained = backupsRetained + piecesRetained > 0 ? { backupsRetained, piecesRetained } : {}
+  return { backupsRemoved: removed.size, piecesRemoved, backupsKept: all.length - removed.size, ...retained }
 }
 
 /** The sequence number of the oldest full backup to keep, or 0 to keep everything. */

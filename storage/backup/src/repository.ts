@@ -6,6 +6,7 @@
 import { hasCode } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { type ObjectStore, waitingOutFailures } from '@orbitkv/objects'
+import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
 import { Cipher, isEncrypted } from './cipher.ts'
 import { backupErrors } from './errors.ts'
@@ -20,6 +21,7 @@ import {
   type Piece,
   pieceKey,
   problemOf,
+  sequenceOf,
   storeKey,
   type Unreadable,
 } from './manifest.ts'
@@ -122,21 +124,30 @@ export class BackupRepository {
     return { members, unreadable }
   }
 
+  /**
+   * Writes both copies of a member record. Existing ones are replaced where the bucket allows it, so that a lifecycle
+   * rule does not expire them. A restore can use a record of any age.
+   */
   async writeMember(member: SetMember, signal?: AbortSignal): Promise<void> {
     for (const key of [memberKey(member), memberCopyKey(member)]) {
-      await this.objects.put(
-        key,
-        await this.#seal(key, encodeJson({ format: formatVersion, ...member })),
-        signal === undefined ? {} : { signal },
-      )
+      const body = await this.#seal(key, encodeJson({ format: formatVersion, ...member }))
+      await tryReplace(this.objects, key, body, signal === undefined ? {} : { signal })
     }
   }
 
-  /** Deletes all backups of a store, newest manifest first, so that whatever a crash leaves is complete. */
-  async removeStore(storeId: string): Promise<void> {
-    const keys = (await this.manifestKeys(storeId)).reverse()
-    for await (const key of this.objects.list(dataPrefix(storeId))) keys.push(key)
-    for (const key of [...keys, storeKey(storeId)]) await this.objects.delete(key)
+  /**
+   * Deletes all backups of a store, newest manifest first, so that whatever a crash leaves is complete. Stops and
+   * resolves to false at an object that the bucket still retains.
+   */
+  async removeStore(storeId: string): Promise<boolean> {
+    const manifests = (await this.manifestKeys(storeId)).reverse()
+    const pieces = await this.#keys(dataPrefix(storeId))
+    // The pieces of an unfinished backup are the youngest objects, so their retention ends last.
+    const isUnfinished = (key: string): boolean => sequenceOf(key) > sequenceOf(manifests[0] ?? '/0')
+    for (const key of new Set([...pieces.filter(isUnfinished), ...manifests, ...pieces, storeKey(storeId)])) {
+      if (!(await tryDelete(this.objects, key))) return false
+    }
+    return true
   }
 
   async readManifest(key: string): Promise<Manifest> {
@@ -152,7 +163,9 @@ export class BackupRepository {
     const until = signal === undefined ? {} : { signal }
     const key = manifestKey(storeId, sequence)
     // Earlier versions find a store only by this marker, and a lifecycle rule may have expired it.
-    if (manifest.kind === 'full') await this.objects.put(storeKey(storeId), encodeText(`${storeId}\n`), until)
+    if (manifest.kind === 'full' && !(await this.#keys(storeKey(''))).includes(storeKey(storeId))) {
+      await tryReplace(this.objects, storeKey(storeId), encodeText(`${storeId}\n`), until)
+    }
     try {
       const body = await this.#seal(key, encodeJson(manifest))
       await this.objects.put(key, body, { ifAbsent: true, ...until })

@@ -15,7 +15,7 @@ import type { Chain } from './chain.ts'
 import type { BackupConfig } from './config.ts'
 import { backupErrors } from './errors.ts'
 import type { BackupKind } from './manifest.ts'
-import { pruneBackups } from './prune.ts'
+import { type PruneReport, pruneBackups } from './prune.ts'
 import type { BackupRepository } from './repository.ts'
 
 /** The fraction of the archive interval that one archive may take. */
@@ -31,7 +31,7 @@ const pinName = { name: 'backup' } as const
 /** An event for the server's log. */
 export type ScheduleEvent =
   | { readonly kind: 'made'; readonly report: BackupReport }
-  | { readonly kind: 'pruned'; readonly backupsRemoved: number; readonly piecesRemoved: number }
+  | ({ readonly kind: 'pruned' } & Omit<PruneReport, 'backupsKept'>)
   | { readonly kind: 'failed'; readonly error: Error }
 
 export interface ScheduleOptions {
@@ -221,7 +221,8 @@ export class BackupSchedule {
     const { signal } = this.#stop
     try {
       const report = await pruneBackups({ vault, clock, storeId, keepMs: config.keep, signal })
-      if (report.backupsRemoved + report.piecesRemoved > 0) tell({ kind: 'pruned', ...report })
+      if (report.backupsRemoved + report.piecesRemoved > 0 || 'backupsRetained' in report)
+        tell({ kind: 'pruned', ...report })
     } catch (error) {
       // Only report the error: the backup itself has succeeded.
       if (!(error instanceof OrbitError)) throw error

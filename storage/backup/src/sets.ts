@@ -6,6 +6,7 @@
  * member for each replica that has led it.
  */
 
+import { tryDelete } from '@orbitkv/objects/write-once'
 import type { Manifest, Unreadable } from './manifest.ts'
 import { assertNoneNewer, type Moment, planRestore, type RestorePlan } from './plan.ts'
 import type { BackupRepository } from './repository.ts'
@@ -86,7 +87,7 @@ function reaches(end: Manifest['end'], moment: Moment): boolean {
 /**
  * Deletes the backups of a shard's former leaders once another replica's full backup covers every point from `keepFrom` on.
  * `vault` is the shard's repository, and `members` are its records in the top-level repository `top`. Resolves to the
- * members that remain.
+ * members that remain, among them those whose backups the bucket still retains.
  */
 export async function removeSuperseded(
   { top, vault }: { readonly top: BackupRepository; readonly vault: BackupRepository },
@@ -102,11 +103,9 @@ export async function removeSuperseded(
     const own = manifests[index]
     // A member without a manifest may be making its first backup, and an unreadable manifest may be a recent one.
     const isUncertain = own.length === 0 || histories[index].unreadable.length > 0
-    if (isUncertain || own.some(({ finishedAt }) => finishedAt >= anchorAt)) remaining.push(member)
-    else {
-      await vault.removeStore(member.storeId)
-      for (const key of [memberCopyKey(member), memberKey(member)]) await top.objects.delete(key)
-    }
+    const isNeeded = isUncertain || own.some(({ finishedAt }) => finishedAt >= anchorAt)
+    if (isNeeded || !(await vault.removeStore(member.storeId))) remaining.push(member)
+    else for (const key of [memberCopyKey(member), memberKey(member)]) await tryDelete(top.objects, key)
   }
   return remaining
 }

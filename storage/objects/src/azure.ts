@@ -1,12 +1,13 @@
 /**
- * An object store in an Azure Blob Storage container, using Microsoft's SDK, an optional peer dependency. The SDK retries
- * each request. Checksums are stored as blob metadata. The account and its key or SAS come from
- * AZURE_STORAGE_CONNECTION_STRING.
+ * An object store in an Azure Blob Storage container, using Microsoft's SDK, an optional peer dependency. Checksums are
+ * stored as blob metadata. The account and its key or SAS come from AZURE_STORAGE_CONNECTION_STRING. Without that, the
+ * machine's managed identity signs in to AZURE_STORAGE_ACCOUNT_URL.
+ *
+ * Requests are retried here, because the SDK retries neither 429, 502 and 504 nor a request that hangs.
  */
 
-import { buffer } from 'node:stream/consumers'
-import { assert, messageOf, OrbitError, second } from '@orbitkv/base'
-import { awaited, type Clock } from '@orbitkv/runtime'
+import { assert, hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
+import { awaited, type Clock, type RandomUint32, realRandomUint32, type Timer } from '@orbitkv/runtime'
 import {
   blockBytes,
   blockCount,
@@ -17,20 +18,28 @@ import {
   md5,
   objectBytesMax,
 } from './checksums.ts'
+import { type AzureConfig, azureConfig } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { checkKey } from './keys.ts'
+import { type Failure, retrying } from './retry.ts'
+import type { RequestName } from './s3-failures.ts'
+import { settingsOfQuery } from './target-query.ts'
 import type { ListOptions, ObjectInfo, ObjectStore, PutOptions, RequestOptions } from './types.ts'
 import { withUploadedFolders } from './uploaded-folders.ts'
 
 type Container = import('@azure/storage-blob').ContainerClient
 type SdkOptions = { readonly abortSignal: AbortSignal }
 
-const attempts = 4
-/** The SDK has no client-side timeout of its own. */
-const requestMsMax = 120 * second
+/** Restarts an attempt's timeout, with extra time for sending `bytes`. */
+type Extend = (bytes?: number) => void
+
+/** The SDK does not report the progress of an upload, so its timeout allows for this rate. */
+const uploadBytesPerSecondMin = 128 * KiB
+const transientKinds = ['overloaded', 'server_failed', 'unreachable', 'no_identity']
 
 export interface AzureOptions {
   readonly clock: Clock
+  readonly randomUint32?: RandomUint32
   /** Default: the environment variable AZURE_STORAGE_CONNECTION_STRING. */
   readonly connectionString?: string | undefined
 }
@@ -40,19 +49,40 @@ export interface AzureOptions {
  * `objects.azure_sdk_missing`.
  */
 export async function openAzureObjects(target: string, options: AzureOptions): Promise<ObjectStore> {
-  const { clock, connectionString = process.env.AZURE_STORAGE_CONNECTION_STRING ?? '' } = options
-  const [container = '', ...names] = target.slice('azure://'.length).split('/')
-  const refuse = (problem: string): Error => objectsErrors.bad_target({ target, problem })
+  const [path = '', query = ''] = target.slice('azure://'.length).split('?', 2)
+  const [container = '', ...names] = path.split('/')
+  // The query is not quoted, because it may be a misplaced SAS.
+  const refuse = (problem: string): Error => objectsErrors.bad_target({ target: `azure://${path}`, problem })
   if (!/^(?=.{3,63}$)[a-z0-9]+(-[a-z0-9]+)*$/.test(container)) throw refuse(`'${container}' is not a container name`)
-  if (connectionString === '') throw refuse('AZURE_STORAGE_CONNECTION_STRING is not set')
+  const { values: config, faults } = azureConfig.read(settingsOfQuery(query))
+  if (faults.length > 0) throw refuse(`${faults[0].field} ${faults[0].fault}`)
+  const prefix = names.map((name) => (name === '' ? '' : `${name}/`)).join('')
+  const client = await connect(container, options, refuse)
+  return withUploadedFolders(new AzureObjects(client, prefix, config, options), options.clock)
+}
+
+async function connect(container: string, options: AzureOptions, refuse: (why: string) => Error): Promise<Container> {
+  const { AZURE_STORAGE_ACCOUNT_URL: account = '', AZURE_CLIENT_ID: clientId = '' } = process.env
+  const { connectionString = process.env.AZURE_STORAGE_CONNECTION_STRING ?? '' } = options
+  if (connectionString === '' && account === '') {
+    throw refuse('AZURE_STORAGE_CONNECTION_STRING is not set, nor AZURE_STORAGE_ACCOUNT_URL for a managed identity')
+  }
   const sdk = await import('@azure/storage-blob').catch((error: unknown) => {
     throw objectsErrors.azure_sdk_missing({}, error)
   })
-  const prefix = names.map((name) => (name === '' ? '' : `${name}/`)).join('')
-  const retryOptions = { maxTries: attempts, retryDelayInMs: 100, maxRetryDelayInMs: 10 * second }
+  const pipeline = { retryOptions: { maxTries: 1 } }
+  if (connectionString === '') {
+    if (!account.startsWith('https://') || !URL.canParse(account)) {
+      throw refuse('AZURE_STORAGE_ACCOUNT_URL must have the form https://ACCOUNT.blob.core.windows.net')
+    }
+    const { ManagedIdentityCredential } = await import('@azure/identity').catch((error: unknown) => {
+      throw objectsErrors.azure_identity_missing({}, error)
+    })
+    const identity = new ManagedIdentityCredential(clientId === '' ? {} : { clientId })
+    return new sdk.BlobServiceClient(account, identity, pipeline).getContainerClient(container)
+  }
   try {
-    const client = new sdk.ContainerClient(connectionString, container, { retryOptions })
-    return withUploadedFolders(new AzureObjects(client, prefix, clock), clock)
+    return new sdk.ContainerClient(connectionString, container, pipeline)
   } catch {
     // Discard the SDK's error, because its message may contain the account key.
     throw refuse('AZURE_STORAGE_CONNECTION_STRING is not a valid connection string')
@@ -63,12 +93,16 @@ class AzureObjects implements ObjectStore {
   readonly where: string
   readonly #container: Container
   readonly #prefix: string
+  readonly #config: AzureConfig
   readonly #clock: Clock
+  readonly #randomUint32: RandomUint32
 
-  constructor(container: Container, prefix: string, clock: Clock) {
+  constructor(container: Container, prefix: string, config: AzureConfig, options: AzureOptions) {
     this.#container = container
     this.#prefix = prefix
-    this.#clock = clock
+    this.#config = config
+    this.#clock = options.clock
+    this.#randomUint32 = options.randomUint32 ?? realRandomUint32
     this.where = `the container ${container.containerName} at ${new URL(container.url).host}`
   }
 
@@ -77,20 +111,27 @@ class AzureObjects implements ObjectStore {
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
     const checksums = checksumsToText(await makeChecksums(body, this.#clock))
     const metadata = { orbit_bytes: String(body.length), ...(checksums === '' ? {} : { orbit_crc32c: checksums }) }
-    // The SDK retries by itself, so only a check before the upload can tell an existing copy from a lost response.
+    // After a retry, only a check before the upload can tell an existing copy from a lost response.
     if (ifAbsent && (await this.head(key, signal && { signal })) !== undefined) {
       throw objectsErrors.exists({ key, where: this.where })
     }
     const conditions = ifAbsent ? { ifNoneMatch: '*' } : {}
     const bytes = Buffer.from(body.buffer, body.byteOffset, body.length)
     const blobHTTPHeaders = { blobContentMD5: await md5(body, this.#clock) }
-    await this.#request('writing', key, signal, async (sdk) => {
+    const { accessTier: tier, encryptionScope } = this.#config
+    const placement = {
+      ...(tier === 'default' ? {} : { tier }),
+      ...(encryptionScope === '' ? {} : { encryptionScope }),
+    }
+    await this.#request('writing', key, signal, async (sdk, extend) => {
+      extend(bytes.length)
       try {
-        await blob.upload(bytes, bytes.length, { ...sdk, metadata, conditions, blobHTTPHeaders })
+        await blob.upload(bytes, bytes.length, { ...sdk, ...placement, metadata, conditions, blobHTTPHeaders })
       } catch (error) {
-        if (kindOf(error as SdkError) !== 'exists') throw error
+        if (!['exists', 'retained'].includes(kindOf(error as SdkError))) throw error
         // An earlier attempt whose response was lost may have created the blob. Matching checksums mean success.
-        if ((await blob.getProperties(sdk)).metadata?.orbit_crc32c !== checksums) throw error
+        if ((await blob.getProperties(sdk)).metadata?.orbit_crc32c === checksums) return
+        throw ifAbsent ? objectsErrors.exists({ key, where: this.where }, error) : error
       }
     })
   }
@@ -106,10 +147,15 @@ class AzureObjects implements ObjectStore {
     const first = Math.floor(start / blockBytes)
     const from = first * blockBytes
     const count = blockCount(end) * blockBytes - from
-    const { body, metadata = {} } = await this.#request('reading', key, signal, async (sdk) => {
+    const { body, metadata = {} } = await this.#request('reading', key, signal, async (sdk, extend) => {
       try {
         const { readableStreamBody, metadata } = await blob.download(from, count, sdk)
-        return { body: await buffer(readableStreamBody as NodeJS.ReadableStream), metadata }
+        const chunks: Buffer[] = []
+        for await (const chunk of readableStreamBody as AsyncIterable<Buffer>) {
+          chunks.push(chunk)
+          extend()
+        }
+        return { body: Buffer.concat(chunks), metadata }
       } catch (error) {
         // The range starts after the end of the object.
         if ((error as SdkError).statusCode !== 416) throw error
@@ -137,7 +183,7 @@ class AzureObjects implements ObjectStore {
       const { contentLength = 0 } = await this.#request('checking', key, signal, (sdk) => blob.getProperties(sdk))
       return { key, bytes: contentLength }
     } catch (error) {
-      if (error instanceof OrbitError && error.code === 'objects.not_found') return undefined
+      if (hasCode(error, 'objects.not_found')) return undefined
       throw error
     }
   }
@@ -176,37 +222,76 @@ class AzureObjects implements ObjectStore {
     return this.#container.getBlockBlobClient(this.#prefix + key)
   }
 
-  async #request<Result>(
+  #request<Result>(
     operation: string,
     key: string,
     signal: AbortSignal | undefined,
-    send: (options: SdkOptions) => Promise<Result>,
+    send: (options: SdkOptions, extend: Extend) => Promise<Result>,
+  ): Promise<Result> {
+    const { retryCount } = this.#config
+    return retrying(
+      { clock: this.#clock, randomUint32: this.#randomUint32, retryCount, signal },
+      () => this.#attempt(signal, send),
+      (error) => classify(error, { operation, key, where: this.where }, signal),
+    )
+  }
+
+  /** Rejects as soon as it is stopped or times out, since the SDK ignores its signal in some steps. */
+  async #attempt<Result>(
+    signal: AbortSignal | undefined,
+    send: (options: SdkOptions, extend: Extend) => Promise<Result>,
   ): Promise<Result> {
     const deadline = new AbortController()
-    const timer = this.#clock.after(requestMsMax, () => deadline.abort(), awaited)
+    const abortSignal = AbortSignal.any(signal ? [signal, deadline.signal] : [deadline.signal])
+    abortSignal.throwIfAborted()
+    let timer: Timer | undefined
+    const extend: Extend = (bytes = 0) => {
+      timer?.cancel()
+      const ms = this.#config.connectionTimeout + Math.floor((bytes / uploadBytesPerSecondMin) * second)
+      timer = this.#clock.after(ms, () => deadline.abort(new Error('timed out')), awaited)
+    }
+    let stop = (): void => {}
+    const stopped = new Promise<never>((_, reject) => {
+      stop = () => reject(abortSignal.reason)
+    })
+    abortSignal.addEventListener('abort', stop)
+    extend()
     try {
-      return await send({ abortSignal: AbortSignal.any(signal ? [signal, deadline.signal] : [deadline.signal]) })
-    } catch (error) {
-      const kind = signal?.aborted ? 'stopped' : kindOf(error as SdkError)
-      const reason = deadline.signal.aborted ? 'timed out' : (messageOf(error).split('\n')[0] ?? '')
-      throw objectsErrors[kind]({ operation, key, where: this.where, attempts, reason }, error)
+      return await Promise.race([stopped, send({ abortSignal }, extend)])
     } finally {
-      timer.cancel()
+      timer?.cancel()
+      abortSignal.removeEventListener('abort', stop)
     }
   }
 }
 
 interface SdkError {
+  readonly name?: string
   readonly statusCode?: number
   readonly details?: { readonly errorCode?: string }
+  readonly response?: { readonly headers?: { get(name: string): string | undefined } }
 }
 
-function kindOf({ statusCode = 0, details }: SdkError): keyof typeof objectsErrors.specs {
+function classify(error: unknown, request: RequestName, signal: AbortSignal | undefined): Failure {
+  if (error instanceof OrbitError) return { isRetryable: false, error: () => error }
+  const kind = signal?.aborted ? 'stopped' : kindOf(error as SdkError)
+  const { statusCode, response } = error as SdkError
+  const reason = messageOf(error).split('\n')[0] || `status ${statusCode}`
+  return {
+    isRetryable: transientKinds.includes(kind),
+    retryAfterMs: (Number(response?.headers?.get('retry-after')) || 0) * second,
+    error: (attempts) => objectsErrors[kind]({ ...request, attempts, reason }, error),
+  }
+}
+
+function kindOf({ name = '', statusCode = 0, details }: SdkError): keyof typeof objectsErrors.specs {
+  if (/^(CredentialUnavailable|Authentication(Required)?)Error$/.test(name)) return 'no_identity'
+  if (details?.errorCode?.startsWith('BlobImmutable')) return 'retained'
   if (details?.errorCode === 'ContainerNotFound') return 'no_bucket'
   if (details?.errorCode === 'BlobAlreadyExists' || statusCode === 412) return 'exists'
   if (statusCode === 404) return 'not_found'
   if (statusCode === 401 || statusCode === 403) return 'denied'
   if (statusCode === 429 || statusCode === 503) return 'overloaded'
-  if (statusCode >= 500) return 'server_failed'
+  if (statusCode === 408 || (statusCode >= 500 && statusCode !== 501)) return 'server_failed'
   return statusCode >= 300 ? 'refused' : 'unreachable'
 }

@@ -1,4 +1,4 @@
-/** S3 settings: the section `[persistence.s3]`. */
+/** Settings of S3, which are the section `[persistence.s3]`, and of an `azure://` target. */
 
 import { choice, config, count, duration, flag, hour, second, text, type Values } from '@orbitkv/base'
 
@@ -22,6 +22,14 @@ export const s3Config = config({
     default: true,
     why: 'encrypt objects at rest, with the default KMS key of the bucket or else AES256',
   }),
+  kmsKey: text({
+    default: '',
+    why: "id or ARN of the KMS key for new objects, or its resource name on Google; empty uses the bucket's default",
+  }),
+  storageClass: text({
+    default: '',
+    why: "storage class of new objects, such as STANDARD_IA, or NEARLINE on Google; empty uses the bucket's default",
+  }),
   serviceChecksums: choice({
     default: 'when_required',
     choices: ['when_required', 'when_supported'],
@@ -30,3 +38,16 @@ export const s3Config = config({
 })
 
 export type S3Config = Values<typeof s3Config.settings>
+
+export const azureConfig = config({
+  connectionTimeout: s3Config.settings.connectionTimeout,
+  retryCount: s3Config.settings.retryCount,
+  accessTier: choice({
+    default: 'default',
+    choices: ['default', 'Hot', 'Cool', 'Cold'],
+    why: 'access tier of new blobs; those in Archive could not be read',
+  }),
+  encryptionScope: text({ default: '', why: 'encryption scope of new blobs, which selects a key in Key Vault' }),
+})
+
+export type AzureConfig = Values<typeof azureConfig.settings>

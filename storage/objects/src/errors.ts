@@ -30,6 +30,10 @@ export const objectsErrors = defineErrors('objects', {
     text: '{operation} {key}: the credentials for {where} have expired; renew them',
   },
   denied: { retry: 'no', text: '{operation} {key}: access to {where} denied ({reason}); check credentials and policy' },
+  retained: {
+    retry: 'later',
+    text: '{operation} {key}: {where} still retains the object ({reason}); wait for its retention period or hold to end',
+  },
   refused: { retry: 'no', text: '{operation} {key}: {where} rejected the request ({reason})' },
   unreachable: { retry: 'later', text: '{operation} {key}: no answer from {where} in {attempts} attempts ({reason})' },
   overloaded: { retry: 'later', text: '{operation} {key}: {where} throttled {attempts} attempts ({reason})' },
@@ -42,6 +46,14 @@ export const objectsErrors = defineErrors('objects', {
   azure_sdk_missing: {
     retry: 'no',
     text: 'objects in Azure need the package @azure/storage-blob: npm install @azure/storage-blob',
+  },
+  azure_identity_missing: {
+    retry: 'no',
+    text: 'a managed identity in Azure needs the package @azure/identity: npm install @azure/identity',
+  },
+  no_identity: {
+    retry: 'later',
+    text: 'the managed identity has no token for {where} ({reason}); assign an identity, or set AZURE_STORAGE_CONNECTION_STRING',
   },
   stopped: { retry: 'later', text: '{operation} {key} in {where} was stopped' },
 })

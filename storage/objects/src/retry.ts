@@ -20,6 +20,8 @@ export interface RetryOptions {
 /** Whether a failure is transient, and the error to throw if there are no more attempts. */
 export interface Failure {
   readonly isRetryable: boolean
+  /** How long the service has asked to be left alone. It is honoured up to the longest pause. */
+  readonly retryAfterMs?: number
   readonly error: (attempts: number) => Error
 }
 
@@ -30,14 +32,16 @@ export async function retrying<Result>(
   classify: (error: unknown) => Failure,
 ): Promise<Result> {
   for (let number = 1; ; number++) {
+    let floorMs: number
     try {
       return await attempt(number)
     } catch (error) {
-      const { isRetryable, error: toError } = classify(error)
+      const { isRetryable, retryAfterMs = 0, error: toError } = classify(error)
       const isStopped = options.signal?.aborted === true
       if (!isRetryable || number > options.retryCount || isStopped) throw toError(number)
+      floorMs = Math.min(pauseMsMax, retryAfterMs)
     }
     const ceilingMs = Math.min(pauseMsMax, initialPauseMs * 2 ** (number - 1))
-    await pause(options.clock, (options.randomUint32() / 2 ** 32) * ceilingMs, options.signal)
+    await pause(options.clock, Math.max(floorMs, (options.randomUint32() / 2 ** 32) * ceilingMs), options.signal)
   }
 }

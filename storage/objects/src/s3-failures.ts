@@ -54,6 +54,7 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   if (name === 'AbortError') return permanent('stopped')
   if (expiredNames.has(name)) return permanent('credentials_expired')
   if (name === 'CredentialsProviderError') return permanent('no_credentials')
+  if (isRetained(error)) return permanent('retained')
   if (name === 'NoSuchBucket') return permanent('no_bucket')
   if ([301, 307].includes(status) || name === 'AuthorizationHeaderMalformed') {
     const region = $response?.headers?.['x-amz-bucket-region'] ?? "the bucket's region"
@@ -69,6 +70,13 @@ export function classifyFailure(error: unknown, request: RequestName): Failure {
   if (status >= 300) return permanent('refused')
   if (status >= 200 && disconnectCodes.has(code)) return transient('truncated')
   return transient(message === 'aborted' ? 'truncated' : 'unreachable')
+}
+
+/** Whether the service refused to replace or delete an object because of a retention policy or a hold. */
+export function isRetained(error: unknown): boolean {
+  return /^(RetentionPolicyNotMet|ObjectUnderActiveHold|ObjectLocked)/i.test(
+    (error as SdkError | undefined)?.name ?? '',
+  )
 }
 
 export function statusOf(error: unknown): number | undefined {

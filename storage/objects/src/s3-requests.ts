@@ -3,12 +3,14 @@
  * request; s3-failures.ts translates what it throws.
  */
 
+import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
 import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
-import { statusOf } from './s3-failures.ts'
+import { type SignedRequest, translateForGoogle } from './google.ts'
+import { isRetained, statusOf } from './s3-failures.ts'
 import type { ListOptions } from './types.ts'
 
 export interface S3Response {
@@ -22,6 +24,22 @@ interface PutRequest {
   readonly signal: AbortSignal | undefined
 }
 
+interface S3Head {
+  readonly bytes: number
+  readonly metadata: Readonly<Record<string, string>>
+  /** Describes the Object Lock that protects the object now, if the credentials may read it. */
+  readonly lock: string | undefined
+}
+
+/** Where a listing continues: at the service's token or, if it gave none, after a key. */
+export interface ListCursor {
+  readonly token: string | undefined
+  readonly key: string
+}
+
+/** How an upload says that the object must not exist. */
+type Precondition = 'google' | 'if-none-match' | 'none'
+
 export interface S3Requests {
   /** The service's address. */
   readonly endpoint: string
@@ -31,8 +49,12 @@ export interface S3Requests {
   completeMultipartUpload(key: string, upload: string, tags: readonly string[], request: PutRequest): Promise<void>
   abortMultipartUpload(key: string, upload: string): Promise<void>
   get(key: string, range: { from: number; to: number } | undefined, signal?: AbortSignal): Promise<S3Response>
-  head(key: string, signal?: AbortSignal): Promise<{ bytes: number; metadata: Readonly<Record<string, string>> }>
-  list(prefix: string, after: string | undefined, options: ListOptions): Promise<{ keys: string[]; next?: string }>
+  head(key: string, signal?: AbortSignal): Promise<S3Head>
+  list(
+    prefix: string,
+    after: ListCursor | undefined,
+    options: ListOptions,
+  ): Promise<{ keys: string[]; next?: ListCursor }>
   delete(key: string, signal?: AbortSignal): Promise<void>
   close(): void
 }
@@ -40,7 +62,7 @@ export interface S3Requests {
 /** The maximum number of connections per client. */
 const connectionsMax = 16
 
-export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests> {
+export async function openS3(config: S3Config, clock: Clock, isGoogle = false): Promise<S3Requests> {
   const sdk = await import('@aws-sdk/client-s3').catch((error: unknown) => {
     throw objectsErrors.sdk_missing({}, error)
   })
@@ -67,13 +89,51 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
     },
   })
   const until = (signal: AbortSignal | undefined) => (signal === undefined ? {} : { abortSignal: signal })
+  const storageClass = config.storageClass === '' ? {} : { StorageClass: config.storageClass as StorageClass }
+  const hasGoogleKey = isGoogle && config.kmsKey !== ''
   let hasOwnKey: boolean | undefined
+  /** The forms that the service may support, best first. A `gs://` target may name an endpoint that speaks only S3. */
+  let preconditions: readonly Precondition[] = [...(isGoogle ? (['google'] as const) : []), 'if-none-match', 'none']
+
+  /** Sends a conditional write in the best form that the service accepts, and remembers that form. */
+  async function conditionally(send: (form: Precondition) => Promise<unknown>, forms = preconditions): Promise<void> {
+    try {
+      await send(forms[0])
+      preconditions = forms
+    } catch (error) {
+      const refusals = { google: [400, 403, 501], 'if-none-match': [501], none: [] as number[] }[forms[0]]
+      if (!refusals.includes(statusOf(error) ?? 0) || isRetained(error)) throw error
+      await conditionally(send, forms.slice(1))
+    }
+  }
+
+  async function putObject(input: PutObjectCommandInput, form: Precondition, signal?: AbortSignal): Promise<void> {
+    const command = new sdk.PutObjectCommand({ ...input, ...conditionOf(form) })
+    const google = {
+      ...(form === 'google' ? { 'x-goog-if-generation-match': '0' } : {}),
+      ...(hasGoogleKey ? { 'x-goog-encryption-kms-key-name': config.kmsKey } : {}),
+    }
+    if (Object.keys(google).length > 0) {
+      // This step runs for each attempt, after the SDK has signed it.
+      command.middlewareStack.add(
+        (next) => async (args) => {
+          translateForGoogle(args.request as SignedRequest, google, await client.config.credentials())
+          return next(args)
+        },
+        { step: 'deserialize' },
+      )
+    }
+    await client.send(command, until(signal))
+  }
 
   /**
    * Returns the encryption header for an upload. The AES256 header would override a bucket's KMS key, so it is sent
    * only to buckets without one.
    */
-  async function encryption(signal: AbortSignal | undefined): Promise<{ ServerSideEncryption?: 'AES256' }> {
+  async function encryption(
+    signal: AbortSignal | undefined,
+  ): Promise<Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>> {
+    if (config.kmsKey !== '') return isGoogle ? {} : { ServerSideEncryption: 'aws:kms', SSEKMSKeyId: config.kmsKey }
     if (!config.enableServerSideEncryption) return {}
     hasOwnKey ??= await client.send(new sdk.GetBucketEncryptionCommand({ Bucket }), until(signal)).then(
       ({ ServerSideEncryptionConfiguration: found }) =>
@@ -95,15 +155,18 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
   return {
     endpoint: endpoint ?? ['s3', region, 'amazonaws.com'].filter((part) => part !== '').join('.'),
     async put(Key, Body, { metadata, ifAbsent, signal }) {
-      const condition = ifAbsent ? { IfNoneMatch: '*' } : {}
-      const headers = { ContentMD5: await contentMd5(Body, clock), ...condition, ...(await encryption(signal)) }
-      await client.send(new sdk.PutObjectCommand({ Bucket, Key, Body, Metadata: metadata, ...headers }), until(signal))
+      const headers = { ContentMD5: await contentMd5(Body, clock), ...storageClass, ...(await encryption(signal)) }
+      const send = (form: Precondition) =>
+        putObject({ Bucket, Key, Body, Metadata: metadata, ...headers }, form, signal)
+      if (!ifAbsent) await send('none')
+      else await (hasGoogleKey ? send('google') : conditionally(send))
     },
     async createMultipartUpload(Key, { metadata, signal }) {
       const command = new sdk.CreateMultipartUploadCommand({
         Bucket,
         Key,
         Metadata: metadata,
+        ...storageClass,
         ...(await encryption(signal)),
       })
       return (await client.send(command, until(signal))).UploadId ?? ''
@@ -115,11 +178,10 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
     },
     async completeMultipartUpload(Key, UploadId, tags, { ifAbsent, signal }) {
       const MultipartUpload = { Parts: tags.map((ETag, i) => ({ ETag, PartNumber: i + 1 })) }
-      const condition = ifAbsent ? { IfNoneMatch: '*' } : {}
-      await client.send(
-        new sdk.CompleteMultipartUploadCommand({ Bucket, Key, UploadId, MultipartUpload, ...condition }),
-        until(signal),
-      )
+      const input = { Bucket, Key, UploadId, MultipartUpload }
+      const send = (form: Precondition) =>
+        client.send(new sdk.CompleteMultipartUploadCommand({ ...input, ...conditionOf(form) }), until(signal))
+      await (ifAbsent ? conditionally(send) : send('none'))
     },
     async abortMultipartUpload(Key, UploadId) {
       await client.send(new sdk.AbortMultipartUploadCommand({ Bucket, Key, UploadId }))
@@ -131,18 +193,26 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
       return { body, metadata: Metadata ?? {} }
     },
     async head(Key, signal) {
-      const { ContentLength, Metadata } = await client.send(new sdk.HeadObjectCommand({ Bucket, Key }), until(signal))
-      return { bytes: ContentLength ?? 0, metadata: Metadata ?? {} }
+      const found = await client.send(new sdk.HeadObjectCommand({ Bucket, Key }), until(signal))
+      const { ObjectLockRetainUntilDate: end, ObjectLockLegalHoldStatus: hold } = found
+      const period = end !== undefined && end.getTime() > clock.now() ? `locked until ${end.toISOString()}` : undefined
+      const lock = hold === 'ON' ? 'under a legal hold' : period
+      return { bytes: found.ContentLength ?? 0, metadata: found.Metadata ?? {}, lock }
     },
     async list(Prefix, after, { shallow, signal }) {
       const more = {
-        ...(after === undefined ? {} : { ContinuationToken: after }),
+        ...(after && (after.token === undefined ? { StartAfter: after.key } : { ContinuationToken: after.token })),
         ...(shallow ? { Delimiter: '/' } : {}),
       }
       const page = await client.send(new sdk.ListObjectsV2Command({ Bucket, Prefix, ...more }), until(signal))
       const keys = (page.Contents ?? []).map(({ Key }) => Key ?? '')
       for (const folder of page.CommonPrefixes ?? []) keys.push(folder.Prefix ?? '')
-      return { keys, ...(page.NextContinuationToken === undefined ? {} : { next: page.NextContinuationToken }) }
+      // Some services send a token with the last page, empty or not, and some send none with a truncated page.
+      const token = page.NextContinuationToken || undefined
+      if (!(page.IsTruncated ?? token !== undefined)) return { keys }
+      // The keys in a folder sort after its name, and before that name with a tilde.
+      const last = keys.toSorted().at(-1)?.replace(/\/$/, '/~')
+      return { keys, next: { token, key: last ?? after?.key ?? '' } }
     },
     async delete(Key, signal) {
       await client.send(new sdk.DeleteObjectCommand({ Bucket, Key }), until(signal))
@@ -151,6 +221,10 @@ export async function openS3(config: S3Config, clock: Clock): Promise<S3Requests
       client.destroy()
     },
   }
+}
+
+function conditionOf(form: Precondition): { IfNoneMatch?: string } {
+  return form === 'if-none-match' ? { IfNoneMatch: '*' } : {}
 }
 
 /** Object Lock requires a checksum header on uploads, and Content-MD5 is the one that every service accepts. */

@@ -21,9 +21,9 @@ import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { checkKey } from './keys.ts'
 import { retrying } from './retry.ts'
-import { attemptsOf, classifyFailure, statusOf } from './s3-failures.ts'
-import { openS3, type S3Requests, type S3Response } from './s3-requests.ts'
-import type { ListOptions, ObjectInfo, ObjectStore, PutOptions, RequestOptions } from './types.ts'
+import { attemptsOf, classifyFailure, isRetained, statusOf } from './s3-failures.ts'
+import { type ListCursor, openS3, type S3Requests, type S3Response } from './s3-requests.ts'
+import type { ChangeOptions, ListOptions, ObjectInfo, ObjectStore, PutOptions, RequestOptions } from './types.ts'
 import { withUploadedFolders } from './uploaded-folders.ts'
 
 /** The part size of multipart uploads. S3 requires at least 5 MiB for all parts but the last. */
@@ -34,10 +34,15 @@ export interface S3Options {
   readonly clock: Clock
   readonly randomUint32: RandomUint32
   readonly config: S3Config
+  /** Whether the service is Google Cloud Storage. */
+  readonly isGoogle?: boolean
 }
 
 export async function openS3Objects(options: S3Options): Promise<ObjectStore> {
-  return withUploadedFolders(new S3Objects(options, await openS3(options.config, options.clock)), options.clock)
+  return withUploadedFolders(
+    new S3Objects(options, await openS3(options.config, options.clock, options.isGoogle)),
+    options.clock,
+  )
 }
 
 class S3Objects implements ObjectStore {
@@ -54,27 +59,32 @@ class S3Objects implements ObjectStore {
     this.where = `the bucket ${bucket} at ${requests.endpoint}`
   }
 
-  async put(key: string, body: Uint8Array, { ifAbsent = false, signal }: PutOptions = {}): Promise<void> {
+  async put(key: string, body: Uint8Array, { ifAbsent = false, heedsLock, signal }: PutOptions = {}): Promise<void> {
     checkKey(key)
     if (body.length > objectBytesMax) throw objectsErrors.too_large({ key, bytes: body.length, max: objectBytesMax })
     const checksums = checksumsToText(await makeChecksums(body, this.#options.clock))
     const metadata = { 'orbit-crc32c': checksums, 'orbit-bytes': String(body.length) }
-    // Some services ignore If-None-Match, so check first as well. On those, a race remains between the check and the
-    // put.
+    // Some services ignore or refuse If-None-Match, so check first as well. On those, a race remains between the check
+    // and the put.
     if (ifAbsent && (await this.head(key, { signal: signal as AbortSignal })) !== undefined) {
       throw objectsErrors.exists({ key, where: this.where })
     }
+    if (heedsLock) await this.#checkLock('writing', key, signal)
     const options = { metadata, ifAbsent, signal }
+    // Google does not evaluate preconditions in a multipart upload.
+    const hasParts = body.length > 2 * partBytes && !this.#options.isGoogle
     await this.#retrying('writing', key, signal, async (attempt) => {
       try {
-        if (body.length > 2 * partBytes) await this.#putParts(key, body, options)
+        if (hasParts) await this.#putParts(key, body, options)
         else await this.#requests.put(this.#prefix + key, body, options)
       } catch (error) {
         // An earlier attempt whose response was lost may have created the object. If this was a retry and the stored
         // checksums match, the write has succeeded.
-        if (attempt + attemptsOf(error) === 2 || !isAlreadyPresent(error)) throw error
+        if (!isAlreadyPresent(error)) throw error
+        const refusal = ifAbsent ? objectsErrors.exists({ key, where: this.where }, error) : error
+        if (attempt + attemptsOf(error) === 2) throw refusal
         const { metadata: found } = await this.#requests.head(this.#prefix + key, signal)
-        if (found['orbit-crc32c'] !== checksums) throw error
+        if (found['orbit-crc32c'] !== checksums) throw refusal
       }
     })
   }
@@ -169,24 +179,50 @@ class S3Objects implements ObjectStore {
   }
 
   async *list(prefix: string, options: ListOptions = {}): AsyncIterable<string> {
-    let after: string | undefined
+    let after: ListCursor | undefined
     do {
-      const page = await this.#retrying('listing', prefix, options.signal, () =>
+      const { keys, next } = await this.#retrying('listing', prefix, options.signal, () =>
         this.#requests.list(this.#prefix + prefix, after, options),
       )
-      for (const key of page.keys) yield key.slice(this.#prefix.length)
-      after = page.next
+      // A listing that is cut short would make backups or claims look absent.
+      if (
+        next !== undefined &&
+        (next.token === undefined
+          ? next.key <= (after?.key ?? '')
+          : next.token === after?.token && next.key <= after.key)
+      ) {
+        const reason = 'its listing is incomplete and does not advance'
+        throw objectsErrors.refused({ operation: 'listing', key: prefix, where: this.where, reason })
+      }
+      for (const key of keys) yield key.slice(this.#prefix.length)
+      after = next
     } while (after !== undefined)
   }
 
-  async delete(key: string, { signal }: RequestOptions = {}): Promise<void> {
+  async delete(key: string, { heedsLock, signal }: ChangeOptions = {}): Promise<void> {
     checkKey(key)
+    // In a versioned bucket, deleting an absent object would leave a delete marker.
+    if (heedsLock && (await this.#checkLock('deleting', key, signal)) === 'absent') return
     await this.#retrying('deleting', key, signal, async () => {
       try {
         await this.#requests.delete(this.#prefix + key, signal)
       } catch (error) {
         // Google Cloud Storage answers 404 for an absent object, whereas S3 answers 204.
         if (!isMissing(error)) throw error
+      }
+    })
+  }
+
+  /** Throws `objects.retained` if Object Lock protects the object. */
+  #checkLock(operation: string, key: string, signal: AbortSignal | undefined): Promise<'absent' | 'unlocked'> {
+    return this.#retrying(operation, key, signal, async () => {
+      try {
+        const { lock } = await this.#requests.head(this.#prefix + key, signal)
+        if (lock === undefined) return 'unlocked'
+        throw objectsErrors.retained({ operation, key, where: this.where, reason: lock })
+      } catch (error) {
+        if (isMissing(error)) return 'absent'
+        throw error
       }
     })
   }
@@ -253,5 +289,5 @@ function isMissing(error: unknown): boolean {
 }
 
 function isAlreadyPresent(error: unknown): boolean {
-  return statusOf(error) === 412
+  return statusOf(error) === 412 || isRetained(error)
 }

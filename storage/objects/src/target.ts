@@ -10,7 +10,9 @@ import { openAzureObjects } from './azure.ts'
 import { type S3Config, s3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
 import { FolderObjects } from './folder.ts'
+import { isGoogleBucketName } from './google.ts'
 import { openS3Objects } from './s3.ts'
+import { settingsOfQuery } from './target-query.ts'
 import type { ObjectStore } from './types.ts'
 
 export interface OpenObjectsOptions {
@@ -51,8 +53,12 @@ export async function openObjects(target: string, options: OpenObjectsOptions): 
     return new FolderObjects(target, options)
   }
   const { clock, randomUint32 } = options
-  const settings = { ...options.s3, ...(target.startsWith('gs://') ? googleSettings : {}) }
-  return openS3Objects({ clock, randomUint32, config: s3Target(target, settings) })
+  const config = s3Target(target, { ...options.s3, ...(target.startsWith('gs://') ? googleSettings : {}) })
+  const isGoogle = target.startsWith('gs://') || /(^|[./])storage\.googleapis\.com([:/]|$)/.test(config.endpoint)
+  if (!(isGoogle ? isGoogleBucketName(config.bucket) : /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(config.bucket))) {
+    throw objectsErrors.bad_target({ target, problem: `'${config.bucket}' is not a valid bucket name` })
+  }
+  return openS3Objects({ clock, randomUint32, config, isGoogle })
 }
 
 /** The settings of an `s3://` or `gs://` target. Those in the target override `given`. */
@@ -64,12 +70,7 @@ function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Config 
     throw objectsErrors.bad_target({ target, problem: 'credentials belong in the environment, not in the target' })
   }
   const prefix = rest.filter((name) => name !== '').join('/')
-  const raw: Record<string, unknown> = { ...given }
-  for (const [name, value] of new URLSearchParams(query)) {
-    // As in the configuration file, a bare number means seconds.
-    const isSeconds = name === 'connection_timeout' && /^\d+$/.test(value)
-    raw[name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())] = isSeconds ? `${value}s` : value
-  }
+  const raw: Record<string, unknown> = { ...given, ...settingsOfQuery(query) }
   // An endpoint with a scheme determines whether TLS is used.
   const endpoint = String(raw.endpoint ?? '')
   if (query !== '' && endpoint.includes('://')) raw.enableSsl = endpoint.startsWith('https://')
@@ -78,8 +79,9 @@ function s3Target(target: string, given: Readonly<Partial<S3Config>>): S3Config 
   const { values, faults } = s3Config.read(raw)
   const [fault] = faults
   if (fault !== undefined) throw objectsErrors.bad_target({ target, problem: `${fault.field} ${fault.fault}` })
-  if (!/^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(values.bucket)) {
-    throw objectsErrors.bad_target({ target, problem: `'${values.bucket}' is not a valid bucket name` })
+  if (/^(GLACIER|DEEP_ARCHIVE)$/i.test(values.storageClass)) {
+    const problem = `objects of the class ${values.storageClass} cannot be read at once; use GLACIER_IR`
+    throw objectsErrors.bad_target({ target, problem })
   }
   return values
 }

@@ -7,6 +7,7 @@
  *    of a bucket without its metadata has no checksums, so callers also keep their own.
  * 3. Keys are slash-separated names of letters, digits, dots, dashes and underscores (keys.ts).
  * 4. Callers must not use a key that is also a folder of other keys: MinIO hides `a/b` from listings while `a` exists.
+ * 5. Replacing or deleting an object may fail with `objects.retained`. Callers must work without either (write-once.ts).
  */
 
 export interface RequestOptions {
@@ -14,7 +15,15 @@ export interface RequestOptions {
   readonly signal?: AbortSignal
 }
 
-export interface PutOptions extends RequestOptions {
+export interface ChangeOptions extends RequestOptions {
+  /**
+   * S3's Object Lock accepts any change, and keeps the locked object as a hidden version. With this option the change
+   * fails with `objects.retained` instead, as it does under the retention policies of other services.
+   */
+  readonly heedsLock?: boolean
+}
+
+export interface PutOptions extends ChangeOptions {
   /** If the key exists, fails with `objects.exists` and leaves the object unchanged. */
   readonly ifAbsent?: boolean
 }
@@ -43,7 +52,7 @@ export interface ObjectStore {
   /** Lists the keys with a prefix, in byte order within each folder. */
   list(prefix: string, options?: ListOptions): AsyncIterable<string>
   /** Deletes an object. Succeeds even if the object does not exist. */
-  delete(key: string, options?: RequestOptions): Promise<void>
+  delete(key: string, options?: ChangeOptions): Promise<void>
   /**
    * Removes the temporary files that crashed writers left in a folder, and resolves to their number. A concurrent write
    * there may fail, in which case its object is not created.

@@ -1,6 +1,7 @@
 /** The object store of the cold tier. It is opened on first use, so that a store can open during an outage. */
 
 import type { ObjectStore, OpenObjectsOptions, RequestOptions } from '@orbitkv/objects'
+import { tryDelete } from '@orbitkv/objects/write-once'
 import { tierErrors } from './errors.ts'
 
 export function objectKey(object: string): string {
@@ -44,8 +45,9 @@ export class ColdStorage {
     })
   }
 
-  async delete(object: string): Promise<void> {
-    await (await this.open()).delete(objectKey(object), this.untilStopped)
+  /** Resolves to false if the bucket still retains the object. */
+  async delete(object: string): Promise<boolean> {
+    return tryDelete(await this.open(), objectKey(object), this.untilStopped)
   }
 
   async close(): Promise<void> {

@@ -21,7 +21,7 @@ import {
   type Replica,
   writeCatalog,
 } from './catalog.ts'
-import { type Claim, deleteClaim, readClaim, readOtherClaims, writeClaim } from './claims.ts'
+import { type Claim, deleteClaim, readClaim, readOtherClaims, withdrawClaim, writeClaim } from './claims.ts'
 import { type ColdStorage, objectKey } from './cold-storage.ts'
 import { tierErrors } from './errors.ts'
 
@@ -99,7 +99,9 @@ export class Ownership {
       applyCopyMarks(disk, path, catalog)
       const hasClaim = !isEmpty()
       catalog.hasClaim = true
-      await (hasClaim ? writeClaim(this.#storage, catalog, clock.now()) : deleteClaim(this.#storage, catalog.owner))
+      await (hasClaim
+        ? writeClaim(this.#storage, catalog, clock.now())
+        : withdrawClaim(this.#storage, catalog.owner, clock.now()))
       catalog.hasClaim = hasClaim
     })
   }
@@ -118,7 +120,13 @@ export class Ownership {
     await this.claim(scan)
     if (!catalog.hasClaim && catalog.lenders.length === 0 && retention?.replica === undefined) return
     try {
-      const claims = await readOtherClaims(this.#storage, catalog.owner)
+      const found = await readOtherClaims(this.#storage, catalog.owner)
+      const claims = found.filter((claim) => objectsOf(claim).length > 0)
+      for (const claim of found) {
+        // An empty claim was withdrawn while the bucket retained it.
+        if (objectsOf(claim).length === 0 && this.#isOlder(claim, Infinity))
+          await deleteClaim(this.#storage, claim.owner)
+      }
       for (const claim of claims) this.#recordLender(claim)
       const gone = claims.filter((claim) => this.#isGone(claim, retention))
       for (const claim of gone) await this.#takeOver(claim)
@@ -206,7 +214,7 @@ export class Ownership {
     }
     await this.save()
     await this.renew()
-    await deleteClaim(this.#storage, claim.owner)
+    await withdrawClaim(this.#storage, claim.owner, now)
   }
 
   #unpin(retention: Retention | undefined): void {
@@ -228,8 +236,7 @@ export class Ownership {
       assert(borrowed[id] === undefined, 'an object is either owned or borrowed')
       object.isClaimed = claimed.has(id) || undefined
       if (isNeeded(object, now) || claimed.has(id)) continue
-      await this.#storage.delete(id)
-      delete objects[id]
+      if (await this.#storage.delete(id)) delete objects[id]
     }
   }
 }

@@ -357,6 +357,8 @@ export const schemas = {
       backupsRemoved: number('Backups outside the retention period.'),
       piecesRemoved: number('Objects that no remaining backup needed.'),
       backupsKept: number('Remaining backups.'),
+      backupsRetained: optional(number('Expired backups that the bucket does not allow to be deleted yet.')),
+      piecesRetained: optional(number('Unused objects that the bucket does not allow to be deleted yet.')),
     },
   },
   restore: {

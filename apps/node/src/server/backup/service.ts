@@ -108,11 +108,12 @@ export class BackupService implements Service<BackupRequest> {
       this.failures++
       logger.log('warn', `a backup of shard ${this.shard.id} failed and will be retried`, event.error)
     } else if (event.kind === 'pruned') {
-      logger.tell('info', 'old backups removed', {
-        backups: event.backupsRemoved,
-        objects: event.piecesRemoved,
-        ...where,
-      })
+      const { backupsRemoved: backups, piecesRemoved: objects, backupsRetained, piecesRetained = 0 } = event
+      if (backups + objects > 0) logger.tell('info', 'old backups removed', { backups, objects, ...where })
+      if (backupsRetained !== undefined) {
+        const fields = { backups: backupsRetained, objects: piecesRetained, ...where }
+        logger.tell('info', 'the bucket still retains old backups', fields)
+      }
     } else {
       const { manifest, because } = describeBackup(directory, event.report)
       const { kind, sequence, end, bytesCopied } = manifest

@@ -81,16 +81,33 @@ async function prune(context: Context, repository: Repository): Promise<number> 
   for (const [directory, members] of Map.groupBy(set.members, (member) => member.directory)) {
     const vault = repository.at(directory)
     for (const { storeId } of await removeSuperseded({ top: repository.top, vault }, members, clock.now() - keepMs)) {
-      reports.push(await pruneBackups({ vault, clock, storeId, keepMs, signal: interrupts.signal }))
+      const report = await pruneBackups({ vault, clock, storeId, keepMs, signal: interrupts.signal })
+      reports.push({ backupsRetained: 0, piecesRetained: 0, ...report })
     }
   }
   const backupsRemoved = total(reports, 'backupsRemoved')
   const piecesRemoved = total(reports, 'piecesRemoved')
   const backupsKept = total(reports, 'backupsKept')
-  if (json) await output.json({ target: repository.where, store: set.id, backupsRemoved, piecesRemoved, backupsKept })
+  const backupsRetained = total(reports, 'backupsRetained')
+  const piecesRetained = total(reports, 'piecesRetained')
+  const retained = backupsRetained + piecesRetained > 0 ? { backupsRetained, piecesRetained } : undefined
+  if (json)
+    await output.json({
+      target: repository.where,
+      store: set.id,
+      backupsRemoved,
+      piecesRemoved,
+      backupsKept,
+      ...retained,
+    })
   else {
     await output.lines([
       `removed ${counted(backupsRemoved, 'backup')} and ${counted(piecesRemoved, 'object')}; ${counted(backupsKept, 'backup')} kept`,
+      ...(retained
+        ? [
+            `the bucket still retains ${counted(backupsRetained, 'expired backup')} and ${counted(piecesRetained, 'unused object')}`,
+          ]
+        : []),
     ])
   }
   return exitCodes.ok.code
