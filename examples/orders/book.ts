@@ -1,6 +1,6 @@
 /** What both example matchers share: a book in price-time priority, and what a trade does to balances. */
 
-import type { Order, OrderEvent, SnapshotPage, Trade } from 'orbitkv/orders'
+import type { Order, OrderEvent, RemoteOrders, SnapshotPage, Trade } from 'orbitkv/orders'
 
 export const instrument = 'ACME'
 /** Whole numbers keep the arithmetic of the example short. */
@@ -55,6 +55,22 @@ export class Book {
       quantity: BigInt(bid.remaining) < BigInt(ask.remaining) ? bid.remaining : ask.remaining,
     }
     return { trade, buyer: bid.user, seller: ask.user }
+  }
+
+  /** Catches up with the events, and trades until the book no longer crosses. `orders` is embedded or remote. */
+  async *trades(orders: RemoteOrders): AsyncGenerator<Match> {
+    for (;;) {
+      const { events } = await orders.history({ instrument, after: this.sequence })
+      for (const event of events) this.apply(event)
+      if (events.length > 0) continue
+      const match = this.match()
+      if (match === undefined) return
+      const [{ error }] = await orders.execute([{ type: 'trade', ...match.trade }])
+      if (error === undefined) yield match
+      // If another program has changed one of the orders, the next events show how.
+      else if (error.code !== 'orders.stale_version' && error.code !== 'orders.illegal_transition')
+        throw new Error(error.message)
+    }
   }
 
   /** A real matcher would keep its levels sorted. */

@@ -1,34 +1,43 @@
 /**
- * An exchange in one process. A trade commits together with the balances that it changes, so a kill loses no money.
+ * An exchange in one process. Each change of an order commits together with the balances that follow from it, so a kill
+ * loses no money. Given a URL, the same matcher trades on a server, where cluster-matcher.ts shows how to keep balances.
  *
- *   node examples/orders/matcher.ts          three orders, in memory
- *   node examples/orders/matcher.ts ./data   random orders until it is killed; the next run goes on from there
+ *   node examples/orders/matcher.ts                         three orders, in memory
+ *   node examples/orders/matcher.ts ./data                  random orders until it is killed; the next run goes on from there
+ *   node examples/orders/matcher.ts http://127.0.0.1:7377   the same, on the gRPC port of `orbit serve --orders`
  */
 
 import { randomInt, randomUUID } from 'node:crypto'
-import { open } from 'orbitkv'
-import { openOrders, type Side } from 'orbitkv/orders'
-import { Book, instrument, type Match, numberIn, rules, transfers } from './book.ts'
+import { open, type Transaction } from 'orbitkv'
+import { connectOrders, type Order, type OrderChange, openOrders, type Side } from 'orbitkv/orders'
+import { Book, instrument, numberIn, rules } from './book.ts'
 
-const directory = process.argv[2]
-const store = await (directory === undefined ? open('exchange', { backend: 'memory' }) : open(directory))
-const orders = await openOrders(store, { instruments: { [instrument]: rules } })
-const book = await Book.load((cursor) => orders.snapshot({ instrument, cursor }))
-
-async function catchUp(): Promise<void> {
-  for (;;) {
-    const { events } = await orders.history({ instrument, after: book.sequence })
-    if (events.length === 0) return
-    for (const event of events) book.apply(event)
+/** An open bid reserves its cost. The reserve returns however the order ends: filled, cancelled or expired. */
+function settle(tx: Transaction, changes: readonly OrderChange[]): void {
+  const reserveOf = (order?: Order) => (order?.side === 'buy' ? BigInt(order.price) * BigInt(order.remaining) : 0n)
+  for (const { type, price, quantity, before, after } of changes) {
+    const add = (account: string, amount: bigint): void => {
+      const key = `{ledger}${account}:${after.user}`
+      tx.put(key, String(numberIn(tx.get(key)) + amount))
+    }
+    add('reserved', reserveOf(after) - reserveOf(before))
+    if (type !== 'filled') continue
+    const bought = after.side === 'buy' ? BigInt(quantity!) : -BigInt(quantity!)
+    add('shares', bought)
+    add('cash', -bought * BigInt(price!))
   }
 }
 
-async function settle({ trade, buyer, seller }: Match): Promise<void> {
-  await orders.transact([{ type: 'trade', ...trade }], (tx) => {
-    for (const [key, change] of transfers(buyer, seller, trade.price, trade.quantity))
-      tx.put(key, String(numberIn(tx.get(key)) + change))
-  })
-  console.log(`${buyer} buys ${trade.quantity} from ${seller} at ${trade.price}`)
+const place = process.argv[2]
+const store = place?.includes('://') ? undefined : await open(place ?? 'exchange', place ? {} : { backend: 'memory' })
+const orders = await (store
+  ? openOrders(store, { instruments: { [instrument]: rules }, settle })
+  : connectOrders(place!))
+const book = await Book.load((cursor) => orders.snapshot({ instrument, cursor }))
+
+async function matchAll(): Promise<void> {
+  for await (const { buyer, seller, trade } of book.trades(orders))
+    console.log(`${buyer} buys ${trade.quantity} from ${seller} at ${trade.price}`)
 }
 
 async function submit(user: string, side: Side, quantity: number, price: number): Promise<void> {
@@ -43,16 +52,7 @@ async function submit(user: string, side: Side, quantity: number, price: number)
   await matchAll()
 }
 
-async function matchAll(): Promise<void> {
-  for (;;) {
-    await catchUp()
-    const match = book.match()
-    if (match === undefined) return
-    await settle(match)
-  }
-}
-
-if (directory !== undefined) {
+if (place !== undefined) {
   console.log(`rebuilt a book of ${book.size} orders`)
   await matchAll()
   for (;;) await submit(`user-${randomInt(5)}`, randomInt(2) ? 'buy' : 'sell', randomInt(1, 20), randomInt(95, 106))
@@ -61,6 +61,6 @@ await submit('ann', 'sell', 10, 101)
 await submit('bob', 'sell', 5, 100)
 await submit('cem', 'buy', 8, 102)
 console.log(await orders.top(instrument))
-console.log(`cem has ${numberIn(store.get('{ledger}cash:cem'))} in cash`)
+console.log(`cem has ${numberIn(store?.get('{ledger}cash:cem'))} in cash`)
 await orders.close()
-await store.close()
+await store?.close()

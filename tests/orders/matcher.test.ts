@@ -3,16 +3,16 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { Random } from '@orbitkv/base'
+import { Random, seedsFor } from '@orbitkv/base'
 import { open } from 'orbitkv'
 import { connect } from 'orbitkv/client'
 import { type EventPage, type Order, type OrderEvent, openOrders, type Result, type Top } from 'orbitkv/orders'
-import { instrument, numberIn, rules } from '../../examples/orders/book.ts'
+import { Book, instrument, numberIn, rules } from '../../examples/orders/book.ts'
 import { missingEtcd, TestCluster } from '../cluster/harness.ts'
 import { root, temporaryFolder } from '../support/files.ts'
 import { nodeFlags, TestProcess } from '../support/process.ts'
 import { eventually } from '../support/wait.ts'
-import { placement } from './harness.ts'
+import { Embedded, placement } from './harness.ts'
 
 const examples = join(root, 'examples/orders')
 const users = Array.from({ length: 5 }, (_, index) => `user-${index}`)
@@ -57,6 +57,72 @@ test('the embedded example runs as it is', async () => {
   )
 })
 
+interface Resting {
+  id: number
+  side: 'buy' | 'sell'
+  price: number
+  remaining: number
+}
+
+/** A textbook book: a queue in order of arrival. An arriving order takes the best prices, oldest first, at their price. */
+function arrive(queue: Resting[], order: Resting): string[] {
+  const sign = order.side === 'buy' ? 1 : -1
+  const crossing = queue.filter(({ side, price }) => side !== order.side && sign * (order.price - price) >= 0)
+  const made: string[] = []
+  for (const resting of crossing.sort((a, b) => sign * (a.price - b.price))) {
+    const quantity = Math.min(order.remaining, resting.remaining)
+    if (quantity === 0) break
+    order.remaining -= quantity
+    resting.remaining -= quantity
+    made.push([...(sign > 0 ? [order.id, resting.id] : [resting.id, order.id]), resting.price, quantity].join())
+  }
+  queue.push(order)
+  return made
+}
+
+for (const seed of seedsFor('matcher', { kept: [1], fresh: 1 })) {
+  test(`the example trades as a price-time model does, under amendments and new rules, seed ${seed}`, async (t) => {
+    const { orders } = await Embedded.open(t, { instruments: { [instrument]: rules } }, { backend: 'memory' })
+    const load = () => Book.load((cursor) => orders.snapshot({ instrument, cursor, limit: 5 }))
+    const random = new Random(seed)
+    let [book, queue, tick, lot] = [await load(), [] as Resting[], 1, 1]
+    for (let step = 0; step < 500; step++) {
+      if (random.chance(40)) {
+        ;[tick, lot] = [random.between(1, 2), random.between(1, 4)]
+        await orders.configure(instrument, { tick: `${tick}`, lot: `${lot}` })
+      }
+      if (random.chance(50)) book = await load()
+      queue = queue.filter(({ remaining }) => remaining > 0)
+      let [price, quantity, expected] = [
+        tick * Math.round(random.between(96, 104) / tick),
+        lot * random.between(1, 6),
+        [] as string[],
+      ]
+      if (queue.length === 0 || random.chance(2)) {
+        const side = random.pick(['buy', 'sell'] as const)
+        const { id } = await orders.place(
+          placement(`${step}`, { instrument, side, price: `${price}`, quantity: `${quantity}` }),
+        )
+        expected = arrive(queue, { id, side, price, remaining: quantity })
+      } else {
+        const order = random.pick(queue)
+        const { id } = order
+        const filled = Number((await orders.get({ instrument, id }))!.filled)
+        if (order.price % tick === 0 && random.chance(2)) price = order.price
+        quantity += lot * Math.floor(filled / lot)
+        await orders.amend({ instrument, id, price: `${price}`, quantity: `${quantity}` })
+        const losesPlace = price !== order.price || quantity - filled > order.remaining
+        Object.assign(order, { price, remaining: quantity - filled })
+        if (losesPlace) expected = arrive(queue, queue.splice(queue.indexOf(order), 1)[0]!)
+      }
+      const made = []
+      for await (const { trade } of book.trades(orders))
+        made.push([trade.buyId, trade.sellId, trade.price, trade.quantity].join())
+      assert.deepEqual(made, expected, `step ${step}`)
+    }
+  })
+}
+
 test('the embedded matcher is killed', async (t) => {
   const { path } = temporaryFolder(t)
   let openOrdersBefore = 0
@@ -74,6 +140,11 @@ test('the embedded matcher is killed', async (t) => {
       keys.map((key) => numberIn(store.get(key))),
       audit(events, true),
     )
+    for (const user of users) {
+      const bids = (await orders.active({ user })).filter(({ side }) => side === 'buy')
+      const reserved = bids.reduce((sum, { price, remaining }) => sum + BigInt(price) * BigInt(remaining), 0n)
+      assert.equal(numberIn(store.get(`{ledger}reserved:${user}`)), reserved)
+    }
     openOrdersBefore = (await orders.instruments())[0]!.openOrders
     await orders.close()
     await store.close()

@@ -1,5 +1,8 @@
 /** `orbitkv/orders`: the order store. Manual: docs/orders.md */
 
+import type { ConnectOptions, RemoteOrders } from '@orbitkv/orders-api'
+
+export type { ConnectOptions as ConnectOrdersOptions, RemoteOrders }
 export type {
   Ack,
   ActiveQuery,
@@ -20,7 +23,11 @@ export type {
   Fill,
   InstrumentInfo,
   InstrumentRules,
+  ExecutionPage,
   Level,
+  ListQuery,
+  OrderChange,
+  OrderPage,
   Order,
   OrderEvent,
   OrderFilter,
@@ -39,3 +46,15 @@ export type {
   Trade,
 } from '@orbitkv/orders'
 export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } from '@orbitkv/orders'
+
+/**
+ * Connects to the gRPC port of a server, or of any nodes of a cluster. The result has the calls of the embedded order
+ * store, except `transact`.
+ *
+ * @example
+ * const orders = await connectOrders(['http://10.0.0.1:7377', 'http://10.0.0.2:7377'], { username, password })
+ */
+export async function connectOrders(urls: string | readonly string[], options?: ConnectOptions): Promise<RemoteOrders> {
+  // Loaded here, so that a program that embeds the order store does not load gRPC.
+  return (await import('@orbitkv/orders-api')).connectOrders(urls, options)
+}

@@ -13,18 +13,18 @@ import { WriteBatch } from '@orbitkv/records'
 import type { ShardOwner, Transaction } from '@orbitkv/store'
 import { add, subtract } from './amounts.ts'
 import { DeprecatedBook } from './book-deprecated.ts'
-import { endEvent, endOf, finishesOrder, isExecution, orderOf, typeOf } from './chunks.ts'
+import { endEvent, endOf, finishesOrder, isExecution, orderOf, readEvent, typeOf } from './chunks.ts'
 import { EventBuffer } from './event-buffer.ts'
 import { type Counters, type Instrument, Instruments, type Settings } from './instruments.ts'
 import { KeptEvents } from './kept.ts'
 import { recordOf } from './open/rows.ts'
 import { Outbox } from './outbox.ts'
 import { depthOf } from './queries.ts'
-import { idOf, priceOf, sideOf, unfilledOf } from './record.ts'
+import { idOf, priceOf, readOrder, sideOf, unfilledOf } from './record.ts'
 import { loadInstruments, loadOrders } from './replay.ts'
 import type { InstrumentRules } from './rules.ts'
 import { formatVersion, keyspaces, putValue } from './schema.ts'
-import type { Depth } from './types.ts'
+import type { Depth, OrderChange } from './types.ts'
 import { assertFitsV1, needsUpgrade } from './v1.ts'
 
 export class Book extends DeprecatedBook {
@@ -37,6 +37,8 @@ export class Book extends DeprecatedBook {
   revision: number
   /** Whether every node that may receive this shard's data can read the current storage format. */
   isUpgraded: () => boolean = () => true
+  /** Whether the additions of storage format 3 may be written. */
+  writesV3: () => boolean = () => true
   /** Called after a transaction is written, for each instrument that has new events in its `pending` list. */
   onEvents: (instrument: Instrument) => void = () => {}
   readonly #touched: Instrument[] = []
@@ -128,6 +130,22 @@ export class Book extends DeprecatedBook {
     if (!isFinal) return
     counters.open--
     counters.finished++
+  }
+
+  /** The changes of orders in the current transaction, in the order in which they were made. */
+  changes(): OrderChange[] {
+    const { view } = this.events
+    const events = this.#touched.flatMap(({ name, pending }) => pending.map((event) => ({ name, event })))
+    return events
+      .sort((a, b) => a.event - b.event)
+      .map(({ name, event }) => {
+        const { order: after, ...rest } = readEvent(view, event, name)
+        return {
+          ...rest,
+          before: rest.type === 'placed' ? undefined : readOrder(view, endOf(view, event), name),
+          after,
+        }
+      })
   }
 
   /** Stores an instrument's settings, in a transaction of its own. */

@@ -18,6 +18,7 @@ import {
   isFinished,
   lengthOf,
   liveBytes,
+  updatedAtOf,
   priceScaleOf,
   quantityScaleOf,
   readOrder,
@@ -56,6 +57,7 @@ export const shortHeaderBytes = offsets.price
 export const eventBytesMax = offsets.tradeId + limits.tradeIdBytesMax + 2 * highBytes + recordBytesMax
 const wideFlag = 1
 const receiptFlag = 2
+const receiptTimeBytes = 8
 /**
  * The type code of a marker entry, which is not an event. It gives the archive batch of the stubs (receipts) after it.
  */
@@ -165,16 +167,33 @@ export function copyKept(chunk: DataView, target: DataView, at: number): number 
   return at
 }
 
-/** Writes a receipt: a copy of an event without the order fields that only the archive keeps. Returns its end. */
-export function writeReceipt(source: DataView, event: number, target: DataView, at: number): number {
+/** The time of an event. Undefined for the receipt of a finished order from before storage format 3. */
+export function timeOf(view: DataView, event: number): number | undefined {
+  const order = orderOf(view, event)
+  if (!isReceipt(view, event)) return updatedAtOf(view, order)
+  if (isExecution(view, event)) return executedAtOf(view, event)
+  const recordEnd = order + lengthOf(view, order)
+  return recordEnd < endOf(view, event) ? getU48(view, recordEnd) : undefined
+}
+
+/**
+ * Writes a receipt: a copy of an event without the order fields that only the archive keeps. With `isTimed`, it keeps
+ * the event's time. Returns its end.
+ */
+export function writeReceipt(source: DataView, event: number, target: DataView, at: number, isTimed = false): number {
   const order = orderOf(source, event)
-  const end = copyWords(
+  let end = copyWords(
     source,
     order + liveBytes,
     endOf(source, event),
     target,
     copyWords(source, event, order, target, at),
   )
+  if (isTimed && !isExecution(source, event)) {
+    setU48(target, end, updatedAtOf(source, order))
+    target.setUint16(end + 6, 0)
+    end += receiptTimeBytes
+  }
   target.setUint16(at + offsets.length, end - at, true)
   target.setUint8(at + offsets.flags, source.getUint8(event + offsets.flags) | receiptFlag)
   return end

@@ -2,17 +2,46 @@
 
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { hostStore, type ShardHost } from '@orbitkv/shard'
-import type { Store, Transaction } from '@orbitkv/store'
+import type { Store } from '@orbitkv/store'
 import { badRequest } from './checks.ts'
 import { ordersErrors } from './errors.ts'
+import type { Settle } from './executor.ts'
 import { Orders } from './orders.ts'
-import { type OrdersOptions, ordersService } from './service.ts'
+import { type OrdersOptions, ordersService, type Settlement } from './service.ts'
 import type { Ack, Command } from './types.ts'
 
 export interface EmbeddedOptions extends OrdersOptions {
   /** Receives invalid rules and failures of background work. Default: a process warning. */
   readonly onError?: (error: unknown) => void
   readonly clock?: Clock
+  /**
+   * Keeps the caller's own keys, such as balances, in step with the orders. It runs in the commit of every command, of
+   * every atomic batch, and of every order that `cancelAll` or its expiry time ends. It is synchronous. If it throws,
+   * that change alone is undone, and fails with `orders.not_settled`.
+   *
+   * @example
+   * settle(tx, changes) {
+   *   for (const { before, after } of changes) reserve(tx, after.user, costOf(after) - costOf(before))
+   * }
+   */
+  readonly settle?: Settle | undefined
+}
+
+/** Knows whether a `settle` function is running, since it must not call the order store. */
+class SettleGuard {
+  isSettling = false
+
+  around<Args extends unknown[]>(settle: (...args: Args) => unknown): (...args: Args) => unknown {
+    if (typeof settle !== 'function') throw badRequest('settle', 'a function')
+    return (...args) => {
+      this.isSettling = true
+      try {
+        return settle(...args)
+      } finally {
+        this.isSettling = false
+      }
+    }
+  }
 }
 
 /** The stores whose orders are open. Opening one twice would assign the same order ids twice. */
@@ -21,7 +50,9 @@ const openStores = new WeakSet<Store>()
 /** Opens the order store and loads its open orders. Fails with `orders.bad_config` or `orders.already_open`. */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
-  const definition = ordersService(options, store.valueBytesMax)
+  const guard = new SettleGuard()
+  const settle = options?.settle === undefined ? undefined : guard.around(options.settle)
+  const definition = ordersService(options, store.valueBytesMax, settle)
   const { clock = realClock } = options
   const host = hostStore(store, clock, options.onError)
   openStores.add(store)
@@ -40,19 +71,21 @@ export async function openOrders(store: Store, options: EmbeddedOptions): Promis
       await options.archive?.close()
     },
     clock,
+    guard,
   )
 }
 
 export class EmbeddedOrders extends Orders implements AsyncDisposable {
   readonly #host: ShardHost
   readonly #release: () => Promise<void>
+  readonly #guard: SettleGuard
   #closing: Promise<void> | undefined
-  #isSettling = false
 
-  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock) {
+  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard = new SettleGuard()) {
     super(host.router, clock)
     this.#host = host
     this.#release = release
+    this.#guard = guard
   }
 
   /**
@@ -60,20 +93,10 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
    * that it moves. `settle` is synchronous and runs after the commands. If it throws, or a command is rejected, nothing
    * changes. It is not called if every command is a duplicate, so repeating the whole call is safe.
    */
-  async transact(
-    commands: readonly Command[],
-    settle: (tx: Transaction, acks: readonly Ack[]) => unknown,
-  ): Promise<Ack[]> {
-    if (typeof settle !== 'function') throw badRequest('settle', 'a function')
+  async transact(commands: readonly Command[], settle: Settlement): Promise<Ack[]> {
+    const guarded = this.#guard.around(settle)
     if (commands?.length === 0) throw badRequest('commands', 'at least one')
-    return this.executeAtomically(commands, (tx, acks) => {
-      this.#isSettling = true
-      try {
-        return settle(tx, acks)
-      } finally {
-        this.#isSettling = false
-      }
-    })
+    return this.executeAtomically(commands, guarded)
   }
 
   /** Waits for calls in progress and closes the archive. The store stays open. */
@@ -92,6 +115,6 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
 
   protected override assertOpen(): void {
     if (this.#closing !== undefined) throw ordersErrors.closed()
-    if (this.#isSettling) throw badRequest('a call of the order store', 'made outside the function of transact')
+    if (this.#guard.isSettling) throw badRequest('a call of the order store', 'made outside a settle function')
   }
 }

@@ -5,6 +5,7 @@
  * Invariant: a command passes all its checks, and its event is fully encoded, before the event is applied to the book.
  */
 
+import { messageOf, OrbitError, second } from '@orbitkv/base'
 import { toPlainError } from '@orbitkv/routing'
 import type { Transaction } from '@orbitkv/store'
 import { type Amount, add, isMultiple, subtract } from './amounts.ts'
@@ -41,13 +42,27 @@ import {
 } from './record.ts'
 import { copyWords, setU48, u48Max } from './schema.ts'
 import { assertNoForeignFields, assertNoIgnoredTerms, isSamePlacement, isSameTrade } from './terms.ts'
-import { type EventType, limits, type OrderFilter, type Side, sides } from './types.ts'
+import { type EventType, limits, type OrderChange, type OrderFilter, type Side, sides } from './types.ts'
 import { needsUpgrade } from './v1.ts'
+
+/** Reads and writes the caller's own keys, in the same commit as the changes of orders. */
+export type Settle = (tx: Transaction, changes: readonly OrderChange[]) => unknown
 
 export interface RunOptions {
   readonly atomic?: boolean | undefined
   /** A transaction whose writes commit with the commands. It is not called if the commands change nothing. */
   readonly alongside?: ((tx: Transaction) => unknown) | undefined
+}
+
+interface Target {
+  readonly instrument: Instrument
+  readonly row: number
+}
+
+interface Failure {
+  readonly instrument: Instrument
+  readonly id: number
+  readonly error: Error
 }
 
 const eventOf: Readonly<Record<Transition, EventType>> = {
@@ -58,19 +73,24 @@ const eventOf: Readonly<Record<Transition, EventType>> = {
   expire: 'expired',
 }
 const unlimited = Number.POSITIVE_INFINITY
+const expiryRetryMs = 5 * second
 const versionMax = 2 ** 32 - 1
 
 export class Executor {
   rejectedCount = 0
   readonly #book: Book
   readonly #beforeBatch: () => void
+  readonly #settle: Settle | undefined
+  /** Orders whose expiry could not be settled, oldest first. They are out of `Expiries` until `retryAtMs`. */
+  readonly #postponed: { instrument: Instrument; id: number; retryAtMs: number }[] = []
   readonly #lookahead: Lookahead
   readonly #outcome = new Outcome()
   readonly #amounts = new Amounts()
   readonly #rates = new RateLimiter()
   #nowMs = 0
 
-  constructor(book: Book, beforeBatch: () => void) {
+  constructor(book: Book, beforeBatch: () => void, settle?: Settle) {
+    this.#settle = settle
     this.#book = book
     this.#beforeBatch = beforeBatch
     this.#lookahead = new Lookahead(book.instruments)
@@ -93,39 +113,65 @@ export class Executor {
     const { instruments } = this.#book
     if (side !== undefined && !sides.includes(side)) throw badSide()
     if (user === undefined && name === undefined) throw badRequest('user or instrument', 'given')
-    let count = 0
-    const cancel = (instrument: Instrument, rows: readonly number[]): void => {
-      for (const row of rows) {
-        if (count === limits.batchCommandsMax) return
-        if (side !== undefined && side !== instrument.open.sideAt(row)) continue
-        this.#finish(instrument, row, 'cancel')
-        count++
-      }
-    }
-    this.#transact(() => {
-      if (user !== undefined)
-        for (const { instrument, rows } of holdingsOf(this.#book, name, user)) cancel(instrument, rows())
-      else cancel(instruments.loaded(name!), instruments.loaded(name!).open.bestRows(side, limits.batchCommandsMax))
-    })
+    const named = user === undefined ? instruments.loaded(name!) : undefined
+    const holdings = named
+      ? [{ instrument: named, rows: () => named.open.bestRows(side, limits.batchCommandsMax) }]
+      : holdingsOf(this.#book, name, user!)
+    const targets: Target[] = []
+    for (const { instrument, rows } of holdings)
+      for (const row of targets.length < limits.batchCommandsMax ? rows() : [])
+        if (side === undefined || side === instrument.open.sideAt(row)) targets.push({ instrument, row })
+    const count = Math.min(targets.length, limits.batchCommandsMax)
+    const [failure] = this.#finishAll(targets.slice(0, count), 'cancel')
+    if (failure !== undefined) throw failure.error
     // If an instrument failed to load, report that only in the last batch, so that all other orders are cancelled
     // first.
     if (name === undefined && count < limits.batchCommandsMax) instruments.assertAllLoaded()
     return count
   }
 
-  /** Expires up to `batchCommandsMax` orders whose expiry time has passed. */
-  expireDue(): void {
+  /**
+   * Expires up to `batchCommandsMax` orders whose expiry time has passed. An order that cannot be settled is tried
+   * again later, and the first such error is returned.
+   */
+  expireDue(): Error | undefined {
     const { instruments, owner } = this.#book
-    const due: Instrument[] = []
+    const nowMs = owner.now()
+    const postponed = this.#postponed
+    while (postponed.length > 0 && postponed[0]!.retryAtMs <= nowMs) {
+      const { instrument, id } = postponed.shift()!
+      const row = instrument.open.byId(id)
+      if (row !== 0) instrument.open.expiries.resume(row)
+    }
+    const targets: Target[] = []
     for (const instrument of instruments.stored())
-      if (instrument.open.expiries.due(owner.now()) !== 0) due.push(instrument)
-    if (due.length === 0) return
-    let room: number = limits.batchCommandsMax
-    this.#transact(() => {
-      for (const instrument of due) {
-        const { expiries } = instrument.open
-        for (; room > 0 && expiries.due(this.#nowMs) !== 0; room--)
-          this.#finish(instrument, expiries.due(this.#nowMs), 'expire')
+      for (const row of instrument.open.expiries.due(nowMs, limits.batchCommandsMax - targets.length))
+        targets.push({ instrument, row })
+    if (targets.length === 0) return undefined
+    const failures = this.#finishAll(targets, 'expire')
+    for (const { instrument, id } of failures) {
+      instrument.open.expiries.remove(instrument.open.byId(id))
+      postponed.push({ instrument, id, retryAtMs: nowMs + expiryRetryMs })
+    }
+    return failures[0]?.error
+  }
+
+  /** Finishes orders in one transaction. With a `settle` function each has its own, and those that fail are returned. */
+  #finishAll(targets: readonly Target[], command: 'cancel' | 'expire'): Failure[] {
+    if (this.#settle === undefined) {
+      this.#transact(() => {
+        for (const { instrument, row } of targets) this.#finish(instrument, row, command)
+      })
+      return []
+    }
+    return targets.flatMap(({ instrument, row }) => {
+      const id = idOf(instrument.open.rows.view, recordOf(row))
+      try {
+        this.#transact(() => this.#finish(instrument, row, command))
+        return []
+      } catch (error) {
+        if (error instanceof OrbitError) return { instrument, id, error }
+        throw error
       }
     })
   }
@@ -133,7 +179,18 @@ export class Executor {
   #transact(run: () => void, alongside?: RunOptions['alongside']): void {
     this.#nowMs = this.#book.owner.now()
     this.#beforeBatch()
-    this.#book.write(run, alongside)
+    this.#book.write(run, this.#settle === undefined ? alongside : (tx) => this.#settleWith(tx, alongside))
+  }
+
+  #settleWith(tx: Transaction, alongside: RunOptions['alongside']): unknown {
+    let result: unknown
+    try {
+      result = this.#settle!(tx, this.#book.changes())
+    } catch (error) {
+      throw ordersErrors.not_settled({ reason: messageOf(error) }, error)
+    }
+    // The store refuses a function that returns a promise.
+    return result instanceof Promise ? result : alongside?.(tx)
   }
 
   #runOne(batch: CommandBatch, next: Upcoming, isAtomic: boolean, index: number): void {

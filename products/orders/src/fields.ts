@@ -25,6 +25,7 @@ export const fieldsOf = {
   orderHistory: ['instrument', 'user', 'before', 'limit'],
   executions: ['instrument', 'id', 'user', 'clientOrderId', 'after', 'limit'],
   depth: ['instrument', 'levels'],
+  connect: ['username', 'password', 'tls', 'timeout'],
   events: ['instrument', 'after', 'user'],
 } as const
 export type ArgumentKind = keyof typeof fieldsOf

@@ -1,8 +1,8 @@
 /**
- * Tests the golden stores of docs/formats/orders-v2.md, and the migration from format version 1.
+ * Tests the golden stores of docs/formats/orders-v2.md and orders-v3.md, and the migration from format version 1.
  *
- * Release 0.1.0 wrote `orders-v1-aged`. Each fixture has a checkpoint, stubs of archived orders (receipts), finished
- * orders, and a batch that the archive stored but did not confirm. `expected.json.gz` holds the results that the
+ * Release 0.1.0 wrote `orders-v1-aged`. Each fixture has stubs of archived orders (receipts) and finished orders. The
+ * first two have a checkpoint, and a batch that the archive stored but did not confirm. `expected.json.gz` holds the results that the
  * writing program saw and, for version 1, the commands that it ran.
  */
 
@@ -19,12 +19,13 @@ import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { hostStore } from '@orbitkv/shard'
 import type { Store } from '@orbitkv/store'
 import { memoryArchive } from './churn-suite.ts'
-import { type Order, Orders, openOrders, ordersService } from './index.ts'
+import { type Execution, type Order, type OrderEvent, Orders, openOrders, ordersService } from './index.ts'
 import { instruments, openStore, placement, temporaryFolder } from './orders-suite.ts'
 import { deleteValue, instrumentInKey, keyspaces, numberInKey, putValue } from './schema.ts'
+import { readList } from './trial-suite.ts'
 
 const fixtures = fileURLToPath(new URL('../../../fixtures/', import.meta.url))
-const [v1, v2] = ['orders-v1-aged', 'orders-v2'].map((name) => ({
+const [v1, v2, v3] = ['orders-v1-aged', 'orders-v2', 'orders-v3'].map((name) => ({
   name,
   ...JSON.parse(gunzipSync(readFileSync(join(fixtures, name, 'expected.json.gz'))).toString()),
 }))
@@ -54,7 +55,7 @@ async function assertWhole(orders: Orders, { events, depth, accepted }: Fixture,
     const found = []
     while (found.length < events[instrument].length)
       found.push(...(await orders.history({ instrument, after: found.length })).events)
-    // The results of the earlier formats had no priority.
+    // The results of versions 1 and 2 had no priority.
     const earlier = (field: string, value: unknown) => (field === 'priority' ? undefined : value)
     assert.equal(JSON.stringify(found, earlier), JSON.stringify(events[instrument], earlier))
     assert.deepEqual(await orders.depth(instrument, 100), depth[instrument])
@@ -88,10 +89,38 @@ async function assertHistory(orders: Orders, { events }: Fixture): Promise<void>
   assert.deepEqual(found, finished.reverse())
 }
 
+/** Checks the lists by time against the events. Version 1 recorded no executions. */
+async function assertLists(orders: Orders, fixture: Fixture): Promise<void> {
+  const user = 'çem'
+  const events = Object.values<OrderEvent[]>(fixture.events)
+    .flat()
+    .filter(({ order }) => order.user === user)
+    .reverse()
+    .sort(
+      (a, b) =>
+        b.order.updatedAt - a.order.updatedAt ||
+        (a.order.instrument > b.order.instrument ? 1 : 0) - (a.order.instrument < b.order.instrument ? 1 : 0),
+    )
+  const finished = events.map(({ order }) => order).filter(({ remaining }) => remaining === '0')
+  assert.deepEqual(await readList(orders, 'listFinished', { user, limit: 7 }), finished)
+  const to = finished[finished.length >> 1]!.updatedAt
+  assert.deepEqual(
+    await readList(orders, 'listFinished', { user, to }),
+    finished.filter(({ updatedAt }) => updatedAt < to),
+  )
+  const trades = (await readList(orders, 'listTrades', { user, limit: 7 })) as Execution[]
+  assert.deepEqual(
+    trades.map(({ instrument, sequence }) => instrument + sequence),
+    events
+      .filter(({ type }) => type === 'filled' && fixture !== v1)
+      .map(({ order, sequence }) => order.instrument + sequence),
+  )
+}
+
 const valuesOf = ({ owner }: Store, keyspace: number) =>
   Array.from(owner.range(keyspace, {}), (record) => Buffer.concat([copyKey(record), copyValue(record)]).toString('hex'))
 
-for (const fixture of [v1, v2]) {
+for (const fixture of [v1, v2, v3]) {
   test(`${fixture.name} opens whole, and stays whole when it is indexed, checkpointed and archived`, async (t) => {
     const { store, clock, options } = await openFixture(t, fixture)
     assert.equal(store.owner.count(keyspaces.pagesV1) > 0, fixture === v1)
@@ -99,6 +128,7 @@ for (const fixture of [v1, v2]) {
     assert.deepEqual(await orders.instruments(), fixture.info)
     await assertWhole(orders, fixture)
     await assertHistory(orders, fixture)
+    await assertLists(orders, fixture)
     await orders.archiveNow()
     await clock.advanceAwaiting(12_000)
     await orders.close()
@@ -110,6 +140,7 @@ for (const fixture of [v1, v2]) {
     orders = await openOrders(store, options)
     await assertWhole(orders, fixture)
     await assertHistory(orders, fixture)
+    await assertLists(orders, fixture)
     const fills = fixture.events.BTC.filter(({ type }: Fixture) => type === 'filled')
     const { order, price, quantity, sequence } = fills.at(-1)
     const executions = await orders.executions({ instrument: 'BTC', id: order.id })
@@ -119,6 +150,18 @@ for (const fixture of [v1, v2]) {
     await store.close()
   })
 }
+
+test('orders-v3 has times in its receipts, executions by user in its index, and pruned receipts', async (t) => {
+  const { store, options } = await openFixture(t, v3)
+  const orders = await openOrders(store, options)
+  const [finds, writes] = [t.mock.method(options.archive, 'find'), t.mock.method(store.owner, 'write')]
+  assert.deepEqual((await orders.listFinished({ user: 'çem', to: 1 })).orders, [])
+  assert.equal((await orders.listTrades({ user: 'çem' })).executions.length, 32)
+  assert.deepEqual([finds.mock.callCount(), writes.mock.callCount()], [0, 0])
+  assert.equal(await orders.get({ instrument: 'OLD', id: 1 }), undefined)
+  await orders.close()
+  await store.close()
+})
 
 test('a migration that stops after any of its writes loses nothing, and is completed later', async (t) => {
   for (let allowed = 0, wasCut = true; wasCut; allowed++) {

@@ -2,9 +2,11 @@
 
 export * from './archive/index.ts'
 export { Book } from './book.ts'
+export { CallBatcher, isRepeatable } from './call-batcher.ts'
 export { type EmbeddedOptions, type EmbeddedOrders, openOrders } from './embedded.ts'
 export * from './encoded/index.ts'
 export { ordersErrors } from './errors.ts'
+export { type ArgumentKind, assertFields, assertTypeOf, fieldsOf, isReturned } from './fields.ts'
 export { Orders, type ReadOptions, type StreamOptions } from './orders.ts'
 export { type InstrumentRules, parseRuleSet, problemOf, type RuleSet, ruleNames } from './rules.ts'
 export { type OrdersOptions, type OrdersService, type OrdersStats, ordersService } from './service.ts'

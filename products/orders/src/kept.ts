@@ -17,13 +17,24 @@ import {
   orderOf,
   readExecution,
   sequenceOf,
+  timeOf,
 } from './chunks.ts'
 import type { TextInput } from './draft.ts'
 import { asUnreadable, ordersErrors } from './errors.ts'
-import { orderKey, tradeKey, userKey } from './index/keys.ts'
+import { executionsKey, orderKey, tradeKey, userKey } from './index/keys.ts'
 import type { Instrument } from './instruments.ts'
-import { clientOrderIdOf, hasClientOrderId, hasUser, idOf, isFinished, readOrder, sideOf, userOf } from './record.ts'
-import { keysFrom, numberInKey } from './schema.ts'
+import {
+  clientOrderIdOf,
+  hasClientOrderId,
+  hasUser,
+  idOf,
+  isFinished,
+  readOrder,
+  sideOf,
+  stateOf,
+  userOf,
+} from './record.ts'
+import { keysFrom, keyspaces, numberInKey } from './schema.ts'
 import type { Execution, Order } from './types.ts'
 import { chunkOf } from './v1.ts'
 
@@ -40,13 +51,27 @@ export interface KeptEvent {
 }
 
 /** The part of an archived order that remains in the store. */
-export interface Archived extends Pick<Order, 'id' | 'user' | 'clientOrderId'> {
+export interface Archived extends Pick<Order, 'id' | 'user' | 'clientOrderId' | 'side' | 'state'> {
   readonly batch: number
+}
+
+/** A finished order or an execution, with the sequence number and, unless only the archive has it, the time of its event. */
+export interface Timed<Value = Order | Archived | Execution> {
+  readonly sequence: number
+  readonly time: number | undefined
+  readonly value: Value
+}
+
+/** A page of entries, newest first. `next` is the `before` of the next page. */
+interface Entries<Value> {
+  readonly entries: Timed<Value>[]
+  readonly next: number | undefined
 }
 
 export function finishedOrderOf({ view, order, batch }: KeptEvent, instrument: string): Order | Archived {
   if (batch === 0) return readOrder(view, order, instrument)
-  return { batch, id: idOf(view, order), user: userOf(view, order), clientOrderId: clientOrderIdOf(view, order) }
+  const names = { user: userOf(view, order), clientOrderId: clientOrderIdOf(view, order) }
+  return { batch, id: idOf(view, order), ...names, side: sideOf(view, order), state: stateOf(view, order) }
 }
 
 type Match = (view: DataView, order: number, event: number) => boolean
@@ -93,24 +118,62 @@ export class KeptEvents {
   }
 
   /** Returns a page of the user's orders that finished before sequence number `before`, newest first. */
-  history(
+  history(instrument: Instrument, user: TextInput, before: number, limit: number): Entries<Order | Archived> {
+    const key = userKey(instrument.seed, user.view, 0, user.length)
+    const matches: Match = (view, order) => hasUser(view, order, user) && isFinished(view, order)
+    return this.#page(instrument, { key, before, limit }, matches, (kept) => finishedOrderOf(kept, instrument.name))
+  }
+
+  /** Like `history`, for the user's executions. Throws `orders.indexing` until the index lists them all. */
+  trades(instrument: Instrument, user: TextInput, before: number, limit: number): Entries<Execution> {
+    const { name, index, seed } = instrument
+    if (!index.listsExecutions) throw ordersErrors.indexing({ instrument: name })
+    const key = executionsKey(userKey(seed, user.view, 0, user.length))
+    const matches: Match = (view, order, event) => hasUser(view, order, user) && isExecution(view, event)
+    return this.#page(instrument, { key, before, limit }, matches, ({ view, event }) =>
+      readExecution(view, event, name),
+    )
+  }
+
+  /**
+   * Visits the events of about `bytesMax` bytes of chunks, from the one that holds the kept events after `after`.
+   * Returns the sequence number up to which it has visited all kept events.
+   */
+  scan(
     instrument: Instrument,
-    user: TextInput,
-    before: number,
-    limit: number,
-  ): { orders: (Order | Archived)[]; next: number | undefined } {
-    const sequences = this.#sequences(instrument, userKey(instrument.seed, user.view, 0, user.length), limit, before)
-    const matches: Match = (view, order, event) =>
-      hasUser(view, order, user) && isFinished(view, order) && sequenceOf(view, event) < before
-    const orders: (Order | Archived)[] = []
+    after: number,
+    bytesMax: number,
+    visit: (view: DataView, event: number) => void,
+  ): number {
+    const { archived, outboxed, sequence } = instrument.counters
+    const keyspace = instrument.keyspaceOf(after + 1)
+    for (const record of this.#book.owner.range(keyspace, keysFrom(instrument.number, after + 1))) {
+      const view = chunkOf(record, keyspace, instrument)
+      for (let event = firstEvent; event < view.byteLength; event = endOf(view, event)) visit(view, event)
+      bytesMax -= view.byteLength
+      if (bytesMax <= 0) return numberInKey(record)
+    }
+    return keyspace === keyspaces.receipts ? archived : keyspace === keyspaces.outbox ? outboxed : sequence
+  }
+
+  #page<Value>(
+    instrument: Instrument,
+    { key, before, limit }: { key: number; before: number; limit: number },
+    matches: Match,
+    read: (kept: KeptEvent) => Value,
+  ): Entries<Value> {
+    const sequences = this.#sequences(instrument, key, limit, before)
+    const isListed: Match = (view, order, event) => sequenceOf(view, event) < before && matches(view, order, event)
+    const entries: Timed<Value>[] = []
     let last = before
-    for (const events of this.#matchesByChunk(instrument, sequences, matches)) {
+    for (const events of this.#matchesByChunk(instrument, sequences, isListed)) {
       for (const kept of events.reverse()) {
         last = sequenceOf(kept.view, kept.event)
-        if (orders.push(finishedOrderOf(kept, instrument.name)) === limit) return { orders, next: last }
+        entries.push({ sequence: last, time: timeOf(kept.view, kept.event), value: read(kept) })
+        if (entries.length === limit) return { entries, next: last }
       }
     }
-    return { orders, next: sequences.length === limit ? Math.min(last, sequences.at(-1)!) : undefined }
+    return { entries, next: sequences.length === limit ? Math.min(last, sequences.at(-1)!) : undefined }
   }
 
   #byClientId(instrument: Instrument, key: number, user: TextInput, clientOrderId: TextInput): KeptEvent | undefined {

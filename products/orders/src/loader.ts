@@ -94,6 +94,7 @@ export class Loader {
     const { store, role, router } = this.#shard
     this.book = new Book(store.owner, this.#rules, { loadsOrders: false })
     this.book.isUpgraded = () => router.clusterVersion >= clusterVersions.second
+    this.book.writesV3 = () => router.clusterVersion >= clusterVersions.third
     this.#isWhole = false
     // A follower's store changes during the load, so it reads from a snapshot.
     const snapshot = role === 'follower' ? store.snapshot({ name: 'orders' }) : undefined

@@ -9,7 +9,32 @@ export const users = ['ann', 'bob', 'çem'.repeat(20)]
 export const names = ['A', 'b/c']
 /** The quantities of `b/c` lie on both sides of 2^53, and its prices on both sides of 0. */
 const lots: Record<string, bigint> = { A: 1n, 'b/c': 2n * 10n ** 15n }
-export const rulesOf = (name: string, tick = '1') => ({ tick, lot: String(lots[name]), priceMin: '-20' })
+const firstRules = { tick: 1, lot: 1, priceMin: -20, priceMax: 20, quantityMin: 1, quantityMax: 20, notionalMax: 400 }
+type PlainRules = typeof firstRules
+
+export function rulesOf(name: string, rules: PlainRules = firstRules) {
+  const text = (rule: keyof PlainRules) =>
+    /^(tick|price)/.test(rule) ? `${rules[rule]}` : quantityText(name, rules[rule])
+  return Object.fromEntries(Object.keys(rules).map((rule) => [rule, text(rule as 'lot')])) as Record<
+    keyof PlainRules,
+    string
+  >
+}
+
+export function randomRules(random: Random): PlainRules {
+  const changes = {
+    tick: [0.001, 0.5, 2],
+    lot: [2, 3],
+    priceMin: [-3],
+    priceMax: [4],
+    quantityMin: [3],
+    quantityMax: [4],
+    notionalMax: [20],
+  }
+  const changed = Object.entries(changes).filter(([rule]) => random.chance(rule === 'lot' ? 2 : 4))
+  return { ...firstRules, ...Object.fromEntries(changed.map(([rule, values]) => [rule, random.pick(values)])) }
+}
+
 export const quantityText = (instrument: string, count: number) => String(BigInt(count) * lots[instrument]!)
 
 interface Plain {
@@ -29,13 +54,17 @@ interface Plain {
   /** The sequence number of the order's last event. */
   sequence: number
   executions: string[]
+  /** A retention rule has removed it from the archive. */
+  isRemoved?: boolean
+  /** It was placed with an expiry, which no random command repeats. */
+  expires?: boolean
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: commands of every type, valid or not
 type Loose = Record<string, any>
 
 export const isOpen = ({ state }: Plain) => state === 'open' || state === 'partially_filled'
-const remainingOf = ({ quantity, filled }: Plain) => quantity - filled
+export const remainingOf = ({ quantity, filled }: Plain) => quantity - filled
 const isWithinLimit = (order: Plain, price: number) =>
   order.side === 'buy' ? price <= order.price : price >= order.price
 
@@ -44,6 +73,7 @@ export class Model {
   events = new Map<string, [number, number][]>(names.map((name) => [name, []]))
   trades: Loose[] = []
   halted = new Set<string>()
+  rules = new Map(names.map((name) => [name, firstRules]))
 
   /** Runs a command, and returns the order's id or the error code. */
   run(command: Loose): number | string {
@@ -60,11 +90,14 @@ export class Model {
     if (command.version !== undefined && command.version !== order.version) return 'stale_version'
     if (this.halted.has(instrument) && (type === 'amend' || type === 'fill')) return 'halted'
     if (type === 'amend') {
+      const broken = this.#brokenRule(instrument, price, quantity)
+      if (broken !== undefined) return broken
       if (quantity <= order.filled) return 'below_filled'
       if (price !== order.price || quantity > order.quantity) order.priority = this.events.get(instrument)!.length + 1
       Object.assign(order, { price, quantity })
     } else if (type === 'cancel' || type === 'expire') order.state = type === 'cancel' ? 'cancelled' : 'expired'
     else if (quantity > remainingOf(order)) return 'overfill'
+    else if (!this.#takesLots([order], quantity)) return 'off_lot'
     else if (type === 'fill') return this.#fill(order, { price: order.price, quantity })
     else if (quantity === remainingOf(order)) order.state = 'cancelled'
     else order.quantity -= quantity
@@ -73,8 +106,11 @@ export class Model {
 
   #place({ instrument, user, clientOrderId, side, price, quantity, data }: Loose, earlier: Plain | undefined) {
     const placed = { side, price, quantity, data }
+    if (earlier?.expires) return 'client_id_reused'
     if (earlier) return JSON.stringify(earlier.placed) === JSON.stringify(placed) ? earlier.id : 'client_id_reused'
     if (this.halted.has(instrument)) return 'halted'
+    const broken = this.#brokenRule(instrument, price, quantity)
+    if (broken !== undefined) return broken
     const id = this.events.get(instrument)!.length + 1
     const progress = { state: 'open', filled: 0, version: 0, priority: id, sequence: id, executions: [] }
     this.orders.push({ instrument, id, user, clientOrderId, ...placed, placed, ...progress })
@@ -90,11 +126,33 @@ export class Model {
     if (!both.every((order) => order && isOpen(order))) return 'not open'
     for (const order of both) {
       if (quantity > remainingOf(order)) return 'overfill'
+      if (!this.#takesLots(both, quantity)) return 'off_lot'
       if (!isWithinLimit(order, price)) return 'fill_price'
     }
     for (const order of both) this.#fill(order, trade)
     this.trades.push(trade)
     return buyId
+  }
+
+  #brokenRule(instrument: string, price: number, quantity: number): string | undefined {
+    const rules = this.rules.get(instrument)!
+    if (rules.tick > 1 && price % rules.tick !== 0) return 'off_tick'
+    if (price < rules.priceMin || price > rules.priceMax) return 'price_band'
+    if (quantity % rules.lot !== 0) return 'off_lot'
+    if (quantity < rules.quantityMin || quantity > rules.quantityMax) return 'quantity_limit'
+    return Math.abs(price) * quantity > rules.notionalMax ? 'notional_limit' : undefined
+  }
+
+  #takesLots(orders: Plain[], quantity: number): boolean {
+    const { lot } = this.rules.get(orders[0]!.instrument)!
+    return [quantity, ...orders.map((order) => remainingOf(order) - quantity)].some((count) => count % lot === 0)
+  }
+
+  /** Forgets the finished orders and all executions, as pruning does once they are archived. */
+  prune(): void {
+    this.orders = this.orders.filter(isOpen)
+    for (const order of this.orders) order.executions = []
+    this.trades = []
   }
 
   #fill(order: Plain, { price, quantity, tradeId }: Loose): number {

@@ -9,6 +9,7 @@ import { depthChanges } from './depth-changes.ts'
 import { ordersErrors, withIndex } from './errors.ts'
 import { assertFields, assertTypeOf } from './fields.ts'
 import { slotOfInstrument } from './instruments.ts'
+import { type Listing, listPage } from './listings.ts'
 import { assertInstrumentName, type InstrumentRules } from './rules.ts'
 import { type OrdersRequest, type Settlement, serviceName } from './service.ts'
 import {
@@ -24,6 +25,9 @@ import {
   type ExecuteOptions,
   type Execution,
   type ExecutionQuery,
+  type ExecutionPage,
+  type ListQuery,
+  type OrderPage,
   type Fill,
   type InstrumentInfo,
   limits,
@@ -178,6 +182,40 @@ export class Orders {
     return this.#call(query?.instrument, { kind: 'orderHistory', query }, reading(options))
   }
 
+  /**
+   * A page of a user's open orders in all instruments, the last to be placed first. `from` and `to` refer to `createdAt`.
+   *
+   * @example
+   * const { orders: newest, next } = await orders.listOpen({ user: 'ann', limit: 20 })
+   */
+  async listOpen(query: ListQuery, options?: ReadOptions): Promise<OrderPage> {
+    const { values, next } = await this.#list<Order>('open', query, options)
+    return { orders: values, next }
+  }
+
+  /**
+   * A page of a user's finished orders in all instruments, archived or not, the last to finish first. `from` and `to`
+   * refer to `updatedAt`. Orders that the archive no longer has are left out.
+   *
+   * @example
+   * const today = await orders.listFinished({ user: 'ann', from: new Date().setUTCHours(0, 0, 0, 0) })
+   */
+  async listFinished(query: ListQuery, options?: ReadOptions): Promise<OrderPage> {
+    const { values, next } = await this.#list<Order>('finished', query, options)
+    return { orders: values, next }
+  }
+
+  /**
+   * A page of the executions of a user's orders in all instruments, newest first. `from` and `to` refer to `executedAt`.
+   *
+   * @example
+   * const older = await orders.listTrades({ user: 'ann', cursor: page.next })
+   */
+  async listTrades(query: ListQuery, options?: ReadOptions): Promise<ExecutionPage> {
+    const { values, next } = await this.#list<Execution>('trades', query, options)
+    return { executions: values, next }
+  }
+
   /** A page of an order's executions, oldest first. Fails with `orders.not_found`. */
   async executions(query: ExecutionQuery, options?: ReadOptions): Promise<Execution[]> {
     assertFields(query, 'executions')
@@ -302,8 +340,14 @@ export class Orders {
     })
   }
 
-  #assertUpgraded(what: string): void {
-    if (this.#router.clusterVersion < clusterVersions.second) throw needsUpgrade(what)
+  #assertUpgraded(what: string, version: number = clusterVersions.second): void {
+    if (this.#router.clusterVersion < version) throw needsUpgrade(what, version)
+  }
+
+  #list<Value>(listing: Listing, query: ListQuery, options?: ReadOptions): ReturnType<typeof listPage<Value>> {
+    assertFields(query, 'list')
+    this.#assertUpgraded('a list by time', clusterVersions.third)
+    return listPage<Value>(listing, query, (request) => this.#callSome(request.instrument, request, reading(options)))
   }
 
   async #setHalted(instrument: string, isHalted: boolean): Promise<void> {

@@ -52,9 +52,9 @@ export interface Span {
 const receiptsBytesMin = 32 * KiB
 /**
  * New receipts are appended to a stored chunk only if it is at most this large. That leaves room for the receipts of
- * one more chunk of events, which take up to 400 times 148 bytes in format version 1.
+ * one more chunk of events, which take up to 400 times 156 bytes if it has format version 1.
  */
-const continuedBytesMax = 6 * KiB
+const continuedBytesMax = 3 * KiB
 const retireStepBytes = 256 * KiB
 let scratch = new Uint8Array(0)
 
@@ -151,6 +151,7 @@ export class Outbox {
     let end = writeBatchMarker(receipts, this.#continueReceipts(instrument), confirmed)
     let bytes = 0
     let isEmpty = true
+    const isTimed = this.#book.writesV3()
     for (const { keyspace, record } of this.#unarchived(instrument, after, confirmed)) {
       const chunk = chunkOf(record, keyspace, instrument)
       const { byteLength } = chunk
@@ -163,7 +164,7 @@ export class Outbox {
       for (let event = firstEvent; event < byteLength; event = endOf(chunk, event)) {
         if (!isKept(chunk, event)) continue
         isEmpty = false
-        end = writeReceipt(chunk, event, receipts, end)
+        end = writeReceipt(chunk, event, receipts, end, isTimed)
         if (finishesOrder(chunk, event)) counters.finished--
         if (isExecution(chunk, event)) counters.executions--
       }

@@ -113,10 +113,16 @@ export function orderHistoryOf(
 ): { orders: (Order | Archived)[]; next: number | undefined } {
   const before = integerIn('before', query.before ?? u48Max, 1, u48Max)
   const limit = integerIn('limit', query.limit ?? 100, 1, limits.historyOrdersMax)
-  return book.kept.history(book.instruments.loaded(query.instrument), userOf(query.user), before, limit)
+  const { entries, next } = book.kept.history(
+    book.instruments.loaded(query.instrument),
+    userOf(query.user),
+    before,
+    limit,
+  )
+  return { orders: entries.map(({ value }) => value), next }
 }
 
-function userOf(user: unknown): TextInput {
+export function userOf(user: unknown): TextInput {
   draft.user.setString(user)
   assertText(draft.user)
   return draft.user

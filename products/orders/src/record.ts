@@ -69,6 +69,8 @@ export const idOf = (view: DataView, at: number): number => getU48(view, at + of
 export const versionOf = (view: DataView, at: number): number => view.getUint32(at + offsets.version, true)
 /** The sequence number of the event that gave the order its place in the queue at its price. */
 export const priorityOf = (view: DataView, at: number): number => getU48(view, at + offsets.priority)
+export const createdAtOf = (view: DataView, at: number): number => getU48(view, at + offsets.createdAt)
+export const updatedAtOf = (view: DataView, at: number): number => getU48(view, at + offsets.updatedAt)
 export const expiryOf = (view: DataView, at: number): number => getU48(view, at + offsets.expiresAt)
 export const sideOf = (view: DataView, at: number): Side => ((flagsOf(view, at) & sellFlag) === 0 ? 'buy' : 'sell')
 export const stateOf = (view: DataView, at: number): OrderState => states[flagsOf(view, at) >> stateShift]!
@@ -228,8 +230,8 @@ export function readOrder(view: DataView, at: number, instrument: string): Order
     filled: formatUnits(filled, quantityScale),
     remaining: isFinished(view, at) ? '0' : formatUnits(unfilled, quantityScale),
     version: versionOf(view, at),
-    createdAt: getU48(view, at + offsets.createdAt),
-    updatedAt: getU48(view, at + offsets.updatedAt),
+    createdAt: createdAtOf(view, at),
+    updatedAt: updatedAtOf(view, at),
     expiresAt: expiryOf(view, at),
   }
   const dataBytes = dataBytesOf(view, at)

@@ -2,8 +2,8 @@
  * The order service of one shard. The leader executes and archives; followers keep a copy in memory for eventual reads.
  */
 
-import { KiB, second } from '@orbitkv/base'
-import type { Call } from '@orbitkv/routing'
+import { KiB, OrbitError, second } from '@orbitkv/base'
+import { type Call, toPlainError } from '@orbitkv/routing'
 import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
@@ -11,12 +11,14 @@ import { Archiver, asArchiveError } from './archive/archiver.ts'
 import type { Book } from './book.ts'
 import { ObjectBatch } from './commands.ts'
 import { type EncodedRequest, runEncoded } from './encoded/run.ts'
-import { ordersErrors } from './errors.ts'
+import { asUnreadable, ordersErrors } from './errors.ts'
 import { EventWaiters } from './event-waiters.ts'
 import { readEvents } from './events.ts'
-import { Executor } from './executor.ts'
+import { Executor, type Settle } from './executor.ts'
 import { slotOfInstrument } from './instruments.ts'
 import type { Archived } from './kept.ts'
+import { IndexWriter } from './index/index-writer.ts'
+import { type ListRequest, type ListSource, listKept, listOpen, type Row } from './listings.ts'
 import { Loader } from './loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
 import { checkRules, entriesOf, type InstrumentRules, isInstrumentName, problemOf, type RuleSet } from './rules.ts'
@@ -31,6 +33,7 @@ import type {
   ExecutionQuery,
   InstrumentInfo,
   Order,
+  OrderChange,
   OrderFilter,
   OrderHistoryPage,
   OrderHistoryQuery,
@@ -38,12 +41,15 @@ import type {
   Result,
   SnapshotQuery,
 } from './types.ts'
-import { Upkeep } from './upkeep.ts'
+import { type Retention, Upkeep } from './upkeep.ts'
 
 export const serviceName = 'orders'
 
 /** The store must allow values of this size, to hold the largest event chunk, checkpoint part and index block. */
 const valueBytesNeeded = 64 * KiB
+/** A list reads about this many rows before it lets commands run. */
+const rowsPerTurn = 64
+const backfillStepsMax = 200
 
 export interface OrdersOptions {
   readonly instruments: RuleSet
@@ -53,10 +59,15 @@ export interface OrdersOptions {
   readonly archiveIntervalMs?: number | undefined
   /** The minimum number of recent events to keep for each instrument. Default: 10 million. */
   readonly eventsKept?: number | undefined
+  /**
+   * How long the store remembers an archived order or execution. Afterwards only the archive has it, and its client order
+   * id or trade id can be used again. Default: for ever.
+   */
+  readonly receiptsKeptMs?: number | undefined
 }
 
 /** A callback that runs inside an atomic batch's transaction. Only a caller on the shard's thread can pass one. */
-export type Settlement = (tx: Transaction, acks: readonly Ack[]) => unknown
+export type Settlement = (tx: Transaction, acks: readonly Ack[], changes: readonly OrderChange[]) => unknown
 
 interface ExecuteRequest {
   readonly kind: 'execute'
@@ -82,6 +93,8 @@ export type OrdersRequest =
   | { readonly kind: 'rules'; readonly instrument: string }
   | { readonly kind: 'configure'; readonly instrument: string; readonly rules: InstrumentRules | undefined }
   | { readonly kind: 'halt'; readonly instrument: string; readonly isHalted: boolean }
+  // This one needs cluster version 3.
+  | ListRequest
 
 export interface OrdersStats {
   readonly open: number
@@ -95,13 +108,13 @@ export interface OrdersStats {
   }
 }
 
-interface Settings {
+interface Settings extends Retention {
   readonly rules: ReadonlyMap<string, InstrumentRules>
   /** An error for each instrument whose configured rules are invalid. */
   readonly problems: readonly Error[]
   readonly archive: Archive | undefined
   readonly archiveIntervalMs: number
-  readonly eventsKept: number
+  readonly settle: Settle | undefined
   /**
    * Books saved across a change between leader and follower, so that a failover need not reload them. Only a book
    * without uncommitted state is saved.
@@ -112,24 +125,41 @@ interface Settings {
 /**
  * Defines the order service for a shard host. `valueBytesMax` is the stores' limit on value size. Throws
  * `orders.bad_config` for invalid options, but tolerates invalid rules as long as one instrument has valid ones.
+ * `settle` is for the embedded order store, whose only shard holds the caller's keys too.
  */
 export function ordersService(
   options: OrdersOptions,
   valueBytesMax: number = valueBytesNeeded,
+  settle?: Settle,
 ): ServiceDefinition<OrdersService> {
   if (valueBytesMax < valueBytesNeeded) {
     const problem = `valueBytesMax (store.value_bytes_max) must be at least ${valueBytesNeeded}, not ${valueBytesMax}`
     throw ordersErrors.bad_config({ problem })
   }
-  const { instruments, archive, archiveIntervalMs = 5 * second, eventsKept = 10_000_000 } = options ?? {}
-  for (const [name, value] of Object.entries({ archiveIntervalMs, eventsKept })) {
-    if (Number.isSafeInteger(value) && value > 0) continue
+  const {
+    instruments,
+    archive,
+    archiveIntervalMs = 5 * second,
+    eventsKept = 10_000_000,
+    receiptsKeptMs,
+  } = options ?? {}
+  for (const [name, value] of Object.entries({ archiveIntervalMs, eventsKept, receiptsKeptMs })) {
+    if (value === undefined || (Number.isSafeInteger(value) && value > 0)) continue
     throw ordersErrors.bad_config({ problem: `${name} must be a positive integer` })
   }
   const rules = new Map(entriesOf(instruments))
   const problems = [...rules].flatMap(([name, given]) => problemOf(name, given) ?? [])
   if (problems.length === rules.size) throw problems[0]
-  const settings = { rules, problems, archive, archiveIntervalMs, eventsKept, books: new WeakMap() }
+  const settings = {
+    rules,
+    problems,
+    archive,
+    archiveIntervalMs,
+    eventsKept,
+    receiptsKeptMs,
+    settle,
+    books: new WeakMap(),
+  }
   return {
     name: serviceName,
     onFollowers: true,
@@ -186,7 +216,8 @@ export class OrdersService implements Service<OrdersRequest> {
     if (this.#executor === undefined) return
     this.#waiters.wakeOverdue((name) => this.#book.instruments.named(name).counters.sequence)
     this.#archiver?.tick()
-    this.#executor.expireDue()
+    const failure = this.#executor.expireDue()
+    if (failure !== undefined) this.#shard.reportError(failure)
     this.#upkeep!.tick()
   }
 
@@ -221,16 +252,16 @@ export class OrdersService implements Service<OrdersRequest> {
 
   #onCurrent(book: Book): void {
     const shard = this.#shard
-    const { archive, archiveIntervalMs, eventsKept, problems } = this.#settings
+    const { archive, archiveIntervalMs, problems, settle } = this.#settings
     if (shard.role === 'follower') return
-    const upkeep = new Upkeep(shard, book, eventsKept)
+    const upkeep = new Upkeep(shard, book, this.#settings)
     book.onEvents = (instrument) => {
       this.#eventCount += instrument.pending.length
       this.#waiters.notify(instrument.name, book.events.view, instrument.pending)
       upkeep.noteEvents(instrument)
     }
     this.#upkeep = upkeep
-    this.#executor = new Executor(book, () => upkeep.work())
+    this.#executor = new Executor(book, () => upkeep.work(), settle)
     this.#archiver = archive && new Archiver(shard, book, archive, archiveIntervalMs)
     for (const problem of problems) shard.reportError(problem)
   }
@@ -274,6 +305,8 @@ export class OrdersService implements Service<OrdersRequest> {
         return snapshotOf(book.instruments.loaded(request.query.instrument), request.query)
       case 'orderHistory':
         return this.#orderHistory(request.query)
+      case 'list':
+        return request.listing === 'open' ? listOpen(book, request) : this.#listKept(request)
       case 'executions':
         return executionsOf(book, request.query)
       case 'depth':
@@ -290,9 +323,23 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   #execute({ commands, atomic, settle }: ExecuteRequest): Result[] {
+    // Each command is settled in a transaction of its own, so that one refusal does not fail the others.
+    if (this.#settings.settle !== undefined && !atomic) return commands.map((command) => this.#executeAlone(command))
     const batch = new ObjectBatch(commands)
-    this.#executor!.run(batch, { atomic, alongside: settle && ((tx) => settle(tx, batch.results as Ack[])) })
+    const alongside = settle && ((tx: Transaction) => settle(tx, batch.results as Ack[], this.#book.changes()))
+    this.#executor!.run(batch, { atomic, alongside })
     return batch.results
+  }
+
+  #executeAlone(command: Command): Result {
+    const batch = new ObjectBatch([command])
+    try {
+      this.#executor!.run(batch)
+      return batch.results[0]!
+    } catch (error) {
+      if (error instanceof OrbitError) return { error: toPlainError(error) }
+      throw error
+    }
   }
 
   #configure(name: string, rules: InstrumentRules | undefined): void {
@@ -308,30 +355,51 @@ export class OrdersService implements Service<OrdersRequest> {
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
     const found = getOrder(this.#book, ref)
-    return found && (await this.#withArchived(ref.instrument, [found]))[0]
+    if (found === undefined || !('batch' in found)) return found
+    const order = await this.#findArchived(ref.instrument, found)
+    if (order === undefined) throw ordersErrors.archive_mismatch({ instrument: ref.instrument, id: found.id })
+    return order
   }
 
   async #orderHistory(query: OrderHistoryQuery): Promise<OrderHistoryPage> {
     const { orders, next } = orderHistoryOf(this.#book, query)
-    return { orders: await this.#withArchived(query.instrument, orders), next }
+    const found = orders.map((one) => ('batch' in one ? this.#findArchived(query.instrument, one) : one))
+    return { orders: (await Promise.all(found)).filter((order) => order !== undefined), next }
   }
 
-  /** Replaces the stubs of archived orders with the full orders from the archive. */
-  async #withArchived(instrument: string, known: readonly (Order | Archived)[]): Promise<Order[]> {
-    const receipts = known.filter((one) => 'batch' in one)
-    if (receipts.length === 0) return known as Order[]
+  /** Resolves to undefined if the archive no longer has the order. */
+  async #findArchived(instrument: string, receipt: Archived): Promise<Order | undefined> {
+    const { batch, id, side, state, user, clientOrderId } = receipt
     const { archive } = this.#settings
     if (archive === undefined) throw ordersErrors.archive_unavailable({ reason: 'none is configured' })
-    const finds = receipts.map(({ batch, id }) => archive.find({ instrument, batch, id }, this.#shard.signal))
-    const found = await Promise.all(finds).catch((error: unknown) => {
+    let order: Order | undefined
+    try {
+      order = await archive.find({ instrument, batch, id }, this.#shard.signal, { side, state })
+    } catch (error) {
       throw asArchiveError(error)
-    })
-    return known.map((one) => {
-      if (!('batch' in one)) return one
-      const order = found.shift()
-      if (order?.user === one.user && order.clientOrderId === one.clientOrderId) return order
-      throw ordersErrors.archive_mismatch({ instrument, id: one.id })
-    })
+    }
+    if (!order) return undefined
+    if (order.user === user && order.clientOrderId === clientOrderId) return order
+    throw ordersErrors.archive_mismatch({ instrument, id })
+  }
+
+  async #listKept(request: ListRequest): Promise<Row[]> {
+    const { clock, signal, store } = this.#shard
+    let turn = Promise.resolve()
+    let rowCount = 0
+    const read: ListSource['read'] = async (count, run) => {
+      rowCount += count
+      if (rowCount >= rowsPerTurn) [turn, rowCount] = [turn.then(() => clock.turn()), 0]
+      await turn
+      signal.throwIfAborted()
+      for (this.#follow(); this.#loader.pending !== undefined; this.#follow()) await this.#loader.pending
+      store.owner.beginTurn()
+      return run(this.#book)
+    }
+    // A leader indexes the trades of a small store of an earlier format at once, instead of failing the first list.
+    for (let step = 0; request.listing === 'trades' && this.#executor !== undefined && step < backfillStepsMax; step++)
+      if (!(await read(rowsPerTurn, (book) => backfillFor(book, request.instrument)))) break
+    return listKept({ read, find: (instrument, receipt) => this.#findArchived(instrument, receipt) }, request)
   }
 
   async #events(query: EventQuery, wait: boolean): Promise<EventPage> {
@@ -355,5 +423,17 @@ export class OrdersService implements Service<OrdersRequest> {
     const names = new Set(configured.filter((name) => this.#shard.owns(slotOfInstrument(name))))
     for (const { name } of instruments.stored()) names.add(name)
     return Array.from(names, (name) => instruments.named(name).describe())
+  }
+}
+
+/** Does one step of indexing old trades, in the named instrument or any. Returns false if none is left. */
+function backfillFor(book: Book, name: string | undefined): boolean {
+  const { instruments } = book
+  const all = name === undefined ? [...instruments.stored()] : [instruments.loaded(name)]
+  const behind = all.find((one) => !one.index.listsExecutions && !instruments.unloaded.has(one))
+  try {
+    return behind !== undefined && new IndexWriter(book, behind).backfill() > 0
+  } catch (error) {
+    throw asUnreadable(behind!.name, error)
   }
 }

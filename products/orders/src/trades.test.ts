@@ -225,6 +225,14 @@ test('orders at negative prices still trade after the rules stop allowing such p
   await assert.rejects(orders.fill({ ...BTC, id, price: '-2', quantity: '1' }), badRequest)
 })
 
+test('the largest orders still trade after the tick and the lot get finer', async (t) => {
+  const { orders } = await Embedded.open(t, { instruments: anyInstrument })
+  const terms = { price: `${2n ** 128n - 1n}`, quantity: `${2n ** 128n - 1n}` }
+  await orders.execute([placement('a', terms), placement('b', { ...terms, side: 'sell' })])
+  await orders.configure('BTC', { tick: '0.001', lot: '0.001' })
+  assert.equal((await orders.trade({ ...trade, ...terms })).state, 'filled')
+})
+
 test('a new rate limit applies at once to a user who keeps sending', async (t) => {
   const { orders } = await Embedded.open(t, { clock: new SimulatedClock() })
   for (const [ordersPerSecondMax, expected] of [

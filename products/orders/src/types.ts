@@ -225,6 +225,33 @@ export interface ExecutionQuery extends OrderRef {
   readonly limit?: number | undefined
 }
 
+/** Selects a user's orders or trades, newest first. */
+export interface ListQuery {
+  readonly user: string
+  /** Default: all instruments. */
+  readonly instrument?: string | undefined
+  /** The earliest time to include. */
+  readonly from?: number | undefined
+  /** The time at which the list ends, which is not included. */
+  readonly to?: number | undefined
+  /** The `next` of the previous page. */
+  readonly cursor?: string | undefined
+  /** Default: 100. Maximum: 1,000. */
+  readonly limit?: number | undefined
+}
+
+export interface OrderPage {
+  readonly orders: Order[]
+  /** Undefined after the last page. */
+  readonly next: string | undefined
+}
+
+export interface ExecutionPage {
+  readonly executions: Execution[]
+  /** Undefined after the last page. */
+  readonly next: string | undefined
+}
+
 export interface Level {
   readonly price: string
   readonly quantity: string
@@ -262,6 +289,13 @@ export interface OrderEvent {
   readonly quantity?: string
   /** Present if the event is a fill by a trade. */
   readonly tradeId?: string
+}
+
+/** An event, as a `settle` function sees it before it commits. */
+export interface OrderChange extends Omit<OrderEvent, 'order'> {
+  /** Undefined for a placement. */
+  readonly before: Order | undefined
+  readonly after: Order
 }
 
 export interface EventQuery {

@@ -1,5 +1,6 @@
 /**
- * Schedules a leader's background writes: checkpoints, index flushes and merges, and trimming of the event history.
+ * Schedules a leader's background writes: checkpoints, index flushes and merges, trimming of the event history, and
+ * pruning of receipts.
  *
  * Each event earns credit, measured in bytes of work. Before each batch of commands, the jobs run in short steps until
  * the credit is spent. Background work therefore keeps pace with any command rate, and no batch waits long. A failed
@@ -14,6 +15,7 @@ import { asUnreadable, isUnreadable } from './errors.ts'
 import { trimEvents } from './events.ts'
 import { flushEntries, flushEntriesMin, IndexWriter } from './index/index-writer.ts'
 import type { Instrument } from './instruments.ts'
+import { Pruner } from './pruning.ts'
 
 /**
  * This credit is enough for typical orders. With orders of the maximum size, trimming lags by a few percent until the
@@ -36,10 +38,15 @@ interface Job {
   retryAtMs: number
 }
 
+export interface Retention {
+  readonly eventsKept: number
+  readonly receiptsKeptMs: number | undefined
+}
+
 export class Upkeep {
   readonly #shard: Shard
   readonly #book: Book
-  readonly #eventsKept: number
+  readonly #retention: Retention
   readonly #jobs = new Map<Instrument, readonly Job[]>()
   /** The instruments that may have work to do, in round-robin order. */
   readonly #queue = new Set<Instrument>()
@@ -48,10 +55,10 @@ export class Upkeep {
   #reviewAtMs = 0
   #nowMs = 0
 
-  constructor(shard: Shard, book: Book, eventsKept: number) {
+  constructor(shard: Shard, book: Book, retention: Retention) {
     this.#shard = shard
     this.#book = book
-    this.#eventsKept = eventsKept
+    this.#retention = retention
   }
 
   noteEvents(instrument: Instrument): void {
@@ -111,8 +118,14 @@ export class Upkeep {
       if (bytes > 0) flushedAtMs = this.#nowMs
       return bytes
     }
-    const trim = (): number => trimEvents(this.#book, instrument, this.#eventsKept)
-    const jobs = [flush, () => index.merge(), () => checkpoint.step(), trim].map((step) => ({ step, retryAtMs: 0 }))
+    const { eventsKept, receiptsKeptMs } = this.#retention
+    const trim = (): number => trimEvents(this.#book, instrument, eventsKept)
+    const steps = [flush, () => index.backfill(), () => index.merge(), () => checkpoint.step(), trim]
+    if (receiptsKeptMs !== undefined) {
+      const pruner = new Pruner(this.#book, instrument, index, receiptsKeptMs)
+      steps.push(() => pruner.step())
+    }
+    const jobs = steps.map((step) => ({ step, retryAtMs: 0 }))
     this.#jobs.set(instrument, jobs)
     return jobs
   }

@@ -186,7 +186,7 @@ const getU53 = (view: DataView, at: number): number => view.getUint32(at, true) 
 
 // ---- writing
 
-export const needsUpgrade = (what: string): Error => ordersErrors.upgrade_pending({ what })
+export const needsUpgrade = (what: string, version = 2): Error => ordersErrors.upgrade_pending({ what, version })
 
 /**
  * Throws `orders.upgrade_pending` if format version 1 cannot hold the event. `levelTotal` is the total quantity that

@@ -74,6 +74,12 @@ function routesOf(options: CallOptions): Route[] {
     serve(methods.listOrderHistory, (session, { eventual, ...query }) =>
       session.orderHistory(query, reading(eventual)),
     ),
+    ...(['listOpen', 'listFinished'] as const).map((name) =>
+      serve(methods[name], (session, { eventual, ...query }) => session.list(name, query, reading(eventual))),
+    ),
+    serve(methods.listTrades, (session, { eventual, ...query }) =>
+      session.list('listTrades', query, reading(eventual)),
+    ),
     serve(methods.listExecutions, async (session, { eventual, ...query }) => ({
       executions: await session.executions(query, reading(eventual)),
     })),
@@ -82,6 +88,7 @@ function routesOf(options: CallOptions): Route[] {
       session.depth(instrument, levels, reading(eventual)),
     ),
     watch(methods.watchEvents, (session, query, signal) => session.pages(query, signal)),
+    serve(methods.listEvents, (session, query) => session.history(query)),
     watch(methods.watchDepth, (session, query, signal) => session.depthChanges(query, signal)),
     serve(methods.listInstruments, async (session, { eventual }) => ({
       instruments: await session.instruments(reading(eventual)),
@@ -92,6 +99,7 @@ function routesOf(options: CallOptions): Route[] {
     ),
     serve(methods.haltInstrument, (session, { instrument }) => session.halt(instrument).then(empty)),
     serve(methods.resumeInstrument, (session, { instrument }) => session.resume(instrument).then(empty)),
+    serve(methods.archiveNow, (session) => session.archiveNow().then(empty)),
   ]
 }
 

@@ -132,6 +132,19 @@ const orderQuery = {
   eventual: bool(5),
 }
 
+const listQuery = message({
+  instrument: optional(string(1)),
+  user: optional(string(2)),
+  from: optional(int53(3)),
+  to: optional(int53(4)),
+  cursor: optional(string(5)),
+  limit: optional(uint32(6)),
+  eventual: bool(7),
+})
+const eventQuery = message({ instrument: string(1), after: optional(int53(2)), user: optional(string(3)) })
+const eventPage = message({ events: repeated(nested(1, event)), sequence: int53(2) })
+const orderPage = message({ orders: repeated(nested(1, order)), next: optional(string(2)) })
+
 function method<Request, Response>(
   name: string,
   request: Message<Request>,
@@ -171,11 +184,8 @@ export const ordersMethods = {
     message({ eventual: bool(1) }),
     message({ instruments: repeated(nested(1, instrument)) }),
   ),
-  watchEvents: method(
-    'WatchEvents',
-    message({ instrument: string(1), after: optional(int53(2)), user: optional(string(3)) }),
-    message({ events: repeated(nested(1, event)), sequence: int53(2) }),
-  ),
+  watchEvents: method('WatchEvents', eventQuery, eventPage),
+  listEvents: method('ListEvents', eventQuery, eventPage),
   watchDepth: method('WatchDepth', message({ instrument: string(1), levels: optional(uint32(2)) }), depth),
   getSnapshot: method(
     'GetSnapshot',
@@ -198,6 +208,13 @@ export const ordersMethods = {
     message({ ...orderQuery, after: optional(int53(6)), limit: optional(uint32(7)) }),
     message({ executions: repeated(nested(1, execution)) }),
   ),
+  listOpen: method('ListOpen', listQuery, orderPage),
+  listFinished: method('ListFinished', listQuery, orderPage),
+  listTrades: method(
+    'ListTrades',
+    listQuery,
+    message({ executions: repeated(nested(1, execution)), next: optional(string(2)) }),
+  ),
   getRules: method('GetRules', named, rules),
   configureInstrument: method(
     'ConfigureInstrument',
@@ -206,6 +223,7 @@ export const ordersMethods = {
   ),
   haltInstrument: method('HaltInstrument', named, empty),
   resumeInstrument: method('ResumeInstrument', named, empty),
+  archiveNow: method('ArchiveNow', empty, empty),
 }
 
 /** Refuses an unknown field at any depth: it may be a term or filter of a newer client. Throws `orders.bad_request`. */

@@ -20,6 +20,7 @@ import {
   type ExecutionQuery,
   type InstrumentInfo,
   type InstrumentRules,
+  type ListQuery,
   type Order,
   type OrderFilter,
   type OrderHistoryPage,
@@ -116,6 +117,18 @@ export class Session {
     return this.#orders.orderHistory({ ...query, user: this.#userFor(query.user, false)! }, options)
   }
 
+  /** Runs one of the three lists of a user's orders and trades. */
+  list<Name extends 'listOpen' | 'listFinished' | 'listTrades'>(
+    name: Name,
+    query: Omit<ListQuery, 'user'> & Pick<OrderFilter, 'user'>,
+    options: ReadOptions,
+  ): ReturnType<Orders[Name]> {
+    this.#authorize('read', query.instrument)
+    return this.#orders[name]({ ...query, user: this.#userFor(query.user, false)! }, options) as ReturnType<
+      Orders[Name]
+    >
+  }
+
   executions(query: ExecutionQuery, options: ReadOptions): Promise<Execution[]> {
     this.#authorize('read', query.instrument)
     return this.#orders.executions({ ...query, user: this.#userFor(query.user, query.id !== undefined) }, options)
@@ -140,6 +153,11 @@ export class Session {
   instruments(options: ReadOptions): Promise<InstrumentInfo[]> {
     this.#authorize('read', undefined)
     return this.#orders.instruments(options)
+  }
+
+  history(query: EventQuery): Promise<EventPage> {
+    this.#authorize('read', query.instrument)
+    return this.#orders.history({ ...query, user: this.#userFor(query.user, true) })
   }
 
   /** The protocol servers end this stream, and that of `depthChanges`, if the caller's rights are revoked. */
@@ -170,6 +188,12 @@ export class Session {
 
   resume(instrument: string): Promise<void> {
     return this.#manage('resume', instrument, () => this.#orders.resume(instrument))
+  }
+
+  archiveNow(): Promise<void> {
+    this.#requireOperator('archive orders')
+    this.#authorize('write', undefined)
+    return this.#orders.archiveNow()
   }
 
   async #manage(action: string, instrument: string, change: () => Promise<unknown>): Promise<void> {

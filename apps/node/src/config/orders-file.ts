@@ -17,6 +17,7 @@ export interface OrdersFile {
   readonly instruments: RuleSet
   readonly operators: ReadonlySet<string>
   readonly eventsKept: number | undefined
+  readonly receiptsKeptMs: number | undefined
   readonly archiveIntervalMs: number | undefined
   readonly clickHouse: ClickHouseOptions | undefined
   readonly parquet: string | undefined
@@ -58,7 +59,7 @@ function ruleProblems(instruments: RuleSet): string[] {
 }
 
 function interpret(document: unknown): OrdersFile {
-  const top = tableOf(document, 'the file', ['instruments', 'operators', 'events_kept', 'archive'])
+  const top = tableOf(document, 'the file', ['instruments', 'operators', 'events_kept', 'receipts_kept', 'archive'])
   const { operators = ['default'], events_kept: eventsKept } = top
   if (!Array.isArray(operators) || operators.some((name) => typeof name !== 'string')) {
     throw new Error('operators must be a list of user names')
@@ -66,6 +67,9 @@ function interpret(document: unknown): OrdersFile {
   if (eventsKept !== undefined && !(Number.isSafeInteger(eventsKept) && (eventsKept as number) > 0)) {
     throw new Error('events_kept must be a positive integer')
   }
+  const receiptsKeptMs = top.receipts_kept === undefined ? undefined : parseDuration(String(top.receipts_kept)) || 0
+  if (receiptsKeptMs === 0 || typeof top.receipts_kept === 'number')
+    throw new Error('receipts_kept must be a duration such as "90d"')
   const entries = Object.entries(tableOf(top.instruments ?? {}, 'instruments')).map(([name, rules]) => {
     const given = Object.entries(tableOf(rules, `instruments.${name}`))
     return [name, Object.fromEntries(given.map(([key, value]) => [ruleByKey.get(key) ?? key, value]))]
@@ -76,6 +80,7 @@ function interpret(document: unknown): OrdersFile {
     instruments,
     operators: new Set(operators),
     eventsKept: eventsKept as number | undefined,
+    receiptsKeptMs,
     ...archiveOf(top.archive),
   }
 }

@@ -9,12 +9,14 @@
 
 /// <reference lib="es2024.collection" />
 
-import { assert } from '@orbitkv/base'
+import { assert, KiB } from '@orbitkv/base'
 import type { Book } from '../book.ts'
 import type { Instrument } from '../instruments.ts'
 import { deleteRange, keyOf, keyspaces, numberInKey, putValue } from '../schema.ts'
 import type { IndexManifest } from './kept-index.ts'
-import type { RecentEntries } from './recent.ts'
+import { isExecution, orderOf, sequenceOf } from '../chunks.ts'
+import { executionsKey, userKeyOf } from './keys.ts'
+import { RecentEntries } from './recent.ts'
 import { blockEntriesMax, entryBytes, type Run, RunCursor, RunWriter } from './run.ts'
 
 /**
@@ -31,6 +33,7 @@ export const flushEntriesMin = 768
 const listEntriesMax = 43_000
 const lagEventsMax = 16_384
 const mergeRuns = 4
+const backfillStepBytes = 512 * KiB
 /** Sorting an entry costs as much as copying this many bytes. */
 const sortBytesPerEntry = 64
 
@@ -58,20 +61,23 @@ export class IndexWriter {
 
   /** Flushes the in-memory entries to a run if there are at least `countMin`. Returns the cost in bytes. */
   flush(countMin: number): number {
-    const { names, others, manifest, recentCount } = this.#instrument.index
+    const { names, others, executions, manifest, recentCount } = this.#instrument.index
     if (recentCount < countMin) return 0
     const isAll = others.size <= listEntriesMax
     const indexed = isAll ? others.sequenceAt(others.size - 1) : this.#chunkEndBefore(others.sequenceAt(listEntriesMax))
     assert(others.countThrough(indexed) > 0, 'a run takes at least one chunk')
     const nameCount = names.countThrough(indexed)
     const otherCount = others.countThrough(indexed)
-    this.#write(() => {
+    const next = this.#advancedTo(indexed)
+    const executionCount = next.executionsIndexed === indexed ? executions.countThrough(indexed) : 0
+    this.write(() => {
       const writer = new RunWriter(this.#book.batch, this.#instrument.number, manifest.nextRun, nameCount)
       addSorted(names, nameCount, writer)
       addSorted(others, otherCount, writer)
-      return { ...manifest, indexed, runs: [...manifest.runs, writer.finish()], nextRun: manifest.nextRun + 1 }
+      addSorted(executions, executionCount, writer)
+      return { ...next, runs: [...manifest.runs, writer.finish()], nextRun: manifest.nextRun + 1 }
     })
-    return (nameCount + otherCount) * sortBytesPerEntry
+    return (nameCount + otherCount + executionCount) * sortBytesPerEntry
   }
 
   /**
@@ -82,8 +88,35 @@ export class IndexWriter {
     const { index, counters } = this.#instrument
     if (counters.sequence - index.manifest.indexed <= lagEventsMax) return 0
     if (index.recentCount > 0) return this.flush(1)
-    this.#write(() => ({ ...index.manifest, indexed: counters.sequence }))
+    this.write(() => this.#advancedTo(counters.sequence))
     return sortBytesPerEntry
+  }
+
+  /**
+   * Lists some executions by user that were indexed in an earlier storage format. Returns the cost in bytes: 0 if there
+   * is nothing to do.
+   */
+  backfill(): number {
+    const book = this.#book
+    const { index, number, seed, open } = this.#instrument
+    if (index.listsExecutions || !book.writesV3()) return 0
+    const { manifest } = index
+    const after = manifest.executionsIndexed ?? 0
+    const entries = new RecentEntries(open.rows.slabs)
+    const last = book.kept.scan(this.#instrument, after, backfillStepBytes, (view, event) => {
+      const sequence = sequenceOf(view, event)
+      if (isExecution(view, event) && sequence > after && sequence <= manifest.indexed)
+        entries.add(executionsKey(userKeyOf(seed, view, orderOf(view, event))), sequence)
+    })
+    this.write(() => {
+      const next = { ...manifest, executionsIndexed: Math.min(last, manifest.indexed) }
+      if (entries.size === 0) return next
+      const writer = new RunWriter(book.batch, number, manifest.nextRun, 0)
+      addSorted(entries, entries.size, writer)
+      return { ...next, runs: [...manifest.runs, writer.finish()], nextRun: manifest.nextRun + 1 }
+    })
+    entries.release()
+    return backfillStepBytes
   }
 
   /** Does a step of the smallest merge that is due. Returns the cost, in bytes: 0 if there is nothing to do. */
@@ -98,6 +131,11 @@ export class IndexWriter {
       this.#examined = undefined
       throw error
     }
+  }
+
+  #advancedTo(indexed: number): IndexManifest {
+    const { manifest, listsExecutions } = this.#instrument.index
+    return { ...manifest, indexed, ...(listsExecutions && this.#book.writesV3() && { executionsIndexed: indexed }) }
   }
 
   /**
@@ -125,7 +163,7 @@ export class IndexWriter {
       const cursors = inputs.map((run) => new RunCursor(run))
       const names = inputs.reduce((sum, { info }) => sum + info.names, 0)
       const running = Array.from(this.#merges.values(), (merge) => merge.number)
-      this.#write(() => {
+      this.write(() => {
         for (const abandoned of manifest.unfinished) if (!running.includes(abandoned)) this.#delete(abandoned)
         return { ...manifest, unfinished: [...running, number], nextRun: number + 1 }
       })
@@ -142,14 +180,16 @@ export class IndexWriter {
   #continue(tier: number): void {
     const { number, inputs, cursors, writer } = this.#merges.get(tier)!
     const { manifest } = this.#instrument.index
-    this.#write(() => {
-      if (copyBlock(cursors, writer)) return undefined
+    this.write(() => {
+      if (copyBlock(cursors, writer, manifest.pruned ?? 0)) return undefined
       this.#merges.delete(tier)
       const merged = writer.finish()
-      assert(merged.entries === inputs.reduce((sum, { info }) => sum + info.entries, 0), 'a merge keeps every entry')
+      const entries = inputs.reduce((sum, { info }) => sum + info.entries, 0)
+      assert(merged.entries === entries || manifest.pruned !== undefined, 'a merge drops only pruned entries')
       for (const { info } of inputs) this.#delete(info.number)
       const others = manifest.runs.filter((run) => !inputs.some(({ info }) => info.number === run.number))
-      return { ...manifest, runs: [...others, merged], unfinished: manifest.unfinished.filter((one) => one !== number) }
+      const runs = merged.entries === 0 ? others : [...others, merged]
+      return { ...manifest, runs, unfinished: manifest.unfinished.filter((one) => one !== number) }
     })
   }
 
@@ -159,7 +199,7 @@ export class IndexWriter {
   }
 
   /** Runs a transaction, and stores the new manifest if `change` returns one. */
-  #write(change: () => IndexManifest | undefined): void {
+  write(change: () => IndexManifest | undefined): void {
     const book = this.#book
     const instrument = this.#instrument
     const manifest = book.write(() => {
@@ -191,8 +231,11 @@ function addSorted(entries: RecentEntries, count: number, writer: RunWriter): vo
   }
 }
 
-/** Merges up to one block of entries from the cursors into the writer. Returns false once all cursors are exhausted. */
-function copyBlock(cursors: readonly RunCursor[], writer: RunWriter): boolean {
+/**
+ * Merges up to one block of entries from the cursors into the writer, without those of the events up to `pruned`.
+ * Returns false once all cursors are exhausted.
+ */
+function copyBlock(cursors: readonly RunCursor[], writer: RunWriter, pruned: number): boolean {
   for (let count = 0; count < blockEntriesMax; count++) {
     let first = cursors[0]!
     for (let i = 1; i < cursors.length; i++) {
@@ -200,7 +243,7 @@ function copyBlock(cursors: readonly RunCursor[], writer: RunWriter): boolean {
       if (other.key < first.key || (other.key === first.key && other.sequence > first.sequence)) first = other
     }
     if (first.key === Number.POSITIVE_INFINITY) return false
-    writer.add(first.key, first.sequence)
+    if (first.sequence > pruned) writer.add(first.key, first.sequence)
     first.advance()
   }
   return true

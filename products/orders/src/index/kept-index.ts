@@ -11,10 +11,10 @@
 
 import type { TableMemory } from '@orbitkv/records'
 import type { ShardOwner } from '@orbitkv/store'
-import { orderOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../chunks.ts'
+import { isExecution, orderOf, sequenceOf, tradeIdBytesOf, tradeIdStartOf } from '../chunks.ts'
 import { idOf, isFinished, sideOf } from '../record.ts'
 import { u48Max } from '../schema.ts'
-import { clientKeyOf, nameKeysEnd, orderKey, tradeKey, userKeyOf } from './keys.ts'
+import { clientKeyOf, executionsKey, nameKeysEnd, orderKey, tradeKey, userKeyOf } from './keys.ts'
 import { RecentEntries } from './recent.ts'
 import { Run, type RunInfo } from './run.ts'
 
@@ -25,6 +25,10 @@ export interface IndexManifest {
   /** The numbers of runs that a merge has begun to write. */
   readonly unfinished: readonly number[]
   readonly nextRun: number
+  /** The runs list the executions up to this event by user. It lags behind `indexed` in a store of an earlier format. */
+  readonly executionsIndexed?: number
+  /** The receipts up to this event have been deleted. */
+  readonly pruned?: number
 }
 
 export class KeptIndex {
@@ -36,18 +40,26 @@ export class KeptIndex {
    */
   readonly names: RecentEntries
   readonly others: RecentEntries
+  /** The in-memory entries that list executions by user. */
+  readonly executions: RecentEntries
   readonly #memory: TableMemory
   readonly #seed: number
 
   constructor(seed: number, memory: TableMemory) {
     this.names = new RecentEntries(memory)
     this.others = new RecentEntries(memory)
+    this.executions = new RecentEntries(memory)
     this.#memory = memory
     this.#seed = seed
   }
 
   get recentCount(): number {
     return this.names.size + this.others.size
+  }
+
+  /** Whether the index lists all executions by user. */
+  get listsExecutions(): boolean {
+    return (this.manifest.executionsIndexed ?? 0) === this.manifest.indexed
   }
 
   /** Adds the index entries for an execution or an event that finishes an order. */
@@ -59,8 +71,9 @@ export class KeptIndex {
     others.add(orderKey(idOf(view, order)), sequence)
     if (tradeIdBytes > 0 && sideOf(view, order) === 'buy')
       names.add(tradeKey(this.#seed, view, tradeIdStartOf(event), tradeIdBytes), sequence)
-    if (!isFinished(view, order)) return
     const user = userKeyOf(this.#seed, view, order)
+    if (isExecution(view, event)) this.executions.add(executionsKey(user), sequence)
+    if (!isFinished(view, order)) return
     others.add(user, sequence)
     names.add(clientKeyOf(user, view, order), sequence)
   }
@@ -69,6 +82,7 @@ export class KeptIndex {
   dropAfter(sequence: number): void {
     this.names.dropAfter(sequence)
     this.others.dropAfter(sequence)
+    this.executions.dropAfter(sequence)
   }
 
   /** Switches to a newly stored manifest, and drops the in-memory entries that its runs now cover. */
@@ -79,6 +93,7 @@ export class KeptIndex {
     if (manifest.indexed > this.manifest.indexed) {
       this.names.dropThrough(manifest.indexed)
       this.others.dropThrough(manifest.indexed)
+      this.executions.dropThrough(manifest.indexed)
     }
     this.manifest = manifest
   }
@@ -99,10 +114,14 @@ export class KeptIndex {
 
   /** Returns up to `countMax` of the key's sequence numbers below `before`, newest first. */
   sequences(key: number, countMax = Number.POSITIVE_INFINITY, before = u48Max): number[] {
-    let found = (key < nameKeysEnd ? this.names : this.others).sequences(key, before, countMax)
-    if (found.length === countMax) return found
-    for (const run of this.runs)
+    const recent = key < nameKeysEnd ? this.names : key < executionsKey(nameKeysEnd) ? this.others : this.executions
+    let found = recent.sequences(key, before, countMax)
+    for (const run of found.length === countMax ? [] : this.runs)
       if (key >= nameKeysEnd || run.mayContain(key)) found = found.concat(run.sequences(key, before, countMax))
-    return found.sort((a, b) => b - a).slice(0, countMax)
+    const { pruned = 0 } = this.manifest
+    return found
+      .filter((sequence) => sequence > pruned)
+      .sort((a, b) => b - a)
+      .slice(0, countMax)
   }
 }

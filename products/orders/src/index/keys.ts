@@ -33,6 +33,8 @@ export const userKey = (seed: number, view: DataView, start: number, bytes: numb
 export const tradeKey = (seed: number, view: DataView, start: number, bytes: number): number =>
   hashText(~seed >>> 0, view, start, bytes)
 export const orderKey = (id: number): number => 2 * nameKeysEnd + id
+/** The key of a user's executions, from that user's `userKey`. */
+export const executionsKey = (user: number): number => 2 * nameKeysEnd + user
 
 /**
  * `userKeyOf` and `clientKeyOf` compute the keys of an order record. The hash of a client order id is seeded with its

@@ -100,6 +100,11 @@ export class RecentEntries {
     if (this.#start > this.size) this.#resize(1.25 * before)
   }
 
+  /** Frees the hash table's memory. The list must not be used again. */
+  release(): void {
+    this.#memory.release(this.#heads)
+  }
+
   #bucketOf(hash: number): number {
     return (mix(hash, 0) << 1) & (this.#heads.length - 1)
   }

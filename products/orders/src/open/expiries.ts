@@ -15,9 +15,21 @@ export class Expiries {
     this.#rows = rows
   }
 
-  /** Returns the row with the earliest expiry if that time has passed, or 0 otherwise. */
-  due(nowMs: number): number {
-    return this.#heap.length > 1 && this.#timeOf(this.#heap[1]!) <= nowMs ? this.#heap[1]! : 0
+  /** Returns up to `countMax` of the rows whose time has passed, earliest first. */
+  due(nowMs: number, countMax: number): readonly number[] {
+    const heap = this.#heap
+    const rows: number[] = []
+    while (rows.length < countMax && heap.length > 1 && this.#timeOf(heap[1]!) <= nowMs) {
+      rows.push(heap[1]!)
+      this.remove(heap[1]!)
+    }
+    for (const row of rows) this.add(row)
+    return rows
+  }
+
+  /** Adds a row that may have been removed while its order stayed open. */
+  resume(row: number): void {
+    if (this.#rows.words[row + link.expiry] === 0) this.add(row)
   }
 
   add(row: number): void {
@@ -30,6 +42,7 @@ export class Expiries {
     if (position === 0) return
     const last = this.#heap.pop()!
     if (last !== row) this.#settle(last, position)
+    this.#rows.words[row + link.expiry] = 0
   }
 
   #timeOf(row: number): number {

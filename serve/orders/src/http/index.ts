@@ -5,10 +5,10 @@ import { type OrdersApi, Session } from '../session.ts'
 import { statuses } from '../statuses.ts'
 import { commandRoutes } from './commands.ts'
 import { marketRoutes, ruleRoutes } from './instruments.ts'
-import { orderRoutes } from './orders.ts'
+import { listRoutes, orderRoutes } from './orders.ts'
 
 export function ordersRoutes(api: OrdersApi): Route[] {
-  return [commandRoutes, orderRoutes, marketRoutes, ruleRoutes]
+  return [commandRoutes, orderRoutes, listRoutes, marketRoutes, ruleRoutes]
     .flatMap((routesFor) => routesFor((request) => new Session(api, request.caller)))
     .map((one) => ({ ...one, statuses }))
 }

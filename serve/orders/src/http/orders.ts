@@ -128,6 +128,38 @@ export function orderRoutes(sessionOf: SessionOf): Route[] {
   ]
 }
 
+export function listRoutes(sessionOf: SessionOf): Route[] {
+  const orders = v.object({ orders: v.array(order), next: maybe(text) })
+  const executions = v.object({ executions: v.array(execution), next: maybe(text) })
+  const lists = [
+    ['listOpen', '/v1/orders/open', 'listOpenOrders', 'open orders', orders],
+    ['listFinished', '/v1/orders/finished', 'listFinishedOrders', 'finished and archived orders', orders],
+    ['listTrades', '/v1/trades', 'listTrades', 'executions', executions],
+  ] as const
+  return lists.map(([list, path, name, what, reply]) =>
+    route({
+      method: 'GET',
+      path,
+      name,
+      summary: `List a user's ${what} in all instruments, newest first`,
+      query: v.strictObject({
+        consistency,
+        user: maybe(text),
+        instrument: maybe(text),
+        from: maybe(queryInteger()),
+        to: maybe(queryInteger()),
+        cursor: maybe(text),
+        limit: maybe(queryInteger(1, limits.historyOrdersMax)),
+      }),
+      reply: reply as v.GenericSchema<object>,
+      async handle(request) {
+        const { consistency, ...query } = request.query
+        return { json: await sessionOf(request).list(list, query, { consistency }) }
+      },
+    }),
+  )
+}
+
 /** The first event is always `progress`, as `orbitkv/client` expects. */
 async function* toServerEvents(
   pages: AsyncIterable<EventPage>,

@@ -1,0 +1,207 @@
+/**
+ * Lists a user's open orders, finished orders or trades across instruments, newest first.
+ *
+ * Within an instrument, time rises with the sequence number. A shard therefore finds the start of a page in each
+ * instrument by binary search, and merges the instruments from there. The caller merges the shards. A cursor is only a
+ * position in this order, so it survives failovers and splits.
+ *
+ * The archive is asked for the orders of the page, and for the times of receipts from before storage format 3.
+ */
+
+import type { Book } from './book.ts'
+import { badRequest, integerIn } from './checks.ts'
+import type { Archived, Timed } from './kept.ts'
+import { recordOf } from './open/rows.ts'
+import { holdingsOf, orderAt, userOf } from './queries.ts'
+import { createdAtOf, idOf } from './record.ts'
+import { u48Max } from './schema.ts'
+import { type Execution, type ListQuery, limits, type Order } from './types.ts'
+
+export type Listing = 'open' | 'finished' | 'trades'
+
+interface Position {
+  readonly time: number
+  readonly instrument: string
+  readonly sequence: number
+}
+
+/** `value` is undefined if the archive no longer has the order. */
+export interface Row<Value = Order | Execution | undefined> extends Position {
+  readonly value: Value
+}
+
+/** Asks a shard for its first `count` rows that follow `after` and are not older than `from`. */
+export interface ListRequest {
+  readonly kind: 'list'
+  readonly listing: Listing
+  readonly user: string
+  readonly instrument: string | undefined
+  readonly after: Position
+  readonly from: number
+  readonly count: number
+}
+
+export interface ListSource {
+  /** Runs `read` on the book once it is up to date. Other work may run first, in proportion to `rowCount`. */
+  read<Value>(rowCount: number, read: (book: Book) => Value): Promise<Value>
+  find(instrument: string, receipt: Archived): Promise<Order | undefined>
+}
+
+/** How often one page goes back to the shards to replace orders that the archive no longer has. */
+const roundsMax = 10
+const lastInstrument = '\x7f'
+
+function compare(a: Position, b: Position): number {
+  return (
+    b.time - a.time || (a.instrument === b.instrument ? b.sequence - a.sequence : a.instrument < b.instrument ? -1 : 1)
+  )
+}
+
+/** Builds a page from the replies of the shards. */
+export async function listPage<Value>(
+  listing: Listing,
+  query: ListQuery,
+  ask: (request: ListRequest) => Promise<Row[][]>,
+): Promise<{ values: Value[]; next: string | undefined }> {
+  const { user, instrument } = query ?? {}
+  userOf(user)
+  const limit = integerIn('limit', query.limit ?? 100, 1, limits.historyOrdersMax)
+  const from = integerIn('from', query.from ?? 0, 0, u48Max)
+  const end = { time: integerIn('to', query.to ?? u48Max, 0, u48Max), instrument: lastInstrument, sequence: 0 }
+  let after = query.cursor === undefined ? end : [end, parseCursor(query.cursor)].sort(compare)[1]!
+  const values: Value[] = []
+  for (let round = 0; round < roundsMax && values.length < limit; round++) {
+    // One row more than the page tells whether another page follows.
+    const count = (round === 0 ? limit : limits.historyOrdersMax) + 1
+    const rows = (await ask({ kind: 'list', listing, user, instrument, after, from, count })).flat().sort(compare)
+    let taken = 0
+    for (const { value, ...position } of rows.slice(0, count - 1)) {
+      if (values.length === limit) break
+      if (value !== undefined) values.push(value as Value)
+      after = position
+      taken++
+    }
+    if (taken === rows.length) return { values, next: undefined }
+  }
+  return { values, next: `${after.time}_${after.sequence}_${after.instrument}` }
+}
+
+function parseCursor(cursor: string): Position {
+  const [, time, sequence, instrument] = /^(\d{1,14})_(\d{1,14})_([!-~]{1,32})$/.exec(String(cursor)) ?? []
+  if (instrument === undefined) throw badRequest('cursor', 'the next of the previous page')
+  return { time: Number(time), instrument, sequence: Number(sequence) }
+}
+
+export function listOpen(book: Book, { user, instrument: name, after, from, count }: ListRequest): Row[] {
+  if (name === undefined) book.instruments.assertAllLoaded()
+  const found = holdingsOf(book, name, user).flatMap(({ instrument, rows }) => {
+    const { view } = instrument.open.rows
+    return rows().map((row) => ({
+      time: createdAtOf(view, recordOf(row)),
+      instrument: instrument.name,
+      sequence: idOf(view, recordOf(row)),
+      row,
+    }))
+  })
+  return found
+    .filter((one) => one.time >= from && compare(one, after) > 0)
+    .sort(compare)
+    .slice(0, count)
+    .map(({ row, ...position }) => ({ ...position, value: orderAt(book.instruments.loaded(position.instrument), row) }))
+}
+
+/** Lists the finished orders or the trades of one shard. */
+export async function listKept(source: ListSource, request: ListRequest): Promise<Row[]> {
+  const instruments = await source.read(1, ({ instruments }) => {
+    if (request.instrument !== undefined) return [instruments.loaded(request.instrument)]
+    instruments.assertAllLoaded()
+    return [...instruments.stored()]
+  })
+  const all = instruments.map(({ name }) => new Reader(source, request, name))
+  await Promise.all(all.map((reader) => reader.seek()))
+  const readers = all.filter(({ rows }) => rows.length > 0)
+  const page: Row<Timed['value']>[] = []
+  while (readers.length > 0) {
+    const newest = readers.reduce((a, b) => (compare(a.rows[0]!, b.rows[0]!) <= 0 ? a : b))
+    if (page.push(newest.rows.shift()!) === request.count) break
+    await newest.fill()
+    if (newest.rows.length === 0) readers.splice(readers.indexOf(newest), 1)
+  }
+  return Promise.all(
+    page.map(async ({ value, ...position }) => ({
+      ...position,
+      value: 'batch' in value ? await source.find(position.instrument, value) : value,
+    })),
+  )
+}
+
+/** Reads the rows of one instrument, in growing steps, since most instruments add little to a page. */
+class Reader {
+  rows: Row<Timed['value']>[] = []
+  readonly #source: ListSource
+  readonly #request: ListRequest
+  readonly #name: string
+  /** The unread rows have lower sequence numbers. Undefined if none is left. */
+  #before: number | undefined = u48Max
+  #step = 1
+
+  constructor(source: ListSource, request: ListRequest, name: string) {
+    this.#source = source
+    this.#request = request
+    this.#name = name
+  }
+
+  /**
+   * Finds the first row after the request's position. A row without a time counts as old, so the search may end too
+   * early, and `fill` skips the rest.
+   */
+  async seek(): Promise<void> {
+    const { after } = this.#request
+    let high = after.instrument === this.#name ? after.sequence : u48Max
+    const newest = await this.#read(high, 1, 0)
+    if (newest.rows.every((row) => compare(row, after) > 0)) return this.#accept(newest.rows, newest.next).fill()
+    high = newest.rows[0]!.sequence
+    for (let low = 0; low < high; ) {
+      const middle = Math.ceil((low + high) / 2)
+      const [row] = (await this.#read(middle, 1, low)).rows
+      if (row !== undefined && compare(row, after) <= 0) high = row.sequence
+      else low = middle
+    }
+    this.#before = high
+    return this.fill()
+  }
+
+  /** Reads until there is a row, or none is left. */
+  async fill(): Promise<void> {
+    while (this.rows.length === 0 && this.#before !== undefined) {
+      this.#step = Math.min(2 * this.#step, limits.historyOrdersMax)
+      const { rows, next } = await this.#read(this.#before, this.#step, 0)
+      this.#accept(rows, next)
+    }
+  }
+
+  #accept(rows: Reader['rows'], next: number | undefined): this {
+    const { after, from } = this.#request
+    this.rows = rows.filter((row) => row.time >= from && compare(row, after) > 0)
+    this.#before = rows.some(({ time }) => time < from) ? undefined : next
+    return this
+  }
+
+  /**
+   * Reads up to `count` rows before a sequence number. A row without a time is dropped if the archive has lost it, or
+   * if it lies below `low` and so is not worth a look-up.
+   */
+  async #read(before: number, count: number, low: number): Promise<{ rows: Reader['rows']; next: number | undefined }> {
+    const { listing, user } = this.#request
+    const instrument = this.#name
+    const { entries, next } = await this.#source.read(count, ({ kept, instruments }) =>
+      kept[listing === 'trades' ? 'trades' : 'history'](instruments.loaded(instrument), userOf(user), before, count),
+    )
+    const rows = entries.map(async ({ sequence, time, value }) => {
+      if (time !== undefined) return [{ time, instrument, sequence, value }]
+      const order = sequence < low ? undefined : await this.#source.find(instrument, value as Archived)
+      return order === undefined ? [] : [{ time: order.updatedAt, instrument, sequence, value: order }]
+    })
+    return { rows: (await Promise.all(rows)).flat(), next }
+  }
+}

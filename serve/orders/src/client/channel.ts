@@ -1,0 +1,211 @@
+/**
+ * The remote client's connection. It uses one node at a time, and moves to the next when that one fails.
+ *
+ * Invariant: a request that may have run is sent again only if running it twice does no harm.
+ */
+
+import type { ConnectionOptions } from 'node:tls'
+import { hasCode, messageOf, type Retry, second } from '@orbitkv/base'
+import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type Method, status } from '@orbitkv/grpc'
+import { assertFields, ordersErrors } from '@orbitkv/orders'
+import { fromPlainError, routingErrors } from '@orbitkv/routing'
+import { awaited, realClock as clock } from '@orbitkv/runtime'
+
+export interface ConnectOptions {
+  /** Default: the server's default user. */
+  readonly username?: string | undefined
+  readonly password?: string | undefined
+  /** For `https:` URLs, as in `tls.connect`. */
+  readonly tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'> | undefined
+  /** How long a call or an interrupted stream keeps trying, in milliseconds. Default: 30,000. */
+  readonly timeout?: number | undefined
+}
+
+/** A node answers within its own limit of 10 s, and sends an idle stream a message every few seconds. */
+const silenceMsMax = 15 * second
+const connectMsMax = 3 * second
+const backoffMsMax = 500
+
+export interface SendOptions {
+  /** Whether the request changes anything and, if so, whether it may be repeated. Default: `none`. */
+  readonly effect?: 'none' | 'idempotent' | 'once'
+  /** Called when an attempt may have taken effect. */
+  readonly onDoubt?: () => void
+  readonly silenceMs?: number
+  readonly signal?: AbortSignal | undefined
+}
+
+export class Channel {
+  readonly #urls: readonly string[]
+  readonly #options: ConnectOptions
+  readonly #timeoutMs: number
+  #connecting: Promise<GrpcClient> | undefined
+  #current: GrpcClient | undefined
+  /** The number of calls on each connection. One that is no longer current is closed after its last call. */
+  readonly #callCounts = new Map<GrpcClient, number>()
+  #connectCount = 0
+  #isClosed = false
+
+  constructor(urls: string | readonly string[], options: ConnectOptions) {
+    assertFields(options, 'connect')
+    this.#urls = [urls].flat()
+    this.#options = options
+    this.#timeoutMs = options.timeout ?? 30 * second
+    const isAddress = (url: string): boolean => URL.canParse(url) && /^https?:\/\/[^/@]+\/?$/.test(url)
+    if (this.#urls.length === 0 || !this.#urls.every(isAddress))
+      throw ordersErrors.bad_request({ field: 'each URL', expected: 'like http://127.0.0.1:7377, without a password' })
+    if (!(Number.isSafeInteger(this.#timeoutMs) && this.#timeoutMs > 0))
+      throw ordersErrors.bad_request({ field: 'timeout', expected: 'a positive number of milliseconds' })
+  }
+
+  /** Tries each node once. Fails with `orders.unreachable`. */
+  async open(): Promise<void> {
+    for (let left = this.#urls.length; this.#current === undefined; left--)
+      await this.#connection().catch((error: unknown) => (left > 1 ? undefined : Promise.reject(error)))
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const connection of this.#callCounts.keys()) connection.close()
+  }
+
+  /** Sends later calls to the next node. */
+  moveOn(from: GrpcClient | undefined = this.#current): void {
+    if (from === undefined || from !== this.#current) return
+    this.#connecting = this.#current = undefined
+    this.#count(from, 0)
+  }
+
+  async call<Request, Response>(
+    method: Method<Request, Response>,
+    request: Init<Request>,
+    options: SendOptions = {},
+  ): Promise<Response> {
+    let reply: Response | undefined
+    for await (const response of this.stream(method, () => request, options)) reply = response
+    return reply!
+  }
+
+  /** Yields the responses of a call. After a failure it sends `request()` again, which may resume where it stopped. */
+  async *stream<Request, Response>(
+    method: Method<Request, Response>,
+    request: () => Init<Request>,
+    { effect = 'none', onDoubt, silenceMs = silenceMsMax, signal }: SendOptions,
+  ): AsyncGenerator<Response> {
+    let [deadlineMs, failures, isInDoubt] = [clock.monotonic() + this.#timeoutMs, 0, false]
+    while (!signal?.aborted) {
+      let connection: GrpcClient | undefined
+      let stream: ClientStream<Request, Response> | undefined
+      try {
+        connection = await this.#connection()
+        this.#count(connection, 1)
+        stream = connection.stream(method, signal)
+        for await (const response of responsesOf(connection, stream, request(), silenceMs)) {
+          if (signal?.aborted) return
+          yield response
+          ;[deadlineMs, failures] = [Number.POSITIVE_INFINITY, 0]
+        }
+        return
+      } catch (thrown) {
+        if (signal?.aborted) return
+        if (this.#isClosed) throw ordersErrors.closed()
+        const isLost = thrown instanceof GrpcError && codeOf(thrown) === undefined
+        const goesOn = isTransient(thrown)
+        if (goesOn && connection !== undefined) this.moveOn(connection)
+        if (goesOn && effect !== 'none' && stream !== undefined)
+          isInDoubt ||= isLost || (thrown as GrpcError).status === status.deadlineExceeded
+        if (isInDoubt) onDoubt?.()
+        deadlineMs = Math.min(deadlineMs, clock.monotonic() + this.#timeoutMs)
+        if (!goesOn || (isInDoubt && effect === 'once') || clock.monotonic() >= deadlineMs) {
+          const reason = messageOf(thrown)
+          if (isInDoubt) throw routingErrors.outcome_unknown({ reason }, thrown)
+          throw isLost && goesOn ? ordersErrors.unreachable({ reason }, thrown) : toOrbitError(thrown)
+        }
+      } finally {
+        stream?.cancel()
+        if (connection !== undefined) this.#count(connection, -1)
+      }
+      await clock.sleep(Math.min(backoffMsMax, 5 * 2 ** failures++))
+    }
+  }
+
+  #connection(): Promise<GrpcClient> {
+    if (this.#isClosed) return Promise.reject(ordersErrors.closed())
+    this.#connecting ??= this.#connect(this.#urls[this.#connectCount++ % this.#urls.length]!)
+    return this.#connecting
+  }
+
+  /** Sends a probe first, so that a request to a node that is down is known not to have run. */
+  async #connect(url: string): Promise<GrpcClient> {
+    const { username, password, tls } = this.#options
+    const connection = new GrpcClient(url, tls)
+    const timer = clock.after(connectMsMax, () => connection.close(), awaited)
+    const failure = await connection.call(healthCheck, {}).then(
+      () => undefined,
+      (error: GrpcError) => (error.status === status.unimplemented ? undefined : error),
+    )
+    timer.cancel()
+    if (failure !== undefined || this.#isClosed) {
+      connection.close()
+      this.#connecting = undefined
+      throw ordersErrors.unreachable({ reason: `${url}: ${failure?.message}` }, failure)
+    }
+    if (username !== undefined || password !== undefined)
+      connection.metadata.authorization = `Basic ${Buffer.from(`${username ?? ''}:${password ?? ''}`).toString('base64')}`
+    this.#current = connection
+    this.#count(connection, 0)
+    return connection
+  }
+
+  #count(connection: GrpcClient, change: number): void {
+    const count = (this.#callCounts.get(connection) ?? 0) + change
+    this.#callCounts.set(connection, count)
+    if (count > 0 || connection === this.#current) return
+    this.#callCounts.delete(connection)
+    connection.close()
+  }
+}
+
+/** Sends the request, and closes the connection if the node stays silent while a response is awaited. */
+async function* responsesOf<Request, Response>(
+  connection: GrpcClient,
+  stream: ClientStream<Request, Response>,
+  request: Init<Request>,
+  silenceMs: number,
+): AsyncGenerator<Response> {
+  stream.send(request)
+  stream.end()
+  for (;;) {
+    const timer = clock.after(silenceMs, () => connection.close())
+    const { done, value } = await stream.responses.next().finally(() => timer.cancel())
+    if (done) return
+    yield value
+  }
+}
+
+/** The server starts the message of each of its own errors with the code. */
+const codeOf = (error: unknown): string | undefined =>
+  error instanceof GrpcError ? /^([a-z]+\.[a-z_]+): /.exec(error.message)?.[1] : undefined
+
+/** Whether the connection or the cluster failed. The order store's own errors reach the caller, as they do embedded. */
+function isTransient(error: unknown): boolean {
+  if (!(error instanceof GrpcError)) return hasCode(error, 'orders.unreachable')
+  const code = codeOf(error)
+  if (code === undefined) return error.status !== status.unimplemented && error.status !== status.resourceExhausted
+  return (
+    !code.startsWith('orders.') && (error.status === status.unavailable || error.status === status.deadlineExceeded)
+  )
+}
+
+function toOrbitError(error: unknown): unknown {
+  if (!(error instanceof GrpcError)) return error
+  const code = codeOf(error)
+  if (code === undefined && error.status === status.unimplemented)
+    return ordersErrors.upgrade_pending({ what: 'this call', version: 3 }, error)
+  if (code === undefined)
+    return ordersErrors.bad_request({ field: 'the request', expected: `smaller: ${error.message}` })
+  const specs: Record<string, { retry: Retry } | undefined> = code.startsWith('orders.') ? ordersErrors.specs : {}
+  const isBusy = error.status === status.unavailable || error.status === status.resourceExhausted
+  const retry = specs[code.slice('orders.'.length)]?.retry ?? (isBusy ? 'later' : 'no')
+  return fromPlainError({ code, retry, message: error.message.slice(code.length + 2) })
+}

@@ -1,0 +1,65 @@
+/** Converts the arguments and results of the embedded interface to and from the messages of orders.proto. */
+
+import type { Infer, Init, Message } from '@orbitkv/grpc'
+import {
+  type ArgumentKind,
+  assertFields,
+  type Command,
+  fieldsOf,
+  isReturned,
+  type OrderEvent,
+  ordersErrors,
+  type Result,
+} from '@orbitkv/orders'
+import { ordersMethods } from '../messages.ts'
+
+type Fields = Record<string, unknown>
+type Submit = typeof ordersMethods.submit
+
+/**
+ * The request for an argument, after the checks of the embedded store. A value that protobuf would change, such as a
+ * fractional id, is refused.
+ */
+export function requestOf<Request>(type: Message<Request>, kind: ArgumentKind, argument: unknown): Init<Request> {
+  assertFields(argument, kind)
+  const request: Fields = {}
+  for (const field of fieldsOf[kind]) request[field] = (argument as Fields | undefined)?.[field]
+  const changedIn = (fields: Fields): boolean => {
+    try {
+      const sent = type.create(fields as Init<Request>) as Fields
+      return Object.keys(fields).some((field) => field in sent && !isSame(fields[field], sent[field]))
+    } catch {
+      return true
+    }
+  }
+  if (!changedIn(request)) return request as Init<Request>
+  const field = Object.keys(request).find((one) => changedIn({ [one]: request[one] }))
+  throw ordersErrors.bad_request({ field, expected: 'a valid value of its type; amounts are decimal strings' })
+}
+
+function isSame(given: unknown, sent: unknown): boolean {
+  if (given === undefined || given === sent) return true
+  const isNested = typeof sent === 'object' && typeof given === 'object' && given !== null
+  return isNested && Object.entries(sent!).every(([field, value]) => (given as Fields)[field] === value)
+}
+
+export function commandOf(command: Command): Init<Infer<Submit['request']>> {
+  const request = requestOf(ordersMethods.submit.request, command?.type === 'trade' ? 'trade' : 'order', command)
+  // A returned order can be placed again. Its id and version are then ignored.
+  return request.type === 'place' && isReturned(command) ? { ...request, id: undefined, version: undefined } : request
+}
+
+/** Leaves out the absent fields of a message, as the embedded store does. */
+export function present<Value>(message: object | undefined): Value {
+  const value: Fields = {}
+  for (const field in message) if ((message as Fields)[field] !== undefined) value[field] = (message as Fields)[field]
+  return value as Value
+}
+
+export const resultOf = (result: Infer<Submit['response']>): Result =>
+  present(result.error === undefined ? result : { error: result.error })
+
+export function eventOf(event: Infer<typeof ordersMethods.watchEvents.response>['events'][number]): OrderEvent {
+  const { order, price, quantity } = event
+  return present({ ...event, order: present(order), price: price || undefined, quantity: quantity || undefined })
+}
