@@ -125,7 +125,7 @@ test('the chat and the assistant go on through a kill and a reload', { skip: mis
   await shows(assistant, '#lines p:not(.aside)', exchanges)
 
   await victim.start()
-  await cluster.untilSettled()
+  await cluster.untilHealthy()
   pauseModel()
   await write(assistant, 'Jam?')
   await shows(assistant, '#lines p', [...exchanges, 'ann Jam?', 'assistant You asked'])

@@ -164,7 +164,7 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
     'this.#obstacleTicks > obstacleTicks',
     'false',
   ],
-  'full-node-is-preferred': ['a leader with a full disk', 'src/supervisor.ts', 'this.#isFit(node)', 'true'],
+  'full-node-is-preferred': ['a leader with a full disk', 'src/supervisor.ts', 'sound.includes(node)', 'true'],
   'full-nodes-take-turns': [
     'most disks are full',
     'src/supervisor.ts',
@@ -174,8 +174,8 @@ export const brokenRecoveryGuards: Readonly<Record<string, readonly [drill: stri
   'obstacle-wins-elections': ['a leader that cannot call', 'core/epochs.ts', 'obstacle === undefined', 'true'],
   'inbound-links-are-not-checked': [
     'a leader that cannot be called',
-    'src/links.ts',
-    'link.status?.unreachable?.includes(this.#context.node)',
+    'link-probes.ts',
+    'unreachable.includes(this.#peers.name.node!)',
     'false',
   ],
   'coordinator-is-not-relayed': ['a node without the coordinator', 'src/relay.ts', 'others.length === 0', 'true'],

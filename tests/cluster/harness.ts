@@ -109,8 +109,7 @@ export class TestCluster {
     const options = Array.from({ length: this.#options.size ?? 3 }, (_, index) => nodeOptions(index))
     for (const each of options) await this.addNode(each)
     await Promise.all(this.nodes.map((node) => node.start()))
-    // Another release may prefer other leaders.
-    await (options[0].launcher === undefined ? this.untilSettled() : this.untilHealthy())
+    await this.untilHealthy()
     return this
   }
 
@@ -187,22 +186,6 @@ export class TestCluster {
       const logs = this.nodes.map(({ id, output }) => `${id}:\n${output.slice(-2000)}`)
       assert.equal(status.health, 'healthy', [JSON.stringify(status.shards), ...logs].join('\n'))
       return status
-    })
-  }
-
-  /**
-   * Also waits until each shard has its preferred leader. A healthy cluster hands a shard back a few seconds after a
-   * restart or a move, and a command or a write that meets that election may be refused.
-   */
-  async untilSettled(): Promise<void> {
-    const admin = await this.admin()
-    await eventually(async () => {
-      const { shards } = await this.untilHealthy()
-      assert.deepEqual(
-        shards.map(({ leader }) => leader),
-        shards.map(({ id }) => admin.plan.get(id)?.[0]),
-      )
-      return true
     })
   }
 

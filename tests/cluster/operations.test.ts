@@ -59,7 +59,7 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
   })
 
   await t.test('verify finds a damaged replica, which is then rebuilt', async () => {
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     const follower = (await cluster.leaderOf(0)) === n2 ? n3 : n2
     const path = globSync(`${follower.data}/cluster/replicas/0/store-*/log-00/*`).find((one) =>
       readFileSync(one).includes(seeded),
@@ -101,7 +101,7 @@ test('operating a cluster', { skip: missingEtcd }, async (t) => {
   })
 
   await t.test('a backup across several leaders restores into a new cluster', async () => {
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     assert.ok((await fetch(`${n2.url}/v1/kv/last`, { method: 'PUT', body: 'write' })).ok)
     await orbitOk(['backup', '--url', `redis://127.0.0.1:${n2.ports.redis}`])
     const restored = new TestCluster(t, { size: 1 })

@@ -75,7 +75,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     assert.deepEqual([...first, ...second, ...third], sorted.slice(0, 3))
     const { entries } = await snapshot.page({ limit: 1, cursor: firstPage.cursor })
     assert.equal(Buffer.from(entries[0].key).toString(), sorted[1])
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
   })
 
   await t.test('a leader with a wrong clock gives way until the clock is corrected', async () => {
@@ -102,7 +102,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     for (const { id } of cluster.nodes) setClock(id, 0)
     await statusShows(/^shard 0: its time is \d+ s ahead; run orbit cluster reset-time 0\n$/m)
     await eventually(() => runJson(schemas.clusterResetTime, 'reset-time', '0'))
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     await ask(n1, 'SET', 'token', 'x', 'EXAT', Math.floor((Date.now() + hour) / 1000))
     assert.equal(await ask(n2, 'GET', 'token'), 'x')
     await run(0, 'status', '--wait', '2m')
@@ -116,7 +116,7 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     etcdctl('--endpoints', cluster.etcd.urls[0], 'snapshot', 'save', snapshot)
     await run(0, 'split', '0')
     // An election that loses its coordinator leaves the shard without a leader until the recovery.
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     await ask(n1, 'ACL', 'SETUSER', 'ada')
     await etcd.wipe()
     etcdctl('snapshot', 'restore', snapshot, '--data-dir', etcd.data)

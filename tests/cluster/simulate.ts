@@ -1,10 +1,11 @@
 /**
  * Runs the drills and simulated seeds, and stops at the first failure.
  *
- *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --mixed] [--workers] [--keep-going]
+ *   npm run test:simulation -- [--first 1] [--seeds 5000] [--trace] [--break RULE] [--transactions | --sickness | --mixed] [--workers] [--keep-going]
  *
  * With --transactions the seeds run transactions across shards while shards split, and no drills. With --mixed every
- * second seed does. With --workers there are two shards, and each start of a node has one to three workers.
+ * second seed does. With --sickness some nodes stay sick, and the seeds assert progress; there are no drills either.
+ * With --workers there are two shards, and each start of a node has one to three workers.
  */
 
 import { parseArgs } from 'node:util'
@@ -16,6 +17,7 @@ const { values } = parseArgs({
     seeds: { type: 'string', default: '5000' },
     trace: { type: 'boolean' },
     transactions: { type: 'boolean' },
+    sickness: { type: 'boolean' },
     workers: { type: 'boolean' },
     mixed: { type: 'boolean' },
     'keep-going': { type: 'boolean' },
@@ -23,10 +25,10 @@ const { values } = parseArgs({
   },
 })
 if (values.break !== undefined) breakRule(values.break)
-const { randomRun, transactionRun } = await import('@orbitkv/simulation')
+const { randomRun, sicknessRun, transactionRun } = await import('@orbitkv/simulation')
 const { drills, runDrill } = await import('./drills.ts')
 
-for (const [name, drill] of Object.entries(values.transactions ? {} : drills)) {
+for (const [name, drill] of Object.entries(values.transactions || values.sickness ? {} : drills)) {
   for (const seed of [1, 2]) {
     await runDrill(drill, seed).catch((error: Error) => {
       console.log(`drill "${name}" failed: ${error.message}`)
@@ -53,12 +55,14 @@ const events = {
   patches: 'patched the log',
   cutTails: 'cut a torn',
   resignations: 'giving up leadership',
+  problems: 'has a problem',
 }
 const options = values.workers ? { shards: 2, workers: [1, 2, 2, 3] } : {}
 const totals: Record<string, number> = { operations: 0 }
 for (let seed = first; seed <= last; seed++) {
   const hasTransactions = values.transactions || (values.mixed && seed % 2 === 0)
-  const { trace, answered, failure } = await (hasTransactions ? transactionRun : randomRun)(seed, options)
+  const run = values.sickness ? sicknessRun : hasTransactions ? transactionRun : randomRun
+  const { trace, answered, failure } = await run(seed, options)
   if (values.trace) console.log(trace.join('\n'))
   if (failure !== undefined) {
     console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)

@@ -7,4 +7,6 @@ import { simulate } from './simulate-process.ts'
 
 test('the drills and 100 seeds pass', () => assert.match(simulate(), /^seeds 1 to 100 passed/m))
 
+test('each sickness is endured', () => assert.match(simulate('--sickness', '--seeds=8'), /^seeds 1 to 8 passed/m))
+
 test('a seed replays exactly', async () => assert.deepEqual(await randomRun(2), await randomRun(2)))

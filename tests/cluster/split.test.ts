@@ -74,7 +74,7 @@ test('rebalancing splits a shard under load and keeps every kind of key', { skip
   assert.equal((await redis.scanStream({ count: 20 }).toArray()).flat().length, keyCount)
   await eventually(async () => (await shardLoads(await cluster.admin())).every(({ isSwept }) => isSwept))
   assert.equal(await redis.dbsize(), keyCount)
-  await cluster.untilSettled()
+  await cluster.untilHealthy()
   assert.match((await cluster.command('split', '0', '--at', '16000')).stderr, /must begin at a slot from 1 to 4095/)
 })
 

@@ -162,7 +162,7 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
   })
 
   await t.test('a shard splits onto the other worker, and a backup covers all shards', async () => {
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     const split = await cluster.command('split', '1')
     assert.match(split.stdout, /split shard 1: .* to shard 4/, split.stderr)
     await cluster.untilHealthy()
@@ -189,7 +189,7 @@ test('a cluster whose nodes have two workers', { skip: missingEtcd }, async (t) 
   )
 
   await t.test('without a quorum, each worker serves eventual reads from the replicas of all', async () => {
-    await cluster.untilSettled()
+    await cluster.untilHealthy()
     const [readers, others] = [workerPorts.slice(2).map(redisAt), workerPorts.slice(2).map(redisAt)]
     await Promise.all([...readers.map((reader) => reader.readonly()), ...others.map((other) => other.ping())])
     await Promise.all([first.kill(), third.kill()])

@@ -23,6 +23,7 @@ export interface EtcdOptions {
 const callTimeoutMs = 2000
 /** A read is safe to repeat, so one pause of a sole member does not fail it. */
 const readAttemptsMin = 2
+const quotaError = 'database space exceeded'
 const accessErrors = /authentication failed|permission denied|user name is empty|authentication is not enabled/
 
 export async function connectEtcd(options: EtcdOptions): Promise<Coordinator> {
@@ -148,8 +149,10 @@ class EtcdCoordinator implements Coordinator {
             .finally(() => timer.cancel())
         })
       } catch (error) {
-        if (client === this.#client) this.#disconnect()
         reason = (error as Error).message
+        // Every member gives this answer, and the connection still serves reads and watches.
+        if (reason.includes(quotaError)) break
+        if (client === this.#client) this.#disconnect()
         if (accessErrors.test(reason)) throw coordinatorErrors.denied({ reason }, error)
       }
     }

@@ -54,8 +54,10 @@ export interface NodeRecord {
   readonly state: 'active' | 'draining' | 'removed'
   /** Counts the changes of `directory` and `state`. */
   readonly sequence?: number | undefined
-  /** It has been down long enough for its replicas to be replaced. */
+  /** It has been down, or unable to store anything, long enough for its replicas to be replaced. */
   readonly lost: boolean
+  /** When its last process started, and how many in a row had crashed before it. A clean stop removes this. */
+  readonly run?: { readonly startedAt: number; readonly crashes: number } | undefined
   readonly endpoints: { readonly peer: Address; readonly [name: string]: NodeEndpoint }
   /** Shards without slots that its services need. */
   readonly serviceShards: readonly number[]

@@ -29,6 +29,11 @@ export class BusySignal {
     this.#options = options
   }
 
+  /** Whether it has announced work since the last tick. */
+  get hasAnnounced(): boolean {
+    return this.#hasAnnounced
+  }
+
   tick(): void {
     const { clock, tickMs, peers } = this.#options
     this.#tickedAtMs = clock.monotonic()

@@ -1,8 +1,8 @@
 /**
  * Elections: take an epoch from the coordinator, fence a quorum, appoint the most advanced replica (rules 1 to 3).
  *
- * Any node may run one at any time without harm to safety. `needsElection` only keeps a node that is cut off from its
- * leader from deposing it again and again.
+ * Any node may run one at any time without harm to safety. `needsElection` only keeps a node that is sick, or cut
+ * off from its leader, from deposing it again and again.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -15,6 +15,7 @@ import {
   nodeOf,
   type ReplicaId,
   type ReplicaStatus,
+  votersOf,
 } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import { type ClusterClient, voterNodes } from './client.ts'
@@ -28,41 +29,71 @@ export interface ShardScope {
 
 const probeTicks = electionTicks / 4
 const fenceTicks = 2 * electionTicks
-/** How long a fenced quorum waits for the preferred leader, or for one without an obstacle. */
-const graceTicks = 3
+/** How long a fenced quorum waits for the preferred leader, or for one without an obstacle. It outlasts a vote's hold. */
+const graceTicks = electionTicks / 2
 
-/** Whether a quorum is reachable, has no leader and could elect one. Before the timeout, the leader must also be known to be gone. */
-export async function needsElection(scope: ShardScope, record: ShardRecord, hasTimedOut: boolean): Promise<boolean> {
-  const { client, shard, tickMs } = scope
+/** What the voters of a shard say of themselves. */
+export interface Poll {
+  /** Of those that answered in time. */
+  readonly statuses: readonly ReplicaStatus[]
+  /** The leader of the record refuses connections, or says that it does not lead. */
+  readonly isLeaderGone: boolean
+}
+
+/** Asks every voter. It waits for the record's leader only if the answers of the others are not `isEnough`. */
+export async function pollVoters(
+  { client, shard, tickMs }: ShardScope,
+  record: ShardRecord,
+  isEnough: (poll: Poll) => boolean = () => false,
+): Promise<Poll> {
+  const leader = record.leader && nodeOf(record.leader)
+  const awaited = new Set(voterNodes(record).filter((node) => node !== leader))
   const statuses: ReplicaStatus[] = []
-  let isLeaderGone = hasTimedOut
+  let isLeaderGone = false
   const probes = voterNodes(record).map(async (node) => {
-    const isLeader = record.leader !== undefined && nodeOf(record.leader) === node
     try {
       const status = await client.replicasOf(shard)(node, 'status')
       statuses.push(status)
-      isLeaderGone ||= isLeader && !status.hasLeader
+      isLeaderGone ||= node === leader && !status.hasLeader
     } catch (error) {
-      isLeaderGone ||= isLeader && hasCode((error as Error).cause, 'network.refused')
+      isLeaderGone ||= node === leader && hasCode((error as Error).cause, 'network.refused')
     }
+    awaited.delete(node)
   })
-  const isNeeded = (): boolean => {
-    const leaderless = statuses.filter(({ hasLeader, fence }) => !hasLeader || fence.epoch < record.epoch)
-    return (
-      isLeaderGone &&
-      isQuorum(
-        record,
-        leaderless.map(({ head }) => head.replica),
-      ) &&
-      electLeader(
-        record,
-        statuses.map(({ head }) => head),
-      ) !== undefined
-    )
-  }
-  await waitFor(client.clock, probes, probeTicks * tickMs, isNeeded)
-  const epoch = Math.max(0, ...statuses.map(({ fence }) => fence.epoch))
-  if (epoch <= record.epoch) return isNeeded()
+  const poll = (): Poll => ({ statuses: [...statuses], isLeaderGone })
+  await waitFor(client.clock, probes, probeTicks * tickMs, () => awaited.size === 0 && isEnough(poll()))
+  return poll()
+}
+
+/** The nodes of the voters that could lead and have no obstacle. */
+export function soundNodes(record: ShardRecord, statuses: readonly ReplicaStatus[]): string[] {
+  return statuses
+    .filter(({ head }) => votersOf(record).includes(head.replica) && (head.obstacle ?? head.damage) === undefined)
+    .map(({ head }) => nodeOf(head.replica))
+}
+
+/** The replicas that hear no leader in the record's epoch. */
+export function leaderless(record: ShardRecord, { statuses }: Poll): ReplicaStatus[] {
+  return statuses.filter(({ hasLeader, fence }) => !hasLeader || fence.epoch < record.epoch)
+}
+
+/**
+ * Whether a quorum has no leader and could elect one. Before the timeout, the leader must also be known to be gone.
+ * A replica with an obstacle may be the only one to miss its leader, so it counts only if no sound leader has answered.
+ */
+export function needsElection(record: ShardRecord, poll: Poll, hasTimedOut: boolean): boolean {
+  const heads = poll.statuses.map(({ head }) => head)
+  const hasSoundLeader = poll.statuses.some(
+    ({ followers, fence, head }) => followers && fence.epoch === record.epoch && head.obstacle === undefined,
+  )
+  const votes = leaderless(record, poll).flatMap(({ head }) => (hasSoundLeader && head.obstacle ? [] : head.replica))
+  return (hasTimedOut || poll.isLeaderGone) && isQuorum(record, votes) && electLeader(record, heads) !== undefined
+}
+
+/** Whether no voter is in a later epoch than the record. Throws `cluster.coordinator_stale` if the coordinator lacks that epoch. */
+export async function isCurrent({ client, shard }: ShardScope, record: ShardRecord, poll: Poll): Promise<boolean> {
+  const epoch = Math.max(0, ...poll.statuses.map(({ fence }) => fence.epoch))
+  if (epoch <= record.epoch) return true
   await client.metadata.refresh()
   if ((client.metadata.get('shards', shard)?.epoch ?? 0) < epoch)
     throw clusterErrors.coordinator_stale({ shard, epoch })

@@ -26,6 +26,7 @@ import { clusterVersionMax, clusterVersions, SlotMap } from '@orbitkv/routing'
 import type { Peer } from '@orbitkv/transport'
 import type { ClusterClient } from './client.ts'
 import { clusterErrors } from './errors.ts'
+import { nextRun } from './health/crashes.ts'
 import type { NodeOptions } from './options.ts'
 import { raiseVersion } from './version.ts'
 import type { Workers } from './workers.ts'
@@ -46,6 +47,8 @@ export class Membership {
   state: NodeState
   /** Whether the last renewal succeeded. */
   isConnected = false
+  /** Set while the node asks for its replicas to be replaced. The next renewal publishes it. */
+  isLost = false
   readonly renewalMs: number
   readonly #options: NodeOptions
   readonly #client: ClusterClient
@@ -56,6 +59,7 @@ export class Membership {
   readonly #downSinceMs = new Map<string, number>()
   #endpoints: NodeRecord['endpoints']
   #lease: string | undefined
+  #run: NodeRecord['run']
   #renewals = 0
   #isLeaving = false
   #isSaveQueued = false
@@ -106,6 +110,11 @@ export class Membership {
     return this.#lease
   }
 
+  /** How many processes in a row crashed before this one. Only worker 0 knows. */
+  get crashes(): number {
+    return this.#run?.crashes ?? 0
+  }
+
   /** The other nodes, in the order of their ids from this one on, but those that are up first. */
   neighbours(): Peer[] {
     const { node: self, cluster, nodes } = this.known
@@ -127,7 +136,7 @@ export class Membership {
   record(stored: NodeRecord | undefined): NodeRecord {
     const { nodeId: id, zone, serviceShards } = this.#options
     const { directory } = this.state
-    const own = { id, directory, zone, lost: false, endpoints: this.#endpoints, serviceShards }
+    const own = { id, directory, zone, lost: this.isLost, run: this.#run, endpoints: this.#endpoints, serviceShards }
     if (stored?.directory === directory) return { ...stored, ...own }
     return { ...stored, ...own, state: 'active', sequence: (stored?.sequence ?? 0) + 1 }
   }
@@ -226,12 +235,21 @@ export class Membership {
     return this.#lastSave
   }
 
-  async leave(): Promise<void> {
+  /** A stop that is not clean counts as a crash. */
+  async leave({ isClean }: { readonly isClean: boolean }): Promise<void> {
     const lease = this.#lease
     this.#isLeaving = true
     this.#lease = undefined
+    if (isClean) this.#run = undefined
+    if (lease === undefined) return
+    // A coordinator that refuses writes still revokes leases.
+    if (isClean) await this.#register().catch(this.#onError)
+    await this.#options.coordinator.revoke(lease)
+  }
+
+  /** Resolves once node.json is no longer being written. */
+  async close(): Promise<void> {
     await this.#lastSave
-    if (lease !== undefined) await this.#options.coordinator.revoke(lease)
   }
 
   async #tryJoin(): Promise<void> {
@@ -244,6 +262,7 @@ export class Membership {
     this.#bindTo(config.id)
     await this.#claimId()
     await this.#save()
+    this.#run ??= nextRun(metadata.get('nodes', this.state.node)?.run, this.#options.clock.now())
     await this.#register()
     // The last node to join or to be upgraded completes the version, and need not wait for the next renewal.
     await this.#raiseVersion()

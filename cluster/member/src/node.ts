@@ -28,14 +28,16 @@ import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
 import { ClusterClient, isNamedIn, voterNodes } from './client.ts'
-import { clockProblem, conditionMethod, conditionOf, mergeConditions, type NodeCondition } from './condition.ts'
+import { conditionMethod, mergeConditions, type NodeCondition, replicaConditions } from './condition.ts'
 import { mergeDescriptions, type NodeDescription } from './description.ts'
 import { waitFor } from './election.ts'
 import { GuardedClock } from './guarded-clock.ts'
+import { NodeHealth } from './health/node-health.ts'
+import { PeerWatch } from './health/peer-watch.ts'
+import type { NodeProblem } from './health/problems.ts'
 import { LeaderBalancer } from './leader-balance.ts'
 import { Membership } from './membership.ts'
 import type { NodeOptions } from './options.ts'
-import { PeerWatch } from './peer-watch.ts'
 import { Reach } from './reach.ts'
 import { RelayedCoordinator } from './relay.ts'
 import { SharedDocuments } from './shared.ts'
@@ -72,6 +74,7 @@ export class ClusterNode implements Locator {
   readonly client: ClusterClient
   readonly shared: SharedDocuments
   readonly reach: Reach
+  readonly health: NodeHealth
   readonly workers: Workers
   /** As `describe` and `condition`, for the whole node. They fail if a worker does not answer. */
   readonly describeNode: () => Promise<NodeDescription>
@@ -95,7 +98,6 @@ export class ClusterNode implements Locator {
   #hasNewRecords = true
   #isRenewing = false
   #isStopped = false
-  #isClockWrong = false
 
   constructor(given: NodeOptions) {
     this.#coordinator = new RelayedCoordinator({
@@ -135,6 +137,7 @@ export class ClusterNode implements Locator {
       tickMs: this.#tickMs,
       candidates: () => this.#membership.neighbours(),
       unreachable: () => (this.#ticks === 0 ? undefined : this.leaderlessShards()),
+      vitals: () => this.health.vitals,
     })
     this.reach = new Reach({
       node: this.nodeId,
@@ -144,9 +147,22 @@ export class ClusterNode implements Locator {
       hasLeader: (shard) => this.replicaState(shard).hasLeader,
       isHosted: (shard) => this.replicaState(shard).isHosted,
     })
-    this.reach.onCutOff(() => options.report('warn', 'cut off from a majority of the nodes; clients are sent away', {}))
+    this.health = new NodeHealth(options, {
+      client: this.client,
+      workers: this.workers,
+      watch: this.#watch,
+      storeClock: this.storeClock,
+      replicas: this.#supervisors,
+      isCutOff: () => this.#ticks > 0 && this.reach.isCutOff,
+      outdated: () =>
+        this.client.metadata.refusal ??
+        Array.from(this.#supervisors.values(), ({ lostElection }) => lostElection).find(Boolean),
+      crashes: () => this.#membership.crashes,
+    })
     const descriptions = this.workers.gather<void, NodeDescription>('describe', () => this.describe())
-    const conditions = this.workers.gather<void, NodeCondition>(conditionMethod, () => this.condition())
+    const conditions = this.workers.gather<void, NodeCondition>(conditionMethod, () =>
+      this.#conditionWith(this.health.findings().map(({ kind, text }) => ({ kind, text }))),
+    )
     this.describeNode = () => descriptions().then(mergeDescriptions)
     this.nodeCondition = () => conditions().then(mergeConditions)
     this.#serveMethods()
@@ -249,7 +265,10 @@ export class ClusterNode implements Locator {
   /** Hands leadership to other nodes. The node goes on following and forwarding until `stop`. */
   async leave(deadlineMs: number): Promise<void> {
     const { clock } = this.#options
-    const steps = [this.#membership.leave(), ...Array.from(this.#supervisors.values(), (one) => one.handOver())]
+    const steps = [
+      this.#membership.leave({ isClean: true }),
+      ...Array.from(this.#supervisors.values(), (one) => one.handOver()),
+    ]
     await waitFor(clock, steps, deadlineMs)
     // Lets the other nodes learn of the new leaders, so that no call is on its way here when connections close.
     await clock.sleep(2 * this.#tickMs)
@@ -259,8 +278,10 @@ export class ClusterNode implements Locator {
     this.#isStopped = true
     this.#timer?.cancel()
     // The lease expires by itself otherwise.
-    await this.#membership.leave().catch(() => {})
+    await this.#membership.leave({ isClean: false }).catch(() => {})
     await this.client.close()
+    this.health.close()
+    await this.#membership.close().catch(() => {})
     await Promise.all(Array.from(this.#supervisors.values(), (supervisor) => supervisor.close()))
   }
 
@@ -301,17 +322,16 @@ export class ClusterNode implements Locator {
     }
   }
 
-  /** Of this worker. */
+  /** The problems of the node, and the replicas of this worker. */
   condition(): NodeCondition {
-    return conditionOf({
-      replicas: new Map(Array.from(this.#supervisors, ([shard, { replica }]) => [shard, replica])),
-      host: this.#options.host,
-      clock: this.storeClock,
-      isCutOff: this.#ticks > 0 && this.reach.isCutOff,
-      outdated:
-        this.client.metadata.refusal ??
-        Array.from(this.#supervisors.values(), ({ lostElection }) => lostElection).find(Boolean),
-    })
+    return this.#conditionWith(this.health.verdict.problems)
+  }
+
+  /** Why the node should get no traffic. Undefined while it is ready. */
+  notReady(): string | undefined {
+    const { standing, reason, problems } = this.health.verdict
+    if (standing === 'stopped') return reason
+    return this.reach.notReady() ?? problems.find(({ kind }) => kind === 'link')?.text
   }
 
   /** Of this worker. */
@@ -368,6 +388,10 @@ export class ClusterNode implements Locator {
     return this.client.peers.openStream(peer, name)
   }
 
+  #conditionWith(problems: readonly NodeProblem[]): NodeCondition {
+    return { problems, replicas: replicaConditions(this.#supervisors.values(), this.#options.host, this.storeClock) }
+  }
+
   /** A local replica knows its leader even when the coordinator is out of reach. */
   #leaderOf(shard: number): string | undefined {
     const record = this.client.metadata.get('shards', shard)
@@ -387,6 +411,7 @@ export class ClusterNode implements Locator {
 
   #tick(): void {
     this.#timer = this.#options.clock.after(this.#tickMs, () => this.#tick())
+    const wasBusy = this.#busy.hasAnnounced
     this.#busy.tick()
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
@@ -394,13 +419,14 @@ export class ClusterNode implements Locator {
     if (this.#hasNewRecords) this.#addSupervisors()
     this.#membership.followVersion()
     this.#throttle.charge(0)
+    this.health.tick(wasBusy)
+    this.#membership.isLost = this.health.isLost
     for (const [shard, supervisor] of this.#supervisors) {
       supervisor.tick()
       this.workers.state.setReplica(shard, this.replicaState(shard))
     }
     this.#watch.tick()
     this.reach.tick()
-    this.#reportClock()
   }
 
   /** A node whose clock no peer has checked could set the shard's time. With other voters, a peer must answer anyway. */
@@ -408,22 +434,6 @@ export class ClusterNode implements Locator {
     if (this.storeClock.state !== 'checked') await this.#watch.probe()
     const isOnlyVoter = voterNodes(this.replica(shard).status().fence).length === 1
     if (this.storeClock.state === 'unchecked' && !isOnlyVoter) throw replicationErrors.not_ready({ shard })
-  }
-
-  #reportClock(): void {
-    const { offsetMs } = this.storeClock
-    if (offsetMs !== 0 && !this.#isClockWrong) {
-      this.#options.report(
-        'warn',
-        "the clock differs from the cluster's; this node will not lead until it is corrected",
-        {
-          offsetMs: Math.round(offsetMs),
-        },
-      )
-    } else if (offsetMs === 0 && this.#isClockWrong) {
-      this.#options.report('info', "the clock agrees with the cluster's again", {})
-    }
-    this.#isClockWrong = offsetMs !== 0
   }
 
   /** Only for the shards that concern this node, so that a tick does not cost more in a larger cluster. */
@@ -445,6 +455,7 @@ export class ClusterNode implements Locator {
     this.#isRenewing = true
     try {
       await this.#membership.renew()
+      if (this.workers.index === 0) void this.health.coordinatorTest.run()
     } catch (error) {
       if (fatalCodes.some((code) => hasCode(error, code))) this.#options.onFatal(error as Error)
       else this.#warn(error)
@@ -472,12 +483,14 @@ export class ClusterNode implements Locator {
       newId: () => this.client.newId().slice(0, 16),
       report: (level, event, fields) => report(level, event, { shard, ...fields }),
       onError: (error) => this.#warn(error),
-      nodeObstacle: () => clockProblem(this.storeClock),
+      nodeObstacle: (fence) => this.health.obstacle(shard, fence),
+      unreachable: () => this.health.links.unreachable,
       wantsLease: () => this.#options.readLeases ?? this.client.metadata.cluster?.readLeases === true,
       isBusy: (node) => this.client.isBusy(node, shard),
     }
     const supervisor = new Supervisor(this.client, context, {
       seed,
+      health: this.health,
       splitter: new Splitter(this.client, host, context, this.#options.split ?? { operationsPerSecond: 0, bytes: 0 }),
       hasReplica: (other) => this.replicaState(other).isHealthy,
     })

@@ -3,7 +3,7 @@
 import type { Coordinator } from '@orbitkv/coordination'
 import type { ReplicaStorage, Report } from '@orbitkv/replication'
 import type { SlotMap } from '@orbitkv/routing'
-import type { Address, Clock, Network, RandomUint32 } from '@orbitkv/runtime'
+import type { Address, Clock, DiskMonitor, Network, RandomUint32 } from '@orbitkv/runtime'
 import type { ShardHost } from '@orbitkv/shard'
 import type { GuardedClock } from './guarded-clock.ts'
 import type { SplitThresholds } from './split/plan.ts'
@@ -45,11 +45,13 @@ export interface NodeOptions extends ClientOptions {
   readonly seed?: Seed | undefined
   readonly path: string
   readonly storage: ReplicaStorage
+  /** The monitor that watches the disk of `storage`. Without one, the node does not see the disk's errors. */
+  readonly diskMonitor?: DiskMonitor | undefined
   /** The clock that `storage` gives to the stores. The node keeps it at the cluster's time. */
   readonly storeClock?: GuardedClock | undefined
   readonly host: ShardHost
   readonly joinTimeoutMs: number
-  /** How long a node may be down before its replicas are rebuilt elsewhere. */
+  /** How long a node may be down, or unable to store anything, before its replicas are rebuilt elsewhere. */
   readonly replaceAfterMs: number
   readonly moveBytesPerSecond: number
   /** Default: shards split only on request. */

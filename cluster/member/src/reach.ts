@@ -8,7 +8,7 @@
 import { electionTicks } from '@orbitkv/replication'
 import { serviceShardMin } from '@orbitkv/routing'
 import type { ClusterClient } from './client.ts'
-import type { PeerWatch } from './peer-watch.ts'
+import type { PeerWatch } from './health/peer-watch.ts'
 
 export interface ReachOptions {
   readonly node: string

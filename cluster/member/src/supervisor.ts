@@ -3,6 +3,7 @@
  * leader is gone, and, as leader, moves replicas and leadership toward the plan.
  *
  * Each step starts from the current record and may fail anywhere; the next tick tries again. Steps never overlap.
+ * Giving way to a sounder node runs beside them, since a step may be waiting for the very disk that is at fault.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -17,8 +18,19 @@ import {
   votersOf,
 } from '@orbitkv/replication'
 import { type ClusterClient, isNamedIn, voterNodes } from './client.ts'
-import { elect, needsElection, raiseEpoch, type ShardScope } from './election.ts'
+import {
+  elect,
+  isCurrent,
+  leaderless,
+  needsElection,
+  type Poll,
+  pollVoters,
+  raiseEpoch,
+  type ShardScope,
+  soundNodes,
+} from './election.ts'
 import { clusterErrors } from './errors.ts'
+import type { NodeHealth } from './health/node-health.ts'
 import type { Seed } from './options.ts'
 import { nextStep } from './replica-change.ts'
 import { SplitCopy } from './split/copy.ts'
@@ -28,9 +40,9 @@ import type { Splitter } from './split/splitter.ts'
 /** Replicas start elections this far apart, so that they seldom collide. */
 const staggerTicks = 2
 const backoffFactorMax = 4
-/** The preferred leader must keep up for this long before it takes over. */
-const transferTicks = 2 * electionTicks
-/** An obstacle must last this long before a leader gives way, since what its peers report lags behind. */
+/** The preferred leader must keep up for this long before it takes over. One that keeps failing has an obstacle. */
+const transferTicks = electionTicks / 2
+/** An obstacle must last this long before a leader gives way, since its peers may be about to find the same. */
 const obstacleTicks = 1.25 * electionTicks
 const repairTicks = electionTicks / 4
 const copyPollMs = 10
@@ -38,6 +50,7 @@ const copyPollMs = 10
 export interface SupervisorOptions {
   readonly seed: Seed | undefined
   readonly splitter: Splitter
+  readonly health: Pick<NodeHealth, 'verdict' | 'noteLostQuorum'>
   /** Whether this node's replica of another shard is open and healthy. */
   readonly hasReplica: (shard: number) => boolean
 }
@@ -57,7 +70,10 @@ export class Supervisor implements ShardScope {
   readonly #options: SupervisorOptions
   #hasFiles = false
   #step: Promise<void> | undefined
+  #givingWay: Promise<void> | undefined
   #isStopping = false
+  /** Whether this process has known a leader of the shard. */
+  #hasHadLeader = false
   #election = ''
   #leaderlessTicks = 0
   #leaderlessEpochs = 0
@@ -108,7 +124,9 @@ export class Supervisor implements ShardScope {
   }
 
   tick(): void {
+    const { leader } = this.replica
     this.replica.tick()
+    if (leader?.progress.hasQuorum === false) this.#options.health.noteLostQuorum()
     this.#watchLeader()
     if (this.#isStopping) return
     this.#step ??= this.#reconcile()
@@ -116,12 +134,13 @@ export class Supervisor implements ShardScope {
       .finally(() => {
         this.#step = undefined
       })
+    this.#watchObstacle()
   }
 
   /** Takes no further steps, and passes leadership on if another replica can take it. */
   async handOver(): Promise<void> {
     this.#isStopping = true
-    await this.#step
+    await Promise.all([this.#step, this.#givingWay])
     const record = this.#record
     const { leader } = this.replica
     if (record === undefined || leader?.fence.election !== record.election) return
@@ -131,7 +150,7 @@ export class Supervisor implements ShardScope {
 
   async close(): Promise<void> {
     this.#isStopping = true
-    await this.#step
+    await Promise.all([this.#step, this.#givingWay])
     await this.source.release().catch(this.#context.onError)
     await this.replica.close()
   }
@@ -151,6 +170,37 @@ export class Supervisor implements ShardScope {
     }
     if (this.replica.activeLeader === undefined || this.replica.epoch !== record.epoch) this.#leaderlessTicks++
     else this.#leaderlessTicks = this.#leaderlessEpochs = 0
+    this.#hasHadLeader ||= this.replica.activeLeader !== undefined
+  }
+
+  #watchObstacle(): void {
+    const { leader } = this.replica
+    this.#obstacleTicks = leader === undefined || this.replica.obstacle === undefined ? 0 : this.#obstacleTicks + 1
+    const isStopped = this.#options.health.verdict.standing === 'stopped'
+    if (leader === undefined || !(isStopped || this.#obstacleTicks > obstacleTicks)) return
+    this.#givingWay ??= this.#giveWay(leader, isStopped)
+      .catch(this.#context.onError)
+      .then(() => this.client.clock.sleep(repairTicks * this.tickMs))
+      .finally(() => {
+        this.#givingWay = undefined
+      })
+  }
+
+  /** Unless the others are a quorum by themselves, a new leader would do no better. Any is better than a stopped one. */
+  async #giveWay(leader: Leader, isStopped: boolean): Promise<void> {
+    const record = this.#record
+    if (record === undefined) return
+    const fit = isStopped ? this.#successors(leader) : await this.#soundSuccessors(record, leader)
+    const fitVoters = votersOf(record).filter((id) => fit.includes(nodeOf(id)))
+    const { obstacle } = this.replica
+    if (leader !== this.replica.leader || obstacle === undefined || !isQuorum(record, fitVoters)) return
+    this.#context.report('warn', 'giving up leadership', { reason: obstacle })
+    try {
+      if (leader.fence.election === record.election) await this.#elect(record, {}, fit)
+    } finally {
+      // It can commit nothing, and the others may reach the coordinator.
+      if (isStopped && leader === this.replica.leader) await this.replica.resign()
+    }
   }
 
   async #reconcile(): Promise<void> {
@@ -164,20 +214,38 @@ export class Supervisor implements ShardScope {
     await replica.settleLoss()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     if (this.lostElection !== undefined) throw this.lostElection
+    await this.#replaceLeader(record)
+  }
+
+  /** Starts an election if the shard has no leader, and this node is the one to do so. */
+  async #replaceLeader(record: ShardRecord): Promise<void> {
+    const { replica, client } = this
     const rank = votersOf(record).indexOf(replica.id)
     const ticks = this.#leaderlessTicks - rank * staggerTicks
     if (rank < 0 || ticks <= staggerTicks) return
-    await replica.catchUpWithDamaged().catch(this.#context.onError)
     // Slow disks must not make elections interrupt each other forever.
-    const timeoutTicks = electionTicks * Math.min(Math.max(1, this.#leaderlessEpochs), backoffFactorMax)
-    if (await needsElection(this, record, ticks >= timeoutTicks)) await this.#elect(record, {}, [this.#context.node])
+    const hasTimedOut = ticks >= electionTicks * Math.min(Math.max(1, this.#leaderlessEpochs), backoffFactorMax)
+    const isNeeded = (poll: Poll): boolean => needsElection(record, poll, hasTimedOut)
+    const isClear = (poll: Poll): boolean => isNeeded(poll) && poll.statuses.every(({ head }) => !head.obstacle)
+    const poll = await pollVoters(this, record, isClear)
+    await replica.catchUpWithDamaged(poll.statuses).catch(this.#context.onError)
+    if (!(await isCurrent(this, record, poll)) || !isNeeded(poll)) return
+    // A sick node's own view is the least reliable, and it may be unable to finish what it starts.
+    const deputies = soundNodes(record, leaderless(record, poll)).filter((node) => client.isLive(node))
+    if (replica.obstacle !== undefined && deputies.some((node) => node !== this.#context.node)) return
+    // After a restart the preferred leader may be a moment behind, and waiting for it saves a handover.
+    const [first] = this.#planned
+    const isAbsent =
+      voterNodes(record).includes(first) && !poll.statuses.some(({ head }) => nodeOf(head.replica) === first)
+    if (isAbsent && !this.#hasHadLeader && !hasTimedOut) return
+    await this.#elect(record, {}, this.#bestFirst(soundNodes(record, poll.statuses)))
   }
 
   async #repair(record: ShardRecord): Promise<void> {
     // With a leader, a snapshot is on its way.
     if (this.replica.activeLeader !== undefined || this.#ticksUntilRepair-- > 0) return
     this.#ticksUntilRepair = repairTicks
-    await this.replica.repair(record)
+    await this.replica.repair(record, (await pollVoters(this, record)).statuses)
   }
 
   /** A shard starts as one replica, since only one log can be its origin, and grows like any other. */
@@ -259,24 +327,17 @@ export class Supervisor implements ShardScope {
       ...leader.followers.filter(({ state }) => state === 'in-sync').map(({ replica }) => replica!),
     ]
     const step = nextStep({ record, planned, replicas: client.config.replicas, inSync })
-    const fit = this.#successors(leader).filter((node) => this.#isFit(node))
-    const { obstacle } = this.replica
-    this.#obstacleTicks = obstacle === undefined ? 0 : this.#obstacleTicks + 1
-    // Unless the others are a quorum by themselves, a new leader would do no better.
-    const fitVoters = votersOf(record).filter((id) => fit.includes(nodeOf(id)))
-    if (this.#obstacleTicks > obstacleTicks && isQuorum(record, fitVoters)) {
-      this.#context.report('warn', 'giving up leadership', { reason: obstacle! })
-      return this.#elect(record, {}, fit)
-    }
-    const isPreferredReady = planned.length > 0 && fit[0] === planned[0]
-    this.#preferredReadyTicks = isPreferredReady ? this.#preferredReadyTicks + 1 : 0
-    const preferred = isPreferredReady ? planned : [this.#context.node]
-    if (step?.needsEpoch) await this.#elect(record, step.change, preferred)
-    else if (step !== undefined) await client.metadata.swap('shards', shard, record, { ...record, ...step.change })
-    else if (leader.isEpochContested) await this.#elect(record, {}, preferred)
+    const isPreferredInSync = planned.length > 0 && this.#successors(leader)[0] === planned[0]
+    this.#preferredReadyTicks = isPreferredInSync ? this.#preferredReadyTicks + 1 : 0
+    if (step !== undefined && !step.needsEpoch)
+      return void (await client.metadata.swap('shards', shard, record, { ...record, ...step.change }))
+    const needsEpoch = step !== undefined || leader.isEpochContested
     // A new leader would have to start a learner's snapshot again.
-    else if (this.#preferredReadyTicks > transferTicks && record.learners.length === 0)
-      await this.#elect(record, {}, preferred)
+    if (!needsEpoch && (this.#preferredReadyTicks <= transferTicks || record.learners.length > 0)) return
+    this.#preferredReadyTicks = 0
+    const isPreferredReady = isPreferredInSync && (await this.#soundSuccessors(record, leader))[0] === planned[0]
+    if (leader !== this.replica.leader || !(needsEpoch || isPreferredReady)) return
+    await this.#elect(record, step?.change ?? {}, isPreferredReady ? planned : [this.#context.node])
   }
 
   async #elect(record: ShardRecord, change: Partial<ShardRecord>, preferred: readonly string[]): Promise<void> {
@@ -290,9 +351,10 @@ export class Supervisor implements ShardScope {
     await elect(this, raised, preferred)
   }
 
-  #isFit(node: string): boolean {
-    const status = this.replica.links.statusOf(node)
-    return status !== undefined && status.head.obstacle === undefined
+  /** The successors that say now that they have no obstacle. */
+  async #soundSuccessors(record: ShardRecord, leader: Leader): Promise<string[]> {
+    const sound = soundNodes(record, (await pollVoters(this, record)).statuses)
+    return this.#successors(leader).filter((node) => sound.includes(node))
   }
 
   /** The nodes that could lead instead of this one, best first. */
@@ -301,6 +363,10 @@ export class Supervisor implements ShardScope {
       .filter((id) => leader.followers.some(({ replica, state }) => replica === id && state === 'in-sync'))
       .map(nodeOf)
       .filter((node) => this.client.isLive(node))
-    return [...new Set([...this.#planned.filter((node) => ready.includes(node)), ...ready])]
+    return this.#bestFirst(ready)
+  }
+
+  #bestFirst(nodes: readonly string[]): string[] {
+    return [...new Set([...this.#planned.filter((node) => nodes.includes(node)), ...nodes])]
   }
 }

@@ -1,7 +1,7 @@
 /**
  * What the workers of a node tell each other through shared memory. Each cell has one writer, except the byte counter.
  *
- *   u32 cluster version | u32 bytes moved | u32 peer port of each worker | u8 flags of each shard id
+ *   u32 cluster version | u32 bytes moved | u32 peer port of each worker | u32 verdict of each worker | u8 flags of each shard id
  */
 
 /** A worker's view of its replica of a shard, as of its last tick. */
@@ -27,7 +27,7 @@ export class WorkerState {
 
   /** Creates the state, or attaches to the `memory` that another thread has created. */
   constructor(workerCount: number, memory?: SharedArrayBuffer) {
-    const cellCount = firstPortCell + workerCount
+    const cellCount = firstPortCell + 2 * workerCount
     this.workerCount = workerCount
     this.memory = memory ?? new SharedArrayBuffer(4 * cellCount + shardIdCount)
     this.#cells = new Uint32Array(this.memory, 0, cellCount)
@@ -55,6 +55,15 @@ export class WorkerState {
 
   setPort(worker: number, port: number): void {
     Atomics.store(this.#cells, firstPortCell + worker, port)
+  }
+
+  /** As health/problems.ts packs it. 0 for a sound worker without problems. */
+  verdictOf(worker: number): number {
+    return Atomics.load(this.#cells, firstPortCell + this.workerCount + worker)
+  }
+
+  setVerdict(worker: number, verdict: number): void {
+    Atomics.store(this.#cells, firstPortCell + this.workerCount + worker, verdict)
   }
 
   replica(shard: number): ReplicaState {

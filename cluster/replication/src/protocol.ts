@@ -16,7 +16,7 @@ export interface ReplicaStatus {
   /** Whether it leads, or has just heard from a leader, in the epoch of its fence. */
   readonly hasLeader: boolean
   readonly isDiskFull?: boolean | undefined
-  /** The other voters' nodes that it has repeatedly failed to call. */
+  /** The nodes that its worker has failed to call for some time. Only older nodes read it here. */
   readonly unreachable?: readonly string[] | undefined
   /** Present on the leader. */
   readonly followers: readonly FollowerStatus[] | undefined
@@ -142,8 +142,10 @@ export interface ReplicaContext {
   /** Runs a function at the end of this turn of the event loop, before the turn's calls go out. */
   readonly beforeSend: (run: () => void) => void
   readonly newId: () => string
-  /** Why this node should not lead any shard now. */
-  readonly nodeObstacle?: (() => string | undefined) | undefined
+  /** Why this node should not lead the shard now, given its voters. */
+  readonly nodeObstacle?: ((fence: Fence) => string | undefined) | undefined
+  /** The nodes that this worker has failed to call for some time. */
+  readonly unreachable?: (() => readonly string[]) | undefined
   /** Whether a leader should take a read lease. Asked once for each epoch. */
   readonly wantsLease?: (() => boolean) | undefined
   /** Whether a node has announced work that keeps it from answering now. */

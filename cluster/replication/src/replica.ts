@@ -27,7 +27,6 @@ import { DamagedStore } from './damaged-store.ts'
 import { ReplicaDirectory } from './directory.ts'
 import { replicationErrors } from './errors.ts'
 import { Leader } from './leader.ts'
-import { Links } from './links.ts'
 import {
   type Acknowledged,
   type AttachRequest,
@@ -51,7 +50,6 @@ interface Following {
 }
 
 export class Replica implements ReplicaProtocol {
-  readonly links: Links
   readonly #context: ReplicaContext
   readonly #directory: ReplicaDirectory
   readonly #hold: VoteHold
@@ -67,7 +65,6 @@ export class Replica implements ReplicaProtocol {
   readonly #mutex = new Mutex()
 
   constructor(context: ReplicaContext) {
-    this.links = new Links(context)
     this.#context = context
     this.#directory = new ReplicaDirectory(context)
     this.#hold = new VoteHold(context.clock)
@@ -85,6 +82,10 @@ export class Replica implements ReplicaProtocol {
     return this.#directory.fence.election
   }
 
+  get currentFence(): Fence {
+    return this.#directory.fence
+  }
+
   /** Throws `replication.not_ready` while the replica is closed. */
   get store(): Store {
     if (this.#store === undefined) throw this.#notReady()
@@ -100,6 +101,15 @@ export class Replica implements ReplicaProtocol {
     return this.#damaged !== undefined
   }
 
+  /** What is wrong with its store. */
+  get damage(): string | undefined {
+    return this.#damaged?.reason
+  }
+
+  get isDiskFull(): boolean {
+    return this.isHealthy && this.store.log.isDiskFull
+  }
+
   /** Whether it has a status to report. */
   get isOpen(): boolean {
     return this.isHealthy || this.isDamaged
@@ -107,9 +117,7 @@ export class Replica implements ReplicaProtocol {
 
   /** Why it would make a poor leader (rule 9). */
   get obstacle(): string | undefined {
-    if (this.#store?.log.isDiskFull) return 'its disk is full'
-    if (!this.links.hasTwoWayQuorum(this.#directory.fence)) return 'it has no two-way link to a majority'
-    return this.#context.nodeObstacle?.()
+    return this.#context.nodeObstacle?.(this.#directory.fence)
   }
 
   /** Present while this replica leads. */
@@ -137,13 +145,13 @@ export class Replica implements ReplicaProtocol {
   }
 
   /** Tries to repair a damaged store from the voters of the newest known fence. What they cannot repair, a snapshot does. */
-  async repair(fence: Fence): Promise<void> {
-    if (!this.#predates(fence.forcedAt)) await this.#mutex.run(() => this.#repair(fence, { hasLeader: false }))
+  async repair(fence: Fence, voters: readonly ReplicaStatus[] = []): Promise<void> {
+    if (!this.#predates(fence.forcedAt)) await this.#mutex.run(() => this.#repair(fence, { hasLeader: false, voters }))
   }
 
   /** While there is no leader, takes the end of the log from each damaged voter that is ahead. */
-  async catchUpWithDamaged(): Promise<void> {
-    for (const { head, fence } of this.#damagedVoters()) {
+  async catchUpWithDamaged(voters: readonly ReplicaStatus[] = []): Promise<void> {
+    for (const { head, fence } of this.#damagedAmong(voters)) {
       await this.#mutex.run(async () => {
         if (this.activeLeader !== undefined || compareEntries(head, this.#lastEntry()) <= 0) return
         if (head.epoch > this.epoch) await this.#raiseFence(fence)
@@ -224,13 +232,9 @@ export class Replica implements ReplicaProtocol {
     if (following !== undefined)
       following.silentTicks = this.#context.isBusy?.(nodeOf(following.leader)) ? 0 : following.silentTicks + 1
     if (this.isHealthy) this.store.log.markCommitted()
-    if (this.isOpen) this.links.tick(this.#directory.fence)
     this.#leader?.tick()
-    const progress = this.#leader?.progress
-    if (progress === undefined || (progress.hasQuorum && !progress.isDiskStalled)) return
-    const event = progress.hasQuorum ? 'stepping down with a stalled disk' : 'stepping down without a quorum'
-    this.#context.report('warn', event, { epoch: this.epoch })
-    if (!progress.hasQuorum) this.links.doubtAll()
+    if (this.#leader === undefined || this.#leader.progress.hasQuorum) return
+    this.#context.report('warn', 'stepping down without a quorum', { epoch: this.epoch })
     this.#endRole()
   }
 
@@ -262,7 +266,7 @@ export class Replica implements ReplicaProtocol {
       revision: this.#damaged?.revision ?? this.store.publishedRevision,
       hasLeader: this.activeLeader !== undefined,
       isDiskFull: this.#store?.log.isDiskFull,
-      unreachable: this.links.unreachable,
+      unreachable: this.#context.unreachable?.(),
       followers: this.#leader?.followers,
     }
   }
@@ -297,7 +301,7 @@ export class Replica implements ReplicaProtocol {
     return this.#mutex.run(async () => {
       await this.#raiseFence(fence)
       this.#endRole()
-      await this.#repair(fence, { hasLeader: true })
+      await this.#repair(fence, { hasLeader: true, voters: [] })
       // A leader has every committed entry, and all that this replica has acknowledged to it.
       await this.#directory.limitLoss({ epoch: fence.epoch, position: head })
       await this.#directory.setHold(holdMs)
@@ -418,19 +422,20 @@ export class Replica implements ReplicaProtocol {
   }
 
   /** None while a node of the cluster may not know the calls that read from them. */
-  #damagedVoters(): ReplicaStatus[] {
+  #damagedAmong(statuses: readonly ReplicaStatus[]): ReplicaStatus[] {
     if (this.#context.host.router.clusterVersion < clusterVersions.second) return []
-    return votersOf(this.#directory.fence).flatMap((voter) => {
-      const status = this.links.statusOf(nodeOf(voter))
-      return status?.head.damage !== undefined && status.head.replica === voter ? [status] : []
-    })
+    const others = votersOf(this.#directory.fence).filter((voter) => voter !== this.id)
+    return statuses.filter(({ head }) => head.damage !== undefined && others.includes(head.replica))
   }
 
-  async #repair(fence: Fence, { hasLeader }: { readonly hasLeader: boolean }): Promise<void> {
+  async #repair(
+    fence: Fence,
+    { hasLeader, voters }: { hasLeader: boolean; voters: readonly ReplicaStatus[] },
+  ): Promise<void> {
     const damaged = this.#damaged
     if (damaged === undefined) return
     const outcome = await damaged.patchLog(votersOf(fence))
-    const searchable = hasLeader ? [] : this.#damagedVoters().map(({ head }) => nodeOf(head.replica))
+    const searchable = this.#damagedAmong(voters).map(({ head }) => nodeOf(head.replica))
     const isPatched = outcome === 'patched' || (await damaged.patchSorted(searchable))
     // The batches after a hole are given up only when they cannot be needed, or cannot be used.
     const mayCut = damaged.mayBeTorn && (hasLeader || outcome === 'beyond-help')
@@ -541,7 +546,7 @@ export class Replica implements ReplicaProtocol {
       replica: this.id,
       ...last,
       lost: isWhole ? undefined : lost,
-      damage: this.#damaged?.reason,
+      damage: this.damage,
       obstacle: this.obstacle,
       hasLed: last.epoch === this.#ledEpoch,
     }

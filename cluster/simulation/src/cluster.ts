@@ -104,6 +104,10 @@ export class SimulatedCluster implements World {
     return this.workers.length === 1 ? this.workers[0] : this.random.pick(this.workers)
   }
 
+  packetBytesMaxOf(host: string): number {
+    return this.machines.find(({ name }) => name === host)?.packetBytesMax ?? Number.POSITIVE_INFINITY
+  }
+
   addMachine(overrides: Partial<NodeOptions> = {}): Machine {
     const machine = new Machine(this, `n${this.machines.length + 1}`, overrides)
     this.machines.push(machine)
@@ -140,26 +144,34 @@ export class SimulatedCluster implements World {
     }
   }
 
+  /** Ends `isolate`. */
+  reconnect(machine: Machine): void {
+    machine.blocked.clear()
+    for (const other of this.machines) other.blocked.delete(machine.name)
+    for (const { process } of this.machines.flatMap(({ workers }) => workers)) process.updateConnections()
+  }
+
   /** Ends every fault and starts the machines that were stopped. */
   heal(): void {
-    this.coordinator.isDown = false
+    this.coordinator.isDown = this.coordinator.isFull = false
     for (const machine of this.machines) {
       machine.blocked.clear()
       machine.firewalled.clear()
-      machine.setFreeBytes()
-      machine.diskDelayMsMax = 3
+      machine.repairDisk()
+      machine.packetBytesMax = Number.POSITIVE_INFINITY
       machine.wallOffsetMs = 0
       for (const { process } of machine.workers) process.resume()
       if (machine.failure === undefined) machine.start()
     }
   }
 
+  /** A node may still be on probation for the faults that have ended. */
   async untilHealthy(): Promise<ClusterStatus> {
     const deadlineMs = this.clock.monotonic() + healingMsMax
     for (;;) {
       await this.clock.sleep(300)
       const status = await clusterStatus(this.admin).catch(() => undefined)
-      if (status?.health === 'healthy') return status
+      if (status !== undefined && isHealed(status)) return status
       if (this.clock.monotonic() > deadlineMs) assert.fail(`the cluster does not heal: ${JSON.stringify(status)}`)
     }
   }
@@ -231,4 +243,11 @@ export class SimulatedCluster implements World {
     if (!this.#invariants.has(shard)) this.#invariants.set(shard, new Invariants())
     return this.#invariants.get(shard)!
   }
+}
+
+function isHealed({ health, nodes, shards, splitting }: ClusterStatus): boolean {
+  if (health !== 'degraded') return health === 'healthy'
+  const kinds = nodes.flatMap(({ problems }) => problems.map(({ kind }) => kind))
+  const isServed = splitting === undefined && shards.every((shard) => shard.health === 'healthy')
+  return isServed && kinds.every((kind) => kind === 'unstable' || kind === 'crash-loop')
 }

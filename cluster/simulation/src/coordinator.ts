@@ -8,6 +8,8 @@ const timeoutMs = 2000
 
 export class SimulatedCoordinator {
   isDown = false
+  /** It has exceeded its space quota, and refuses whatever would store something. */
+  isFull = false
   readonly #clock: Clock
   readonly #random: Random
   readonly #leases = new Map<string, { ttlMs: number; timer?: Timer }>()
@@ -55,10 +57,15 @@ export class SimulatedCoordinator {
           })
         })
       })
+    const write = async <Result>(run: () => Result): Promise<Result> => {
+      const outcome = await call(() => (this.isFull ? undefined : { result: run() }))
+      if (outcome !== undefined) return outcome.result
+      throw coordinatorErrors.unavailable({ endpoints: 'simulation', reason: 'database space exceeded' })
+    }
     return {
       list: () => call(() => ({ entries: this.#current(), revision: this.revision })),
-      swap: (swap) => call(() => this.#swap(swap)),
-      grant: (ttlMs) => call(() => this.#grant(ttlMs)),
+      swap: (swap) => write(() => this.#swap(swap)),
+      grant: (ttlMs) => write(() => this.#grant(ttlMs)),
       renew: (lease) => call(() => this.#renew(lease)),
       revoke: (lease) => call(() => this.#expire(lease)),
       watch: (revision, onEntries, onBreak) => {

@@ -15,6 +15,20 @@ type Fault = (cluster: SimulatedCluster, victim: Machine) => unknown
 
 const machinesMax = 6
 
+/** Faults that leave a node running and answering. */
+export const impairments: Readonly<Record<string, Fault>> = {
+  'slow disk': ({ random }, victim) => {
+    victim.syncDelayMs = random.pick([200, 300, 1000])
+  },
+  'hung disk': (_, victim) => {
+    victim.syncDelayMs = Number.POSITIVE_INFINITY
+  },
+  'failing disk': (_, victim) => victim.failSyncs(),
+  'large packets lost': ({ random }, victim) => {
+    victim.packetBytesMax = random.pick([1400, 1400, 8000])
+  },
+}
+
 const faults: Readonly<Record<string, Fault>> = {
   kill: (_, victim) => victim.crash('keep-all'),
   'power cut': (_, victim) => victim.crash(),
@@ -73,6 +87,10 @@ const faults: Readonly<Record<string, Fault>> = {
   },
   'stalled disk': (_, victim) => {
     victim.diskDelayMsMax = 10_000
+  },
+  ...impairments,
+  'full coordinator': ({ coordinator }) => {
+    coordinator.isFull = true
   },
   'full disk': ({ random }, victim) => victim.setFreeBytes(random.pick([0, 8, 24, 64]) * KiB),
   'bit flip': (cluster, victim) => flip(cluster, victim),

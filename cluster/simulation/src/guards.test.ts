@@ -1,5 +1,5 @@
 /**
- * Each guard against restored coordinators, wrong clocks and stale reads under a lease, when it is removed, fails a scenario.
+ * Each guard against restored coordinators, wrong clocks, sick nodes and stale reads under a lease, when it is removed, fails a scenario.
  * The switches are written into the source as it is loaded, so production code has none.
  */
 
@@ -33,7 +33,7 @@ const guards: Readonly<Record<string, Guard>> = {
   ],
   'a copy is taken for another split': ['that was copying', 'split/copy.ts', 'this.#readMarker()?.first', 'undefined'],
   'a jump reaches the stores': ['jumps by 28800000', 'guarded-clock.ts', 'this.#offsetMs !== 0', 'false'],
-  'a wrong clock leads': ['jumps by 28800000', 'member/src/node.ts', 'clockProblem(this.storeClock)', 'undefined'],
+  'a wrong clock leads': ['jumps by 28800000', 'node-health.ts', 'clockProblem(storeClock)', 'undefined'],
   'an unchecked clock leads': [
     'cannot compare its clock',
     'member/src/node.ts',
@@ -45,6 +45,18 @@ const guards: Readonly<Record<string, Guard>> = {
     'steady-clock.ts',
     'this.#newest = 0',
     'undefined',
+  ],
+  'a sick node starts elections': [
+    'a short pause of its leader',
+    'src/supervisor.ts',
+    'deputies.some((node) => node !== this.#context.node)',
+    'false',
+  ],
+  'a restart does not wait for the preferred leader': [
+    'the preferred leaders',
+    'src/supervisor.ts',
+    '!this.#hasHadLeader',
+    'false',
   ],
   'a lease never ends': ['until its lease ends', 'core/lease.ts', 'nowMs < this.#endsAtMs', 'true'],
   'a read needs no lease': ['until its lease ends', 'hosted-shard.ts', '!owner.isCurrent', 'false'],
@@ -108,7 +120,12 @@ registerHooks({
     return loaded
   },
 })
-await Promise.all([import('./clocks-suite.ts'), import('./leases-suite.ts'), import('./restores-suite.ts')])
+await Promise.all([
+  import('./clocks-suite.ts'),
+  import('./health-suite.ts'),
+  import('./leases-suite.ts'),
+  import('./restores-suite.ts'),
+])
 const { scenarios } = await import('./scenario-suite.ts')
 
 function run(title: string, brokenGuard: string | undefined): Promise<void> {

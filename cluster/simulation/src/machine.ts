@@ -5,7 +5,7 @@ import { ClusterNode, GuardedClock, type NodeOptions, WorkerState } from '@orbit
 import { openLogEngine, repairStore } from '@orbitkv/engine-log'
 import { installSnapshot } from '@orbitkv/log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
-import type { Clock, Disk } from '@orbitkv/runtime'
+import { type Clock, type Disk, DiskMonitor } from '@orbitkv/runtime'
 import { type CrashMode, SimulatedDisk, type SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
@@ -17,6 +17,7 @@ export const clientSettings = { secret: 'simulation', electionTimeoutMs: 2000 }
 
 /** Background work may meet a slow quorum, a full disk or damage, which a server only logs. */
 const loggedCodes = ['replication.not_acknowledged', 'engine.full', 'engine.corrupt']
+const diskFaultCodes = ['disk.failed', 'engine.poisoned']
 const diskBytes = 2 ** 40
 
 /** Small files, so that a short run compacts its log and needs snapshots. */
@@ -51,6 +52,7 @@ export interface World {
   readonly openStore: OpenStore
   /** For a process that starts now. */
   workerCount(): number
+  packetBytesMaxOf(host: string): number
   onEvent(machine: Machine, event: string, fields?: Readonly<Record<string, string | number>>): void
 }
 
@@ -72,9 +74,13 @@ export class Machine {
   readonly blocked = new Set<string>()
   /** Hosts to which connections cannot be opened from here, as behind a firewall. */
   readonly firewalled = new Set<string>()
+  /** Larger packets to or from other machines are lost. */
+  packetBytesMax: number = Number.POSITIVE_INFINITY
   disk: SimulatedDisk
   /** The longest that an asynchronous disk operation takes. */
   diskDelayMsMax = 3
+  /** What each sync takes on top of that. While it is infinite, syncs hang. */
+  syncDelayMs = 0
   /** How far its wall clock is ahead. It outlasts a restart. */
   wallOffsetMs = 0
   /** How fast the clock of its next process runs. Default: from 0.8 to 1.25 at random. */
@@ -86,6 +92,9 @@ export class Machine {
   readonly #overrides: Partial<NodeOptions>
   /** Each fails a client's call. */
   readonly #calls = new Set<(error: Error) => void>()
+  /** The syncs that hang. */
+  readonly #hung: (() => void)[] = []
+  #hasFailedSyncs = false
   #rotation = 0
 
   constructor(world: World, name: string, overrides: Partial<NodeOptions>) {
@@ -100,8 +109,9 @@ export class Machine {
     if (this.running !== undefined) return
     const state = new WorkerState(this.#world.workerCount())
     const clockRate = this.clockRate ?? this.#world.random.between(80, 125) / 100
+    const { memory } = new DiskMonitor({ clock: this.#world.clock, workerCount: state.workerCount })
     const workers = Array.from({ length: state.workerCount }, (_, index) =>
-      this.#startWorker({ index, state }, clockRate),
+      this.#startWorker({ index, state }, clockRate, memory),
     )
     this.running = { ...workers[0], workers }
     this.failure = undefined
@@ -116,7 +126,11 @@ export class Machine {
     return this.workers.find(({ node }) => node.workers.owns(shard))
   }
 
-  #startWorker(worker: NonNullable<NodeOptions['worker']>, clockRate: number): RunningWorker {
+  #startWorker(
+    worker: NonNullable<NodeOptions['worker']>,
+    clockRate: number,
+    memory: SharedArrayBuffer,
+  ): RunningWorker {
     const { clock, network, services } = this.#world
     const process = new SimulatedProcess({
       clock,
@@ -124,6 +138,8 @@ export class Machine {
       network: network.host(this.name),
       hears: (host) => host === this.name || !this.blocked.has(host),
       reaches: (host) => host === this.name || !this.firewalled.has(host),
+      packetBytesMax: (host) =>
+        host === this.name ? Infinity : Math.min(this.packetBytesMax, this.#world.packetBytesMaxOf(host)),
       wallOffsetMs: () => this.wallOffsetMs,
       clockRate,
     })
@@ -134,16 +150,19 @@ export class Machine {
     }
     const router = new Router({ slots: SlotMap.even(1), locate: () => undefined }, process)
     const onError = (error: unknown): void => {
-      if (!loggedCodes.some((code) => hasCode(error, code))) fail(error)
+      if (!loggedCodes.some((code) => hasCode(error, code)) && !this.#isDiskFault(error)) fail(error)
     }
     const host = new ShardHost({ clock: process, router, onError })
     for (const service of services) host.register(service)
     const listen = { host: this.name, port: peerPort + worker.index }
-    const options = { ...this.#nodeOptions(process), worker, listen, host, onFatal: fail }
+    const diskMonitor = new DiskMonitor({ clock: process, worker: worker.index, memory })
+    const options = { ...this.#nodeOptions(process, diskMonitor), worker, listen, host, onFatal: fail }
     const node = new ClusterNode({ ...options, ...this.#overrides })
-    // A node cannot join without room for node.json. It is started again later, as a service manager would.
+    // A node cannot join unless it can write node.json. It is started again later, as a service manager would.
     const onJoinError = (error: unknown): void =>
-      hasCode(error, 'disk.full') && process.isAlive ? this.crash('keep-all') : fail(error)
+      (hasCode(error, 'disk.full') || this.#isDiskFault(error)) && process.isAlive
+        ? this.crash('keep-all')
+        : fail(error)
     node.join().then(() => process.after(0, () => node.serve()), onJoinError)
     return { process, host, node }
   }
@@ -200,6 +219,21 @@ export class Machine {
     if (bytes !== undefined) this.disk.capacityBytes -= this.disk.freeBytes('/') - bytes
   }
 
+  /** Every sync fails until `repairDisk`. */
+  failSyncs(): void {
+    this.#hasFailedSyncs = true
+    this.disk.fail({ operation: 'sync', error: 'failed', lasting: true })
+  }
+
+  /** Ends every fault of the disk. */
+  repairDisk(): void {
+    this.setFreeBytes()
+    this.diskDelayMsMax = 3
+    this.syncDelayMs = 0
+    if (this.#hasFailedSyncs) this.disk.clearFaults()
+    for (const resume of this.#hung.splice(0)) resume()
+  }
+
   wipe(): void {
     this.crash()
     this.disk = this.#newDisk()
@@ -224,12 +258,16 @@ export class Machine {
     })
   }
 
+  #isDiskFault(error: unknown): boolean {
+    return this.#hasFailedSyncs && diskFaultCodes.some((code) => hasCode(error, code))
+  }
+
   /** Clients reach the workers in turn. */
   #nextWorker(): RunningWorker | undefined {
     return this.workers[this.#rotation++ % this.workers.length]
   }
 
-  #nodeOptions(process: SimulatedProcess): Omit<NodeOptions, 'listen' | 'host' | 'onFatal'> {
+  #nodeOptions(process: SimulatedProcess, diskMonitor: DiskMonitor): Omit<NodeOptions, 'listen' | 'host' | 'onFatal'> {
     const { coordinator, random, services, initial, split, openStore } = this.#world
     const { name } = this
     const storeClock = new GuardedClock(process)
@@ -247,7 +285,8 @@ export class Machine {
       split,
       serviceShards: services.flatMap(({ shard }) => shard ?? []),
       path: '/data',
-      storage: simulatedStorage(process.disk, storeClock, () => random.uint32(), openStore),
+      storage: simulatedStorage(diskMonitor.watch(process.disk, '/data'), storeClock, () => random.uint32(), openStore),
+      diskMonitor,
       storeClock,
       joinTimeoutMs: 300_000,
       replaceAfterMs: 3000,
@@ -258,10 +297,12 @@ export class Machine {
 
   #newDisk(): SimulatedDisk {
     const { clock, random } = this.#world
-    const schedule = (run: () => void): void => {
+    const schedule = (run: () => void, operation: string): void => {
       if (this.running === undefined) return
+      const extraMs = operation.startsWith('sync') ? this.syncDelayMs : 0
+      if (extraMs === Number.POSITIVE_INFINITY) return void this.#hung.push(() => schedule(run, operation))
       const { process, workers } = this.running
-      const delayMs = (random.between(1, 100) * this.diskDelayMsMax) / 100
+      const delayMs = extraMs + (random.between(1, 100) * this.diskDelayMsMax) / 100
       // One paused worker must not stall the disk for the others.
       if (workers.length > 1) clock.after(delayMs, () => void (process.isAlive && run()))
       else process.after(delayMs, run)

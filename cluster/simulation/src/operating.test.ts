@@ -1,9 +1,10 @@
-/** Restored coordinators, wrong clocks, readiness and transfers, one simulated scenario each. */
+/** Restored coordinators, wrong clocks, health, readiness and transfers, one simulated scenario each. */
 
 import { test } from 'node:test'
 import './busy-suite.ts'
 import './clocks-suite.ts'
 import './handovers-suite.ts'
+import './health-suite.ts'
 import './leases-suite.ts'
 import './readiness-suite.ts'
 import './restores-suite.ts'

@@ -15,6 +15,8 @@ export interface Surroundings {
   readonly hears: (host: string) => boolean
   /** Whether connections that this process opens to a host work now. Those that the host opens may work regardless. */
   readonly reaches: (host: string) => boolean
+  /** The largest packet that gets from here to a host. */
+  readonly packetBytesMax: (host: string) => number
   readonly wallOffsetMs: () => number
   /** How fast its clock runs; 1 is true time. */
   readonly clockRate: number
@@ -27,6 +29,8 @@ export class SimulatedProcess implements Clock {
   readonly #world: Surroundings
   readonly #connections: Connection[] = []
   readonly #dialed = new WeakSet<Connection>()
+  /** For each connection that has lost a packet, the bytes that wait behind it. */
+  readonly #stalled = new Map<Connection, { readonly send: Connection['send']; readonly queue: Uint8Array[] }>()
   /** The timers that fell due during a pause. */
   #held: (() => void)[] | undefined
   #suspendedAtMs: number | undefined
@@ -113,15 +117,40 @@ export class SimulatedProcess implements Clock {
     this.#world.clock.after(1, () => this.updateConnections())
   }
 
-  /** Call when the answer of `hears` or `reaches` changes. */
+  /** Call when the answer of `hears`, `reaches` or `packetBytesMax` changes. */
   updateConnections(): void {
     for (const connection of this.#connections) this.#gate(connection)
+    for (const [connection, { send, queue }] of this.#stalled) {
+      if (queue[0].length > this.#world.packetBytesMax(connection.remote.host)) continue
+      this.#stalled.delete(connection)
+      for (const bytes of queue) send(bytes, 0, bytes.length)
+    }
   }
 
   #adopt(connection: Connection): Connection {
     this.#connections.push(connection)
     this.#gate(connection)
+    this.#loseLargePackets(connection)
     return connection
+  }
+
+  /** TCP sends a lost packet again and again, and delivers nothing after it. */
+  #loseLargePackets(connection: Connection): void {
+    const send = connection.send.bind(connection)
+    const destroy = connection.destroy.bind(connection)
+    connection.send = (bytes, start, end) => {
+      const stalled = this.#stalled.get(connection)
+      if (stalled === undefined && end - start <= this.#world.packetBytesMax(connection.remote.host))
+        return send(bytes, start, end)
+      const copy = new Uint8Array(bytes.subarray(start, end))
+      if (stalled === undefined) this.#stalled.set(connection, { send, queue: [copy] })
+      else stalled.queue.push(copy)
+      return true
+    }
+    connection.destroy = () => {
+      this.#stalled.delete(connection)
+      destroy()
+    }
   }
 
   #gate(connection: Connection): void {

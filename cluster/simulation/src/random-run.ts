@@ -29,13 +29,20 @@ export async function randomRun(seed: number, options: Partial<SimulationOptions
     ...options,
   })
   const workload = new RegisterWorkload(cluster)
-  const scenario = async (): Promise<undefined> => {
+  return resultOf(cluster, workload, async () => {
     await cluster.untilHealthy()
     await workload.runDuring(injectFaults(cluster, faultMs))
     await cluster.verify()
     assertNoShardRanAhead(cluster)
     await workload.check()
-  }
+  })
+}
+
+export async function resultOf(
+  cluster: SimulatedCluster,
+  workload: RegisterWorkload,
+  scenario: () => Promise<undefined>,
+): Promise<RunResult> {
   const error = await cluster.run(scenario).catch((thrown: Error) => thrown)
   return {
     trace: cluster.trace,

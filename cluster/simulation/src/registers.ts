@@ -54,18 +54,26 @@ export function assertLinearizable(history: readonly RegisterOperation[]): void 
 
 const keysPerShard = 3
 const inFlightMax = 24
-const unknownOutcomes = ['routing.timeout', 'routing.outcome_unknown', 'replication.not_acknowledged']
+const unknownOutcomes = [
+  'engine.poisoned',
+  'routing.timeout',
+  'routing.outcome_unknown',
+  'replication.not_acknowledged',
+]
 const refusals = ['routing.unavailable', 'engine.full', 'engine.corrupt']
 
 /** Sends requests to random machines. */
 export class RegisterWorkload {
   readonly history: RegisterOperation[] = []
   readonly #cluster: SimulatedCluster
+  readonly #pauseMsMax: number
   readonly #lastSeen = new Map<string, string>()
   readonly #revisions = new Map<number, number>()
   #values = 0
 
-  constructor(cluster: SimulatedCluster) {
+  /** Requests come in bursts, with pauses of up to `pauseMsMax`. */
+  constructor(cluster: SimulatedCluster, pauseMsMax = 100) {
+    this.#pauseMsMax = pauseMsMax
     this.#cluster = cluster
   }
 
@@ -77,7 +85,7 @@ export class RegisterWorkload {
     const ended = work.finally(() => {
       isDone = true
     })
-    for (ended.catch(() => {}); !isDone; await clock.sleep(random.below(random.pick([3, 100])))) {
+    for (ended.catch(() => {}); !isDone; await clock.sleep(random.below(random.pick([3, this.#pauseMsMax])))) {
       if (inFlight >= inFlightMax) continue
       inFlight++
       const request = this.#randomRequest()

@@ -21,7 +21,10 @@ export interface PeersOptions extends Credentials {
   readonly timeoutMs: number
 }
 
-export interface Peer extends PeerName, Address {}
+export interface Peer extends PeerName, Address {
+  /** Calls with a lane use a connection of their own, so that they cannot hold up the others. */
+  readonly lane?: string | undefined
+}
 
 type Request = readonly [method: string, body: unknown]
 
@@ -87,7 +90,7 @@ export class Peers {
   }
 
   async call<Result>(peer: Peer, method: string, body?: unknown): Promise<Result> {
-    const key = sessionKey(peer)
+    const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
     const session = this.#session(peer, key)
     const { link, channel } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
     if (link.backlogBytes > backlogBytesMax) throw routingErrors.disconnected({ reason: 'its send queue is full' })
@@ -166,8 +169,8 @@ export class Peers {
           if (link.hasTimedOut) this.#silent.add(key)
           forget()
         })
-        link.isPeerBusy = () => this.#notices.isBusy(key)
-        if (this.name.node !== undefined) void this.#subscribe(peer, link)
+        link.isPeerBusy = () => this.isBusy(peer)
+        if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
         return { link, channel: this.#openChannel(link) }
       })
       session.catch(forget)

@@ -2,8 +2,9 @@
 
 import { coordinatorErrors } from '@orbitkv/coordination'
 import type { ClusterClient } from '../client.ts'
-import { conditionMethod, type NodeCondition, type NodeProblem } from '../condition.ts'
+import { conditionMethod, type NodeCondition } from '../condition.ts'
 import { waitFor } from '../election.ts'
+import type { NodeProblem } from '../health/problems.ts'
 
 const replyMsMax = 1000
 

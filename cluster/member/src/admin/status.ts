@@ -5,7 +5,9 @@ import { type NodeRecord, versionOfCluster } from '@orbitkv/coordination'
 import { type FollowerStatus, nodeOf, type ReplicaStatus, votersOf } from '@orbitkv/replication'
 import { clusterVersions, type SlotRange, workerCountOf } from '@orbitkv/routing'
 import { type ClusterClient, voterNodes } from '../client.ts'
-import type { NodeCondition, NodeProblem } from '../condition.ts'
+import type { NodeCondition } from '../condition.ts'
+import { crashLoop } from '../health/crashes.ts'
+import type { NodeProblem } from '../health/problems.ts'
 import { versionOfNode } from '../version.ts'
 import { askConditions } from './conditions.ts'
 import { isSplitKnown } from './splits.ts'
@@ -69,7 +71,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   const { id, size, replicas, split } = client.config
   const nodes = [...client.metadata.all('nodes').values()]
     .filter(({ state }) => state !== 'removed')
-    .map(({ id, zone, state, lost, endpoints }) => ({
+    .map(({ id, zone, state, lost, endpoints, run }) => ({
       id,
       zone,
       state,
@@ -78,7 +80,7 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
       endpoints,
       workers: workerCountOf(endpoints),
       version: versionOfNode(client.metadata, id),
-      problems: conditions.get(id)?.problems ?? [],
+      problems: conditions.get(id)?.problems ?? problemsWhileDown(client.isLive(id) ? undefined : run),
     }))
   const { health, shards, unservedSlots } = summarize(client, claims, conditions)
   const version = versionOfCluster(client.config)
@@ -95,6 +97,12 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   }
 }
 
+/** A node that is down with a run in its record has crashed once more than that run says. */
+function problemsWhileDown(run: NodeRecord['run']): NodeProblem[] {
+  const problem = run && crashLoop(run.crashes + 1)
+  return problem ? [problem] : []
+}
+
 /** Checks what `shardStatus` says of each shard against the conditions of the nodes, by node. */
 export function summarize(
   client: ClusterClient,
@@ -104,7 +112,7 @@ export function summarize(
   const { slots, split } = client.config
   const unservedSlots: SlotRange[] = []
   const shards = claims.map((claim): ShardStatus => {
-    const shard = claim.epoch === 0 ? asStandby(client, claim, conditions) : claim
+    const shard = claim.epoch === 0 ? asStandby(client, claim, conditions) : withHandover(client, claim, conditions)
     const own = conditions.get(shard.leader ?? '')?.replicas.get(shard.id)
     const isDown = shard.health === 'unavailable' || shard.health === 'forming'
     for (const { first, last } of slots.ranges.filter((range) => range.shard === shard.id)) {
@@ -131,6 +139,18 @@ export function summarize(
     ...shards.map((shard) => shard.health),
   ])
   return { health, shards, unservedSlots }
+}
+
+/** A shard is moving until its preferred node leads, unless that node has a problem or may not know the preference. */
+function withHandover(
+  client: ClusterClient,
+  shard: ShardStatus,
+  conditions: ReadonlyMap<string, NodeCondition>,
+): ShardStatus {
+  const [preferred] = client.plan.get(shard.id) ?? []
+  const isDue = preferred !== shard.leader && conditions.get(preferred)?.problems.length === 0
+  const isAgreed = versionOfCluster(client.config) >= clusterVersions.second
+  return isDue && isAgreed ? { ...shard, health: worst([shard.health, 'moving']) } : shard
 }
 
 /** A shard without a record serves reads only in a standby region. */

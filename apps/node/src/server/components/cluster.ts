@@ -61,7 +61,7 @@ function extendHttp(worker: WorkerContext, node: ClusterNode): void {
   const http = worker.shared(httpExtensions)
   http.nodes = () =>
     node.topology().nodes.flatMap(({ id, endpoints }) => (endpoints.http ? { id, ...endpoints.http } : []))
-  http.readinessChecks.push(() => node.reach.notReady())
+  http.readinessChecks.push(() => node.notReady())
 }
 
 async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<NodeOptions> {
@@ -87,6 +87,7 @@ async function nodeOptions(worker: WorkerContext, state: WorkerState): Promise<N
     seed,
     path: clusterPath(root),
     storage: replicaStorage(worker, storeClock, Math.ceil((shards * replicas) / size)),
+    diskMonitor: worker.diskMonitor,
     storeClock,
     host,
     joinTimeoutMs: config.get('cluster.join_timeout'),

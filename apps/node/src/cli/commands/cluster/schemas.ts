@@ -44,12 +44,15 @@ export const clusterSchemas = {
         zone: field('text', 'Failure domain.'),
         state: field('text', 'active or draining.'),
         live: field('boolean', 'Whether it holds its lease.'),
-        lost: field('boolean', 'Whether it has been down for cluster.replace_after.'),
+        lost: field('boolean', 'Whether it has been down, or unable to store anything, for cluster.replace_after.'),
         workers: field('number', 'Its worker threads.'),
         endpoints: field('object', 'Host and port of each listener, by name.'),
         version: optional('number', 'The highest cluster version that it supports; present while it is up.'),
         problems: list('Problems that the node reports.', {
-          kind: field('text', 'disk-full, damaged, clock, cut-off or coordinator-outdated.'),
+          kind: field(
+            'text',
+            'disk-full, disk-slow, disk-hung, disk-failed, damaged, clock, cut-off, link, unstable, crash-loop, coordinator-outdated or coordinator-read-only.',
+          ),
           text: field('text', 'A human-readable description.'),
         }),
       }),

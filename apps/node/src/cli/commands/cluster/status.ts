@@ -9,7 +9,7 @@ export function statusLines(status: ClusterStatus): string[] {
   const { id, health, size, replicas, nodes, shards, splitting } = status
   const nodeRows = nodes.map(({ id, zone, state, live, lost, endpoints, version, workers, problems }) => [
     id,
-    [live ? 'up' : lost ? 'lost' : 'down', state === 'draining' ? state : [], problems.map(({ kind }) => kind)]
+    [lost ? 'lost' : live ? 'up' : 'down', state === 'draining' ? state : [], problems.map(({ kind }) => kind)]
       .flat()
       .join(', '),
     zone || '-',

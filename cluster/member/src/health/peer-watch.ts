@@ -1,6 +1,6 @@
 /**
- * Probes a few other nodes, twice per election timeout, to learn who answers, what time they have, and which shards
- * they cannot reach. It needs no coordinator. Spec: docs/formats/peer-v1.md
+ * Probes a few other nodes, twice per election timeout, to learn who answers, what time they have, how they are doing,
+ * and which shards they cannot reach. It needs no coordinator. Spec: docs/formats/peer-v1.md
  *
  * Silence is counted in ticks, so that a pause of this process is not blamed on its peers.
  */
@@ -9,8 +9,18 @@ import { hasCode } from '@orbitkv/base'
 import { electionTicks } from '@orbitkv/replication'
 import type { Clock } from '@orbitkv/runtime'
 import type { Peer, Peers } from '@orbitkv/transport'
-import { waitFor } from './election.ts'
-import type { ClockReading, GuardedClock } from './guarded-clock.ts'
+import { waitFor } from '../election.ts'
+import type { ClockReading, GuardedClock } from '../guarded-clock.ts'
+
+/** What a node says of itself, so that its peers can tell their own trouble from trouble that all have. */
+export interface Vitals {
+  /** How long its test syncs take. */
+  readonly syncMs: number
+  /** The time since the start of its last test sync that succeeded. */
+  readonly syncAgeMs: number
+  /** The time since it started or last had any trouble. */
+  readonly calmMs: number
+}
 
 export interface ProbeReply {
   /** Of the system clock. */
@@ -18,6 +28,8 @@ export interface ProbeReply {
   readonly isConfirmed: boolean
   /** The shards that the node cannot reach. Undefined while it is starting. */
   readonly unreachable: readonly number[] | undefined
+  /** Undefined while it is starting, and from an older node. */
+  readonly vitals?: Vitals | undefined
 }
 
 export interface PeerWatchOptions {
@@ -28,11 +40,14 @@ export interface PeerWatchOptions {
   /** The other nodes, those that are best to ask first. */
   readonly candidates: () => readonly Peer[]
   readonly unreachable: () => ProbeReply['unreachable']
+  readonly vitals: () => Vitals | undefined
 }
 
 interface Watched {
   /** Undefined before the first answer. A node of release 0.1.0 answers that it has no such method. */
   reply?: ProbeReply | 'unsupported'
+  /** When the probe that brought the reply was sent, on the monotonic clock. */
+  repliedToMs?: number
   /** When the first probe since its last answer was sent. */
   askedAtTick?: number | undefined
   probe?: Promise<void> | undefined
@@ -51,11 +66,11 @@ export class PeerWatch {
   #round: Promise<void> | undefined
 
   constructor(options: PeerWatchOptions) {
-    const { peers, clock, storeClock, unreachable } = options
+    const { peers, clock, storeClock, unreachable, vitals } = options
     this.#options = options
     peers.handle(method, (): ProbeReply => {
       if (storeClock.state !== 'checked') void this.probe()
-      return { timeMs: clock.now(), isConfirmed: storeClock.isConfirmed, unreachable: unreachable() }
+      return { timeMs: clock.now(), isConfirmed: storeClock.isConfirmed, unreachable: unreachable(), vitals: vitals() }
     })
   }
 
@@ -67,6 +82,20 @@ export class PeerWatch {
   /** Whether a node is watched, has answered, and is not silent. */
   answers(node: string): boolean {
     return this.#watched.get(node)?.reply !== undefined && !this.isSilent(node)
+  }
+
+  /** Whether a node has answered the last probe, or all but one that was sent in this round. */
+  hasJustAnswered(node: string): boolean {
+    return this.answers(node) && this.#ticks - (this.#watched.get(node)!.askedAtTick ?? this.#ticks) < roundTicks
+  }
+
+  /** Whether the peers whose vitals pass a test are a majority of this node and the peers that answer. */
+  holdsForMost(test: (vitals: Vitals, askedAtMs: number) => boolean): boolean {
+    const answering = [...this.#watched].filter(([node]) => this.answers(node))
+    const passing = answering.filter(
+      ([, { reply, repliedToMs }]) => typeof reply === 'object' && reply.vitals && test(reply.vitals, repliedToMs!),
+    )
+    return 2 * passing.length > answering.length + 1
   }
 
   /** Whether this node and the watched ones that are not silent are no majority of them all. */
@@ -127,6 +156,7 @@ export class PeerWatch {
       const reply = await peers.call<ProbeReply>(peer, method)
       const roundTripMs = clock.monotonic() - sentMs
       watched.reply = reply
+      watched.repliedToMs = sentMs
       watched.askedAtTick = undefined
       // The reading may be wrong by half the round trip.
       if (roundTripMs > storeClock.offsetMsMax / 2) return

@@ -1,0 +1,62 @@
+/**
+ * Judges a node's disk beside those of its peers. A disk is slow or hung only if most nodes prove to have a much faster
+ * one, so nothing moves when all are slow or hang together.
+ */
+
+import { formatDuration } from '@orbitkv/base'
+import { type Clock, type DiskMonitor, diskProblem } from '@orbitkv/runtime'
+import { type DiskTest, stepMs } from './disk-test.ts'
+import type { PeerWatch, Vitals } from './peer-watch.ts'
+import type { Finding } from './problems.ts'
+
+/** A disk that syncs faster than this is never slow, however fast the others are. */
+const slowMsMin = 100
+const slowFactor = 4
+
+export interface DiskHealthOptions {
+  readonly clock: Clock
+  readonly electionTimeoutMs: number
+  readonly test: DiskTest
+  readonly monitor: DiskMonitor
+  readonly watch: PeerWatch
+}
+
+export class DiskHealth {
+  readonly #options: DiskHealthOptions
+  #isSlow = false
+
+  constructor(options: DiskHealthOptions) {
+    this.#options = options
+  }
+
+  /** The time that peers compare theirs with. It errs on the slow side, but ignores one outlier. */
+  get vitals(): Pick<Vitals, 'syncMs' | 'syncAgeMs'> {
+    const { clock, test } = this.#options
+    return { syncMs: Math.max(test.samplesMs.at(-2)!, test.pendingMs), syncAgeMs: clock.monotonic() - test.provenAtMs }
+  }
+
+  /** `holdsUpCommits`: a leader has waited an election timeout for a sync that a quorum of its followers has done. */
+  judge(holdsUpCommits: boolean): Finding | undefined {
+    const { clock, electionTimeoutMs, test, monitor, watch } = this.#options
+    const { samplesMs, pendingMs } = test
+    const [fastestMs, , medianMs] = samplesMs
+    const own = diskProblem({ ...monitor.progress(), syncMs: fastestMs, recentSyncs: samplesMs.length })
+    const doMostSync = (sinceMs: number, withinMs: number): boolean =>
+      watch.holdsForMost(({ syncMs, syncAgeMs }, askedAtMs) => askedAtMs - syncAgeMs > sinceMs && syncMs < withinMs)
+    const recentMs = clock.monotonic() - 2 * electionTimeoutMs
+    if (own !== undefined && own.kind !== 'disk-slow')
+      return { ...own, standing: doMostSync(recentMs, electionTimeoutMs) ? 'stopped' : 'suspect' }
+    const isOvertaken =
+      pendingMs >= electionTimeoutMs && doMostSync(test.startedAtMs + slowMsMin, pendingMs / slowFactor)
+    if (isOvertaken || holdsUpCommits) {
+      const text = `its disk hangs: a sync has been pending for ${formatDuration(Math.max(pendingMs, electionTimeoutMs))}`
+      return { kind: 'disk-hung', text, standing: 'stopped' }
+    }
+    // It takes five slow tests in a row to become slow, and three much faster ones to recover.
+    const ownMs = this.#isSlow ? 2 * medianMs : fastestMs
+    this.#isSlow = ownMs >= slowMsMin && doMostSync(recentMs, ownMs / slowFactor - stepMs / 2)
+    if (!this.#isSlow) return own && { ...own, standing: 'sound' }
+    const text = `its disk is slow: a sync takes ${formatDuration(medianMs)}, far longer than on most nodes`
+    return { kind: 'disk-slow', text, standing: 'suspect' }
+  }
+}

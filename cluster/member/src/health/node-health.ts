@@ -1,0 +1,248 @@
+/**
+ * The one verdict on a node's health. Leadership, votes, replacement, readiness, status and metrics all read it.
+ * Design: docs/decisions/health.md
+ *
+ * A node judges itself, from its own tests and from what its peers say of themselves. Each worker gathers its own
+ * findings and publishes them in shared memory, and the verdict is the worst of them all. No safety depends on it.
+ */
+
+import { formatDuration } from '@orbitkv/base'
+import { electionTicks, isQuorum, nodeOf, type Replica, type ReplicaSet, votersOf } from '@orbitkv/replication'
+import { DiskMonitor } from '@orbitkv/runtime'
+import type { Peer } from '@orbitkv/transport'
+import { type ClusterClient, voterNodes } from '../client.ts'
+import type { GuardedClock } from '../guarded-clock.ts'
+import type { NodeOptions } from '../options.ts'
+import type { Workers } from '../workers.ts'
+import { CoordinatorTest } from './coordinator-test.ts'
+import { crashLoop } from './crashes.ts'
+import { DiskHealth } from './disk-health.ts'
+import { DiskTest } from './disk-test.ts'
+import { LinkProbes } from './link-probes.ts'
+import type { PeerWatch, Vitals } from './peer-watch.ts'
+import { Probation } from './probation.ts'
+import { type Finding, type NodeProblem, packVerdict, type Standing, unpackVerdict, worstStanding } from './problems.ts'
+
+export interface Verdict {
+  readonly standing: Standing
+  /** Why the node is not sound. */
+  readonly reason: string | undefined
+  readonly problems: readonly NodeProblem[]
+}
+
+/** The other parts of the worker that the verdict draws on. */
+export interface HealthSources {
+  readonly client: ClusterClient
+  readonly workers: Workers
+  readonly watch: PeerWatch
+  readonly storeClock: GuardedClock
+  /** By shard, whether open or not. */
+  readonly replicas: ReadonlyMap<number, { readonly replica: Replica }>
+  readonly isCutOff: () => boolean
+  /** The error that shows that the coordinator has lost records. */
+  readonly outdated: () => Error | undefined
+  /** How many processes in a row crashed before this one. */
+  readonly crashes: () => number
+}
+
+const diskTestTicks = electionTicks / 2
+/** These problems follow from earlier trouble, and are not trouble themselves. */
+const probationKinds: readonly NodeProblem['kind'][] = ['unstable', 'crash-loop']
+/** The problems that have a log message of their own. */
+const startEvents: Partial<Record<NodeProblem['kind'], string>> = {
+  clock: "the clock differs from the cluster's; this node will not lead until it is corrected",
+  'cut-off': 'cut off from a majority of the nodes; clients are sent away',
+}
+
+export class NodeHealth {
+  /** As of the last tick. */
+  verdict: Verdict = { standing: 'sound', reason: undefined, problems: [] }
+  /** The node has been stopped for `replaceAfterMs`, and has not been sound since. Its replicas are to be replaced. */
+  isLost = false
+  readonly links: LinkProbes
+  readonly coordinatorTest: CoordinatorTest
+  readonly #options: NodeOptions
+  readonly #sources: HealthSources
+  readonly #diskTest: DiskTest
+  readonly #disk: DiskHealth
+  readonly #probation = new Probation()
+  #ticks = 0
+  #stoppedTicks = 0
+  #hasLostQuorum = false
+  #tickedAtMs: number | undefined
+  /** The last time that this worker had any trouble, however slight, on the monotonic clock. */
+  #troubledAtMs = 0
+
+  constructor(options: NodeOptions, sources: HealthSources) {
+    const { clock, storage, path, electionTimeoutMs, diskMonitor: monitor = new DiskMonitor({ clock }) } = options
+    const { client, workers, watch } = sources
+    this.#options = options
+    this.#sources = sources
+    this.links = new LinkProbes(client.peers, () => this.#partners())
+    this.coordinatorTest = new CoordinatorTest(options.coordinator)
+    this.#diskTest = new DiskTest(storage.disk, clock, `${path}/disk-test-${workers.index}`)
+    this.#disk = new DiskHealth({ clock, electionTimeoutMs, test: this.#diskTest, monitor, watch })
+  }
+
+  /** What peers judge themselves by. Undefined until the node serves. */
+  get vitals(): Vitals | undefined {
+    if (this.#ticks === 0) return undefined
+    return { ...this.#disk.vitals, calmMs: this.#options.clock.monotonic() - this.#troubledAtMs }
+  }
+
+  /** Why this node's replica of a shard would make a poor leader (rule 9). */
+  obstacle(shard: number, set: ReplicaSet): string | undefined {
+    const isLinked = (voter: string): boolean => {
+      const peer = this.#peerOf(nodeOf(voter), shard)
+      return peer === undefined || !this.links.isInDoubt(peer)
+    }
+    const hasQuorum = set.members.length === 0 || isQuorum(set, votersOf(set).filter(isLinked))
+    return this.verdict.reason ?? (hasQuorum ? undefined : 'it has no two-way link to a majority')
+  }
+
+  /** `wasBusy`: the time since the last tick went to work that the worker announced to its peers. */
+  tick(wasBusy: boolean): void {
+    const { electionTimeoutMs, replaceAfterMs } = this.#options
+    if (this.#ticks++ % diskTestTicks === 0) this.#diskTest.start()
+    this.links.tick()
+    const findings = this.findings()
+    this.#noteTrouble(findings, wasBusy)
+    const before = this.verdict
+    this.verdict = this.#combine(findings)
+    const { standing } = this.verdict
+    this.#stoppedTicks = standing === 'stopped' ? this.#stoppedTicks + 1 : 0
+    const isOverdue = (this.#stoppedTicks * electionTimeoutMs) / electionTicks > replaceAfterMs
+    this.isLost = isOverdue || (this.isLost && standing !== 'sound')
+    if (this.#sources.workers.index === 0) this.#reportChanges(before.problems)
+  }
+
+  /** A leader has stepped down because no quorum answered it. That is trouble, even if the links recover at once. */
+  noteLostQuorum(): void {
+    this.#hasLostQuorum = true
+  }
+
+  close(): void {
+    this.#diskTest.close()
+  }
+
+  /** What this worker finds now. */
+  findings(): Finding[] {
+    const { replicas, storeClock, isCutOff, outdated } = this.#sources
+    const findings: (Finding | undefined)[] = []
+    const lostRecords = outdated()
+    if (lostRecords) findings.push({ kind: 'coordinator-outdated', text: lostRecords.message, standing: 'sound' })
+    const wrongClock = clockProblem(storeClock)
+    if (wrongClock) findings.push({ kind: 'clock', text: wrongClock, standing: 'suspect' })
+    let isDiskFull = false
+    let holdsUpCommits = false
+    for (const [shard, { replica }] of replicas) {
+      isDiskFull ||= replica.isDiskFull
+      holdsUpCommits ||= replica.leader?.progress.isDiskStalled === true
+      if (replica.damage === undefined) continue
+      const text = `its replica of shard ${shard} is damaged: ${replica.damage}`
+      findings.push({ kind: 'damaged', text, standing: 'sound' })
+    }
+    if (isDiskFull) findings.push({ kind: 'disk-full', text: 'its disk is full', standing: 'suspect' })
+    findings.push(this.#disk.judge(holdsUpCommits), this.coordinatorTest.finding, this.#relapses(), this.#crashLoop())
+    if (!isCutOff()) findings.push(this.#brokenLinks())
+    else findings.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes', standing: 'sound' })
+    return findings.filter((finding) => finding !== undefined)
+  }
+
+  /** The nodes to which it has no working link, if the rest are no majority. */
+  #missingMajority(): readonly string[] {
+    const { nodes, broken } = this.links.census
+    return 2 * broken.length > nodes.length ? broken : []
+  }
+
+  /** A peer that does not answer at all may simply be down, which is not this node's problem. */
+  #brokenLinks(): Finding | undefined {
+    const impaired = this.#missingMajority().filter((node) => this.#sources.watch.hasJustAnswered(node))
+    if (impaired.length === 0) return undefined
+    const text = `its links to ${impaired.join(', ')} lose large packets or work in one direction only`
+    return { kind: 'link', text, standing: 'suspect' }
+  }
+
+  #relapses(): Finding | undefined {
+    const { isUnstable, incidents, cause } = this.#probation
+    if (!isUnstable) return undefined
+    return { kind: 'unstable', text: `it has failed ${incidents} times lately; last, ${cause}`, standing: 'suspect' }
+  }
+
+  #crashLoop(): Finding | undefined {
+    const problem = crashLoop(this.#sources.crashes(), (this.#ticks * this.#options.electionTimeoutMs) / electionTicks)
+    return problem && { ...problem, standing: 'suspect' }
+  }
+
+  #noteTrouble(findings: readonly Finding[], wasBusy: boolean): void {
+    const { clock, electionTimeoutMs } = this.#options
+    const nowMs = clock.monotonic()
+    const sinceBootMs = clock.sinceBoot?.() ?? nowMs
+    const frozenMs = wasBusy ? 0 : sinceBootMs - (this.#tickedAtMs ?? sinceBootMs)
+    this.#tickedAtMs = sinceBootMs
+    let cause = findings.find(({ kind, standing }) => standing !== 'sound' && !probationKinds.includes(kind))?.text
+    if (this.#hasLostQuorum || this.#missingMajority().length > 0) cause ??= 'it lost its links to a majority'
+    this.#hasLostQuorum = false
+    if (frozenMs >= electionTimeoutMs) cause ??= `it froze for ${formatDuration(frozenMs)}`
+    // A shorter freeze is no incident, but it excuses the peers that froze at the same time for a little longer.
+    if (cause !== undefined || frozenMs >= electionTimeoutMs / 2 || this.#ticks === 1) this.#troubledAtMs = nowMs
+    // Trouble is noticed up to an election timeout after it began.
+    const trouble = cause === undefined ? undefined : { cause, startedAtMs: nowMs - frozenMs - electionTimeoutMs }
+    this.#probation.tick(trouble, (sinceMs) =>
+      this.#sources.watch.holdsForMost(({ calmMs }, askedAtMs) => askedAtMs - calmMs < sinceMs),
+    )
+  }
+
+  /** Publishes this worker's findings, and joins them with those of the others. */
+  #combine(findings: readonly Finding[]): Verdict {
+    const { state, index, count } = this.#sources.workers
+    const reasons: Pick<Finding, 'standing' | 'text'>[] = [...findings]
+    const { isRecovering, isUnstable } = this.#probation
+    if (isRecovering || isUnstable) reasons.push({ standing: 'suspect', text: 'it has only just recovered' })
+    state.setVerdict(index, packVerdict(worstStanding(reasons), findings))
+    const problems = findings.map(({ kind, text }): NodeProblem => ({ kind, text }))
+    for (let worker = 0; worker < count; worker++) {
+      if (worker === index || state.verdictOf(worker) === 0) continue
+      const { standing, kinds } = unpackVerdict(state.verdictOf(worker))
+      const text = `its worker ${worker} reports ${kinds.join(', ') || 'a recent failure'}`
+      reasons.push({ standing, text })
+      for (const kind of kinds) if (!problems.some((problem) => problem.kind === kind)) problems.push({ kind, text })
+    }
+    const standing = worstStanding(reasons)
+    const reason = standing === 'sound' ? undefined : reasons.find((one) => one.standing === standing)!.text
+    return { standing, reason, problems }
+  }
+
+  #reportChanges(before: readonly NodeProblem[]): void {
+    const { report } = this.#options
+    const { problems } = this.verdict
+    const onlyIn = (some: readonly NodeProblem[], others: readonly NodeProblem[]): NodeProblem[] =>
+      some.filter(({ kind }) => !others.some((other) => other.kind === kind))
+    for (const { kind, text } of onlyIn(problems, before)) {
+      const offset = kind === 'clock' && { offsetMs: Math.round(this.#sources.storeClock.offsetMs) }
+      report('warn', startEvents[kind] ?? `this node has a problem: ${text}`, { kind, ...offset })
+    }
+    for (const { kind } of onlyIn(before, problems)) {
+      report('info', kind === 'clock' ? "the clock agrees with the cluster's again" : 'a problem has ended', { kind })
+    }
+  }
+
+  /** The workers that have the other voters of this worker's replicas. */
+  #partners(): Peer[] {
+    return [...this.#sources.replicas].flatMap(([shard, { replica }]) =>
+      replica.isOpen ? voterNodes(replica.currentFence).flatMap((node) => this.#peerOf(node, shard) ?? []) : [],
+    )
+  }
+
+  /** Undefined for this node, and for one without a record. */
+  #peerOf(node: string, shard: number): Peer | undefined {
+    const { client } = this.#sources
+    const isOther = node !== this.#options.nodeId && client.metadata.get('nodes', node) !== undefined
+    return isOther ? client.peer(node, client.workerOf(node, shard)) : undefined
+  }
+}
+
+function clockProblem({ offsetMs }: GuardedClock): string | undefined {
+  if (offsetMs === 0) return undefined
+  return `its clock is ${Math.round(Math.abs(offsetMs) / 1000)} s ${offsetMs > 0 ? 'ahead of' : 'behind'} the cluster's`
+}
