@@ -10,6 +10,8 @@ export class SimulatedCoordinator {
   isDown = false
   /** It has exceeded its space quota, and refuses whatever would store something. */
   isFull = false
+  /** Whether one message in twenty takes up to 300 ms. */
+  hasSlowMessages = true
   readonly #clock: Clock
   readonly #random: Random
   readonly #leases = new Map<string, { ttlMs: number; timer?: Timer }>()
@@ -125,6 +127,6 @@ export class SimulatedCoordinator {
   }
 
   #delayMs(): number {
-    return this.#random.chance(20) ? this.#random.between(20, 300) : this.#random.between(1, 5)
+    return this.#random.chance(20) && this.hasSlowMessages ? this.#random.between(20, 300) : this.#random.between(1, 5)
   }
 }

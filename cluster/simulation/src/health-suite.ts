@@ -78,7 +78,7 @@ scenario(
     await clock.sleep(5000)
     for (let pauses = 0; pauses < 3; pauses++) {
       leader.running!.process.pause()
-      await clock.sleep(1200)
+      await clock.sleep(1500)
       leader.running!.process.resume()
       await clock.sleep(500)
     }

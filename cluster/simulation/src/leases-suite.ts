@@ -35,6 +35,8 @@ async function driftApart(cluster: SimulatedCluster, leader: Machine): Promise<v
 /** Elects another leader behind the back of the old one, and writes the key `new` there. */
 async function depose(cluster: SimulatedCluster, leader: Machine, others: Machine[]): Promise<void> {
   cluster.isolate(leader)
+  // The election must not outlast a lease by chance.
+  cluster.coordinator.hasSlowMessages = false
   // The nodes may start an election of their own meanwhile.
   electAmong(cluster, 0, others).catch(() => {})
   await until(cluster, () => others.includes(cluster.leaderOf(0)!), 1)
