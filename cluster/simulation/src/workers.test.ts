@@ -54,7 +54,8 @@ for (const index of [0, 1]) {
       await put(other, keys)
       assert.equal(running.host.shard(kept.id), kept)
     },
-    options,
+    // Worker 0 renews the lease, and a node that is lost hands over all its shards.
+    { ...options, node: { replaceAfterMs: 60_000 } },
   )
 }
 
