@@ -91,7 +91,7 @@ test(`orders on a cluster agree with a plain model, seed ${seed}`, { skip: missi
 
   await trade(5)
   await (await killLeader(0)).start()
-  await cluster.untilSettled()
+  await cluster.untilHealthy()
   await removeArchived(trial, () => {
     for (const entry of readdirSync(archive).filter((one) => one !== 'executions'))
       rmSync(join(archive, entry), { recursive: true })
@@ -112,7 +112,7 @@ test(`orders on a cluster agree with a plain model, seed ${seed}`, { skip: missi
   configure('receipts_kept = "1ms"')
   await Promise.all(cluster.nodes.map((node) => node.kill()))
   await Promise.all(cluster.nodes.map((node) => node.start()))
-  await cluster.untilSettled()
+  await cluster.untilHealthy()
   for (const user of users)
     await eventually(async () => {
       const [finished, trades] = [await orders.listFinished({ user }), await orders.listTrades({ user })]

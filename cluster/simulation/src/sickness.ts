@@ -75,7 +75,8 @@ export async function sicknessRun(seed: number, options: Partial<SimulationOptio
   const workload = new RegisterWorkload(cluster, 600)
   return resultOf(cluster, workload, async () => {
     await cluster.untilHealthy()
-    await cluster.clock.sleep(random.between(3000, 4000))
+    // Peers vouch only for the time since their start, and their clocks may be much slower than the victim's.
+    await cluster.clock.sleep(random.between(7000, 8000))
     await workload.runDuring(name in sicknesses ? endureSickness(cluster, name) : endureEpidemic(cluster, name))
     await cluster.verify()
     await workload.check()
