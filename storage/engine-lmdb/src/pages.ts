@@ -4,21 +4,36 @@
  *   page    0 u64 number | 8 u64 transaction | 18 u16 kind | 20 u16 end of the slots | 22 u16 start of the nodes | 24 slots
  *   node    0 u32 value bytes, or child page | 4 u16 flags | 6 u16 key bytes | 8 key, then the value or its overflow page
  *
- * Offsets in a page count from the end of its header.
+ * Offsets in a page count from the end of its header. In LMDB's data version 1, a page has no transaction, so the later
+ * fields of its header are 8 bytes earlier, and offsets count from the start of the page.
  */
 
 import { MiB } from '@orbitkv/base'
 import type { DiskFile, Mapping } from '@orbitkv/runtime'
 
 export const pageBytes = 4096
-export const pageHeaderBytes = 24
-export const pageField = { number: 0, transaction: 8, kind: 18, slotsEnd: 20, nodesStart: 22 } as const
+export const pageField = { number: 0, transaction: 8 } as const
+/** The last fields of a page's header, as offsets from its end. */
+export const beforeSlots = { kind: -6, slotsEnd: -4, nodesStart: -2 } as const
 export const pageKind = { branch: 1, leaf: 2, overflow: 4, meta: 8 } as const
 export const nodeHeaderBytes = 8
 export const nodeField = { valueBytes: 0, child: 0, flags: 4, keyBytes: 6 } as const
-/** The flag of a node whose value is on overflow pages, and the size of the reference that it stores instead. */
+/** The flag of a node whose value is on overflow pages. */
 export const overflowFlag = 1
-export const overflowReferenceBytes = 24
+
+/** What differs between LMDB's data versions. */
+export interface Layout {
+  readonly version: 1 | 2
+  readonly headerBytes: number
+  /** The position in a page from which its offsets count. */
+  readonly origin: number
+  /** The size of the reference that a node stores instead of a value on overflow pages. */
+  readonly overflowReferenceBytes: number
+}
+
+export const defaultLayout: Layout = { version: 2, headerBytes: 24, origin: 24, overflowReferenceBytes: 24 }
+/** The layout of an `lmdb` package that was built with LMDB_DATA_V1. */
+export const legacyLayout: Layout = { version: 1, headerBytes: 16, origin: 0, overflowReferenceBytes: 8 }
 
 const mappingBytes = 64 * MiB
 const pagesPerMapping = mappingBytes / pageBytes

@@ -37,7 +37,7 @@ export function flushedMeta({ disk, directory }: TableContext, data: DiskFile): 
 
 export function requireLayout(meta: Meta | undefined, path: string): Meta {
   if (meta !== undefined) return meta
-  throw engineErrors.table_failed({ backend: 'btree', path, reason: "its pages do not have LMDB's default layout" })
+  throw engineErrors.table_failed({ backend: 'btree', path, reason: 'its pages have an unknown layout' })
 }
 
 /**

@@ -8,10 +8,11 @@
 import { crc32c, equalBytes } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import type { Disk, DiskFile } from '@orbitkv/runtime'
-import { pageBytes, u16, u32, u64 } from './pages.ts'
+import { defaultLayout, type Layout, legacyLayout, pageBytes, u16, u32, u64 } from './pages.ts'
 
 const metaBytes = 2 * pageBytes
-const metaField = { magic: 24, freeTree: 48, tree: 96, lastPage: 144, transaction: 152, end: 160 } as const
+/** Offsets from the end of the page's header. */
+const metaField = { magic: 0, freeTree: 24, tree: 72, lastPage: 120, transaction: 128, end: 136 } as const
 const treeField = { depth: 6, root: 40 } as const
 const metaMagic = 0xbeefc0de
 /** The offset of the checksum, which follows the meta pages and the size of the data file. */
@@ -31,6 +32,7 @@ export interface Tree {
 
 /** One committed state of the file. */
 export interface Meta {
+  readonly layout: Layout
   readonly transaction: number
   readonly lastPage: number
   readonly tree: Tree
@@ -38,19 +40,24 @@ export interface Meta {
   readonly freeTree: Tree
 }
 
-const scratch = new Uint8Array(pageBytes + metaField.end)
+const scratch = new Uint8Array(pageBytes + defaultLayout.headerBytes + metaField.end)
 
 /** The newer of the two meta pages at the start of a data file or root. Undefined if neither is valid. */
 export function metaOf(bytes: Uint8Array): Meta | undefined {
+  return metaIn(defaultLayout, bytes) ?? metaIn(legacyLayout, bytes)
+}
+
+function metaIn(layout: Layout, bytes: Uint8Array): Meta | undefined {
   const treeAt = (at: number): Tree => ({
     root: u64(bytes, at + treeField.root),
     depth: u16(bytes, at + treeField.depth),
   })
-  const [start] = [0, pageBytes]
+  const [start] = [layout.headerBytes, pageBytes + layout.headerBytes]
     .filter((at) => u32(bytes, at + metaField.magic) === metaMagic)
     .sort((a, b) => u64(bytes, b + metaField.transaction) - u64(bytes, a + metaField.transaction))
   if (start === undefined) return undefined
   return {
+    layout,
     transaction: u64(bytes, start + metaField.transaction),
     lastPage: u64(bytes, start + metaField.lastPage),
     tree: treeAt(start + metaField.tree),

@@ -24,7 +24,7 @@ import {
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
 import { type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
 import type { RootDatabase, Transaction } from 'lmdb'
-import { pageBytes } from './pages.ts'
+import { defaultLayout, type Layout, legacyLayout, pageBytes } from './pages.ts'
 import { flushedMeta, openReadOnly, requireLayout } from './read-only-table.ts'
 import {
   assertHolds,
@@ -49,7 +49,7 @@ type TreeStats = Record<'treeDepth' | 'treeBranchPageCount' | 'treeLeafPageCount
 /** Each unflushed operation can keep a page from being reused, so flushes bound the growth of the file. */
 const unflushedOperations = { flush: 2048, wait: 8192, max: 32_768 }
 const checkpointPrefix = 'checkpoint-'
-const emptyMeta: Meta = { transaction: 0, lastPage: 1, tree: { root: 0, depth: 0 }, freeTree: { root: 0, depth: 0 } }
+const emptyMeta = { transaction: 0, lastPage: 1, tree: { root: 0, depth: 0 }, freeTree: { root: 0, depth: 0 } }
 
 export function lmdbTable(): OpenTable {
   return async (context) => {
@@ -64,6 +64,12 @@ export function lmdbTable(): OpenTable {
 
 export function loadLmdb(): Promise<Binding> {
   return loadLibrary('btree', 'lmdb', () => import('lmdb'))
+}
+
+/** The package reports LMDB 0.9.90 by default, and an earlier version if it was built with LMDB_DATA_V1. */
+function layoutOf(binding: Binding): Layout {
+  const { major, minor, patch } = Reflect.get(binding, 'version')
+  return major === 0 && minor === 9 && patch < 90 ? legacyLayout : defaultLayout
 }
 
 interface Files {
@@ -111,9 +117,15 @@ class LmdbTable implements Table {
     try {
       if (isNew) await disk.syncDirectory(directory)
       data = isNew ? disk.open(dataPath, 'create') : openExisting(disk, dataPath, 'write')
-      const reader = new TreeReader(data, isNew ? emptyMeta : flushedMeta(context, data), {
-        isMapped: mappingsSeeWrites(disk),
-      })
+      const layout = layoutOf(binding)
+      const meta = isNew ? { ...emptyMeta, layout } : flushedMeta(context, data)
+      if (meta.layout !== layout) {
+        const build =
+          meta.layout === legacyLayout ? 'lmdb built from source with LMDB_DATA_V1=true' : 'the default build of lmdb'
+        const reason = `its file has LMDB's data version ${meta.layout.version}; install ${build}`
+        throw engineErrors.table_failed({ backend: 'btree', path: directory, reason })
+      }
+      const reader = new TreeReader(data, meta, { isMapped: mappingsSeeWrites(disk) })
       if (!isNew) restoreRoot(readRoot(disk, directory), data)
       dataForBlockingSyncs = disk.open(dataPath, 'write')
       table = new LmdbTable(binding, context, { data, dataForBlockingSyncs, root, reader })

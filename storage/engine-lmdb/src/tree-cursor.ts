@@ -10,15 +10,15 @@
 import { compareBytes, crc32c } from '@orbitkv/bytes'
 import { engineErrors, type TableLoss } from '@orbitkv/engine'
 import {
+  beforeSlots,
+  type Layout,
   nodeField,
   nodeHeaderBytes,
   overflowFlag,
-  overflowReferenceBytes,
   type PageSet,
   type Pages,
   pageBytes,
   pageField,
-  pageHeaderBytes,
   pageKind,
   u16,
   u32,
@@ -28,9 +28,9 @@ import type { Tree } from './root-file.ts'
 
 /** Ends every value: the CRC-32C of its key and itself. */
 export const checksumBytes = 4
-const slotsMax = Math.floor((pageBytes - pageHeaderBytes) / (2 + nodeHeaderBytes))
 
 export interface TreeSource {
+  readonly layout: Layout
   readonly pages: Pages
   /** Pages that have been checked. This process's later writes to them need no check. */
   readonly checked: PageSet
@@ -46,6 +46,10 @@ export interface TreeSource {
 class Frame {
   bytes: Uint8Array = new Uint8Array(0)
   start = 0
+  /** Where the header ends and the slots begin. */
+  slots = 0
+  /** Where the page's offsets count from. */
+  origin = 0
   number = 0
   count = 0
   slot = 0
@@ -54,7 +58,12 @@ class Frame {
   sharedHigh = 0
 
   node(slot: number): number {
-    return this.start + pageHeaderBytes + u16(this.bytes, this.start + pageHeaderBytes + 2 * slot)
+    return this.offsetAt(2 * slot)
+  }
+
+  /** Resolves the offset that is stored at a distance from the end of the header. */
+  offsetAt(distance: number): number {
+    return this.origin + u16(this.bytes, this.slots + distance)
   }
 
   /**
@@ -63,8 +72,7 @@ class Frame {
    * All keys between two bounds share the prefix that both bounds share with the target, so comparisons skip it.
    */
   search(parent: Frame | undefined, isLeaf: boolean, key: Uint8Array, start: number, end: number): void {
-    const { bytes } = this
-    const slots = this.start + pageHeaderBytes
+    const { bytes, slots, origin } = this
     const keyBytes = end - start
     let sharedLow = parent === undefined ? 0 : parent.sharedLow
     let sharedHigh = parent === undefined ? 0 : parent.sharedHigh
@@ -74,7 +82,7 @@ class Frame {
     for (let high = this.count; low < high; ) {
       const middle = (low + high) >> 1
       const slot = slots + 2 * middle
-      const own = slots + (bytes[slot]! | (bytes[slot + 1]! << 8)) + nodeHeaderBytes
+      const own = origin + (bytes[slot]! | (bytes[slot + 1]! << 8)) + nodeHeaderBytes
       const ownBytes = bytes[own - 2]! | (bytes[own - 1]! << 8)
       const limit = ownBytes < keyBytes ? ownBytes : keyBytes
       let shared = sharedLow < sharedHigh ? sharedLow : sharedHigh
@@ -196,7 +204,7 @@ export class TreeCursor {
   }
 
   #checkEntry(): boolean {
-    const { pages, checked, isRaw = false } = this.#source
+    const { layout, pages, checked, isRaw = false } = this.#source
     const leaf = this.#leaf
     const node = leaf.node(leaf.slot)
     const keyStart = node + nodeHeaderBytes
@@ -207,7 +215,7 @@ export class TreeCursor {
       return this.#lostEntry(`overflow page ${overflow} does not hold its value`)
     }
     const bytes = overflow === undefined ? leaf.bytes : pages.bytes
-    const start = overflow === undefined ? keyEnd : pages.start + pageHeaderBytes
+    const start = overflow === undefined ? keyEnd : pages.start + layout.headerBytes
     const end = start + storedBytes - (isRaw ? 0 : checksumBytes)
     this.#valueBytes = bytes
     this.#valueStart = start
@@ -254,7 +262,7 @@ export class TreeCursor {
 
   /** A lost page is treated as empty. */
   #enter(level: number, number: number | undefined): Frame {
-    const { pages, checked } = this.#source
+    const { layout, pages, checked } = this.#source
     if (level === this.#frames.length) this.#frames.push(new Frame())
     const frame = this.#frames[level]!
     frame.count = 0
@@ -266,20 +274,24 @@ export class TreeCursor {
     }
     frame.bytes = pages.bytes
     frame.start = pages.start
-    frame.count = u16(frame.bytes, frame.start + pageField.slotsEnd) >>> 1
+    frame.slots = pages.start + layout.headerBytes
+    frame.origin = pages.start + layout.origin
+    frame.count = Math.max(0, frame.offsetAt(beforeSlots.slotsEnd) - frame.slots) >>> 1
     const kind = level === this.#depth - 1 ? pageKind.leaf : pageKind.branch
-    if (!checked.has(number) || u16(frame.bytes, frame.start + pageField.kind) !== kind) this.#check(level, kind)
+    if (!checked.has(number) || u16(frame.bytes, frame.slots + beforeSlots.kind) !== kind) this.#check(level, kind)
     return frame
   }
 
   #check(level: number, kind: number): void {
     const frame = this.#frames[level]!
     const parent = this.#frames[level - 1]
-    const { bytes, start, number } = frame
-    const foundKind = u16(bytes, start + pageField.kind)
-    const transaction = u64(bytes, start + pageField.transaction)
+    const { bytes, start, slots, number } = frame
+    const { layout } = this.#source
+    const slotsMax = Math.floor((pageBytes - layout.headerBytes) / (2 + nodeHeaderBytes))
+    const foundKind = u16(bytes, slots + beforeSlots.kind)
+    const transaction = this.#transactionOf(frame)
     // A write copies every page on its path from the root, so no page is newer than its parent.
-    const transactionMax = parent ? u64(parent.bytes, parent.start + pageField.transaction) : this.#transaction
+    const transactionMax = parent ? this.#transactionOf(parent) : this.#transaction
     const isOtherKind = foundKind !== kind && Object.values<number>(pageKind).includes(foundKind)
     if (isOtherKind || this.#isFree(number, transaction)) {
       frame.count = 0
@@ -287,10 +299,15 @@ export class TreeCursor {
     } else if (u64(bytes, start + pageField.number) !== number || foundKind !== kind || transaction > transactionMax) {
       frame.count = Math.min(frame.count, slotsMax)
       this.#lostPage(level, 'its header is invalid')
-    } else if (!nodesFill(frame, kind)) {
+    } else if (!nodesFill(frame, kind, layout)) {
       frame.count = Math.min(frame.count, slotsMax)
       this.#lostPage(level, 'its entry sizes are inconsistent')
     } else this.#source.checked.add(number)
+  }
+
+  /** A page that does not record its transaction may be as new as the tree. */
+  #transactionOf({ bytes, start }: Frame | Pages): number {
+    return this.#source.layout.version === 1 ? this.#transaction : u64(bytes, start + pageField.transaction)
   }
 
   #isFree(page: number, transaction: number): boolean {
@@ -306,11 +323,11 @@ export class TreeCursor {
   }
 
   #loadOverflow(first: number, valueBytes: number): boolean {
-    const { pages, checked } = this.#source
-    const count = Math.ceil((pageHeaderBytes + valueBytes) / pageBytes)
+    const { layout, pages, checked } = this.#source
+    const count = Math.ceil((layout.headerBytes + valueBytes) / pageBytes)
     if (!pages.load(first, count)) return false
     if (checked.has(first)) return true
-    const transaction = u64(pages.bytes, pages.start + pageField.transaction)
+    const transaction = this.#transactionOf(pages)
     for (let page = first; page < first + count; page++) if (this.#isFree(page, transaction)) return false
     return true
   }
@@ -348,11 +365,11 @@ function hasSlot({ slot, count }: Frame, direction: number): boolean {
 }
 
 /** LMDB packs a page's nodes at its end, so each node ends where another starts, and those offsets cancel out. */
-function nodesFill(frame: Frame, kind: number): boolean {
-  const { bytes, start, count } = frame
-  const nodesStart = u16(bytes, start + pageField.nodesStart)
-  if (count === 0 || u16(bytes, start + pageField.slotsEnd) !== 2 * count || 2 * count > nodesStart) return false
-  let boundaries = (pageHeaderBytes + nodesStart) ^ pageBytes
+function nodesFill(frame: Frame, kind: number, { overflowReferenceBytes }: Layout): boolean {
+  const { bytes, start, slots, count } = frame
+  const [slotsEnd, nodesStart] = [frame.offsetAt(beforeSlots.slotsEnd), frame.offsetAt(beforeSlots.nodesStart)]
+  if (count === 0 || slotsEnd !== slots + 2 * count || slotsEnd > nodesStart) return false
+  let boundaries = (nodesStart - start) ^ pageBytes
   for (let slot = 0; slot < count; slot++) {
     const node = frame.node(slot)
     let nodeBytes = nodeHeaderBytes + u16(bytes, node + nodeField.keyBytes)

@@ -44,7 +44,7 @@ export class TreeReader {
       if (onLoss === undefined || faultOf(error) === undefined) throw error
     }
     this.#meta = meta
-    this.#source = { pages: new Pages(data, isMapped), checked: new PageSet(), free, onLoss }
+    this.#source = { layout: meta.layout, pages: new Pages(data, isMapped), checked: new PageSet(), free, onLoss }
     this.#lookUp = new TreeCursor(this.#source)
   }
 
@@ -113,8 +113,8 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace): 
   let recordsChecked = 0
   let bytesChecked = 0
   for (let from: Uint8Array | undefined = noKey; from !== undefined && faults.size < faultsMax; ) {
-    const { tree, transaction } = meta()
-    const entries = new TreeCursor({ pages: new Pages(data, false), checked, free, onLoss })
+    const { layout, tree, transaction } = meta()
+    const entries = new TreeCursor({ layout, pages: new Pages(data, false), checked, free, onLoss })
     const start: Uint8Array = from
     entries.seek(tree, transaction, start, 0, start.length)
     entries.stepBack()
@@ -133,10 +133,10 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace): 
 }
 
 /** Each list is a count and then page numbers. Zero is padding, and -n makes the next number the first of n pages. */
-function readFreePages(data: DiskFile, { freeTree, transaction, lastPage }: Meta): TreeSource['free'] {
+function readFreePages(data: DiskFile, { layout, freeTree, transaction, lastPage }: Meta): TreeSource['free'] {
   const pages = new PageSet()
   const free = { pages: new PageSet(), transaction: 0 }
-  const lists = new TreeCursor({ pages: new Pages(data, false), checked: new PageSet(), free, isRaw: true })
+  const lists = new TreeCursor({ layout, pages: new Pages(data, false), checked: new PageSet(), free, isRaw: true })
   const problem = 'its list of free pages is invalid'
   const invalid = (): Error => engineErrors.corrupt({ file: data.path, offset: freeTree.root * pageBytes, problem })
   lists.seek(freeTree, transaction, noKey, 0, 0)
