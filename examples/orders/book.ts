@@ -1,5 +1,6 @@
 /** What both example matchers share: a book in price-time priority, and what a trade does to balances. */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Order, OrderEvent, RemoteOrders, SnapshotPage, Trade } from 'orbitkv/orders'
 
 export const instrument = 'ACME'
@@ -67,9 +68,9 @@ export class Book {
       if (match === undefined) return
       const [{ error }] = await orders.execute([{ type: 'trade', ...match.trade }])
       if (error === undefined) yield match
-      // If another program has changed one of the orders, the next events show how.
-      else if (error.code !== 'orders.stale_version' && error.code !== 'orders.illegal_transition')
-        throw new Error(error.message)
+      // If one of the orders has changed or is about to expire, the next events show it.
+      else if (error.code === 'orders.stale_version' || error.code === 'orders.illegal_transition') await sleep(10)
+      else throw new Error(error.message)
     }
   }
 

@@ -8,16 +8,20 @@ import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { Random, seedsFor, snakeCase } from '@orbitkv/base'
-import { connectOrders, type Level } from 'orbitkv/orders'
-import { inText, Model, names, rulesOf, users } from '../../products/orders/src/model-suite.ts'
 import {
   changeRules,
   compareList,
   compareQueries,
+  inText,
+  Model,
+  names,
   operate,
   removeArchived,
+  rulesOf,
   runBatch,
-} from '../../products/orders/src/trial-suite.ts'
+  users,
+} from '@orbitkv/orders/suite'
+import { connectOrders, type Level } from 'orbitkv/orders'
 import { missingEtcd, TestCluster } from '../cluster/harness.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { freePort } from '../support/ports.ts'
@@ -41,7 +45,8 @@ test(`orders on a cluster agree with a plain model, seed ${seed}`, { skip: missi
   // The client starts on the node that is killed first.
   const first = cluster.nodes.indexOf(await cluster.leaderOf(0))
   const urls = [...ports.slice(first), ...ports.slice(0, first)].map((port) => `http://127.0.0.1:${port}`)
-  await using orders = await connectOrders(urls, { timeout: 120_000 })
+  const orders = await connectOrders(urls, { timeout: 120_000 })
+  t.after(() => orders.close())
   const [model, random] = [new Model(), new Random(seed!)]
   const trial = { orders, model, random }
 

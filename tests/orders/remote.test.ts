@@ -109,7 +109,8 @@ test('a remote client', async (t) => {
   })
 
   await t.test("lists only the caller's orders, and a forbidden command fails alone", async () => {
-    await using orders = await connectOrders(url, { username: 'bob', password: 'bob-password' })
+    const orders = await connectOrders(url, { username: 'bob', password: 'bob-password' })
+    t.after(() => orders.close())
     const [own, foreign] = ['bob', 'ann'].map((name) => orders.place(placement('f', { user: name })))
     await assert.rejects(foreign, { code: 'orders.forbidden' })
     assert.equal((await own).state, 'open')
@@ -131,7 +132,8 @@ test('a remote client', async (t) => {
       await assert.rejects(connectOrders(wrong), { code: 'orders.unreachable', message: new RegExp(wrong) })
     for (const wrong of [[], '127.0.0.1:1', 'http://bob:secret@127.0.0.1:1'])
       await assert.rejects(connectOrders(wrong), { code: 'orders.bad_request' })
-    await using orders = await connectOrders(url, { username: 'bob', password: 'wrong' })
+    const orders = await connectOrders(url, { username: 'bob', password: 'wrong' })
+    t.after(() => orders.close())
     await assert.rejects(orders.top('BTC'), { code: /^http\./, retry: 'no' })
   })
 
@@ -142,7 +144,8 @@ test('a remote client', async (t) => {
   })
 
   await t.test('ends a stream with its signal, and gives up on a server that is gone', async () => {
-    await using orders = await connectOrders(url, { timeout: 200 })
+    const orders = await connectOrders(url, { timeout: 200 })
+    t.after(() => orders.close())
     const stop = new AbortController()
     const [stopped, cut] = [orders.pages(BTC, { signal: stop.signal }), orders.pages(BTC)]
     await Promise.all([stopped.next(), cut.next()])

@@ -1,8 +1,7 @@
 /** `orbitkv/orders`: the order store. Manual: docs/orders.md */
 
-import type { ConnectOptions, RemoteOrders } from '@orbitkv/orders-api'
+import type { ConnectOrdersOptions, RemoteOrders } from '@orbitkv/orders'
 
-export type { ConnectOptions as ConnectOrdersOptions, RemoteOrders }
 export type {
   Ack,
   ActiveQuery,
@@ -11,6 +10,7 @@ export type {
   ArchiveBatch,
   ClickHouseOptions,
   Command,
+  ConnectOrdersOptions,
   Depth,
   DepthQuery,
   EmbeddedOptions as OrdersOptions,
@@ -19,24 +19,25 @@ export type {
   EventQuery,
   ExecuteOptions,
   Execution,
+  ExecutionPage,
   ExecutionQuery,
   Fill,
   InstrumentInfo,
   InstrumentRules,
-  ExecutionPage,
   Level,
   ListQuery,
-  OrderChange,
-  OrderPage,
   Order,
+  OrderChange,
   OrderEvent,
   OrderFilter,
   OrderHistoryPage,
   OrderHistoryQuery,
+  OrderPage,
   OrderRef,
   OrderState,
   Placement,
   Reduction,
+  RemoteOrders,
   Result,
   Side,
   SnapshotPage,
@@ -54,7 +55,10 @@ export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } fro
  * @example
  * const orders = await connectOrders(['http://10.0.0.1:7377', 'http://10.0.0.2:7377'], { username, password })
  */
-export async function connectOrders(urls: string | readonly string[], options?: ConnectOptions): Promise<RemoteOrders> {
+export async function connectOrders(
+  urls: string | readonly string[],
+  options?: ConnectOrdersOptions,
+): Promise<RemoteOrders> {
   // Loaded here, so that a program that embeds the order store does not load gRPC.
   return (await import('@orbitkv/orders-api')).connectOrders(urls, options)
 }

@@ -5,6 +5,8 @@ import type { Random } from '@orbitkv/base'
 import type { Command, Execution, ListQuery, Order, Orders } from './index.ts'
 import { inText, isOpen, type Model, names, randomRules, remainingOf, rulesOf, users } from './model-suite.ts'
 
+export { inText, Model, names, rulesOf, users } from './model-suite.ts'
+
 type Calls = Pick<Orders, keyof Orders>
 type List = 'listOpen' | 'listFinished' | 'listTrades'
 

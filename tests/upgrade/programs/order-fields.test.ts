@@ -9,8 +9,8 @@ const instrument = 'ACME'
 const terms = { instrument, user: 'maker', side: 'buy', price: '10', quantity: '5' } as const
 
 test('order calls ignore fields that resemble no term, and refuse misspelled ones', async () => {
-  await using store = await open('book', { backend: 'memory' })
-  await using orders = await openOrders(store, { instruments: { [instrument]: { tick: '1', lot: '1' } } })
+  const store = await open('book', { backend: 'memory' })
+  const orders = await openOrders(store, { instruments: { [instrument]: { tick: '1', lot: '1' } } })
   const own = {
     strategy: 'grid',
     reason: 'risk',
@@ -39,4 +39,6 @@ test('order calls ignore fields that resemble no term, and refuse misspelled one
   assert.equal((await orders.execute([{ type: 'reduce', ...target, quantity: '1' }]))[0]?.error, undefined)
   assert.equal((await orders.cancel(target)).state, 'cancelled')
   assert.equal(await orders.cancelAll(user), 0)
+  await orders.close()
+  await store.close()
 })

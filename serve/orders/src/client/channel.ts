@@ -4,22 +4,11 @@
  * Invariant: a request that may have run is sent again only if running it twice does no harm.
  */
 
-import type { ConnectionOptions } from 'node:tls'
 import { hasCode, messageOf, type Retry, second } from '@orbitkv/base'
 import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type Method, status } from '@orbitkv/grpc'
-import { assertFields, ordersErrors } from '@orbitkv/orders'
+import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/orders'
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
 import { awaited, realClock as clock } from '@orbitkv/runtime'
-
-export interface ConnectOptions {
-  /** Default: the server's default user. */
-  readonly username?: string | undefined
-  readonly password?: string | undefined
-  /** For `https:` URLs, as in `tls.connect`. */
-  readonly tls?: Pick<ConnectionOptions, 'ca' | 'cert' | 'key' | 'servername'> | undefined
-  /** How long a call or an interrupted stream keeps trying, in milliseconds. Default: 30,000. */
-  readonly timeout?: number | undefined
-}
 
 /** A node answers within its own limit of 10 s, and sends an idle stream a message every few seconds. */
 const silenceMsMax = 15 * second
@@ -37,7 +26,7 @@ export interface SendOptions {
 
 export class Channel {
   readonly #urls: readonly string[]
-  readonly #options: ConnectOptions
+  readonly #options: ConnectOrdersOptions
   readonly #timeoutMs: number
   #connecting: Promise<GrpcClient> | undefined
   #current: GrpcClient | undefined
@@ -46,7 +35,7 @@ export class Channel {
   #connectCount = 0
   #isClosed = false
 
-  constructor(urls: string | readonly string[], options: ConnectOptions) {
+  constructor(urls: string | readonly string[], options: ConnectOrdersOptions) {
     assertFields(options, 'connect')
     this.#urls = [urls].flat()
     this.#options = options
@@ -138,7 +127,7 @@ export class Channel {
   /** Sends a probe first, so that a request to a node that is down is known not to have run. */
   async #connect(url: string): Promise<GrpcClient> {
     const { username, password, tls } = this.#options
-    const connection = new GrpcClient(url, tls)
+    const connection = new GrpcClient(url, tls as ConstructorParameters<typeof GrpcClient>[1])
     const timer = clock.after(connectMsMax, () => connection.close(), awaited)
     const failure = await connection.call(healthCheck, {}).then(
       () => undefined,

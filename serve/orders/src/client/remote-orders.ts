@@ -8,6 +8,7 @@ import {
   CallBatcher,
   type Command,
   type CommandType,
+  type ConnectOrdersOptions,
   type Depth,
   type DepthQuery,
   type EventPage,
@@ -22,27 +23,22 @@ import {
   ordersErrors,
   problemOf,
   type ReadOptions,
+  type RemoteOrders,
   type Result,
   type StreamOptions,
 } from '@orbitkv/orders'
 import { fromPlainError, type PlainError, routingErrors, toPlainError } from '@orbitkv/routing'
 import { realClock } from '@orbitkv/runtime'
 import { ordersMethods as methods } from '../messages.ts'
-import { Channel, type ConnectOptions, type SendOptions } from './channel.ts'
+import { Channel, type SendOptions } from './channel.ts'
 import { commandOf, eventOf, present, requestOf, resultOf } from './wire.ts'
-
-/** The calls that the embedded order store and its remote client share. Give a matcher this type to run it on either. */
-export interface RemoteOrders extends Pick<Orders, keyof Orders>, AsyncDisposable {
-  /** Waits for calls in progress, ends the streams and closes the connection. */
-  close(): Promise<void>
-}
 
 const archiveMsMax = 3_600_000
 const idempotent = { effect: 'idempotent' } as const
 
 export async function connectOrders(
   urls: string | readonly string[],
-  options: ConnectOptions = {},
+  options: ConnectOrdersOptions = {},
 ): Promise<RemoteOrders> {
   const channel = new Channel(urls, options)
   await channel.open()
