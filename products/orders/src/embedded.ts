@@ -2,13 +2,13 @@
 
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { hostStore, type ShardHost } from '@orbitkv/shard'
-import type { Store } from '@orbitkv/store'
+import type { Store, Transaction } from '@orbitkv/store'
 import { badRequest } from './checks.ts'
 import { ordersErrors } from './errors.ts'
 import type { Settle } from './executor.ts'
 import { Orders } from './orders.ts'
-import { type OrdersOptions, ordersService, type Settlement } from './service.ts'
-import type { Ack, Command } from './types.ts'
+import { type OrdersOptions, ordersService } from './service.ts'
+import type { Ack, Command, OrderChange } from './types.ts'
 
 export interface EmbeddedOptions extends OrdersOptions {
   /** Receives invalid rules and failures of background work. Default: a process warning. */
@@ -81,19 +81,23 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
   readonly #guard: SettleGuard
   #closing: Promise<void> | undefined
 
-  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard = new SettleGuard()) {
+  constructor(host: ShardHost, release: () => Promise<void>, clock?: Clock, guard?: SettleGuard) {
     super(host.router, clock)
     this.#host = host
     this.#release = release
-    this.#guard = guard
+    this.#guard = guard ?? new SettleGuard()
   }
 
   /**
    * Runs commands and a transaction on the store's own keys as one atomic write: for example a trade and the balances
    * that it moves. `settle` is synchronous and runs after the commands. If it throws, or a command is rejected, nothing
-   * changes. It is not called if every command is a duplicate, so repeating the whole call is safe.
+   * changes. It is not called if every command is a duplicate, so repeating the whole call is safe. The `settle` of
+   * the options runs before it.
    */
-  async transact(commands: readonly Command[], settle: Settlement): Promise<Ack[]> {
+  async transact(
+    commands: readonly Command[],
+    settle: (tx: Transaction, acks: readonly Ack[], changes: readonly OrderChange[]) => unknown,
+  ): Promise<Ack[]> {
     const guarded = this.#guard.around(settle)
     if (commands?.length === 0) throw badRequest('commands', 'at least one')
     return this.executeAtomically(commands, guarded)
