@@ -16,6 +16,7 @@ import { connectOptions } from '../../connect-options.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { openFolder, serverOf } from '../../open-target.ts'
+import { replayErrors } from './errors.ts'
 
 type Closable = { close(): Promise<void> }
 
@@ -29,6 +30,7 @@ export async function repairArchive(context: Context, target: string): Promise<n
     const s3 = s3Config.parse(s3Settings(config.get))
     const report = await repairParquetArchive(target, { s3, recall, dryRun })
     const { files, repaired, unreadable, lost } = report
+    if (files === 0) throw replayErrors.no_orders({ path: target, detail: ' in Parquet files' })
     const lines = [
       ...repaired.map(({ file }) => `${dryRun ? 'would repair' : 'repaired'} ${file}`),
       ...unreadable.map(({ file, reason }) => `cannot read ${file}: ${reason}`),
@@ -37,7 +39,7 @@ export async function repairArchive(context: Context, target: string): Promise<n
         return `cannot recover the ${what} order ${orderId} of ${instrument}, in ${file}`
       }),
       `files: ${files}, ${dryRun ? 'to repair' : 'repaired'}: ${repaired.length}, unreadable: ${unreadable.length}, incomplete rows: ${lost.length}`,
-      ...(lost.length > 0 ? ['The order store has the missing values: run this again with its --data or --url.'] : []),
+      ...(lost.length > 0 ? ['if a store or a restored backup has these orders, run this again with its --data or --url'] : []),
     ]
     await (context.json ? output.json(report) : output.lines(lines.map((line) => escapeBytes(Buffer.from(line)))))
     const faults = unreadable.length + lost.length + (dryRun ? repaired.length : 0)
