@@ -169,6 +169,11 @@ test('a Parquet file that was removed has no rows, but an empty directory is an 
     (await findBoth()).map((order) => order?.clientOrderId),
     [undefined, 'b0'],
   )
+  const page = await orders.orderHistory({ instrument: 'BTC', user: 'ann' })
+  assert.deepEqual(
+    page.orders.map(({ id }) => id),
+    [3],
+  )
   rmSync(join(path, 'BTC'), { recursive: true })
   await assert.rejects(findBoth(), { code: 'orders.archive_unavailable' })
 })

@@ -39,7 +39,9 @@ export async function repairArchive(context: Context, target: string): Promise<n
         return `cannot recover the ${what} order ${orderId} of ${instrument}, in ${file}`
       }),
       `files: ${files}, ${dryRun ? 'to repair' : 'repaired'}: ${repaired.length}, unreadable: ${unreadable.length}, incomplete rows: ${lost.length}`,
-      ...(lost.length > 0 ? ['if a store or a restored backup has these orders, run this again with its --data or --url'] : []),
+      ...(lost.length > 0
+        ? ['if a store or a restored backup has these orders, run this again with its --data or --url']
+        : []),
     ]
     await (context.json ? output.json(report) : output.lines(lines.map((line) => escapeBytes(Buffer.from(line)))))
     const faults = unreadable.length + lost.length + (dryRun ? repaired.length : 0)
