@@ -15,7 +15,7 @@ import {
   type Credentials,
   checkId,
   checkPosition,
-  credentialsOf,
+  obtainCredentials,
   type DeadLetterName,
   type DeadLetters,
   encodeArguments,
@@ -32,8 +32,9 @@ import {
   typeNameOf,
   type ViewQueryOptions,
 } from '@orbitkv/actors/api'
-import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
+import { type Api, type ApiCall, type Client, encodePathSegment, type OutputOptions, type WriteOptions } from '@orbitkv/client'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
+import { CallQueue } from './client-call-queue.ts'
 
 export interface RemoteActorsOptions {
   /** The default credentials for calls, subscriptions and connections. */
@@ -50,6 +51,15 @@ type Headers = Record<string, string>
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
 const purgeTimeoutMs = 300_000
 
+/** What all results of `actorsOf` for one client share. */
+interface Traffic {
+  /** The queue of each actor and caller that has unfinished calls. */
+  readonly queues: Map<string, CallQueue>
+  /** For each actor, resolves once its subscriptions are open. They must see the events of calls that start later. */
+  readonly openings: Map<string, Promise<unknown>>
+}
+const trafficOfClient = new WeakMap<Api, Traffic>()
+
 /**
  * Returns the actors of the server or cluster that `client` is connected to. Each call gets an idempotency key, so the
  * client's retries never repeat its effects.
@@ -62,10 +72,13 @@ class RemoteActors implements Actors {
   readonly deadLetters: DeadLetters
   readonly #api: Api
   readonly #credentials: Credentials | undefined
+  readonly #traffic: Traffic
 
   constructor(api: Api, credentials: Credentials | undefined) {
     this.#api = api
     this.#credentials = credentials
+    this.#traffic = trafficOfClient.get(api) ?? { queues: new Map(), openings: new Map() }
+    trafficOfClient.set(api, this.#traffic)
     this.deadLetters = remoteDeadLetters(api)
   }
 
@@ -83,24 +96,25 @@ class RemoteActors implements Actors {
     if (method === '') throw argumentErrors.unknown_method({ type: typeNameOf(type), kind: 'method', name: method })
     const { signal, idempotencyKey, onOutput } = options
     const actorPath = pathOf(type, id)
-    const headers = this.#headersOf(options)
+    const sender = this.#senderOf(options)
+    const { headers } = sender
     // A cancellation identifies the call by its idempotency key, so choose the key here if the call can be aborted.
     if (signal !== undefined) headers['idempotency-key'] = idempotencyKey ?? randomKey()
     const call = {
       method: 'POST',
       path: `${actorPath}/${encodePathSegment(method, 'method')}${onOutput === undefined ? '' : '/stream'}`,
       key: id,
-      headers,
+      ...sender,
       firstHeaders: idempotencyKey === undefined ? automaticKeyHeaders : undefined,
       body: { args: copyOf(args) },
     } as const
     signal?.throwIfAborted()
     try {
-      return (await this.#api.write<{ result?: unknown }>(call, { ...options, onOutput: receiverOf(onOutput) })).result
+      return (await this.#writeInOrder(actorPath, call, { ...options, onOutput: receiverOf(onOutput) })).result
     } catch (error) {
       // The caller does not wait for the cancellation. If it fails, the call still ends at its deadline.
       if (signal?.aborted)
-        this.#api.call({ method: 'DELETE', path: `${actorPath}/call`, key: id, headers }).catch(() => {})
+        this.#api.call({ method: 'DELETE', path: `${actorPath}/call`, key: id, ...sender }).catch(() => {})
       throw error
     }
   }
@@ -124,7 +138,7 @@ class RemoteActors implements Actors {
   }
 
   subscribe(type: TypeArgument, id: string, options: SubscribeOptions<never> = {}): ActorSubscription<never> {
-    return this.#follow({ method: 'GET', path: `${pathOf(type, id)}/events`, key: id }, options)
+    return this.#follow(pathOf(type, id), { method: 'GET', path: '/events', key: id }, options)
   }
 
   connect<Type extends ActorType>(
@@ -133,9 +147,9 @@ class RemoteActors implements Actors {
     options: SubscribeOptions<never> = {},
   ): ActorConnection<Type> {
     const sender = { credentials: options.credentials, connection: randomKey() }
-    const call = { method: 'PUT', path: `${pathOf(type, id)}/connection`, key: id } as const
+    const call = { method: 'PUT', path: '/connection', key: id } as const
     const actor = this.get<PublicReference<Type>>(type, id, sender)
-    return Object.assign(this.#follow(call, { ...options, ...sender }), { actor })
+    return Object.assign(this.#follow(pathOf(type, id), call, { ...options, ...sender }), { actor })
   }
 
   async types(): Promise<TypeInfo[]> {
@@ -153,21 +167,57 @@ class RemoteActors implements Actors {
     )
   }
 
-  #follow(call: ApiCall, options: SubscribeOptions<never>): ActorSubscription<never> {
-    const query = { output: options.onOutput && 'true' }
-    return this.#api.subscribe(
-      () => ({ ...call, query, headers: this.#headersOf(options) }),
-      (event: never) => event,
-      { from: checkPosition(options.from), onOutput: receiverOf(options.onOutput) },
-    )
+  async #writeInOrder(actorPath: string, call: ApiCall, options: WriteOptions & OutputOptions): Promise<{ result?: unknown }> {
+    const { queues, openings } = this.#traffic
+    const name = `${actorPath} ${call.headers?.['orbit-credentials']}`
+    const queue = queues.get(name) ?? new CallQueue()
+    const queued = queue.add()
+    const opening = openings.get(actorPath)
+    const runAttempt: ApiCall['runAttempt'] = async (send, key) => {
+      if (opening !== undefined) await opening
+      return queue.attempt(queued, key, send)
+    }
+    queues.set(name, queue)
+    try {
+      return await this.#api.write({ ...call, runAttempt }, options)
+    } finally {
+      queue.remove(queued)
+      if (queue.isEmpty) queues.delete(name)
+    }
   }
 
-  #headersOf(options: { readonly credentials?: Credentials | undefined; readonly connection?: string }): Headers {
-    const credentials = credentialsOf(options.credentials ?? this.#credentials)
-    return {
-      ...(credentials !== undefined && { 'orbit-credentials': encodeURIComponent(credentials) }),
-      ...(options.connection !== undefined && { 'orbit-connection': options.connection }),
-    }
+  /** `call.path` is relative to the actor's. */
+  #follow(actorPath: string, call: ApiCall, options: SubscribeOptions<never>): ActorSubscription<never> {
+    const { openings } = this.#traffic
+    const { from, onOutput, onStatus } = options
+    const query = { output: onOutput && 'true' }
+    const subscription = this.#api.subscribe(
+      () => ({ ...call, path: actorPath + call.path, query, ...this.#senderOf(options) }),
+      (event: never) => event,
+      { from: checkPosition(from), onOutput: receiverOf(onOutput), onStatus, holdsWrites: false },
+    )
+    const opened: Promise<unknown> = Promise.allSettled([openings.get(actorPath), subscription.ready]).then(
+      () => openings.get(actorPath) === opened && openings.delete(actorPath),
+    )
+    openings.set(actorPath, opened)
+    return subscription
+  }
+
+  #senderOf(options: { readonly credentials?: Credentials | undefined; readonly connection?: string }): {
+    headers: Headers
+    obtainHeaders?: () => Promise<Headers>
+  } {
+    const { credentials = this.#credentials, connection } = options
+    const headersWith = (text: string | undefined): Headers => ({
+      ...(text !== undefined && { 'orbit-credentials': encodeURIComponent(text) }),
+      ...(connection !== undefined && { 'orbit-connection': connection }),
+    })
+    const first = obtainCredentials(credentials)
+    if (!(first instanceof Promise)) return { headers: headersWith(first) }
+    let attempts = 0
+    const obtainHeaders = async (): Promise<Headers> =>
+      headersWith(await (attempts++ === 0 ? first : obtainCredentials(credentials)))
+    return { headers: headersWith(undefined), obtainHeaders }
   }
 }
 

@@ -8,6 +8,7 @@ export type {
   ActorEvent,
   ActorSubscription,
   Actors,
+  ConnectionStatus,
   EventOf,
   OutputInfo,
   PublicReference,

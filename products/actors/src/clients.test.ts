@@ -270,3 +270,23 @@ test('a superjson state and its keys survive a restart, and are shown as JSON', 
   assert.deepEqual((await actors.inspect(Visits, 'a')).state, shown)
   assert.deepEqual((await actors.query(Visits)).actors, [{ id: 'a', value: shown }])
 })
+
+test('a crowd joins although its announcements outnumber the events that are kept', async (t) => {
+  const Hall = defineActor({
+    name: 'hall',
+    state: () => ({ joins: 0 }),
+    eventsMax: 100,
+    async onConnect(ctx) {
+      await new Promise(setImmediate)
+      ctx.emit('joined', ++ctx.state.joins)
+      ctx.emit('welcome', null, { to: ctx.connection })
+    },
+    methods: {},
+  })
+  const actors = await new World(t).open([Hall])
+  const welcome = async () => {
+    for await (const { name } of actors.connect(Hall, 'a')) if (name === 'welcome') return true
+    return false
+  }
+  assert.deepEqual(await Promise.all(Array.from({ length: 200 }, welcome)), Array(200).fill(true))
+})

@@ -5,6 +5,7 @@
  */
 
 import { fromPlainError, type Router } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
 import { decodeValue } from './api/json.ts'
 import type { ActorEvent, OutputInfo } from './api/types.ts'
 import type { Refusals } from './code.ts'
@@ -50,20 +51,31 @@ interface HeldConnection {
   readonly onEnded: () => void
 }
 
+/**
+ * After a page with events, a feed pauses a millisecond for this many subscribers. Its next page then holds more events,
+ * and costs one write to each socket. Otherwise a crowd's writes would run between any two calls of its actor.
+ */
+const subscribersPerPauseMs = 20
+const pauseMsMax = 100
+const pausedSubscribersMin = 100
+
 export class Feeds {
   readonly router: Router
-  readonly #feeds = new Map<string, { readonly feed: Feed; users: number }>()
+  readonly #clock: Clock | undefined
+  readonly #feeds = new Map<string, Feed>()
 
-  constructor(router: Router) {
+  /** Without a clock, feeds never pause. */
+  constructor(router: Router, clock?: Clock) {
+    this.#clock = clock
     this.router = router
   }
 
   /** Returns the actor's shared feed, and counts a reference to it. Each `join` must be paired with a `leave`. */
   join(actor: ActorName): Feed {
-    const entry = this.#feeds.get(labelOf(actor)) ?? { feed: new Feed(this.router, actor), users: 0 }
-    this.#feeds.set(labelOf(actor), entry)
-    entry.users++
-    return entry.feed
+    const feed = this.#feeds.get(labelOf(actor)) ?? new Feed(this.router, actor, this.#clock)
+    this.#feeds.set(labelOf(actor), feed)
+    feed.users++
+    return feed
   }
 
   leave(actor: ActorName): void {
@@ -72,13 +84,18 @@ export class Feeds {
 }
 
 export class Feed {
+  users = 0
+  readonly #clock: Clock | undefined
+  /** The pause in progress. Polls that wait for it start together, and so reach the same cursor. */
+  #pause: Promise<void> | undefined
   readonly #router: Router
   readonly #actor: ActorName
   readonly #polls = new Map<string, PageReader[]>()
   readonly #held = new Set<HeldConnection>()
   #isRenewing = false
 
-  constructor(router: Router, actor: ActorName) {
+  constructor(router: Router, actor: ActorName, clock: Clock | undefined) {
+    this.#clock = clock
     this.#router = router
     this.#actor = actor
   }
@@ -91,11 +108,15 @@ export class Feed {
   /**
    * Polls for the page after this one and passes it to `reader`. Readers that wait at the same cursor share the poll.
    */
-  follow({ next, nextKey }: Page, reader: PageReader): void {
+  follow({ next, nextKey, steps }: Page, reader: PageReader): void {
     if (this.#polls.get(nextKey)?.push(reader) !== undefined) return
     const readers = [reader]
     this.#polls.set(nextKey, readers)
-    this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
+    if (steps.length > 0 && this.users >= pausedSubscribersMin) {
+      this.#pause ??= this.#clock?.sleep(Math.min(this.users / subscribersPerPauseMs, pauseMsMax)).then(() => (this.#pause = undefined))
+    }
+    const poll = (): Promise<Page> => this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
+    void (this.#pause?.then(poll) ?? poll())
       .finally(() => this.#polls.delete(nextKey))
       .then((page) => this.#deliver(page, readers))
       .catch((error: unknown) => {
@@ -142,19 +163,14 @@ export class Feed {
   }
 
   async #poll(request: EventsRequest): Promise<Page> {
-    const reply = await callActor<EventsReply>(this.#router, request, { idempotent: true })
-    const { after, events, mark, time = 0, caller, isGuarded = false } = reply
-    const next = { after: events.at(-1)?.sequence ?? after, mark }
-    return {
-      start: String(after),
-      steps: stepsOf(reply),
-      next,
-      nextKey: `${next.after} ${mark}`,
-      time,
-      caller,
-      isGuarded,
-    }
+    return pageOf(await callActor<EventsReply>(this.#router, request, { idempotent: true }))
   }
+}
+
+export function pageOf(reply: EventsReply): Page {
+  const { after, events, mark, time = 0, caller, isGuarded = false } = reply
+  const next = { after: events.at(-1)?.sequence ?? after, mark }
+  return { start: String(after), steps: stepsOf(reply), next, nextKey: `${next.after} ${mark}`, time, caller, isGuarded }
 }
 
 export function outputStep({ call, index, text }: OutputChunk, position: string): EventStep {

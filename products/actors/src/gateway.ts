@@ -9,11 +9,12 @@ import {
   type Router,
   type SlotMap,
 } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
 import { dropDeadLetter, listDeadLetters, purgeType, resendDeadLetter, storedTypes } from './admin.ts'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue, encodeArguments } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
-import { checkId, checkInteger, checkPrefix, credentialsOf, proxyTo, timeOf, typeNameOf } from './api/reference.ts'
+import { checkId, checkInteger, checkPrefix, credentialsOf, obtainCredentials, proxyTo, timeOf, typeNameOf } from './api/reference.ts'
 import type {
   ActorCallOptions,
   ActorConnection,
@@ -72,6 +73,8 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
    * for a call that changes nothing.
    */
   readonly isAutomaticKey?: boolean | undefined
+  /** The idempotency key of the caller's previous call to this actor, which must run first. */
+  readonly after?: string | undefined
   readonly ack?: Acknowledgement | undefined
 }
 
@@ -93,13 +96,13 @@ export class ActorGateway implements Actors {
 
   /**
    * For embedded actors, `onlyShard` is the single shard's host. Calls without an explicit timeout go straight to it,
-   * and are bounded by the actor type's own deadlines.
+   * and are bounded by the actor type's own deadlines. With `clock`, the events for a crowd are sent in batches.
    */
-  constructor(router: Router, code: ActorCode, onlyShard?: Endpoint) {
+  constructor(router: Router, code: ActorCode, onlyShard?: Endpoint, clock?: Clock) {
     this.#onlyShard = onlyShard
     this.#router = router
     this.#code = code
-    this.#feeds = new Feeds(router)
+    this.#feeds = new Feeds(router, clock)
     this.deadLetters = {
       list: async ({ type, ...filter } = {}) =>
         listDeadLetters(this.#openRouter(), { ...filter, type: type === undefined ? type : typeNameOf(type) }),
@@ -121,6 +124,10 @@ export class ActorGateway implements Actors {
     args: readonly unknown[] = [],
     options: GatewayCallOptions = {},
   ): Promise<unknown> {
+    if (typeof options.credentials === 'function') {
+      const found = obtainCredentials(options.credentials)
+      options = { ...options, credentials: found instanceof Promise ? await found : found }
+    }
     const { onOutput } = options
     if (onOutput === undefined)
       return decodeValue(await this.#send(this.#request(type, id, method, args, options), options))
@@ -217,7 +224,10 @@ export class ActorGateway implements Actors {
     }
     const wantsOutput = options.wantsOutput === true
     const timeoutMs = this.#timeoutMsOf(actor.type)
-    return followEvents(this.#feeds, actor, { from, sender: senderOf(options), wantsOutput, timeoutMs }, signal)
+    const found = obtainCredentials(options.credentials)
+    const senderWith = (credentials: string | undefined): Sender => senderOf({ ...options, credentials })
+    const sender = found instanceof Promise ? found.then(senderWith) : senderWith(found)
+    return followEvents(this.#feeds, actor, { from, sender, wantsOutput, timeoutMs }, signal)
   }
 
   async types(): Promise<TypeInfo[]> {
@@ -243,13 +253,13 @@ export class ActorGateway implements Actors {
   #subscribe(
     type: TypeArgument,
     id: string,
-    { from, credentials, onOutput }: SubscribeOptions<never>,
+    { from, credentials, onOutput, onStatus }: SubscribeOptions<never>,
     connection: string | undefined,
   ): ActorSubscription<never> {
     const subscription: ActorSubscription = new Subscription(
       (signal) => this.events(type, id, from, signal, { credentials, connection, wantsOutput: onOutput !== undefined }),
       () => this.#subscriptions.delete(subscription),
-      onOutput as OnOutput | undefined,
+      { onOutput: onOutput as OnOutput | undefined, onStatus },
     )
     this.#subscriptions.add(subscription)
     return subscription as ActorSubscription<never>
@@ -270,6 +280,7 @@ export class ActorGateway implements Actors {
       method,
       args: encodeArguments(args),
       idempotency: idempotencyOf(options),
+      after: options.after,
       credentials,
       user,
       connection,

@@ -84,7 +84,12 @@ export interface ConnectionRequest extends ActorName, Sender {
   readonly connection: string
   /** Identifies the subscription that currently uses the connection. It changes when the client reconnects. */
   readonly holder: string
+  /** The position of a subscription that asked for new events only. */
+  readonly after?: number | undefined
 }
+
+/** The position at which the subscription must start instead, if it has fallen far behind while it waited. */
+export type ConnectReply = number | undefined
 
 /**
  * Renews the leases of a gateway's connections. If any have ended, the shard replies at once with their ids. Otherwise

@@ -34,6 +34,8 @@ export interface CallRequest extends ActorName, Sender {
   readonly method: string
   readonly args: string
   readonly idempotency?: Idempotency | undefined
+  /** The idempotency key of the caller's previous call, which must run first. Older nodes ignore it. */
+  readonly after?: string | undefined
   /** Identifies the call's streamed output. */
   readonly streamId?: string | undefined
   /** Present for a nested call. */

@@ -165,3 +165,32 @@ test('a listing of keys without a limit is complete, or fails', async (t) => {
   })
   await assert.rejects(actor.run(oneMore), { code: 'actors.too_large', message: /without a limit/ })
 })
+
+test('a large actor is erased in small steps, also after a restart, and its successor sees none of its keys', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  let actors = await world.open([type])
+  const fill = script((ctx) => {
+    for (let i = 0; i < 1000; i++) ctx.keys.set(`k${ctx.state.n++}`, 0)
+  })
+  const fillAndDelete = async () => {
+    for (let i = 0; i < 5; i++) await actors.get(type, 'a').run(fill)
+    const { revision } = actors.store.owner
+    await actors.delete(type, 'a')
+    return revision
+  }
+  const revision = await fillAndDelete()
+  actors = await world.downtime(1, [type])
+  await world.pass(100)
+  assert.equal((await actors.inspect(type, 'a')).keys, 0)
+  assert.ok(actors.store.owner.revision - revision > 10)
+
+  await fillAndDelete()
+  const startAfresh = script((ctx) => {
+    ctx.keys.set('k999', 1)
+    return ctx.keys.list()
+  })
+  assert.deepEqual(await actors.get(type, 'a').run(startAfresh), [{ key: 'k999', value: 1 }])
+  await world.pass(100)
+  assert.equal((await actors.inspect(type, 'a')).keys, 1)
+})

@@ -7,11 +7,11 @@ import { realRandomUint32 } from '@orbitkv/runtime'
 import { actorErrors } from './api/errors.ts'
 import { decodeValue } from './api/json.ts'
 import { checkPosition } from './api/reference.ts'
-import type { ActorEvent, ActorSubscription, OnOutput } from './api/types.ts'
+import type { ActorEvent, ActorSubscription, ConnectionStatus, OnOutput, SubscribeOptions } from './api/types.ts'
 import { disconnectEvent } from './code.ts'
-import type { Cursor, EventStep, Feed, Feeds, Page, PageReader } from './feeds.ts'
+import { type Cursor, type EventStep, type Feed, type Feeds, type Page, type PageReader, pageOf } from './feeds.ts'
 import { type ActorName, labelOf, type Sender } from './protocol.ts'
-import type { Reader } from './protocol-clients.ts'
+import type { ConnectReply, Reader } from './protocol-clients.ts'
 import { callActor } from './runtime/environment.ts'
 
 /**
@@ -25,7 +25,7 @@ export type Steps = AsyncIterableIterator<EventStep>
 export interface FollowOptions {
   readonly from: string | undefined
   /** If the sender has a connection, it is kept open until the subscription ends. */
-  readonly sender: Sender
+  readonly sender: Sender | Promise<Sender>
   readonly wantsOutput: boolean
   /** The timeout of `onConnect`. */
   readonly timeoutMs: number
@@ -58,6 +58,7 @@ class Follower implements Steps, PageReader {
   readonly #start: Cursor
   readonly #cleanups: (() => void)[] = []
   #feed!: Feed
+  #sender!: Sender
   #page: Page | undefined
   #index = 0
   /** The timestamp of the last page that produced an item, for pacing progress reports. */
@@ -115,7 +116,7 @@ class Follower implements Steps, PageReader {
   #take({ steps, time, next }: Page): EventStep | undefined {
     while (this.#index < steps.length) {
       const step = steps[this.#index++]
-      if (step.to === undefined || step.to === this.#options.sender.connection) return step
+      if (step.to === undefined || step.to === this.#sender.connection) return step
     }
     const isQuiet = time === 0 ? steps.length === 0 : Math.abs(time - this.#toldAt) >= progressMs
     return this.#index++ === steps.length && isQuiet ? { position: String(next.after) } : undefined
@@ -123,7 +124,9 @@ class Follower implements Steps, PageReader {
 
   async #open(): Promise<void> {
     const signal = this.#signal
-    const { sender } = this.#options
+    const given = this.#options.sender
+    const sender = given instanceof Promise ? await given : given
+    this.#sender = sender
     const abort = (): void => this.end(signal.reason)
     signal.throwIfAborted()
     signal.addEventListener('abort', abort)
@@ -133,42 +136,50 @@ class Follower implements Steps, PageReader {
       this.#feeds.leave(this.#actor)
     })
     // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
-    const page = await this.#feed.first(this.#start, sender)
+    let page = await this.#feed.first(this.#start, sender)
     this.identity = { kind: sender.connection === undefined ? 'subscribe' : 'connect', caller: page.caller }
-    if (sender.connection !== undefined && this.#failure === undefined) await this.#connect(sender.connection)
+    if (sender.connection !== undefined && this.#failure === undefined) {
+      const start = await this.#connect(sender.connection, this.#start.after === 'now' ? Number(page.start) : undefined)
+      if (typeof start === 'number') page = pageOf({ after: start, events: [], time: page.time, mark: page.next.mark })
+    }
     this.#page = page
     this.#toldAt = page.time
     this.#resolve({ done: false, value: { position: page.start } })
   }
 
-  async #connect(connection: string): Promise<void> {
+  async #connect(connection: string, after: number | undefined): Promise<ConnectReply> {
     const { router } = this.#feeds
-    const { sender, timeoutMs } = this.#options
+    const { timeoutMs } = this.#options
     const name = { ...this.#actor, connection, holder: randomKey() }
     // If the release fails, the connection still ends when its lease expires.
     const release = (): void => void callActor(router, { kind: 'release', ...name }, {}).catch(() => {})
-    await callActor(router, { kind: 'connect', ...sender, ...name }, { idempotent: true, timeoutMs })
-    if (this.#failure !== undefined) return release()
+    const request = { kind: 'connect', ...this.#sender, ...name, after } as const
+    const start = await callActor<ConnectReply>(router, request, { idempotent: true, timeoutMs })
     const onEnded = (): void => this.end(actorErrors.not_connected({ actor: labelOf(name) }))
-    this.#cleanups.push(this.#feed.hold({ id: connection, onEnded }), release)
+    if (this.#failure !== undefined) release()
+    else this.#cleanups.push(this.#feed.hold({ id: connection, onEnded }), release)
+    return start
   }
 }
 
 export class Subscription implements ActorSubscription {
   readonly ready: Promise<void>
   resumeFrom: string | undefined
+  status: ConnectionStatus = 'connecting'
   readonly #lifetime = new AbortController()
   readonly #events: AsyncGenerator<ActorEvent, undefined>
   readonly #onClose: () => void
+  readonly #onStatus: SubscribeOptions['onStatus']
 
-  constructor(open: (signal: AbortSignal) => Steps, onClose: () => void, onOutput?: OnOutput) {
+  constructor(open: (signal: AbortSignal) => Steps, onClose: () => void, { onOutput, onStatus }: SubscribeOptions) {
     const steps = open(this.#lifetime.signal)
     this.#onClose = onClose
+    this.#onStatus = onStatus
     this.ready = steps.next().then(({ value }) => {
       this.resumeFrom = value.position
+      this.#report('connected')
     })
-    // Iteration reports the same error, so the rejection needs no handler here.
-    this.ready.catch(() => {})
+    this.ready.catch((error: unknown) => this.#report('closed', error))
     this.#events = this.#follow(steps, onOutput)
   }
 
@@ -182,6 +193,7 @@ export class Subscription implements ActorSubscription {
   }
 
   close(): void {
+    this.#report('closed')
     this.#lifetime.abort(actorErrors.closed())
     this.#onClose()
   }
@@ -194,6 +206,12 @@ export class Subscription implements ActorSubscription {
     this.close()
   }
 
+  #report(status: ConnectionStatus, error?: unknown): void {
+    if (this.status === 'closed') return
+    this.status = status
+    this.#onStatus?.(status, error)
+  }
+
   async *#follow(steps: Steps, onOutput: OnOutput | undefined): AsyncGenerator<ActorEvent, undefined> {
     try {
       await this.ready
@@ -203,6 +221,7 @@ export class Subscription implements ActorSubscription {
         if (event !== undefined) yield { ...event, data: decodeValue(text) }
       }
     } catch (error) {
+      this.#report('closed', error)
       if (!this.#lifetime.signal.aborted) throw error
     } finally {
       this.close()

@@ -9,7 +9,7 @@ import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
 import { remoteLeases } from './leases.ts'
 import type { Platform } from './platform.ts'
 import { RemoteSnapshot } from './reader.ts'
-import { isTransient } from './retry.ts'
+import { isTransient, retry } from './retry.ts'
 import { transact } from './transaction.ts'
 import { Transport } from './transport.ts'
 import type {
@@ -43,9 +43,10 @@ export function connectWith(platform: Platform): Connect {
   return async (url, options = {}) => {
     const urls = [url].flat()
     const transport = new Transport(platform, urls, options)
+    const patience = { timeoutMs: Infinity, isRepeatable: true, signal: undefined }
     for (let tried = 1; ; tried++) {
       try {
-        await transport.connect()
+        await (options.reconnect === 'always' ? retry(() => transport.connect(), patience) : transport.connect())
         return new RemoteClient(transport)
       } catch (error) {
         if (tried < urls.length && isTransient(error)) continue

@@ -1,5 +1,6 @@
 /** Builds the client's `Authorization` header from a password, a token, or a function that obtains tokens. */
 
+import { messageOf } from '@orbitkv/base'
 import { awaited, portableClock as clock } from '@orbitkv/runtime/portable'
 import { toBase64, toBytes } from './encoding.ts'
 import { clientErrors } from './errors.ts'
@@ -8,6 +9,7 @@ import type { ConnectOptions } from './types.ts'
 export class Credentials {
   readonly #obtain: (() => string | PromiseLike<string>) | undefined
   readonly #timeoutMs: number
+  readonly #isPatient: boolean
   #current: string | undefined
   #obtaining: Promise<string> | undefined
   /** Whether a node has accepted the current token. */
@@ -15,6 +17,7 @@ export class Credentials {
 
   constructor(url: URL, options: ConnectOptions, timeoutMs: number) {
     this.#timeoutMs = timeoutMs
+    this.#isPatient = options.reconnect === 'always'
     const { username = unescaped(url.username), password = unescaped(url.password), token } = options
     const hasPassword = username !== '' || password !== ''
     if (hasPassword && token !== undefined)
@@ -25,10 +28,11 @@ export class Credentials {
   }
 
   authorization(): string | undefined | Promise<string> {
-    if (this.#current !== undefined || this.#obtain === undefined) return this.#current
-    this.#obtaining ??= this.#obtainInTime(this.#obtain)
-      .then((token) => {
-        this.#current = bearer(token)
+    const obtain = this.#obtain
+    if (this.#current !== undefined || obtain === undefined) return this.#current
+    this.#obtaining ??= this.ask('the token function', async () => bearer(await obtain()))
+      .then((authorization) => {
+        this.#current = authorization
         this.#hasWorked = false
         return this.#current
       })
@@ -44,25 +48,31 @@ export class Credentials {
 
   /**
    * Discards an expired token, and returns whether to retry with a new one. Returns false if there is no token
-   * function, or if the token never worked, since a new one is then unlikely to help.
+   * function, or if the token never worked, since a new one is then unlikely to help. A patient client tries anyway,
+   * since its token may have expired during an outage.
    */
   noteExpired(authorization: string | undefined): boolean {
     if (this.#obtain === undefined) return false
     if (authorization !== this.#current) return true
     this.#current = undefined
-    return this.#hasWorked
+    return this.#hasWorked || this.#isPatient
   }
 
-  /** Calls the token function with a timeout, so that a call that hangs does not block all later attempts. */
-  #obtainInTime(obtain: () => string | PromiseLike<string>): Promise<string> {
-    return new Promise((resolve, reject) => {
+  /**
+   * Calls an application's function that supplies credentials. It has a timeout, so that a call that hangs does not
+   * block all later attempts. For a patient client, a failure becomes one that is retried.
+   */
+  ask<Value>(what: string, obtain: () => Value | PromiseLike<Value>): Promise<Value> {
+    return new Promise<Value>((resolve, reject) => {
       const timeoutMs = this.#timeoutMs
-      const reason = 'the token function has not answered'
+      const reason = `${what} has not answered`
       const timer = clock.after(timeoutMs, () => reject(clientErrors.timeout({ timeoutMs, reason })), awaited)
       void Promise.resolve()
         .then(obtain)
         .then(resolve, reject)
         .then(() => timer.cancel())
+    }).catch((cause: unknown) => {
+      throw this.#isPatient ? clientErrors.unreachable({ url: what, reason: messageOf(cause) }, cause) : cause
     })
   }
 }

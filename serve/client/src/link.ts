@@ -21,6 +21,7 @@ export interface LinkOptions extends Pick<ConnectOptions, 'tls' | 'transport'> {
 }
 
 export class Link {
+  /** The node's URL without a trailing slash. Behind a proxy it may have a path. */
   readonly origin: string
   readonly #options: LinkOptions
   /** The WebSocket connections, oldest first. Older ones may still be finishing calls. */

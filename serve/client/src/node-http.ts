@@ -28,10 +28,11 @@ export function nodeHttp({ tls, connections = 16 }: ConnectOptions): HttpStack {
     }),
   )
   return {
-    open: (url, { method, url: path, headers, body }, { silenceMs, deadlineMs, stream }) =>
+    open: (url, { method, url: route, headers, body }, { silenceMs, deadlineMs, stream }) =>
       new Promise((resolve, reject) => {
         const isSecure = url.startsWith('https:')
         const { module, pool, streams } = isSecure ? secure : plain
+        const path = new URL(url).pathname.replace(/\/$/, '') + route
         const agent = stream === undefined ? pool : streams
         const request = module.request(url, { method, path, headers, agent, timeout: silenceMs, signal: stream })
         let isConnected = false

@@ -47,7 +47,7 @@ export class Nodes {
   #cluster: ClusterReply = { nodes: [] }
 
   constructor(seeds: readonly URL[], options: LinkOptions, probe: (link: Link) => Promise<ClusterReply>) {
-    this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin))]
+    this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/+$/, '')))]
     this.#options = options
     this.#probe = probe
     this.home = this.#linkTo(this.#seeds[0]!)
@@ -128,10 +128,10 @@ export class Nodes {
 export function parseUrls(texts: readonly string[]): URL[] {
   const urls = texts.map((text) => {
     const url = URL.canParse(text) ? new URL(text) : undefined
-    if (url !== undefined && /^https?:$/.test(url.protocol) && url.pathname === '/' && url.search === '') return url
+    if (url !== undefined && /^https?:$/.test(url.protocol) && url.search === '') return url
     throw clientErrors.bad_argument({
       name: 'url',
-      expected: 'like http://127.0.0.1:8080 or https://user:password@host',
+      expected: 'like http://127.0.0.1:8080 or https://user:password@host/path',
     })
   })
   if (urls.length > 0 && urls.every(({ protocol }) => protocol === urls[0]!.protocol)) return urls

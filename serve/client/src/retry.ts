@@ -11,11 +11,14 @@ import { clientErrors, ServerError } from './errors.ts'
 
 const backoffMsMin = 5
 const backoffMsMax = 500
+const patientBackoffMsMax = 5000
 
 export interface RetryOptions {
+  /** May be Infinity. The delays then grow longer, since an outage may leave thousands of clients trying. */
   readonly timeoutMs: number
   readonly isRepeatable: boolean
   readonly signal: AbortSignal | undefined
+  readonly onRetry?: (error: unknown) => void
 }
 
 /** The state that all attempts of one call share. */
@@ -50,13 +53,19 @@ export function mayHaveRun(error: unknown): boolean {
     : hasCode(error, 'client.connection_lost')
 }
 
+/** Whether the fault lies with a server or proxy. It is no reason to repeat a call, but may be gone later. */
+export function mayPass(error: unknown): boolean {
+  return error instanceof ServerError ? error.status >= 500 : hasCode(error, 'client.bad_reply')
+}
+
 /** The delay before the next retry: exponential backoff with full jitter. */
-export function backoffMs(failures: number): number {
-  return Math.min(backoffMsMin * 2 ** failures, backoffMsMax) * (realRandomUint32() / 2 ** 32)
+export function backoffMs(failures: number, msMax = backoffMsMax): number {
+  return Math.min(backoffMsMin * 2 ** failures, msMax) * (realRandomUint32() / 2 ** 32)
 }
 
 export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, options: RetryOptions): Promise<Result> {
   const { timeoutMs, isRepeatable, signal } = options
+  const isPatient = timeoutMs === Infinity
   const attempt: Attempt = { deadlineMs: clock.monotonic() + timeoutMs, isInDoubt: false, isOver: false }
   let lastError: Error | undefined
   const timeout = (): Error => clientErrors.timeout({ timeoutMs, reason: lastError?.message ?? 'no reply' }, lastError)
@@ -66,11 +75,12 @@ export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, optio
       try {
         return await send(attempt)
       } catch (error) {
-        if (!wasNotRun(error) && !(isRepeatable && mayHaveRun(error))) throw error
+        if (!wasNotRun(error) && !(isRepeatable && mayHaveRun(error)) && !(isPatient && mayPass(error))) throw error
         lastError = error as Error
         attempt.isInDoubt ||= mayHaveRun(error)
-        const waitMs = backoffMs(failures) + (error instanceof ServerError ? Number(error.details.waitMs ?? 0) : 0)
+        const waitMs = backoffMs(failures, isPatient ? patientBackoffMsMax : backoffMsMax) + (error instanceof ServerError ? Number(error.details.waitMs ?? 0) : 0)
         if (clock.monotonic() + waitMs >= attempt.deadlineMs) throw attempt.isInDoubt ? timeout() : error
+        if (!attempt.isOver) options.onRetry?.(error)
         await clock.sleep(waitMs)
       }
     }
@@ -81,7 +91,7 @@ export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, optio
     signal?.throwIfAborted()
     const finish = (): void => {
       attempt.isOver = true
-      timer.cancel()
+      timer?.cancel()
       signal?.removeEventListener('abort', abort)
     }
     const fail = (error: unknown): void => {
@@ -90,7 +100,7 @@ export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, optio
       reject(error)
     }
     const abort = (): void => fail(signal?.reason)
-    const timer = clock.after(timeoutMs, () => fail(timeout()))
+    const timer = isPatient ? undefined : clock.after(timeoutMs, () => fail(timeout()))
     signal?.addEventListener('abort', abort)
     run().then((result) => {
       finish()

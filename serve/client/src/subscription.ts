@@ -9,17 +9,18 @@ import { MiB } from '@orbitkv/base'
 import { portableClock as clock } from '@orbitkv/runtime/portable'
 import type { StreamEvent } from './channel.ts'
 import { clientErrors } from './errors.ts'
-import { type Attempt, backoffMs, isTransient, retry } from './retry.ts'
-import type { OutputOptions, Watch } from './types.ts'
+import { type Attempt, backoffMs, isTransient, mayPass, retry } from './retry.ts'
+import type { OutputOptions, StreamStatus, Watch, WatchOptions } from './types.ts'
 
 const heldCharsMax = 32 * MiB
 
-export interface SubscriptionOptions extends OutputOptions {
+export interface SubscriptionOptions extends OutputOptions, Pick<WatchOptions, 'onStatus'> {
   readonly from: string | undefined
   readonly signal: AbortSignal | undefined
+  /** How long to try to connect. Infinity never gives up. */
   readonly timeoutMs: number
   /** Opens the stream, starting after the given event id. The generator never returns; it ends only by throwing. */
-  readonly open: (after: string | undefined, attempt: Attempt, signal: AbortSignal) => Messages
+  readonly open: (after: string | undefined, attempt: Attempt, signal: AbortSignal) => Promise<Messages>
   readonly onClose: () => void
 }
 
@@ -28,6 +29,7 @@ type Messages = AsyncGenerator<StreamEvent, never>
 export class Subscription<Data, Event> implements Watch<Event> {
   readonly ready: Promise<void>
   resumeFrom: string | undefined
+  status: StreamStatus = 'connecting'
   readonly #options: SubscriptionOptions
   readonly #closed = new AbortController()
   readonly #failed = new AbortController()
@@ -42,6 +44,7 @@ export class Subscription<Data, Event> implements Watch<Event> {
       ...(options.signal === undefined ? [] : [options.signal]),
     ])
     this.resumeFrom = options.from
+    this.#signal.addEventListener('abort', () => this.#report('closed', this.#closed.signal.aborted ? undefined : this.#signal.reason))
     const first = this.#connect()
     this.ready = first.then(() => {})
     // If the stream never opens, stop retrying, even if nobody iterates it.
@@ -83,12 +86,15 @@ export class Subscription<Data, Event> implements Watch<Event> {
             else if (event !== 'progress') yield decode(JSON.parse(data))
           }
         } catch (error) {
-          if (!isTransient(error)) throw error
+          if (!isTransient(error) && !(this.#options.timeoutMs === Infinity && mayPass(error))) throw error
+          this.#report('reconnecting', error)
           await clock.sleep(backoffMs(failures++))
         }
       }
     } catch (error) {
-      if (!this.#closed.signal.aborted) throw error
+      if (this.#closed.signal.aborted) return
+      this.#failed.abort(error)
+      throw error
     } finally {
       this.close()
     }
@@ -97,11 +103,19 @@ export class Subscription<Data, Event> implements Watch<Event> {
   /** Opens the stream, with retries. Resolves after the first event, whose id gives the stream's starting position. */
   #connect(): Promise<Messages> {
     const open = async (attempt: Attempt): Promise<Messages> => {
-      const messages = this.#options.open(this.resumeFrom, attempt, this.#signal)
+      const messages = await this.#options.open(this.resumeFrom, attempt, this.#signal)
       this.resumeFrom = (await messages.next()).value.id ?? this.resumeFrom
+      this.#report('connected')
       return messages
     }
-    return retry(open, { timeoutMs: this.#options.timeoutMs, isRepeatable: true, signal: this.#signal })
+    const onRetry = (error: unknown): void => this.#report(this.status, error)
+    return retry(open, { timeoutMs: this.#options.timeoutMs, isRepeatable: true, signal: this.#signal, onRetry })
+  }
+
+  #report(status: StreamStatus, error?: unknown): void {
+    if (this.status === 'closed') return
+    this.status = status
+    this.#options.onStatus?.(status, error)
   }
 }
 

@@ -79,9 +79,13 @@ export class Transport implements Api {
     if (![undefined, 'websocket', 'http'].includes(options.transport)) {
       throw clientErrors.bad_argument({ name: 'transport', expected: 'websocket or http' })
     }
+    if (![undefined, 'always', 'until-timeout'].includes(options.reconnect)) {
+      throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always or until-timeout' })
+    }
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false
-    this.#options = options
+    // A path means a proxy, and the nodes' own addresses would bypass it.
+    this.#options = { ...options, discover: options.discover ?? urls.every(({ pathname }) => pathname === '/') }
     this.#credentials = new Credentials(urls[0]!, options, this.timeoutOf({}))
     this.#attemptMs = options.attemptTimeout ?? 5 * second
     const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs }
@@ -104,7 +108,7 @@ export class Transport implements Api {
       this.#credentials.noteAccepted(channel.authorization)
     } catch (error) {
       this.nodes.failOver(link)
-      throw error
+      throw this.#options.reconnect === 'always' ? this.#noteFailure(error, link, channel) : error
     }
     await link.channel(channel.authorization)
   }
@@ -129,22 +133,27 @@ export class Transport implements Api {
   subscribe<Data, Event>(
     callOf: ApiCall | (() => ApiCall),
     decode: (data: Data) => Event,
-    options: WatchOptions & OutputOptions = {},
+    options: WatchOptions & OutputOptions & { readonly holdsWrites?: boolean } = {},
   ): Watch<Event> {
     this.#assertOpen()
+    const timeoutMs = this.timeoutOf(options)
     const subscription: Watch<Event> = new Subscription(decode, {
       from: options.from,
       signal: options.signal,
-      timeoutMs: this.timeoutOf(options),
+      timeoutMs: this.#options.reconnect === 'always' ? Infinity : timeoutMs,
       onOutput: options.onOutput,
-      open: (after, attempt, signal) => {
-        const call = typeof callOf === 'function' ? callOf() : callOf
+      onStatus: options.onStatus,
+      open: async (after, attempt, signal) => {
+        const given = typeof callOf === 'function' ? callOf() : callOf
+        const call = given.obtainHeaders === undefined ? given : await this.#withObtainedHeaders(given)
         const headers = { ...call.headers, ...(after !== undefined && { 'last-event-id': after }) }
         return this.#stream(this.toRequest({ ...call, headers }), slotOf(call), attempt, signal)
       },
       onClose: () => this.#subscriptions.delete(subscription),
     })
     this.#subscriptions.add(subscription)
+    subscription.ready.catch(() => {})
+    if (options.holdsWrites === false) return subscription
     const opened: Promise<unknown> = Promise.allSettled([subscription.ready]).then(() => this.#opening.delete(opened))
     this.#opening.add(opened)
     return subscription
@@ -240,10 +249,8 @@ export class Transport implements Api {
     mayBeSlow = false,
   ): Promise<Reply> {
     const slot = slotOf(call)
-    const send = (attempt: Attempt): Promise<Reply> => {
-      const request = this.toRequest(
-        attempt.isInDoubt ? call : { ...call, headers: { ...call.headers, ...call.firstHeaders } },
-      )
+    const sendWith = (attempt: Attempt, headers: ApiCall['headers']): Promise<Reply> => {
+      const request = this.toRequest({ ...call, headers: { ...headers, ...(!attempt.isInDoubt && call.firstHeaders) } })
       const whenPatient = (): Request => {
         const timeout = Math.max(1, Math.ceil(serverShareOfTimeout * (attempt.deadlineMs - clock.monotonic())))
         return { ...request, url: call.path + encodeQuery({ ...call.query, timeout }) }
@@ -251,12 +258,23 @@ export class Transport implements Api {
       if (options.onOutput !== undefined) return this.#sendStreamed(whenPatient(), slot, attempt, options.onOutput)
       return this.send(request, attempt, { slot, decode: jsonOf<Reply>, ...(mayBeSlow && { whenPatient }) })
     }
+    const send = async (attempt: Attempt): Promise<Reply> => {
+      const { headers } = call.obtainHeaders === undefined ? call : await this.#withObtainedHeaders(call)
+      if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
+      if (call.runAttempt === undefined) return sendWith(attempt, headers)
+      return call.runAttempt((more) => sendWith(attempt, { ...headers, ...more }), headers?.['idempotency-key'])
+    }
     this.beginCall()
     try {
       return await retry(send, { timeoutMs: this.timeoutOf(options), isRepeatable, signal: options.signal })
     } finally {
       this.endCall()
     }
+  }
+
+  async #withObtainedHeaders(call: ApiCall): Promise<ApiCall> {
+    const obtained = await this.#credentials.ask('the credentials function', call.obtainHeaders!)
+    return { ...call, headers: { ...call.headers, ...obtained } }
   }
 
   async #sendStreamed<Reply>(

@@ -48,11 +48,16 @@ export interface ConnectOptions {
   readonly ack?: Acknowledgement
   /**
    * Whether to discover the cluster's nodes. Set it to false behind a load balancer, to use only the given URLs. Default:
-   * true.
+   * true, unless a URL has a path.
    */
   readonly discover?: boolean
   /** Whether to retry a write whose outcome is unknown. If false, a lost reply fails the call. Default: true. */
   readonly retryWrites?: boolean
+  /**
+   * With `always`, `connect`, watches and actor connections keep trying through an outage of any length, and a failure
+   * of the token function is retried like one of the server. Default: `until-timeout`.
+   */
+  readonly reconnect?: 'always' | 'until-timeout'
 }
 
 export interface CallOptions {
@@ -171,7 +176,11 @@ export interface TransactOptions extends Omit<WriteOptions, 'idempotencyKey'> {
   readonly attempts?: number
 }
 
+export type StreamStatus = 'connecting' | 'connected' | 'reconnecting' | 'closed'
+
 export interface WatchOptions extends CallOptions {
+  /** Called when the status changes, and after each failed attempt to connect. `error` is the cause, if there is one. */
+  readonly onStatus?: ((status: StreamStatus, error?: unknown) => void) | undefined
   readonly key?: Bytes
   readonly prefix?: Bytes
   readonly range?: Bounds
@@ -190,12 +199,13 @@ export type WatchChange = {
   | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
 )
 
-/** A stream of events that reconnects automatically. It fails if it cannot reconnect within the timeout. */
+/** A stream of events that reconnects automatically. See `ConnectOptions.reconnect` for how long it tries. */
 export interface Watch<Event = WatchChange> extends AsyncIterableIterator<Event>, AsyncDisposable {
   /** Resolves once the server has opened the stream. */
   readonly ready: Promise<void>
   /** The stream's position. Pass it as `from` to a new watch to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
+  readonly status: StreamStatus
   close(): void
 }
 
@@ -228,6 +238,13 @@ export interface ApiCall {
   readonly headers?: Readonly<Record<string, string>>
   /** Extra headers that are omitted from retries once an earlier attempt may have been executed. */
   readonly firstHeaders?: Readonly<Record<string, string>> | undefined
+  /** Obtains further headers for each attempt. A failure is treated like one of the token function. */
+  readonly obtainHeaders?: (() => PromiseLike<Readonly<Record<string, string>>>) | undefined
+  /** Runs each attempt of a call by calling `send`, which takes further headers. `key` is the idempotency key. */
+  readonly runAttempt?: <Reply>(
+    send: (headers: Readonly<Record<string, string>>) => Promise<Reply>,
+    key: string | undefined,
+  ) => Promise<Reply>
   /** The request body, which is sent as JSON. */
   readonly body?: unknown
 }
@@ -245,12 +262,13 @@ export interface Api {
   write<Reply>(call: ApiCall, options?: WriteOptions & OutputOptions): Promise<Reply>
   /**
    * Subscribes to an event stream. The route must send a `progress` event first, and then some event at least every 5
-   * s. If `call` is a function, it is called again for each reconnection.
+   * s. If `call` is a function, it is called again for each reconnection. The client's writes wait until the stream is
+   * open, unless `holdsWrites` is false.
    */
   subscribe<Data, Event>(
     call: ApiCall | (() => ApiCall),
     decode: (data: Data) => Event,
-    options?: Pick<WatchOptions, 'from' | 'timeout' | 'signal'> & OutputOptions,
+    options?: Pick<WatchOptions, 'from' | 'timeout' | 'signal' | 'onStatus'> & OutputOptions & { readonly holdsWrites?: boolean },
   ): Watch<Event>
 }
 

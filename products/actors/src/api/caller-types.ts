@@ -31,9 +31,9 @@ export type EventOf<Type> =
 
 /**
  * Credentials for the actor type's `authenticate`. If this is a function, it is invoked for each actor call and each
- * time a subscription reconnects.
+ * time a subscription reconnects, and may be asynchronous.
  */
-export type Credentials = string | (() => string | undefined)
+export type Credentials = string | (() => string | undefined | PromiseLike<string | undefined>)
 
 export interface OutputInfo {
   /** Identifies the call, to distinguish the output of concurrent calls. */
@@ -139,7 +139,11 @@ export interface ActorEvent {
   readonly time: number
 }
 
+export type ConnectionStatus = 'connecting' | 'connected' | 'reconnecting' | 'closed'
+
 export interface SubscribeOptions<Output = unknown> {
+  /** Called when the status changes, and after each failed attempt to connect. `error` is the cause, if there is one. */
+  readonly onStatus?: ((status: ConnectionStatus, error?: unknown) => void) | undefined
   /**
    * Where to start: after the event with this id, or with `start` at the oldest stored event. Default: only new events.
    */
@@ -157,6 +161,7 @@ export interface ActorSubscription<Event = ActorEvent> extends AsyncIterableIter
   readonly ready: Promise<void>
   /** The current position. Pass it as `from` in a new subscription to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
+  readonly status: ConnectionStatus
   close(): void
 }
 

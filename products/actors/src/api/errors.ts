@@ -31,6 +31,7 @@ export const actorErrors = defineErrors('actors', {
   },
   mailbox_full: { retry: 'later', text: '{max} calls are waiting for {actor}; the call was not run' },
   busy: { retry: 'later', text: '{actor} stayed busy for {timeoutMs} ms; the call was not run' },
+  out_of_order: { retry: 'later', text: 'an earlier call of this caller to {actor} has not run; the call was not run' },
   outbox_full: { retry: 'later', text: '{actor} has {max} undelivered messages; nothing was changed' },
   overloaded: { retry: 'later', text: 'the shard has reached its limit of {max} {what}; the request was not run' },
   message_expired: { retry: 'no', text: 'the delivery to {actor} was not confirmed within {days} days' },

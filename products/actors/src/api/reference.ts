@@ -43,11 +43,24 @@ export function proxyTo<Reference>(
   ) as Reference
 }
 
+/** Returns a promise only if the credentials come from an asynchronous function. */
+export function obtainCredentials(given: Credentials | undefined): string | undefined | Promise<string | undefined> {
+  const found = typeof given === 'function' ? given() : given
+  if (typeof Object(found).then !== 'function') return checkCredentials(found)
+  const obtained = Promise.resolve(found).then(checkCredentials)
+  // The call may end before it awaits them.
+  obtained.catch(() => {})
+  return obtained
+}
+
 export function credentialsOf(given: Credentials | undefined): string | undefined {
-  const text: unknown = typeof given === 'function' ? given() : given
+  return checkCredentials(typeof given === 'function' ? given() : given)
+}
+
+function checkCredentials(text: unknown): string | undefined {
   if (text === undefined) return undefined
   if (typeof text === 'string' && text.length <= credentialsCharsMax && !forbidden.test(text)) return text
-  const expected = `text of up to ${credentialsCharsMax} characters, or a synchronous function that returns it`
+  const expected = `text of up to ${credentialsCharsMax} characters, or a function that returns it`
   throw argumentErrors.bad_argument({ name: 'credentials', expected })
 }
 

@@ -8,9 +8,10 @@ import type { ActorLease } from '../api/types.ts'
 import type { Instance } from '../code.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type WaitsReply } from '../protocol.ts'
+import { eraseSome } from '../storage/erasure.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import { Attempt } from './attempt.ts'
-import type { Environment } from './environment.ts'
+import { type Environment, resume } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
@@ -38,6 +39,8 @@ export class Activation {
   instance: Instance | undefined
   /** Whether `onActivate` has succeeded in the instance, and the actor was not deactivated or deleted since. */
   isActive = false
+  /** Whether keys from before a deletion may remain. */
+  mayHaveOldKeys = true
   /** The number of writes to the actor's state and keys. */
   writes = 0
   /** When its last job ended. */
@@ -86,12 +89,32 @@ export class Activation {
     return this.#attempts?.get(first) as Promise<string>
   }
 
+  /** Whether a job with this identity is waiting or running. */
+  has(identity: string): boolean {
+    return this.#byIdentity?.has(identity) === true
+  }
+
   /** Cancels the waiting or running job with this identity and caller. Returns whether there was one. */
   cancel(identity: string, caller: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
     if (attempt === undefined || attempt.job.caller !== caller) return false
     attempt.abort(actorErrors.cancelled({ actor: this.label, method: attempt.job.method }))
     return true
+  }
+
+  /** Finishes erasing the keys from before a deletion. Returns a promise only if that takes several steps. */
+  eraseOldKeys(): Promise<void> | undefined {
+    const { environment } = this
+    this.mayHaveOldKeys &&= eraseSome(environment, this.address)
+    if (!this.mayHaveOldKeys) return undefined
+    const eraseRest = async (): Promise<void> => {
+      do {
+        await environment.shard.clock.turn()
+        resume(environment)
+      } while (eraseSome(environment, this.address))
+      this.mayHaveOldKeys = false
+    }
+    return eraseRest()
   }
 
   /** Closes the current instance, if any, and opens a new one from the currently loaded module. */

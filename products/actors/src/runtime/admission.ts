@@ -68,8 +68,9 @@ export class Admission {
     return registry.authorize(
       { type, id, stored, readers },
       {
-        getKey: (_, key) => getKey(current(), address, key),
-        listKeys: (_, range) => listKeys(current(), address, range),
+        // An actor without a state has no keys, but those of a deleted one may await their erasure.
+        getKey: (_, key) => (stored ? getKey(current(), address, key) : ''),
+        listKeys: (_, range) => (stored ? listKeys(current(), address, range) : []),
       },
     )
   }

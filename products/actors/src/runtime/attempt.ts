@@ -160,6 +160,8 @@ export class Attempt {
         const recorded = job.guard?.find()
         if (recorded !== undefined) return replay(recorded)
         yield this.#enqueue()
+        // The predecessor may have left the mailbox without running.
+        if (job.predecessor !== undefined) this.#environment.order.assertKnown(activation.address, job.predecessor)
       }
       const recorded = job.guard?.find()
       if (recorded !== undefined) return replay(recorded)
@@ -317,6 +319,8 @@ export class Attempt {
   }
 
   *#runTurn(instance: Instance, job: Job): Steps<string> {
+    const erasing = this.activation.eraseOldKeys()
+    if (erasing !== undefined) yield erasing
     const turn = new Turn(this, instance.type, job)
     this.turn = turn
     try {
@@ -349,6 +353,7 @@ export class Attempt {
     const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
     const batch = new Batch(this.#environment)
     if (!(isRead && this.#isOnlyCopy)) guard?.recordResult(batch, result)
+    else if (guard !== undefined) this.#environment.order.onUnrecorded(guard.identity)
     if (turn !== undefined) addChanges(batch, this.#environment.records, activation.address, turn, outcome)
     batch.write()
     if (state !== undefined || deletesActor || effects?.keys.length) activation.writes++
@@ -357,6 +362,7 @@ export class Attempt {
       if (name === disconnectEvent) this.#environment.onDismissed(activation.address, to!)
     }
     if (deletesActor) activation.isActive = false
+    activation.mayHaveOldKeys ||= deletesActor
     return result
   }
 
@@ -369,6 +375,7 @@ export class Attempt {
     deleteActor(batch, records, activation.address)
     batch.write()
     activation.writes++
+    activation.mayHaveOldKeys = true
     activation.close()
     return result
   }

@@ -12,12 +12,13 @@ import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ConnectionInfo } from '../api/types.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
-import type { ConnectionRequest, RenewRequest } from '../protocol-clients.ts'
+import type { ConnectionRequest, ConnectReply, RenewRequest } from '../protocol-clients.ts'
 import { Batch } from '../storage/batch.ts'
-import { ActorAddress } from '../storage/keys.ts'
+import { ActorAddress, keyspaces } from '../storage/keys.ts'
 import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
+import { newestSequence } from './events.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { digest } from './receipt.ts'
 import { Waiters } from './waiters.ts'
@@ -31,6 +32,11 @@ const retryMs = 2 * second
 /** A connection ends without its `onDisconnect` after crashes or leader changes have interrupted the hook this often. */
 const interruptionsMax = 3
 const endingsPerCheckMax = 500
+/**
+ * A new connection that has missed this many events while it waited starts at its own `onConnect`. Otherwise each member
+ * of a crowd would read the announcements of all before it, or find that they have expired.
+ */
+const missedEventsMax = 32
 const perActorMax = 10_000
 const perShardMax = 100_000
 
@@ -87,8 +93,10 @@ export class Connections {
   /**
    * Creates the connection and runs `onConnect`, or takes over an existing connection. Rejects if `onConnect` fails.
    */
-  async connect(request: ConnectionRequest, caller: string | undefined): Promise<void> {
-    const { connection: id, holder } = request
+  async connect(request: ConnectionRequest, caller: string | undefined): Promise<ConnectReply> {
+    const { records } = this.#environment
+    let start: ConnectReply
+    const { connection: id, holder, after } = request
     const address = new ActorAddress(request)
     const lease = this.#leases.get(nameOf(address, id))
     const ending = lease?.isDismissed ? this.#startEnding(lease) : lease?.ending
@@ -100,10 +108,15 @@ export class Connections {
     }
     if (!this.has(address, id)) {
       this.#assertRoom(address)
-      const guard = creation(this.#environment.records, address.key(id), `connect ${id} ${holder}`, caller)
+      const guard = creation(records, address.key(id), `connect ${id} ${holder}`, caller, () => {
+        if (after === undefined) return
+        const missed = { gt: address.key('', after), lt: address.range().lt, limit: missedEventsMax }
+        if (records.keys(keyspaces.events, missed).length === missedEventsMax) start = newestSequence(records, address)
+      })
       await this.#activations.submit(address, () => hookJob('onConnect', id, caller, guard))
     }
     this.#grant(address, id).holder = holder
+    return start
   }
 
   release({ type, id, connection, holder }: ConnectionRequest): void {
@@ -211,11 +224,14 @@ export function listConnections({ records, owner }: Environment, address: ActorA
   return JSON.stringify(all.sort((a, b) => a.since - b.since))
 }
 
-function creation(records: Records, key: Buffer, identity: string, caller = ''): Guard {
+function creation(records: Records, key: Buffer, identity: string, caller: string | undefined, beforeWrite: () => void): Guard {
   return {
     identity,
     find: () => (records.has('connections', key) ? { result: '' } : undefined),
-    recordResult: (batch) => batch.put('connections', key, { since: batch.now }, caller),
+    recordResult(batch) {
+      beforeWrite()
+      batch.put('connections', key, { since: batch.now }, caller)
+    },
     recordFailure: () => {},
   }
 }

@@ -7,6 +7,7 @@ import { disconnectEvent, type Effects, type EmittedEvent, type OutgoingMessage,
 import type { HostedType } from '../hosted-type.ts'
 import { labelOf } from '../protocol.ts'
 import type { Batch } from '../storage/batch.ts'
+import { deleteKeys } from '../storage/erasure.ts'
 import {
   type ActorAddress,
   channelTag,
@@ -80,7 +81,8 @@ export function deleteActor(
     batch.delete('states', address.prefix)
     batch.unindex(directoryKeyspace, address.directoryKey)
   }
-  for (const table of ['keys', 'events', 'deadLetters'] as const) batch.deleteAll(table, address)
+  deleteKeys(batch, records, address)
+  for (const table of ['events', 'deadLetters'] as const) batch.deleteAll(table, address)
   for (const key of records.keys(keyspaces.timers, address.range(reminderTag))) batch.setTimer(key, undefined)
 
   if (!batch.isUpgraded) return

@@ -8,6 +8,7 @@ import type { ActorsConfig } from '../config.ts'
 import { type ActorName, type ActorRequest, type CallRequest, type DeleteRequest, serviceName } from '../protocol.ts'
 import type { BatchTarget } from '../storage/batch.ts'
 import { type ActorAddress, slotOfActor } from '../storage/keys.ts'
+import type { CallOrder } from './call-order.ts'
 import type { Job } from './job.ts'
 
 export interface ActorObserver {
@@ -24,6 +25,7 @@ export interface Environment extends BatchTarget {
   readonly config: ActorsConfig
   readonly registry: ActorCode
   readonly observer: ActorObserver | undefined
+  readonly order: CallOrder
   /** Called after the write of an actor's events. */
   onEvents(actor: ActorName): void
   /** Called after the write in which an actor ends one of its connections. */

@@ -15,6 +15,7 @@ import type {
   StoredEvent,
 } from '../protocol-clients.ts'
 import { ActorAddress, keyspaces, sequenceOf } from '../storage/keys.ts'
+import type { Records } from '../storage/records.ts'
 import { type Environment, resume } from './environment.ts'
 import { OutputBuffer } from './output.ts'
 import { Waiters } from './waiters.ts'
@@ -61,7 +62,7 @@ export class EventPolls {
   }
 
   onOutput(actor: ActorName, chunk: OutputChunk): void {
-    const afterEvent = this.#newestSequence(new ActorAddress(actor))
+    const afterEvent = newestSequence(this.#environment.records, new ActorAddress(actor))
     this.#output.add(labelOf(actor), chunk, afterEvent, this.#environment.shard.clock.monotonic())
     this.#waiters.wake(topics.eventsAndOutput(actor))
     this.#waiters.wake(topics.call(actor, chunk.call))
@@ -100,7 +101,7 @@ export class EventPolls {
    * it.
    */
   #readEvents(address: ActorAddress, after: EventsRequest['after']): Pick<EventsReply, 'after' | 'events'> {
-    if (after === 'now') return { after: this.#newestSequence(address), events: [] }
+    if (after === 'now') return { after: newestSequence(this.#environment.records, address), events: [] }
     const { gte, lt } = address.range()
     const range = { gt: after === 'start' ? gte : address.key('', after), lt, expected: pageEventsMax }
     const events: StoredEvent[] = []
@@ -117,11 +118,11 @@ export class EventPolls {
       if (bytes >= pageBytesMax || count === pageEventsMax) break
     }
     if (after !== 'start') return { after, events }
-    return { after: events.length > 0 ? events[0].sequence - 1 : this.#newestSequence(address), events }
+    return { after: events.length > 0 ? events[0].sequence - 1 : newestSequence(this.#environment.records, address), events }
   }
+}
 
-  #newestSequence(address: ActorAddress): number {
-    const [newest] = this.#environment.records.keys(keyspaces.events, { ...address.range(), reverse: true, limit: 1 })
-    return newest === undefined ? 0 : sequenceOf(newest)
-  }
+export function newestSequence(records: Records, address: ActorAddress): number {
+  const [newest] = records.keys(keyspaces.events, { ...address.range(), reverse: true, limit: 1 })
+  return newest === undefined ? 0 : sequenceOf(newest)
 }

@@ -48,5 +48,7 @@ export interface Job {
   readonly caller?: string | undefined
   readonly connection?: string | undefined
   readonly access?: Access | undefined
+  /** The identity of the call that must have run before this one. */
+  readonly predecessor?: string | undefined
   readonly streamId?: string | undefined
 }

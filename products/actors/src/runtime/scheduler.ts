@@ -13,7 +13,7 @@
 import { day, second } from '@orbitkv/base'
 import type { Timer } from '@orbitkv/runtime'
 import { Batch } from '../storage/batch.ts'
-import { channelTag, dueKeyspace, parseDueKey, reminderTag } from '../storage/keys.ts'
+import { channelTag, dueKeyspace, erasureTag, parseDueKey, reminderTag } from '../storage/keys.ts'
 import { keyOf, type Stored } from '../storage/records.ts'
 import { type Environment, resume } from './environment.ts'
 
@@ -219,8 +219,9 @@ export class Scheduler {
 
 /**
  * Returns the name of an index entry's lane: the timer's kind (reminder or message), then the actor type that it calls.
+ * All erasures share one lane.
  */
 function laneOf(dueKey: Buffer): string {
   const [type, , suffix] = parseDueKey(dueKey).timerKey.toString('latin1', 2).split('\0', 3)
-  return suffix.startsWith(channelTag) ? suffix : reminderTag + type
+  return suffix.startsWith(channelTag) || suffix === erasureTag ? suffix : reminderTag + type
 }

@@ -7,11 +7,13 @@ import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
 import { type ActorRequest, type CallRequest, type DeleteRequest, labelOf, serviceName } from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
-import { dueKeyOf, dueKeyspace, keyspaces, parseDueKey } from '../storage/keys.ts'
+import { eraseSome } from '../storage/erasure.ts'
+import { ActorAddress, dueKeyOf, dueKeyspace, keyspaces, parseDueKey } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
 import { Activations } from './activations.ts'
 import { Admission } from './admission.ts'
+import { CallOrder } from './call-order.ts'
 import { Connections, listConnections } from './connections.ts'
 import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
 import { type ActorObserver, type Environment, resume } from './environment.ts'
@@ -68,6 +70,7 @@ export class ActorService implements Service<ActorRequest> {
   readonly #activations: Activations
   readonly #admission: Admission
   readonly #connections: Connections
+  readonly #order: CallOrder
   readonly #polls: EventPolls
   readonly #scheduler: Scheduler
 
@@ -78,11 +81,15 @@ export class ActorService implements Service<ActorRequest> {
     const { owner } = shard.store
     const parked = new Set<string>()
     let keys = 0
+    const order = (): CallOrder => this.#order
     const environment: Environment = {
       ...options,
       shard,
       owner,
       records: new Records(owner),
+      get order() {
+        return order()
+      },
       onScheduled: (dueKey) => this.#scheduler.onScheduled(dueKey),
       onEvents: (actor) => this.#polls.onEvents(actor),
       onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
@@ -96,11 +103,16 @@ export class ActorService implements Service<ActorRequest> {
     }
     this.#environment = environment
     this.#activations = new Activations(environment)
+    this.#order = new CallOrder(this.#activations)
     this.#admission = new Admission(environment)
     this.#connections = new Connections(this.#activations)
     this.#polls = new EventPolls(environment)
     this.#scheduler = new Scheduler(environment, (key, stored) => {
-      const { reminder } = stored.header
+      const { reminder, isErasure } = stored.header
+      if (isErasure) {
+        eraseSome(environment, ActorAddress.parse(key).address)
+        return Promise.resolve('done')
+      }
       if (reminder === undefined) return deliverChannel(environment, key, stored.header)
       return new Firing(environment, key, stored, reminder).run(this.#activations)
     })
@@ -203,6 +215,7 @@ export class ActorService implements Service<ActorRequest> {
   stop(): void {
     this.#scheduler.stop()
     this.#connections.stop()
+    this.#order.stop()
     this.#polls.wakeAll()
     this.#activations.stop(this.#environment.shard.signal.reason)
   }
@@ -225,16 +238,21 @@ export class ActorService implements Service<ActorRequest> {
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
     const access = origin === undefined ? 'call' : undefined
-    return this.#submit(request, { kind: 'method', method, args, origin, streamId, caller, connection, access })
+    const predecessor = request.after === undefined ? undefined : digest(request.after)
+    const job = { kind: 'method', method, args, origin, streamId, caller, connection, access, predecessor } as const
+    if (predecessor === undefined) return this.#submit(request, job)
+    return this.#order.after(request, predecessor, () => this.#submit(request, job))
   }
 
   #submit(request: CallRequest | DeleteRequest, job: Job): string | Promise<string> {
     const { idempotency } = request
-    return this.#activations.submit(request, ({ address }) =>
-      idempotency === undefined
-        ? job
-        : { ...job, guard: new Receipt(this.#environment.records, address, job, idempotency) },
-    )
+    let guard: Receipt | undefined
+    const result = this.#activations.submit(request, ({ address }) => {
+      guard = idempotency && new Receipt(this.#environment.records, address, job, idempotency)
+      return guard === undefined ? job : { ...job, guard }
+    })
+    if (guard !== undefined) this.#order.onArrival(guard.identity)
+    return result
   }
 }
 

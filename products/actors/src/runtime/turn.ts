@@ -169,6 +169,7 @@ export class Turn implements TurnHost {
     this.#enter()
     await this.#attempt.retakeLock()
     this.#enter()
+    await this.#activation.eraseOldKeys()
     await this.#attempt.retakePermit()
     this.#enter()
     return this.#writes === this.#activation.writes ? undefined : { stored: this.#load() }

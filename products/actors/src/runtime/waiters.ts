@@ -1,4 +1,4 @@
-/** A shard's pending long polls, grouped by topic. */
+/** A shard's long polls and other waiting requests, grouped by topic. */
 
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
@@ -12,15 +12,19 @@ const pollMs = 3 * second
 export class Waiters {
   readonly #clock: Clock
   readonly #byTopic = new Map<string, Set<() => void>>()
+  readonly #waitMs: number
+  readonly #what: string
   #count = 0
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, waitMs = pollMs, what = 'subscriptions') {
     this.#clock = clock
+    this.#waitMs = waitMs
+    this.#what = what
   }
 
-  /** Resolves when the topic is woken, or after `pollMs`. Throws `actors.overloaded` if too many polls are waiting. */
+  /** Resolves when the topic is woken, or after `waitMs`. Throws `actors.overloaded` if too many polls are waiting. */
   wait(topic: string): Promise<void> {
-    if (this.#count >= subscriptionsMax) throw actorErrors.overloaded({ max: subscriptionsMax, what: 'subscriptions' })
+    if (this.#count >= subscriptionsMax) throw actorErrors.overloaded({ max: subscriptionsMax, what: this.#what })
     const waiters = this.#byTopic.get(topic) ?? new Set()
     this.#byTopic.set(topic, waiters)
     this.#count++
@@ -32,7 +36,7 @@ export class Waiters {
         this.#count--
         resolve()
       }
-      const timer = this.#clock.after(pollMs, wake)
+      const timer = this.#clock.after(this.#waitMs, wake)
       waiters.add(wake)
     })
   }

@@ -49,9 +49,13 @@ export class Batch {
     return this.#target.owner.now()
   }
 
+  get clusterVersion(): number {
+    return this.#target.shard.router.clusterVersion
+  }
+
   /** Whether every node can read the records of docs/formats/actors-v2.md. */
   get isUpgraded(): boolean {
-    return this.#target.shard.router.clusterVersion >= clusterVersions.second
+    return this.clusterVersion >= clusterVersions.second
   }
 
   /** Returns a number greater than any in a written batch of this shard, or of a shard that it was split from. */
@@ -61,7 +65,7 @@ export class Batch {
 
   put<Name extends Table>(table: Name, key: Buffer, header: Headers[Name], text = '', ttlMs?: number): void {
     const format = formatOf(header, text)
-    if (format > 1 && this.#target.shard.router.clusterVersion < formats[format].clusterVersion) {
+    if (format > 1 && this.clusterVersion < formats[format].clusterVersion) {
       throw actorErrors.not_upgraded({ what: formats[format].what })
     }
     const options = ttlMs === undefined ? undefined : { expiresAt: this.now + ttlMs }

@@ -26,9 +26,10 @@ export const directoryKeyspace = 360
 /** The index of timers by due time. It has the key `u64 time | timer key` for every timer. */
 export const dueKeyspace = 361
 
-/** The first byte of a timer key's suffix, which tells a reminder from a channel of messages to one receiver. */
+/** The first byte of a timer key's suffix, for a reminder, a channel of messages to one receiver, or an erasure. */
 export const reminderTag = 'r'
 export const channelTag = 'm'
+export const erasureTag = 'e'
 
 /** How many sequence numbers one batch (one revision) can assign. */
 export const sequencesPerRevision = 1024

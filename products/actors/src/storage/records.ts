@@ -13,13 +13,14 @@ import { keyspaces } from './keys.ts'
 
 const formatMax = 3
 
-/** A reminder, or the next delivery of the messages from one sender to one receiver. */
+/** A reminder, the next delivery of the messages from one sender to one receiver, or an erasure of keys. */
 export interface Timer {
   /** Its time in the due index. */
   readonly dueAt: number
   /** The number of consecutive postponements. Each one lengthens the next delay. */
   readonly delays: number
   readonly reminder?: Reminder
+  readonly isErasure?: true
   /** Set while an attempt to fire the reminder is in progress, so that a new leader counts that attempt as failed. */
   readonly isRunning?: true
 }
@@ -87,11 +88,12 @@ export interface Stored<Name extends Table> {
 
 /**
  * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
- * connection needs 2, and the event that ends a connection needs 3.
+ * connection needs 2, and an erasure or the event that ends a connection needs 3.
  */
 export function formatOf(header: Headers[Table], text: string): number {
-  if (typeof header === 'object' && Object(header).name === disconnectEvent) return 3
-  return text[0] === '~' || (typeof header === 'object' && Object(header).to !== undefined) ? 2 : 1
+  const { name, to, isErasure } = (header ?? {}) as Partial<Headers['events'] & Timer>
+  if (isErasure || name === disconnectEvent) return 3
+  return text[0] === '~' || to !== undefined ? 2 : 1
 }
 
 export function encodeRecord(header: Headers[Table], text: string): Buffer {

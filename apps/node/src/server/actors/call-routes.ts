@@ -26,6 +26,7 @@ const calling = {
     ...idempotencyHeader,
     ...credentialsHeader,
     ...connectionHeader,
+    'Orbit-After': 'The idempotency key of a call to the same actor that must run first',
     'Orbit-Automatic-Key': '1 on the first attempt with a key that the client generated',
   },
   body: v.pipe(

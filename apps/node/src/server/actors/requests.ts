@@ -18,7 +18,7 @@ export const statuses: Statuses = {
   410: codes('events_expired'),
   413: codes('too_large'),
   422: codes('method_failed', 'not_json', 'idempotency_mismatch', 'bad_module', 'bad_definition'),
-  429: codes('mailbox_full', 'outbox_full'),
+  429: codes('mailbox_full', 'out_of_order', 'outbox_full'),
 }
 
 export const idempotencyHeader = { 'Idempotency-Key': 'A repeated call with this key returns the recorded reply' }
@@ -38,6 +38,7 @@ export function authorized(request: ApiRequest, command: string, use: 'read' | '
 export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotencyOf>[0]): GatewayCallOptions {
   const { timeout, ack } = request.query
   const idempotency = idempotencyOf(request)
+  const after = request.headers['orbit-after']
   const { credentials, user, connection } = senderOf(request)
   return {
     timeout,
@@ -45,6 +46,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     idempotencyKey: idempotency?.key,
     idempotencyTtl: idempotency?.retainMs,
     isAutomaticKey: request.headers['orbit-automatic-key'] === '1',
+    after: after === undefined ? undefined : idempotencyOf(request, after)?.key,
     credentials,
     user,
     connection,
