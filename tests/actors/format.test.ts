@@ -72,7 +72,7 @@ test('the golden store of format 2 opens whole, and its interrupted attempts cou
   assert.equal((await take(actors.subscribe(Lobby, 'gone', { from: '0' }), 1))[0].name, 'closed')
 })
 
-test('the golden store of format 3 opens whole, and its dismissed connection ends', async (t) => {
+test('the golden store of format 3 opens whole, and its dismissed connection and its erasure end', async (t) => {
   const clock = new SimulatedClock(goldenTime + 1000)
   const actors = await openActors(copyOfFixture(t, 'actors-v3'), { actors: [Hall], store: { clock } })
   t.after(() => actors.close())
@@ -80,6 +80,8 @@ test('the golden store of format 3 opens whole, and its dismissed connection end
   assert.equal(event[0], '\x03')
   assert.match(event, /"name":"\\u0000disconnect".*\n"closing time"$/)
   assert.equal(await actors.get(Hall, 'h').online(), 0)
+  assert.deepEqual(await actors.get(Hall, 'h').read(), [{ key: 'data', value: Uint8Array.of(0, 255, 10) }])
   await clock.advanceAwaiting(1000)
   assert.deepEqual((await actors.inspect(Hall, 'h')).state, { left: 1 })
+  assert.equal((await actors.inspect(Hall, 'large')).keys, 0)
 })

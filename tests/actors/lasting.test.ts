@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, request } from 'node:http'
 import { type AddressInfo, connect as connectTcp, type Socket } from 'node:net'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, type TestContext, test } from 'node:test'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
 import { Random } from '@orbitkv/base'
 import { actorsOf, type Client, type ConnectOptions, connect } from 'orbitkv/client'
 import { type Server, startServer } from '../support/orbit.ts'
@@ -150,16 +150,22 @@ test('calls keep their order when some of their requests are refused on the way'
   let refusals = 0
   front.status = 503
   front.refuses = (url) => url.includes('append') && refusals < 6 && random.below(5) === 0 && ++refusals > 0
-  const calls = Array.from({ length: 40 }, (_, n) => [actors.call('log', 'order', 'append', [n]), actors.call('log', 'order', 'read')])
+  const calls = Array.from({ length: 40 }, (_, n) => [
+    actors.call('log', 'order', 'append', [n]),
+    actors.call('log', 'order', 'read'),
+  ])
   const counts = (await Promise.all(calls.flat())).flatMap((state) => Object(state).count ?? [])
-  assert.deepEqual(counts, Array.from({ length: 40 }, (_, n) => n + 1))
+  assert.deepEqual(
+    counts,
+    Array.from({ length: 40 }, (_, n) => n + 1),
+  )
   assert.deepEqual([refusals, await actors.call('log', 'order', 'read')], [6, { count: 40, misplaced: 0 }])
 })
 
 test('a burst of many times the mailbox succeeds in order, with few repeated requests', async () => {
   const actors = actorsOf(backend)
   const failed = async () => {
-    const metrics = await (await fetch(`${server.listeners.http.url}/metrics`)).text()
+    const metrics = await (await fetch(server.listeners.metrics)).text()
     return Number(/orbit_actor_calls_total\{type="log",outcome="error"\} (\d+)/.exec(metrics)![1])
   }
   const before = await failed()
@@ -179,5 +185,18 @@ test('connecting to a busy actor delays only the calls to that actor', async (t)
   assert.equal(room.status, 'connecting')
   await eventually(() => actors.call('log', 'idle', 'release'))
   await Promise.all([held, echoed])
-  assert.deepEqual((await take(room, 2)).map(({ name }) => name), ['joined', 'echo'])
+  assert.deepEqual(
+    (await take(room, 2)).map(({ name }) => name),
+    ['joined', 'echo'],
+  )
+})
+
+test('bytes reach the actor, and return in results, output and events', async (t) => {
+  const actors = actorsOf(await open(t, server.listeners.http.url))
+  const data = { parts: [Uint8Array.of(0, 255), new Uint8Array(300_000).fill(7)] }
+  const events = actors.subscribe('log', 'bytes')
+  const output: unknown[] = []
+  assert.deepEqual(await actors.call('log', 'bytes', 'echo', [data]), data)
+  assert.deepEqual(await actors.call('log', 'bytes', 'echo', [data], { onOutput: (part) => output.push(part) }), data)
+  assert.deepEqual([output, (await take(events, 1))[0].data], [[data], data])
 })

@@ -42,8 +42,8 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, tuple, u32, u64, u64Big, utf8'
 for (const [what, names, bytesMax] of [
   ['all codecs', `{ connect, ${codecs} }`, 23_500],
-  ['actors', '{ connect, actorsOf }', 25_000],
-  ['everything', '*', 25_000],
+  ['actors', '{ connect, actorsOf }', 25_500],
+  ['everything', '*', 27_000],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {
     const { length } = gzipSync(await bundle(`export ${names} from 'orbitkv/client'`))

@@ -15,14 +15,16 @@ import {
   type Credentials,
   checkId,
   checkPosition,
-  obtainCredentials,
   type DeadLetterName,
   type DeadLetters,
+  decodeValue,
   encodeArguments,
   type ListOptions,
   type OnOutput,
   type OutputInfo,
+  obtainCredentials,
   type PublicReference,
+  packBytes,
   proxyTo,
   type QueryPage,
   type StoredType,
@@ -30,9 +32,17 @@ import {
   type TypeInfo,
   timeOf,
   typeNameOf,
+  unpackBytes,
   type ViewQueryOptions,
 } from '@orbitkv/actors/api'
-import { type Api, type ApiCall, type Client, encodePathSegment, type OutputOptions, type WriteOptions } from '@orbitkv/client'
+import {
+  type Api,
+  type ApiCall,
+  type Client,
+  encodePathSegment,
+  type OutputOptions,
+  type WriteOptions,
+} from '@orbitkv/client'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
 import { CallQueue } from './client-call-queue.ts'
 
@@ -106,11 +116,12 @@ class RemoteActors implements Actors {
       key: id,
       ...sender,
       firstHeaders: idempotencyKey === undefined ? automaticKeyHeaders : undefined,
-      body: { args: copyOf(args) },
+      body: bodyOf(args),
     } as const
     signal?.throwIfAborted()
     try {
-      return (await this.#writeInOrder(actorPath, call, { ...options, onOutput: receiverOf(onOutput) })).result
+      return unpackBytes(await this.#writeInOrder(actorPath, call, { ...options, onOutput: receiverOf(onOutput) }))
+        .result
     } catch (error) {
       // The caller does not wait for the cancellation. If it fails, the call still ends at its deadline.
       if (signal?.aborted)
@@ -125,8 +136,10 @@ class RemoteActors implements Actors {
   }
 
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
-    const body = { ...options, args: copyOf(options.args ?? []), at: timeOf(options.at) }
-    return this.#api.call({ method: 'POST', path: `/v1/actors/${typeNameOf(type)}`, body })
+    const body = { ...options, ...bodyOf(options.args ?? []), at: timeOf(options.at) }
+    return unpackBytes(
+      await this.#api.call<QueryPage<never>>({ method: 'POST', path: `/v1/actors/${typeNameOf(type)}`, body }),
+    )
   }
 
   async list(type: TypeArgument, options: ListOptions = {}): Promise<ActorPage<ActorSummary>> {
@@ -167,7 +180,11 @@ class RemoteActors implements Actors {
     )
   }
 
-  async #writeInOrder(actorPath: string, call: ApiCall, options: WriteOptions & OutputOptions): Promise<{ result?: unknown }> {
+  async #writeInOrder(
+    actorPath: string,
+    call: ApiCall,
+    options: WriteOptions & OutputOptions,
+  ): Promise<{ result?: unknown }> {
     const { queues, openings } = this.#traffic
     const name = `${actorPath} ${call.headers?.['orbit-credentials']}`
     const queue = queues.get(name) ?? new CallQueue()
@@ -193,7 +210,7 @@ class RemoteActors implements Actors {
     const query = { output: onOutput && 'true' }
     const subscription = this.#api.subscribe(
       () => ({ ...call, path: actorPath + call.path, query, ...this.#senderOf(options) }),
-      (event: never) => event,
+      unpackBytes<never>,
       { from: checkPosition(from), onOutput: receiverOf(onOutput), onStatus, holdsWrites: false },
     )
     const opened: Promise<unknown> = Promise.allSettled([openings.get(actorPath), subscription.ready]).then(
@@ -237,7 +254,11 @@ function remoteDeadLetters(api: Api): DeadLetters {
 function receiverOf(
   onOutput: OnOutput<never> | undefined,
 ): ((output: OutputInfo & { data: never }) => void) | undefined {
-  return onOutput && (({ data, ...info }) => onOutput(data, info))
+  if (onOutput === undefined) return undefined
+  return (output) => {
+    const { data, ...info } = unpackBytes(output)
+    onOutput(data, info)
+  }
 }
 
 function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
@@ -245,8 +266,8 @@ function pathOf(type: TypeArgument, id: string, root = 'actors'): string {
 }
 
 /** Validates arguments as the server does, and copies them so that the caller cannot change them between retries. */
-function copyOf(args: readonly unknown[]): unknown {
-  return JSON.parse(encodeArguments(args))
+function bodyOf(args: readonly unknown[]): object {
+  return packBytes({ args: decodeValue(encodeArguments(args)) })
 }
 
 function randomKey(): string {

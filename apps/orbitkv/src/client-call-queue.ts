@@ -35,7 +35,14 @@ export class CallQueue {
 
   add(): QueuedCall {
     const previous = this.#last
-    const call: QueuedCall = { number: this.#count++, previous, next: undefined, key: undefined, state: 'idle', start: undefined }
+    const call: QueuedCall = {
+      number: this.#count++,
+      previous,
+      next: undefined,
+      key: undefined,
+      state: 'idle',
+      start: undefined,
+    }
     if (previous !== undefined) previous.next = call
     this.#last = call
     this.#next ??= call

@@ -7,7 +7,7 @@ import { dataKeyspace, type NamedKeyspace } from './messages.ts'
 
 const keyspacesMax = 1024
 /** Holds no record: what a name stands for until its first write. */
-const emptyKeyspace: Keyspace = 2 ** 32 - 1
+export const emptyKeyspace: Keyspace = 2 ** 32 - 1
 
 /** Without any check of the codec. */
 export function keyspaceNumber(owner: ShardOwner, named: NamedKeyspace | undefined): Keyspace {

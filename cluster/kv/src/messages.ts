@@ -195,5 +195,12 @@ export type KvRequest =
   | { readonly kind: 'history'; readonly key: Uint8Array; readonly limit: number; readonly at: number | undefined }
   | { readonly kind: 'revision'; readonly time: number | undefined; readonly slot?: number | undefined }
   | { readonly kind: 'stats' }
-  | { readonly kind: 'watch'; readonly id: string; readonly range: KeyRange; readonly after: number | undefined }
+  | {
+      readonly kind: 'watch'
+      readonly id: string
+      readonly range: KeyRange
+      readonly after: number | undefined
+      /** From cluster version 3 on. */
+      readonly keyspace?: NamedKeyspace | undefined
+    }
   | { readonly kind: 'poll' | 'unwatch'; readonly id: string }

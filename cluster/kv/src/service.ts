@@ -170,7 +170,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'stats':
         return this.#stats()
       case 'watch':
-        return this.#watches.open(request.id, request.range, request.after)
+        return this.#watches.open(request.id, request.range, request.after, request.keyspace)
       case 'poll':
         return this.#watches.poll(request.id)
       case 'unwatch':
@@ -180,6 +180,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
 
   tick(): void {
     this.#watches.closeIdle()
+    this.#watches.followNewKeyspaces()
   }
 
   drain(): void {

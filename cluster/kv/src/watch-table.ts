@@ -4,7 +4,8 @@ import { second } from '@orbitkv/base'
 import type { Shard } from '@orbitkv/shard'
 import type { WatchChange, Watcher } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
-import { type Change, type ChangePage, dataKeyspace, type KeyRange, replyBytesMax } from './messages.ts'
+import { emptyKeyspace, keyspaceNumber, keyspaceToRead } from './keyspaces.ts'
+import { type Change, type ChangePage, type KeyRange, type NamedKeyspace, replyBytesMax } from './messages.ts'
 import { ownsKey } from './ranges.ts'
 import { noBytes, typeOfTag } from './reads.ts'
 
@@ -16,6 +17,8 @@ const idleMsMax = 60 * second
 
 interface OpenWatch {
   readonly watcher: Watcher
+  /** Set while the watched keyspace does not exist on this shard, and so has no number. */
+  readonly awaited: { readonly keyspace: NamedKeyspace; readonly range: KeyRange } | undefined
   polledAtMs: number
   wake?: () => void
 }
@@ -29,15 +32,22 @@ export class WatchTable {
   }
 
   /** Returns the revision after which changes are delivered. */
-  open(id: string, range: KeyRange, after: number = this.#shard.store.publishedRevision): number {
+  open(
+    id: string,
+    range: KeyRange,
+    after: number = this.#shard.store.publishedRevision,
+    keyspace?: NamedKeyspace,
+  ): number {
     const { store, clock } = this.#shard
     this.close(id)
     if (this.#watches.size >= watchesMax) throw kvErrors.too_many_watches({ max: watchesMax })
     // A cursor from another store would silently skip changes.
     if (after > store.owner.revision) throw kvErrors.bad_token({ name: 'cursor' })
     const wake = (): void => this.#watches.get(id)?.wake?.()
-    const watcher = store.watcher(dataKeyspace, { range, from: after + 1, progress: progressMs }, wake)
-    this.#watches.set(id, { watcher, polledAtMs: clock.monotonic() })
+    const number = keyspaceToRead(store.owner, keyspace)
+    const awaited = keyspace !== undefined && number === emptyKeyspace ? { keyspace, range } : undefined
+    const watcher = store.watcher(number, { range, from: after + 1, progress: progressMs }, wake)
+    this.#watches.set(id, { watcher, awaited, polledAtMs: clock.monotonic() })
     return after
   }
 
@@ -46,6 +56,10 @@ export class WatchTable {
       const watch = this.#watches.get(id)
       if (watch === undefined || watch.watcher.isEnded) {
         throw kvErrors.watch_interrupted({ reason: 'its shard closed it' })
+      }
+      if (this.#hasNewKeyspace(watch)) {
+        this.open(id, watch.awaited!.range, watch.watcher.resumeFrom - 1, watch.awaited!.keyspace)
+        continue
       }
       watch.polledAtMs = this.#shard.clock.monotonic()
       const page = takePage(this.#shard, watch.watcher)
@@ -68,8 +82,17 @@ export class WatchTable {
     for (const [id, { polledAtMs }] of this.#watches) if (nowMs - polledAtMs > idleMsMax) this.close(id)
   }
 
+  /** Wakes the polls whose keyspace has just been created, so that they start to follow it. */
+  followNewKeyspaces(): void {
+    for (const watch of this.#watches.values()) if (this.#hasNewKeyspace(watch)) watch.wake?.()
+  }
+
   closeAll(): void {
     for (const id of this.#watches.keys()) this.close(id)
+  }
+
+  #hasNewKeyspace({ awaited }: OpenWatch): boolean {
+    return awaited !== undefined && keyspaceNumber(this.#shard.store.owner, awaited.keyspace) !== emptyKeyspace
   }
 }
 

@@ -7,7 +7,14 @@
 
 import type { Router } from '@orbitkv/routing'
 import { kvErrors } from './errors.ts'
-import { type Change, type ChangePage, type KeyRange, type KvRequest, serviceName } from './messages.ts'
+import {
+  type Change,
+  type ChangePage,
+  type KeyRange,
+  type KvRequest,
+  type NamedKeyspace,
+  serviceName,
+} from './messages.ts'
 import { formatPosition, type Position, revisionOfShard } from './position.ts'
 import { slotOfRange, type Target, targetsOf } from './ranges.ts'
 
@@ -15,6 +22,7 @@ export interface WatchOptions {
   /** Unique in the cluster. */
   readonly id: string
   readonly range: KeyRange
+  readonly keyspace?: NamedKeyspace | undefined
   /** Default: now. */
   readonly after: Position | undefined
   readonly signal: AbortSignal
@@ -27,7 +35,7 @@ export interface WatchStep {
 }
 
 export async function* watchRange(router: Router, options: WatchOptions): AsyncGenerator<WatchStep> {
-  const { id, range, after, signal } = options
+  const { id, range, keyspace, after, signal } = options
   const { slots } = router
   const targets = targetsOf(slots, slotOfRange(range))
   const shards = targets.map(({ shard }) => shard)
@@ -38,7 +46,7 @@ export async function* watchRange(router: Router, options: WatchOptions): AsyncG
   const open = async ({ shard, slots: owned }: Target): Promise<void> => {
     const revision = after && revisionOfShard(after, slots, shard)
     if (after !== undefined && revision === undefined) throw kvErrors.bad_token({ name: 'cursor' })
-    revisions.set(shard, await call(shard, { kind: 'watch', id, range, after: revision }, owned))
+    revisions.set(shard, await call(shard, { kind: 'watch', id, range, keyspace, after: revision }, owned))
   }
   const advance = (shard: number, revision: number): string => formatPosition(slots, revisions.set(shard, revision))
   const polls = new Polls((shard) => call(shard, { kind: 'poll', id }), signal)

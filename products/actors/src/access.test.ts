@@ -2,7 +2,8 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type ActorSubscription, defineActor } from './api/index.ts'
+import { inspect } from 'node:util'
+import { type ActorSubscription, defineActor, PublicError, publicErrorOf } from './api/index.ts'
 import { Counter, gate, outcomeOf, take, World } from './world-suite.ts'
 
 const Room = defineActor({
@@ -132,4 +133,35 @@ test('disconnect ends one connection in order with the events, also across a lea
   changeLeader()
   await world.pass(1000)
   assert.equal(await actors.get(Room, 'a', as('ann')).log(), '+ann +bob -bob')
+})
+
+test('with errors: public, callers see only a PublicError, with its data', async (t) => {
+  const full = () => new PublicError('the room is full', { code: 'full', data: { max: 2 } })
+  const Shy = defineActor({
+    name: 'shy',
+    errors: 'public',
+    state: () => ({}),
+    authenticate: ({ credentials }) => (credentials === 'forged' ? assert.fail('secret') : credentials),
+    authorize: ({ caller }) => caller !== 'eve' || assert.fail('secret'),
+    onConnect: () => Promise.reject(full()),
+    methods: {
+      slip: () => assert.fail('secret'),
+      date: () => ({ secret: new Date() }),
+      join: () => Promise.reject(full()),
+    },
+  })
+  const actors = await new World(t).open([Shy])
+  const shy = actors.get(Shy, 'a', { idempotencyKey: 'k' })
+  const refused = ['forged', 'eve'].map((name) => actors.subscribe(Shy, 'a', as(name)).ready)
+  const attempts = [shy.slip(), shy.slip(), actors.get(Shy, 'a').date(), ...refused]
+  const errors = await Promise.all(attempts.map((attempt) => attempt.catch((error) => error)))
+  assert.deepEqual(
+    errors.map(({ code }) => code.slice('actors.'.length)),
+    ['method_failed', 'method_failed', 'method_failed', 'unauthenticated', 'forbidden'],
+  )
+  assert.doesNotMatch(inspect(errors), /secret/)
+  assert.equal(publicErrorOf(errors[0]), undefined)
+  const expected = { message: 'the room is full', code: 'full', data: { max: 2 } }
+  assert.deepEqual(await actors.get(Shy, 'a').join().catch(publicErrorOf), expected)
+  assert.deepEqual(await actors.connect(Shy, 'a').ready.catch(publicErrorOf), expected)
 })

@@ -5,6 +5,8 @@ import { actorErrors } from './api/errors.ts'
 import { type ActorName, labelOf } from './protocol.ts'
 
 export const shownCharsMax = 2000
+/** Errors that tell callers only about their own request. */
+const aboutRequest = ['cancelled', 'deadline_exceeded', 'idempotency_mismatch', 'events_expired']
 /** Stack frames of Node and of an installed OrbitKV. */
 const foreignFrame = /[ (]node:|[ (]<anonymous>|\/node_modules\/@?orbitkv\//
 const checkout = new URL('../../../', import.meta.url).pathname
@@ -18,15 +20,31 @@ const checkoutFolders = ['foundation/', 'storage/', 'cluster/', 'products/', 'ap
  */
 export function failureOf(error: unknown, actor: ActorName, method: string): OrbitError {
   if (error instanceof OrbitError && /^(actors|routing)\./.test(error.code)) return error
-  const { code, [Symbol.for('orbitkv.terminal')]: isTerminal } = Object(error)
+  const {
+    code,
+    [Symbol.for('orbitkv.terminal')]: isTerminal,
+    [Symbol.for('orbitkv.public')]: publicData,
+  } = Object(error)
   const details = {
     actor: labelOf(actor),
     method,
     reason: reasonOf(error),
     ...(typeof code === 'string' && { code: code.slice(0, shownCharsMax) }),
     ...(isTerminal === true && { terminal: true }),
+    ...(typeof publicData === 'string' && { publicData }),
   }
   return actorErrors.method_failed(details, error)
+}
+
+/** Returns the error that an external caller gets from a type with `errors: 'public'`. */
+export function publicFailureOf(error: unknown, actor: ActorName, method: string): unknown {
+  if (!(error instanceof OrbitError) || error.retry !== 'no' || !error.code.startsWith('actors.')) return error
+  const { publicData, what } = error.details
+  const name = error.code.slice('actors.'.length)
+  const isAboutRequest = aboutRequest.includes(name) || (name === 'invalid' && what !== 'the state')
+  if (publicData !== undefined || isAboutRequest) return error
+  const details = { actor: labelOf(actor), method, reason: 'the reason is not public' }
+  return actorErrors[name === 'unauthenticated' || name === 'forbidden' ? name : 'method_failed'](details)
 }
 
 export function reasonOf(error: unknown): string {

@@ -113,9 +113,12 @@ export class Feed {
     const readers = [reader]
     this.#polls.set(nextKey, readers)
     if (steps.length > 0 && this.users >= pausedSubscribersMin) {
-      this.#pause ??= this.#clock?.sleep(Math.min(this.users / subscribersPerPauseMs, pauseMsMax)).then(() => (this.#pause = undefined))
+      this.#pause ??= this.#clock
+        ?.sleep(Math.min(this.users / subscribersPerPauseMs, pauseMsMax))
+        .then(() => (this.#pause = undefined))
     }
-    const poll = (): Promise<Page> => this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
+    const poll = (): Promise<Page> =>
+      this.#poll({ kind: 'events', ...this.#actor, ...next, waits: true, isAdmitted: true })
     void (this.#pause?.then(poll) ?? poll())
       .finally(() => this.#polls.delete(nextKey))
       .then((page) => this.#deliver(page, readers))
@@ -170,7 +173,15 @@ export class Feed {
 export function pageOf(reply: EventsReply): Page {
   const { after, events, mark, time = 0, caller, isGuarded = false } = reply
   const next = { after: events.at(-1)?.sequence ?? after, mark }
-  return { start: String(after), steps: stepsOf(reply), next, nextKey: `${next.after} ${mark}`, time, caller, isGuarded }
+  return {
+    start: String(after),
+    steps: stepsOf(reply),
+    next,
+    nextKey: `${next.after} ${mark}`,
+    time,
+    caller,
+    isGuarded,
+  }
 }
 
 export function outputStep({ call, index, text }: OutputChunk, position: string): EventStep {

@@ -14,7 +14,16 @@ import { dropDeadLetter, listDeadLetters, purgeType, resendDeadLetter, storedTyp
 import { actorErrors } from './api/errors.ts'
 import { decodeValue, encodeArguments } from './api/json.ts'
 import { actorLimits } from './api/limits.ts'
-import { checkId, checkInteger, checkPrefix, credentialsOf, obtainCredentials, proxyTo, timeOf, typeNameOf } from './api/reference.ts'
+import {
+  checkId,
+  checkInteger,
+  checkPrefix,
+  credentialsOf,
+  obtainCredentials,
+  proxyTo,
+  timeOf,
+  typeNameOf,
+} from './api/reference.ts'
 import type {
   ActorCallOptions,
   ActorConnection,
@@ -50,7 +59,7 @@ import {
   type Sender,
   serviceName,
 } from './protocol.ts'
-import { callActor, sendCall } from './runtime/environment.ts'
+import { assertSendable, callActor, sendCall } from './runtime/environment.ts'
 import { digest } from './runtime/receipt.ts'
 import { slotOfActor } from './storage/keys.ts'
 import { followEvents, randomKey, type Steps, Subscription } from './subscription.ts'
@@ -173,6 +182,7 @@ export class ActorGateway implements Actors {
   async query(type: TypeArgument, options: ViewQueryOptions = {}): Promise<QueryPage<never>> {
     const { view, args = [], at, ids } = options
     const request = { ...this.#pageRequest('query', type, options), args: encodeArguments(args), time: timeOf(at) }
+    assertSendable(this.#router, request.args)
     if (view !== undefined) this.#code.get(request.type).assertView(String(view))
     const { rows, last } = await this.#page({ ...request, view: view === undefined ? view : String(view) }, ids)
     return { actors: rows.map(([id, text]) => ({ id, value: decodeValue(text) as never })), cursor: last }

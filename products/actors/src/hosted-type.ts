@@ -30,6 +30,7 @@ export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly reentrant: boolean | readonly string[]
   readonly timeoutMs: number
   readonly eventsMax: number
+  readonly errors: 'all' | 'public'
   readonly concurrency: number
   readonly retry: Readonly<Record<string, Partial<RetryPolicy> | undefined>>
 }
@@ -45,6 +46,7 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     reentrant: definition.reentrant ?? false,
     timeoutMs: definition.timeout ?? 30 * second,
     eventsMax: definition.eventsMax ?? 1000,
+    errors: definition.errors ?? 'all',
     concurrency: definition.concurrency ?? 10_000,
     attempts: definition.attempts ?? 10,
     retryDelay: definition.retryDelay ?? 100,

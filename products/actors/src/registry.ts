@@ -1,7 +1,7 @@
 /** Actor definitions whose code runs in this process. */
 
 import { actorErrors } from './api/errors.ts'
-import { encodeValue } from './api/json.ts'
+import { encodeJson } from './api/json.ts'
 import type { ActorType, TypeInfo } from './api/types.ts'
 import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
 import { failureOf } from './failure.ts'
@@ -68,7 +68,7 @@ export class Registry implements ActorCode {
     const { definition } = this.get(type)
     const request = JSON.parse(input)
     try {
-      return encodeValue(await definition.authenticate?.(request), 'the caller')
+      return encodeJson(await definition.authenticate?.(request), 'the caller')
     } catch (error) {
       throw failureOf(error, { type, id: request.id }, 'authenticate')
     }

@@ -3,6 +3,7 @@
 import { day, isDate, messageOf, minute } from '@orbitkv/base'
 import { Cron } from 'croner'
 import { actorErrors } from './api/errors.ts'
+import { decodeValue } from './api/json.ts'
 import { checkInteger } from './api/reference.ts'
 import type { ReminderInfo, ReminderOptions } from './api/types.ts'
 import type { ReminderChange } from './code.ts'
@@ -35,7 +36,7 @@ export function isSameReminder(a: ReminderChange, b: ReminderChange): boolean {
 
 export function describeReminder([name, { reminder, args }]: readonly [string, ReminderChange]): ReminderInfo {
   const { method, at, every, cron, attempts } = reminder
-  return { name, method, args: JSON.parse(args), at, every, cron, attempts }
+  return { name, method, args: decodeValue(args) as unknown[], at, every, cron, attempts }
 }
 
 /** The reminder's next occurrence, or undefined if it does not repeat. */

@@ -168,3 +168,22 @@ export async function tlsTypes(authorities: readonly Uint8Array[]): Promise<Agen
   await connect('', { tls: { ca: 1 } })
   return new Agent({ ...options.tls })
 }
+
+testBoth('a typed keyspace is watched from before its first write, on every shard, and resumed', async (t) => {
+  const db = await clientOf(t, (await serve(t, await openShards(t, 2))).url)
+  const visits = db.keyspace('visits', { key: utf8, value: u64 })
+  const [all, one] = [visits.watch(), visits.watch({ key: 'b' })]
+  await all.ready
+  const from = all.resumeFrom
+  await db.put('a', 'a raw key')
+  await db.keyspace('other', { key: utf8, value: utf8 }).put('a', 'another keyspace')
+  await visits.put('a', 1)
+  await visits.put('b', 2)
+  await visits.delete('b')
+  const read = async (watch: typeof all, count: number) =>
+    (await collect(watch, count)).map(({ kind, key, value }) => `${key} ${kind} ${value}`).sort()
+  assert.deepEqual(await read(all, 3), ['a put 1', 'b delete undefined', 'b put 2'])
+  assert.deepEqual(await read(one, 2), ['b delete undefined', 'b put 2'])
+  assert.deepEqual(await read(visits.watch({ prefix: 'a', from }), 1), ['a put 1'])
+  await assert.rejects(db.keyspace('visits', { key: u64, value: u64 }).watch().ready, { code: 'store.keyspace_codec' })
+})

@@ -2,7 +2,7 @@
 
 import { AtomicBatch } from './atomic-batch.ts'
 import { Batcher, scopeOf } from './batcher.ts'
-import { decodeBytes, encodePathSegment, type JsonEntry, refuseOption } from './encoding.ts'
+import { encodePathSegment, refuseOption } from './encoding.ts'
 import { clientErrors } from './errors.ts'
 import { RemoteKeyspace } from './keyspace.ts'
 import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
@@ -21,6 +21,7 @@ import type {
   ConnectOptions,
   Entry,
   Leases,
+  ReadBytes,
   ReadOptions,
   Snapshot,
   SnapshotOptions,
@@ -32,6 +33,7 @@ import type {
   WatchChange,
   WatchOptions,
 } from './types.ts'
+import { watchChanges } from './watch.ts'
 import { RemoteWriter } from './writer.ts'
 
 export type Connect = (
@@ -88,7 +90,7 @@ class RemoteClient extends RemoteWriter implements Client {
     return transact(this.remote, run, options)
   }
 
-  async *history(key: Bytes, options: ReadOptions = {}): AsyncIterable<Entry> {
+  async *history(key: Bytes, options: ReadOptions = {}): AsyncIterable<Entry<ReadBytes>> {
     const path = `/v1/history/${encodePathSegment(key)}`
     let cursor: string | undefined
     do {
@@ -107,20 +109,8 @@ class RemoteClient extends RemoteWriter implements Client {
     throw clientErrors.bad_argument({ name: 'at', expected: 'a Date or the token of a snapshot' })
   }
 
-  watch(options: WatchOptions = {}): Watch {
-    const { key, prefix, range, from } = options
-    refuseOption(options, 'previous', 'the HTTP API does not send previous values')
-    if (from !== undefined && (typeof from !== 'string' || !/^[!-~]+$/.test(from))) {
-      throw clientErrors.bad_argument({
-        name: 'from',
-        expected: 'the resumeFrom of a watch or the token of a snapshot',
-      })
-    }
-    return this.api.subscribe(
-      { method: 'GET', path: '/v1/watch', key, query: { key, prefix, ...range } },
-      decodeChange,
-      options,
-    )
+  watch(options: WatchOptions = {}): Watch<WatchChange<ReadBytes>> {
+    return watchChanges(this.api, options, undefined, (change) => change)
   }
 
   close(): Promise<void> {
@@ -146,11 +136,4 @@ function remoteTokens(transport: Transport): Tokens {
       await post('/v1/tokens/revoke', { token }, options)
     },
   }
-}
-
-function decodeChange(json: JsonEntry & Pick<WatchChange, 'kind' | 'time' | 'last'>): WatchChange {
-  const { kind, revision, time, last, type } = json
-  const common = { key: decodeBytes(json.key), revision, time, last }
-  if (kind !== 'put') return { kind, ...common, value: undefined }
-  return { kind, ...common, value: decodeBytes(json.value), ...(type !== 'string' && { collection: type }) }
 }

@@ -1,9 +1,11 @@
 /** Validates arguments, and converts values to and from the JSON and URL encodings of the HTTP API. */
 
 import { isBytes } from '@orbitkv/base'
-import { encodeText } from '@orbitkv/bytes/portable'
+import { encodeText, fromLatin1, toBase64, toLatin1 } from '@orbitkv/bytes/portable'
 import { clientErrors } from './errors.ts'
-import type { Bytes, CallOptions, Entry, ExpiryOptions, Query } from './types.ts'
+import type { Bytes, CallOptions, Entry, ExpiryOptions, Query, ReadBytes } from './types.ts'
+
+export { fromLatin1, toBase64, toLatin1 }
 
 export type JsonBytes = string | { readonly base64: string }
 
@@ -66,49 +68,28 @@ export function toBytes(bytes: Bytes, name: string): Uint8Array {
   return typeof bytes === 'string' ? encodeText(bytes) : bytes
 }
 
-/** Converts bytes to a string with one character per byte. Such strings sort in the same order as their bytes. */
-export function toLatin1(bytes: Uint8Array): string {
-  let text = ''
-  for (let start = 0; start < bytes.length; start += 4096)
-    text += String.fromCharCode(...bytes.subarray(start, start + 4096))
-  return text
-}
-
-export function fromLatin1(text: string): Uint8Array {
-  const bytes = new Uint8Array(text.length)
-  for (let at = 0; at < text.length; at++) bytes[at] = text.charCodeAt(at)
-  return bytes
-}
-
-/** Uses Buffer where it exists, because it is many times faster. */
-export function toBase64(bytes: Uint8Array): string {
-  return (
-    globalThis.Buffer?.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64') ?? btoa(toLatin1(bytes))
-  )
-}
-
 export function encodeBytes(bytes: Bytes, name: string): JsonBytes {
   if (typeof bytes === 'string' && bytes.length <= plainCharsMax && !/\p{Surrogate}/u.test(bytes)) return bytes
   return { base64: toBase64(toBytes(bytes, name)) }
 }
 
-export function decodeBytes(json: JsonBytes = ''): Uint8Array {
+export function decodeBytes(json: JsonBytes = ''): ReadBytes {
   const isText = typeof json === 'string'
   const buffer = isText ? globalThis.Buffer?.from(json) : globalThis.Buffer?.from(json.base64, 'base64')
   if (buffer !== undefined) return new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
-  return isText ? encodeText(json) : fromLatin1(atob(json.base64))
+  return isText ? (encodeText(json) as ReadBytes) : fromLatin1(atob(json.base64))
 }
 
 /**
  * Copies a value out of a reply, so that keeping it does not keep the reply, and so that a typed array can view it. The
  * copy starts at a multiple of 8. Node takes a small one from its pool, which is much faster than a new buffer.
  */
-export function alignedCopy(bytes: Uint8Array): Uint8Array {
+export function alignedCopy(bytes: Uint8Array): ReadBytes {
   const buffer = globalThis.Buffer?.from(bytes)
   return buffer === undefined ? bytes.slice() : new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.length)
 }
 
-export function decodeEntry({ key, value, revision, expiresAt, type, time }: JsonEntry): Entry {
+export function decodeEntry({ key, value, revision, expiresAt, type, time }: JsonEntry): Entry<ReadBytes> {
   return {
     key: decodeBytes(key),
     value: decodeBytes(value),

@@ -12,6 +12,9 @@ import type {
   ReadOptions,
   Snapshot,
   Transaction,
+  Watch,
+  WatchChange,
+  WatchOptions,
   WriteOptions,
 } from './types.ts'
 
@@ -51,6 +54,17 @@ export interface MergeOptions extends CallOptions, Pick<WriteOptions, 'ack'> {
   readonly lease?: number
 }
 
+export interface TypedWatchOptions<Key> extends Omit<WatchOptions, 'key' | 'prefix' | 'range'> {
+  readonly key?: Key
+  readonly prefix?: TypedRange<Key>['prefix']
+  readonly range?: Pick<TypedRange<Key>, 'gt' | 'gte' | 'lt' | 'lte'>
+}
+
+export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'last'> & { readonly key: Key } & (
+    | { readonly kind: 'put'; readonly value: Value }
+    | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
+  )
+
 export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   readonly name: string
   put(key: Key, value: Value, options?: PutOptions): Promise<number>
@@ -69,6 +83,8 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
     options?: MergeOptions,
   ): Promise<Value | undefined>
   increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value>
+  /** Streams the changes of a key, a prefix, a range or the whole keyspace. */
+  watch(options?: TypedWatchOptions<Key>): Watch<TypedChange<Key, Value>>
   at(snapshot: Snapshot): KeyspaceReader<Key, Value>
   in(tx: Transaction): KeyspaceTransaction<Key, Value>
 }

@@ -30,9 +30,11 @@ import type {
   KeyspaceReader,
   KeyspaceTransaction,
   MergeOptions,
+  TypedChange,
   TypedEntry,
   TypedKeyspace,
   TypedRange,
+  TypedWatchOptions,
 } from './keyspace-types.ts'
 import { type Remote, RemoteSnapshot } from './reader.ts'
 import { backoffMs } from './retry.ts'
@@ -46,7 +48,9 @@ import type {
   ReadOptions,
   Snapshot,
   Transaction,
+  Watch,
 } from './types.ts'
+import { watchChanges } from './watch.ts'
 import { RemoteWriter } from './writer.ts'
 
 type Change<Value> = (value: Value | undefined) => Value | undefined
@@ -80,7 +84,7 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     const bounds = encodedBounds(this.codecs.key, options, toBytes)
     const { prefix: _prefix, gt: _gt, gte: _gte, lt: _lt, lte: _lte, ...rest } = options
     for await (const entry of this.#raw.range({ ...rest, ...bounds })) {
-      const key = this.#decodeKey(entry.key)
+      const key = this.decodeKey(entry.key)
       yield { key, value: this.decodeValue(key, entry.value), revision: entry.revision }
     }
   }
@@ -98,7 +102,7 @@ class TypedReader<Key, Value> implements KeyspaceReader<Key, Value> {
     }
   }
 
-  #decodeKey(bytes: Uint8Array): Key {
+  protected decodeKey(bytes: Uint8Array): Key {
     try {
       return this.codecs.key.decode(bytes, 0, bytes.length)
     } catch (cause) {
@@ -170,6 +174,15 @@ export class RemoteKeyspace<Key, Value> extends TypedReader<Key, Value> implemen
       (value) => sumOf(this.name, this.codecs.value, key, value, by) as Value,
       options,
     )) as Value
+  }
+
+  watch({ key, prefix, range, ...options }: TypedWatchOptions<Key> = {}): Watch<TypedChange<Key, Value>> {
+    const bounds = encodedBounds(this.codecs.key, { ...range, ...(prefix !== undefined && { prefix }) }, toBytes)
+    const raw = { ...options, range: bounds, ...(key !== undefined && { key: this.codecs.key.encode(key) }) }
+    return watchChanges(this.#remote.transport, raw, this.#keyspace, (change) => {
+      const key = this.decodeKey(change.key)
+      return change.kind === 'put' ? { ...change, key, value: this.decodeValue(key, change.value) } : { ...change, key }
+    })
   }
 
   at(snapshot: Snapshot): KeyspaceReader<Key, Value> {

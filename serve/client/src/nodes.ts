@@ -47,7 +47,7 @@ export class Nodes {
   #cluster: ClusterReply = { nodes: [] }
 
   constructor(seeds: readonly URL[], options: LinkOptions, probe: (link: Link) => Promise<ClusterReply>) {
-    this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/+$/, '')))]
+    this.#origins = this.#seeds = [...new Set(seeds.map((url) => url.origin + url.pathname.replace(/\/$/, '')))]
     this.#options = options
     this.#probe = probe
     this.home = this.#linkTo(this.#seeds[0]!)

@@ -17,6 +17,7 @@ import type {
   Page,
   Query,
   RangeOptions,
+  ReadBytes,
   Reader,
   ReadOptions,
   Snapshot,
@@ -30,14 +31,14 @@ export interface Remote {
 }
 
 export abstract class BaseReader implements Reader {
-  abstract getEntry(key: Bytes, options?: ReadOptions): Promise<Entry | undefined>
-  abstract range(options?: RangeOptions): AsyncIterable<Entry>
+  abstract getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined>
+  abstract range(options?: RangeOptions): AsyncIterable<Entry<ReadBytes>>
 
-  async get(key: Bytes, options?: ReadOptions): Promise<Uint8Array | undefined> {
+  async get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     return (await this.getEntry(key, options))?.value
   }
 
-  async getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]> {
+  async getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(ReadBytes | undefined)[]> {
     if (!Array.isArray(keys)) throw clientErrors.bad_argument({ name: 'keys', expected: 'an array' })
     return Promise.all(keys.map((key) => this.get(key, options)))
   }
@@ -52,7 +53,7 @@ export abstract class BaseReader implements Reader {
   }
 
   /** Like `getEntry`, for callers that do not need the value. Subclasses may skip fetching it. */
-  protected getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+  protected getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     return this.getEntry(key, options)
   }
 
@@ -80,23 +81,23 @@ export class RemoteReader extends BaseReader {
     return new RemoteReader(this.remote, scopeOf(keyspace, this.scope.snapshot), this.#assertOpen)
   }
 
-  override get(key: Bytes, options?: ReadOptions): Promise<Uint8Array | undefined> {
+  override get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined> {
     if (this.#assertOpen !== undefined) return super.get(key, options)
     return this.remote.batcher.run({ op: 'get', key }, this.scope, options, valueOf)
   }
 
-  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     return this.#readEntry(key, options)
   }
 
-  protected override getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry | undefined> {
+  protected override getMetadata(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined> {
     return this.#readEntry(key, options, true)
   }
 
-  async #readEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry | undefined> {
+  async #readEntry(given: Bytes, options?: ReadOptions, keysOnly?: true): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen?.()
     const key = new Uint8Array(toBytes(given, 'key'))
-    const entry = await this.remote.batcher.run<PackedEntry | undefined>(
+    const entry = await this.remote.batcher.run<ReadEntry | undefined>(
       { op: 'get', key, keysOnly },
       this.scope,
       options,
@@ -106,7 +107,7 @@ export class RemoteReader extends BaseReader {
     return { key, value, revision, ...(expiresAt !== 0 && { expiresAt }) }
   }
 
-  async page(options: RangeOptions = {}): Promise<Page> {
+  async page(options: RangeOptions = {}): Promise<Page<ReadBytes>> {
     this.#assertOpen?.()
     const { prefix, gt, gte, lt, lte, reverse, limit, keysOnly, cursor } = options
     const { snapshot, keyspace } = this.scope
@@ -115,7 +116,7 @@ export class RemoteReader extends BaseReader {
     return this.readPage({ path: '/v1/kv', query: { ...bounds, reverse, limit, keysOnly, cursor, snapshot } }, options)
   }
 
-  async *range(options: RangeOptions = {}): AsyncIterable<Entry> {
+  async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
     checkInteger('limit', options.limit, 0)
     for (let { cursor, limit: left = Number.POSITIVE_INFINITY } = options; left > 0; ) {
       const page = await this.page({ ...options, cursor, limit: Math.min(left, pageEntriesMax) })
@@ -126,7 +127,7 @@ export class RemoteReader extends BaseReader {
     }
   }
 
-  protected async readPage(call: Omit<ApiCall, 'method'>, options: ReadOptions): Promise<Page> {
+  protected async readPage(call: Omit<ApiCall, 'method'>, options: ReadOptions): Promise<Page<ReadBytes>> {
     type Reply = { entries: JsonEntry[]; cursor: string | null }
     const { entries, cursor } = await this.remote.transport.read<Reply>({ method: 'GET', ...call }, options)
     return { entries: entries.map(decodeEntry), cursor: cursor ?? undefined }
@@ -158,6 +159,9 @@ export class RemoteSnapshot extends RemoteReader implements Snapshot {
   }
 }
 
-function valueOf(result: PackedResult): Uint8Array | undefined {
-  return (result as PackedEntry | undefined)?.value
+/** The batcher copies each value out of its reply, so no value is in shared memory. */
+type ReadEntry = Omit<PackedEntry, 'value'> & { readonly value: ReadBytes }
+
+function valueOf(result: PackedResult): ReadBytes | undefined {
+  return (result as ReadEntry | undefined)?.value
 }

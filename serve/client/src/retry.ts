@@ -78,9 +78,11 @@ export function retry<Result>(send: (attempt: Attempt) => Promise<Result>, optio
         if (!wasNotRun(error) && !(isRepeatable && mayHaveRun(error)) && !(isPatient && mayPass(error))) throw error
         lastError = error as Error
         attempt.isInDoubt ||= mayHaveRun(error)
-        const waitMs = backoffMs(failures, isPatient ? patientBackoffMsMax : backoffMsMax) + (error instanceof ServerError ? Number(error.details.waitMs ?? 0) : 0)
+        const waitMs =
+          backoffMs(failures, isPatient ? patientBackoffMsMax : backoffMsMax) +
+          (error instanceof ServerError ? Number(error.details.waitMs ?? 0) : 0)
         if (clock.monotonic() + waitMs >= attempt.deadlineMs) throw attempt.isInDoubt ? timeout() : error
-        if (!attempt.isOver) options.onRetry?.(error)
+        options.onRetry?.(error)
         await clock.sleep(waitMs)
       }
     }

@@ -44,7 +44,7 @@ export class Subscription<Data, Event> implements Watch<Event> {
       ...(options.signal === undefined ? [] : [options.signal]),
     ])
     this.resumeFrom = options.from
-    this.#signal.addEventListener('abort', () => this.#report('closed', this.#closed.signal.aborted ? undefined : this.#signal.reason))
+    this.#signal.onabort = () => this.#report('closed', this.#failed.signal.reason)
     const first = this.#connect()
     this.ready = first.then(() => {})
     // If the stream never opens, stop retrying, even if nobody iterates it.

@@ -23,7 +23,16 @@ import { clientErrors, ServerError } from './errors.ts'
 import { BaseReader, type Remote } from './reader.ts'
 import { backoffMs } from './retry.ts'
 import { ShardSnapshots } from './shard-snapshots.ts'
-import type { Bytes, Entry, ExpiryOptions, RangeOptions, Transaction, TransactOptions, WriteOptions } from './types.ts'
+import type {
+  Bytes,
+  Entry,
+  ExpiryOptions,
+  RangeOptions,
+  ReadBytes,
+  Transaction,
+  TransactOptions,
+  WriteOptions,
+} from './types.ts'
 
 /** A range of keys. This file holds keys as Latin-1 strings, which sort in the same order as their bytes. */
 interface Interval {
@@ -161,7 +170,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     this.#writes.set(nameOf(key), deleteOperation(this.#keyspace, key))
   }
 
-  async getEntry(key: Bytes): Promise<Entry | undefined> {
+  async getEntry(key: Bytes): Promise<Entry<ReadBytes> | undefined> {
     this.#assertOpen()
     const name = nameOf(key)
     if (this.#writes.has(name)) return this.#ownEntry(name)
@@ -177,7 +186,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     }
   }
 
-  async *range(options: RangeOptions = {}): AsyncIterable<Entry> {
+  async *range(options: RangeOptions = {}): AsyncIterable<Entry<ReadBytes>> {
     this.#assertOpen()
     checkInteger('limit', options.limit, 0)
     refuseOption(options, 'cursor', 'a transaction has no pages')
@@ -210,7 +219,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   /** Merges the stored entries with the transaction's own writes. Yields undefined for a key that it has deleted. */
-  async *#merged(options: RangeOptions): AsyncIterable<Entry | undefined> {
+  async *#merged(options: RangeOptions): AsyncIterable<Entry<ReadBytes> | undefined> {
     const { gte, lt } = intervalOf(options)
     const precedes = (a: string, b: string): boolean => (options.reverse === true ? a > b : a < b)
     // Sorted so that the next key is at the end of the array.
@@ -227,7 +236,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
   }
 
   /** Scans the snapshot, and records for validation only the part of the range that was actually iterated. */
-  async *#stored(options: RangeOptions): AsyncIterable<Entry> {
+  async *#stored(options: RangeOptions): AsyncIterable<Entry<ReadBytes>> {
     const whole = intervalOf(options)
     const snapshot = await this.#execution.snapshots.ofRange({
       gte: fromLatin1(whole.gte),
@@ -244,7 +253,7 @@ export class RemoteTransaction extends BaseReader implements Transaction {
     read.walked = whole
   }
 
-  #ownEntry(name: string): Entry | undefined {
+  #ownEntry(name: string): Entry<ReadBytes> | undefined {
     const { op, key, value } = this.#writes.get(name) as Operation
     return op === 'put' ? { key: decodeBytes(key), value: decodeBytes(value), revision: 0 } : undefined
   }

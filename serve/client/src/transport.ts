@@ -79,13 +79,13 @@ export class Transport implements Api {
     if (![undefined, 'websocket', 'http'].includes(options.transport)) {
       throw clientErrors.bad_argument({ name: 'transport', expected: 'websocket or http' })
     }
-    if (![undefined, 'always', 'until-timeout'].includes(options.reconnect)) {
-      throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always or until-timeout' })
+    if (![undefined, 'always'].includes(options.reconnect)) {
+      throw clientErrors.bad_argument({ name: 'reconnect', expected: 'always' })
     }
     const urls = parseUrls(texts)
     this.retriesWrites = options.retryWrites !== false
     // A path means a proxy, and the nodes' own addresses would bypass it.
-    this.#options = { ...options, discover: options.discover ?? urls.every(({ pathname }) => pathname === '/') }
+    this.#options = { ...options, discover: options.discover ?? urls[0]!.pathname === '/' }
     this.#credentials = new Credentials(urls[0]!, options, this.timeoutOf({}))
     this.#attemptMs = options.attemptTimeout ?? 5 * second
     const linkOptions = { ...options, platform, http: platform.http(options), attemptMs: this.#attemptMs }
@@ -108,7 +108,7 @@ export class Transport implements Api {
       this.#credentials.noteAccepted(channel.authorization)
     } catch (error) {
       this.nodes.failOver(link)
-      throw this.#options.reconnect === 'always' ? this.#noteFailure(error, link, channel) : error
+      throw this.#noteFailure(error, link, channel)
     }
     await link.channel(channel.authorization)
   }
@@ -152,10 +152,8 @@ export class Transport implements Api {
       onClose: () => this.#subscriptions.delete(subscription),
     })
     this.#subscriptions.add(subscription)
-    subscription.ready.catch(() => {})
-    if (options.holdsWrites === false) return subscription
     const opened: Promise<unknown> = Promise.allSettled([subscription.ready]).then(() => this.#opening.delete(opened))
-    this.#opening.add(opened)
+    if (options.holdsWrites !== false) this.#opening.add(opened)
     return subscription
   }
 

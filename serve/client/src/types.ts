@@ -2,10 +2,14 @@
  * The client's public types. They mirror the embedded store's API, but reads are asynchronous. Guide: docs/client.md
  */
 
+/// <reference lib="esnext.disposable" preserve="true" />
+
 import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
 
 /** A key or value. Strings are encoded as UTF-8. */
 export type Bytes = string | Uint8Array
+/** Bytes that were read: `Uint8Array<ArrayBuffer>`, written so that compilers before TypeScript 5.7 accept it too. */
+export type ReadBytes = ReturnType<Uint8Array['slice']>
 export type Consistency = 'strong' | 'session' | 'eventual'
 export type Acknowledgement = 'one' | 'quorum' | 'all'
 
@@ -48,16 +52,16 @@ export interface ConnectOptions {
   readonly ack?: Acknowledgement
   /**
    * Whether to discover the cluster's nodes. Set it to false behind a load balancer, to use only the given URLs. Default:
-   * true, unless a URL has a path.
+   * true, unless the first URL has a path.
    */
   readonly discover?: boolean
   /** Whether to retry a write whose outcome is unknown. If false, a lost reply fails the call. Default: true. */
   readonly retryWrites?: boolean
   /**
    * With `always`, `connect`, watches and actor connections keep trying through an outage of any length, and a failure
-   * of the token function is retried like one of the server. Default: `until-timeout`.
+   * of the token function is retried like one of the server. By default, a stream gives up after `timeout`.
    */
-  readonly reconnect?: 'always' | 'until-timeout'
+  readonly reconnect?: 'always' | undefined
 }
 
 export interface CallOptions {
@@ -112,9 +116,9 @@ export interface RangeOptions extends Bounds, ReadOptions {
   readonly cursor?: string | undefined
 }
 
-export interface Entry {
-  readonly key: Uint8Array
-  readonly value: Uint8Array
+export interface Entry<Data extends Uint8Array = Uint8Array> {
+  readonly key: Data
+  readonly value: Data
   /** The revision at which the key was written. Each shard counts separately, so compare revisions of one key only. */
   readonly revision: number
   /** When the key expires, as Unix time in milliseconds. */
@@ -125,19 +129,19 @@ export interface Entry {
   readonly time?: number
 }
 
-export interface Page {
-  readonly entries: Entry[]
+export interface Page<Data extends Uint8Array = Uint8Array> {
+  readonly entries: Entry<Data>[]
   /** Pass this as the `cursor` option to fetch the next page. It is undefined on the last page. */
   readonly cursor: string | undefined
 }
 
 export interface Reader {
-  get(key: Bytes, options?: ReadOptions): Promise<Uint8Array | undefined>
-  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry | undefined>
-  getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(Uint8Array | undefined)[]>
+  get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined>
+  getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined>
+  getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(ReadBytes | undefined)[]>
   has(key: Bytes, options?: ReadOptions): Promise<boolean>
   /** Iterates over a range in key order, across all shards. It fetches page by page, with a timeout for each page. */
-  range(options?: RangeOptions): AsyncIterable<Entry>
+  range(options?: RangeOptions): AsyncIterable<Entry<ReadBytes>>
   /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: Reader['get']
   getManyAsync: Reader['getMany']
@@ -148,7 +152,7 @@ export interface Reader {
 /** A read-only view, fixed at one revision of each shard. It is readable while the server retains those revisions. */
 export interface Snapshot extends Reader, Disposable {
   readonly token: string
-  page(options?: RangeOptions): Promise<Page>
+  page(options?: RangeOptions): Promise<Page<ReadBytes>>
   close(): void
 }
 
@@ -188,14 +192,14 @@ export interface WatchOptions extends CallOptions {
   readonly from?: string | undefined
 }
 
-export type WatchChange = {
-  readonly key: Uint8Array
+export type WatchChange<Data extends Uint8Array = Uint8Array> = {
+  readonly key: Data
   readonly revision: number
   readonly time: number
   /** Whether this is the last change that the watch delivers for this revision. */
   readonly last: boolean
 } & (
-  | { readonly kind: 'put'; readonly value: Uint8Array; readonly collection?: string }
+  | { readonly kind: 'put'; readonly value: Data; readonly collection?: string }
   | { readonly kind: 'delete' | 'expire' | 'evict'; readonly value: undefined }
 )
 
@@ -268,7 +272,8 @@ export interface Api {
   subscribe<Data, Event>(
     call: ApiCall | (() => ApiCall),
     decode: (data: Data) => Event,
-    options?: Pick<WatchOptions, 'from' | 'timeout' | 'signal' | 'onStatus'> & OutputOptions & { readonly holdsWrites?: boolean },
+    options?: Pick<WatchOptions, 'from' | 'timeout' | 'signal' | 'onStatus'> &
+      OutputOptions & { readonly holdsWrites?: boolean },
   ): Watch<Event>
 }
 
@@ -289,15 +294,15 @@ export interface Client extends Reader, AsyncDisposable {
   /** Runs a serializable transaction. The function runs again after a conflict, so it must have no side effects. */
   transact<Result>(run: (tx: Transaction) => Result | PromiseLike<Result>, options?: TransactOptions): Promise<Result>
   /** Fetches one page of a range, with at most `limit` entries (default: 100). */
-  page(options?: RangeOptions): Promise<Page>
+  page(options?: RangeOptions): Promise<Page<ReadBytes>>
   /**
    * Iterates over the retained versions of a key, newest first, back to when the key was last created. This also works
    * for a key that has since been deleted.
    */
-  history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry>
+  history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>>
   snapshot(options?: SnapshotOptions): Promise<Snapshot>
   /** Streams changes, including every write that this client starts afterwards. */
-  watch(options?: WatchOptions): Watch
+  watch(options?: WatchOptions): Watch<WatchChange<ReadBytes>>
   /**
    * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name, but without indexes.
    */

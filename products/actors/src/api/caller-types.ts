@@ -1,5 +1,7 @@
 /** The public types for calling, subscribing to and administering actors, either embedded or through a client. */
 
+/// <reference lib="esnext.disposable" preserve="true" />
+
 import type { Arguments, Result } from './storable.ts'
 import type { ActorLease, ActorReference, ActorType, DeadLetter, StateOf } from './types.ts'
 

@@ -7,9 +7,11 @@
  */
 
 import { messageOf } from '@orbitkv/base'
+import { toBase64 } from '@orbitkv/bytes/portable'
 import { SuperJSON } from 'superjson'
+import { bytesMarker } from './bytes.ts'
 import { actorErrors } from './errors.ts'
-import { assertJson, checkSize, decodeValue, encodeValue } from './json.ts'
+import { assertJson, checkSize, decodeValue, encodeJson } from './json.ts'
 import type { ActorCodec } from './types.ts'
 
 const marker = '~'
@@ -30,7 +32,7 @@ superjson.registerCustom<Uint8Array, string>(
 
 /** Encodes a value for storage. Throws `actors.not_json` or `actors.too_large`, with `what` describing the value. */
 export function encodeStored(value: unknown, what: string, codec: ActorCodec | undefined): string {
-  if (codec !== 'superjson' || value === undefined) return encodeValue(value, what)
+  if (codec !== 'superjson' || value === undefined) return encodeJson(value, what)
   let isExtended = false
   assertJson(value, what, (member) => {
     const parts = partsOf(member)
@@ -49,6 +51,7 @@ export function decodeStored(text: string): unknown {
  * bigint a string of digits, and bytes base64.
  */
 export function storedAsJson(text: string): string {
+  if (text[0] === bytesMarker) return JSON.stringify(JSON.parse(text.slice(1)).value)
   return text[0] === marker ? JSON.stringify(JSON.parse(text.slice(1)).json) : text
 }
 
@@ -71,8 +74,4 @@ function stringify(value: unknown, what: string): string {
     // superjson refuses properties named constructor, prototype or __proto__.
     throw actorErrors.not_json({ what, path: 'it', found: `refused by superjson (${messageOf(error)})` })
   }
-}
-
-function toBase64(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('base64')
 }

@@ -46,6 +46,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   types: (value) => unless(isObject(value), 'must be {} with a type assertion'),
   reentrant: checkAllOrSomeMethods,
   internal: checkAllOrSomeMethods,
+  errors: (value) => unless(value === 'all' || value === 'public', 'must be all or public'),
   timeout: checkInteger(1, day),
   concurrency: checkInteger(1, 100_000),
   attempts: retryChecks.attempts,

@@ -1,10 +1,21 @@
 /** The API for defining and calling actors. Importing it loads no store. */
 
 export { argumentErrors } from './argument-errors.ts'
+export { packBytes, unpackBytes } from './bytes.ts'
 export { defineActor } from './define.ts'
 export { actorErrors } from './errors.ts'
-export { encodeArguments } from './json.ts'
+export { decodeValue, encodeArguments } from './json.ts'
 export { actorLimits } from './limits.ts'
-export { checkId, checkPosition, credentialsOf, obtainCredentials, proxyTo, referenceTo, timeOf, typeNameOf } from './reference.ts'
+export { PublicError, publicErrorOf } from './public-error.ts'
+export {
+  checkId,
+  checkPosition,
+  credentialsOf,
+  obtainCredentials,
+  proxyTo,
+  referenceTo,
+  timeOf,
+  typeNameOf,
+} from './reference.ts'
 export { TerminalError } from './terminal-error.ts'
 export type * from './types.ts'

@@ -1,7 +1,12 @@
-/** Encodes values as JSON text. It rejects values that JSON would silently alter, such as a Date, a Map or NaN. */
+/**
+ * Encodes values as JSON text, with an extension for bytes. It rejects values that JSON would silently alter, such as a
+ * Date, a Map or NaN.
+ */
 
+import { isBytes } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes/portable'
 import { argumentErrors } from './argument-errors.ts'
+import { bytesMarker, packBytes, unpackBytes } from './bytes.ts'
 import { actorLimits } from './limits.ts'
 
 const { valueBytesMax, valueDepthMax } = actorLimits
@@ -19,10 +24,28 @@ type PartsOf = (value: unknown) => unknown[] | undefined
  * Encodes a value as JSON, and undefined as an empty string. Throws `actors.not_json` or `actors.too_large`, with
  * `what` describing the value.
  */
-export function encodeValue(value: unknown, what: string): string {
+export function encodeJson(value: unknown, what: string): string {
   if (value === undefined) return ''
   assertJson(value, what)
   return checkSize(JSON.stringify(value), what)
+}
+
+/** Like `encodeJson`, but the value may also hold bytes. Spec: docs/formats/actors-v3.md */
+export function encodeValue(value: unknown, what: string): string {
+  if (value === undefined) return ''
+  let hasBytes = false
+  assertJson(value, what, (member) => {
+    if (!isBytes(member)) return undefined
+    hasBytes = true
+    return []
+  })
+  return checkSize(hasBytes ? packValue(value) : JSON.stringify(value), what)
+}
+
+/** Like `encodeValue`, for a value that needs no checks. */
+export function packValue(value: unknown): string {
+  const packed = packBytes({ value })
+  return 'bytes' in packed ? bytesMarker + JSON.stringify(packed) : JSON.stringify(value)
 }
 
 export function assertJson(value: unknown, what: string, partsOf?: PartsOf): void {
@@ -40,10 +63,11 @@ export function checkSize(text: string, what: string): string {
 }
 
 export function decodeValue(text: string): unknown {
+  if (text[0] === bytesMarker) return unpackBytes(JSON.parse(text.slice(1))).value
   return text === '' ? undefined : JSON.parse(text)
 }
 
-/** Encodes a call's arguments as a JSON array. Trailing undefined arguments are omitted, like optional parameters. */
+/** Encodes a call's arguments as an array. Trailing undefined arguments are omitted, like optional parameters. */
 export function encodeArguments(args: readonly unknown[]): string {
   if (!Array.isArray(args)) throw argumentErrors.bad_argument({ name: 'args', expected: 'an array' })
   let count = args.length

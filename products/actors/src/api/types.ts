@@ -3,7 +3,7 @@
  * durations are milliseconds.
  */
 
-import type { StandardSchema } from '@orbitkv/store'
+import type { StandardSchema } from '@orbitkv/store/typed-codec'
 import type { ReminderInfo } from './caller-types.ts'
 import type { Arguments, MaybeUnstorable, Refusal, Result, SurelyUnstorable, Unusable } from './storable.ts'
 
@@ -228,6 +228,8 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly reentrant?: boolean | readonly string[]
   /** The methods that only actors and reminders can call; true for all. */
   readonly internal?: boolean | readonly string[]
+  /** With `public`, external callers see the text of a `PublicError` only. Default: `all`. */
+  readonly errors?: 'all' | 'public'
   /** How many calls of the type may run at once on a shard. Default: 10,000. */
   readonly concurrency?: number
   /** How long a call may run, and how long it may wait in the mailbox. Default: 30,000. */
@@ -270,7 +272,7 @@ export interface Literals<Name, Internal, Codec> {
 /** Type checks that apply only to definitions with a `codec` or `types`, so that older definitions still compile. */
 export type DefinitionCheck<State, M, Types, Codec> = Refusal<
   | (ActorCodec extends Codec ? never : MaybeUnstorable<State, Codec, 'state'> | UnstorableInMethods<M>)
-  | (DeclaredTypes extends Types ? never : MaybeUnstorable<Types, 'json', 'types'>),
+  | (DeclaredTypes extends Types ? never : MaybeUnstorable<Types, 'bytes', 'types'>),
   'cannot be stored as JSON'
 > &
   (Types extends { readonly reminders: infer Reminders }
@@ -291,8 +293,8 @@ type NoProblem = { readonly checked?: true }
 
 type UnstorableInMethods<M> = {
   [Name in keyof M & string]:
-    | MaybeUnstorable<Arguments<M[Name]>[number], 'json', `an argument of ${Name}`>
-    | MaybeUnstorable<Result<M[Name]>, 'json', `the result of ${Name}`>
+    | MaybeUnstorable<Arguments<M[Name]>[number], 'bytes', `an argument of ${Name}`>
+    | MaybeUnstorable<Result<M[Name]>, 'bytes', `the result of ${Name}`>
 }[keyof M & string]
 
 /**

@@ -46,7 +46,10 @@ export class Context implements ActorContext<unknown> {
     const reader = (): Keys => new Keys(turn.host, this.id, turn.effects.keys)
     const set = (key: string, value: unknown): void => {
       const { effects, instance } = turn
-      effects.keys.set(checkId(key, 'a key'), effects.admit(instance.type.encode(value, 'the value of a key')))
+      const what = 'the value of a key'
+      const text =
+        instance.type.definition.codec === 'superjson' ? instance.type.encode(value, what) : encodeValue(value, what)
+      effects.keys.set(checkId(key, 'a key'), effects.admit(text))
     }
     return {
       get: (key) => reader().get(key),

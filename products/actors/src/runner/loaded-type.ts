@@ -5,6 +5,7 @@ import type { StandardSchema } from '@orbitkv/store'
 import { decodeStored, encodeStored } from '../api/codec.ts'
 import { defineActor } from '../api/define.ts'
 import { actorErrors } from '../api/errors.ts'
+import { decodeValue } from '../api/json.ts'
 import type { ActorContext, ActorDefinition, ActorType, ViewContext } from '../api/types.ts'
 import { failureOf, shownCharsMax } from '../failure.ts'
 import { type HookName, HostedType, manifestOf } from '../hosted-type.ts'
@@ -58,7 +59,7 @@ export class LoadedType extends HostedType {
 
   /** Parses and validates the arguments of a call. Throws `actors.invalid`. */
   argumentsFor(method: string, text: string): unknown[] {
-    const args = JSON.parse(text) as unknown[]
+    const args = decodeValue(text) as unknown[]
     const { inputs } = this.definition
     if (inputs === undefined || !Object.hasOwn(inputs, method)) return args
     const schemas = inputs[method]

@@ -3,7 +3,7 @@
 import { isPromise } from '@orbitkv/base'
 import { storedAsJson } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
-import { encodeValue } from '../api/json.ts'
+import { decodeValue, encodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { KeySource, ViewStart } from '../code.ts'
 import { failureOf } from '../failure.ts'
@@ -13,7 +13,7 @@ import type { LoadedType } from './loaded-type.ts'
 /** Returns each row's value as JSON text. It stops early, with fewer values than rows, once they fill a page. */
 export function runView(type: LoadedType, start: ViewStart, source: KeySource): string[] {
   const view = start.view === undefined ? undefined : type.view(start.view)
-  const args = JSON.parse(start.args) as unknown[]
+  const args = decodeValue(start.args) as unknown[]
   const textOf = (row: ViewStart['rows'][number]): string => {
     const { id } = row
     const state = type.migrate(id, row.version, row.text)

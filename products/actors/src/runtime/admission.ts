@@ -3,10 +3,12 @@
  * same version of the module as the method, whichever node received the request.
  */
 
-import { hasCode, type OrbitError, second } from '@orbitkv/base'
+import { hasCode, OrbitError, second } from '@orbitkv/base'
+import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
 import { actorErrors } from '../api/errors.ts'
-import type { Refusals } from '../code.ts'
+import type { KeySource, Refusals } from '../code.ts'
+import { publicFailureOf } from '../failure.ts'
 import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type Sender } from '../protocol.ts'
 import type { Reader } from '../protocol-clients.ts'
@@ -48,10 +50,16 @@ export class Admission {
     if (internal !== false && method !== undefined && internal.includes(method)) {
       throw actorErrors.internal({ what: `method ${method} of actor type ${type.name}` })
     }
-    if (!type.hasHook('authenticate')) return admitted(undefined)
-    return this.#callerOf(type, request).then((caller) => {
-      resume(this.#environment)
-      return admitted(caller)
+    const run = (): Reply | Promise<Reply> => {
+      if (!type.hasHook('authenticate')) return admitted(undefined)
+      return this.#callerOf(type, request).then((caller) => {
+        resume(this.#environment)
+        return admitted(caller)
+      })
+    }
+    if (type.manifest.errors === 'all') return run()
+    return new Promise<Reply>((resolve) => resolve(run())).catch((error: unknown) => {
+      throw publicFailureOf(error, request, method ?? 'the request')
     })
   }
 
@@ -65,14 +73,21 @@ export class Admission {
     }
     const state = current().get('states', address.prefix)
     const stored = state && { version: state.header, text: state.text }
-    return registry.authorize(
-      { type, id, stored, readers },
-      {
-        // An actor without a state has no keys, but those of a deleted one may await their erasure.
-        getKey: (_, key) => (stored ? getKey(current(), address, key) : ''),
-        listKeys: (_, range) => (stored ? listKeys(current(), address, range) : []),
-      },
-    )
+    const keys: KeySource = {
+      // An actor without a state has no keys, but those of a deleted one may await their erasure.
+      getKey: (_, key) => (stored ? getKey(current(), address, key) : ''),
+      listKeys: (_, range) => (stored ? listKeys(current(), address, range) : []),
+    }
+    const shown = (error: unknown): unknown => {
+      if (error instanceof OrbitError) this.#environment.onFailure(address, 'authorize', error)
+      return registry.find(type)?.manifest.errors === 'public' ? publicFailureOf(error, address, 'authorize') : error
+    }
+    try {
+      const refusals = await registry.authorize({ type, id, stored, readers }, keys)
+      return refusals.map((refusal) => refusal && toPlainError(shown(fromPlainError(refusal))))
+    } catch (error) {
+      throw shown(error)
+    }
   }
 
   #callerOf(type: HostedType, { id, credentials, user }: ActorName & Sender): Promise<string> {
@@ -105,7 +120,10 @@ export class Admission {
       throw actorErrors.too_large({ what: 'the result of authenticate', max: callerBytesMax, unit: 'bytes' })
     } catch (error) {
       if (!hasCode(error, 'actors.method_failed')) throw error
-      throw actorErrors.unauthenticated({ actor, reason: (error as OrbitError).details.reason }, error)
+      const { details, cause = error } = error as OrbitError
+      const refusal = actorErrors.unauthenticated({ ...details, actor }, cause)
+      this.#environment.onFailure({ type: name, id }, 'authenticate', refusal)
+      throw refusal
     } finally {
       this.#running--
       timer?.cancel()

@@ -21,7 +21,7 @@ import { Batch } from '../storage/batch.ts'
 import type { Activation } from './activation.ts'
 import { deadlock } from './deadlocks.ts'
 import { addChanges, deleteActor } from './effects.ts'
-import { type Environment, isFailure, resume } from './environment.ts'
+import { assertSendable, type Environment, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import type { Permits } from './permits.ts'
 import { Turn } from './turn.ts'
@@ -347,6 +347,7 @@ export class Attempt {
     const { activation } = this
     const { result, state, effects, deletesActor } = outcome
     assert(activation.mailbox.holder === this, 'a turn writes under the lock')
+    assertSendable(this.#environment.shard.router, result)
     // While the turn was suspended, a duplicate of the job may have finished, or its reminder may have been replaced.
     const recorded = turn?.wasSuspended ? guard?.find() : undefined
     if (recorded !== undefined) return replay(recorded)

@@ -224,7 +224,13 @@ export function listConnections({ records, owner }: Environment, address: ActorA
   return JSON.stringify(all.sort((a, b) => a.since - b.since))
 }
 
-function creation(records: Records, key: Buffer, identity: string, caller: string | undefined, beforeWrite: () => void): Guard {
+function creation(
+  records: Records,
+  key: Buffer,
+  identity: string,
+  caller: string | undefined,
+  beforeWrite: () => void,
+): Guard {
   return {
     identity,
     find: () => (records.has('connections', key) ? { result: '' } : undefined),

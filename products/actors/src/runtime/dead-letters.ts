@@ -1,7 +1,9 @@
 /** Stores, lists, resends and drops dead letters: messages and reminders that have failed permanently. */
 
 import type { OrbitError } from '@orbitkv/base'
+import { storedAsJson } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
+import { decodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
 import type { DeadLetter } from '../api/types.ts'
 import { traceOf } from '../failure.ts'
@@ -95,11 +97,12 @@ export function addDeadLetter(
 export function findDeadLetter({ records }: Environment, address: ActorAddress, id: string): DeadLetter | undefined {
   const key = address.key('', Number(id))
   const stored = records.get('deadLetters', key)
-  return stored && letterOf({ ...stored, key })
+  return stored && { ...letterOf({ ...stored, key }), args: decodeValue(stored.text) as unknown[] }
 }
 
+/** Describes a letter in plain JSON, with bytes as base64. */
 export function letterOf({ key, header, text }: Stored<'deadLetters'> & { readonly key: Buffer }): DeadLetter {
-  return { id: String(sequenceOf(key)), ...header, args: JSON.parse(text) }
+  return { id: String(sequenceOf(key)), ...header, args: JSON.parse(storedAsJson(text)) }
 }
 
 export function listDeadLetters({ records }: Environment, { type, id, after, limit }: LettersRequest): LettersReply {

@@ -118,7 +118,10 @@ export class EventPolls {
       if (bytes >= pageBytesMax || count === pageEventsMax) break
     }
     if (after !== 'start') return { after, events }
-    return { after: events.length > 0 ? events[0].sequence - 1 : newestSequence(this.#environment.records, address), events }
+    return {
+      after: events.length > 0 ? events[0].sequence - 1 : newestSequence(this.#environment.records, address),
+      events,
+    }
   }
 }
 

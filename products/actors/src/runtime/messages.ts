@@ -8,6 +8,7 @@
 
 import { day, OrbitError, second } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
+import { packValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
 import {
   type ActorName,
@@ -204,7 +205,7 @@ class Delivery implements Guard, AttemptMark {
     if (method !== hookMessage) return { kind: 'method', method, args }
     const letter = findDeadLetter(this.#environment, this.#address, JSON.parse(args)[0])
     // If the letter has since been resent or dropped, the empty hook name makes the job do nothing.
-    return { kind: 'hook', method: letter === undefined ? '' : 'onDeadLetter', args: JSON.stringify([letter]) }
+    return { kind: 'hook', method: letter === undefined ? '' : 'onDeadLetter', args: packValue([letter]) }
   }
 
   #position(): Headers['inbox'] {

@@ -12,7 +12,7 @@ import { Records } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { getKey, listKeys } from './actor-keys.ts'
 import { letterOf } from './dead-letters.ts'
-import { type Environment, resume } from './environment.ts'
+import { assertSendable, type Environment, resume } from './environment.ts'
 
 const { pageBytesMax } = actorLimits
 const inspectedMax = 100
@@ -65,7 +65,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
     lease: activation?.isActive ? activation.lease : undefined,
     reminders: firstPage(reminders).map(({ key, header, text }) => {
       const name = key.toString('utf8', address.prefix.length + reminderTag.length)
-      return describeReminder([name, { reminder: header.reminder!, args: text }])
+      return describeReminder([name, { reminder: header.reminder!, args: storedAsJson(text) }])
     }),
     deadLetters: firstPage(letters).map(letterOf),
   }
@@ -102,7 +102,9 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
   const run = async (): Promise<string[]> => {
     // An uncommitted revision cannot be read once later writes follow it, so commit before another process reads it.
     if (registry.isIsolated && !owner.settled) await shard.commit()
-    return registry.view({ type, view, args, rows }, keys)
+    const texts = await registry.view({ type, view, args, rows }, keys)
+    for (const text of texts) assertSendable(shard.router, text)
+    return texts
   }
   return run().finally(() => snapshot.close())
 }

@@ -25,7 +25,7 @@ import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
-import { type Environment, resume, sendCall } from './environment.ts'
+import { assertSendable, type Environment, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { digest } from './receipt.ts'
 
@@ -127,6 +127,13 @@ export class Turn implements TurnHost {
 
   stream(text: string): void {
     if (this.#isEnded || this.#job.access === 'subscribe') return
+    try {
+      assertSendable(this.#environment.shard.router, text)
+    } catch (error) {
+      // Code in another process does not wait for this method, so it could not catch the error.
+      this.#attempt.abort(error)
+      return
+    }
     const output = { call: this.#job.streamId ?? digest(this.#attempt.identity), index: this.#outputs++, text }
     this.#environment.onOutput(this.#activation.address, output)
   }

@@ -30,7 +30,7 @@ interface TimerChange {
 /** The cluster version from which each record format may be written, and the features that need the format. */
 const formats: Readonly<Record<number, { readonly clusterVersion: number; readonly what: string }>> = {
   2: { clusterVersion: clusterVersions.second, what: 'a value of the codec, or an event for one connection,' },
-  3: { clusterVersion: clusterVersions.third, what: 'ctx.disconnect' },
+  3: { clusterVersion: clusterVersions.third, what: 'a value with bytes, or ctx.disconnect,' },
 }
 const empty = new Uint8Array(0)
 

@@ -8,6 +8,7 @@ import { decodeText } from '@orbitkv/bytes'
 import { type At, engineErrors, type Range, type RecordView } from '@orbitkv/engine'
 import type { PlainError } from '@orbitkv/routing'
 import type { ShardOwner } from '@orbitkv/store'
+import { bytesMarker } from '../api/bytes.ts'
 import { disconnectEvent } from '../code.ts'
 import { keyspaces } from './keys.ts'
 
@@ -88,11 +89,11 @@ export interface Stored<Name extends Table> {
 
 /**
  * Returns the lowest format version whose readers understand the record. A superjson value or an event for one
- * connection needs 2, and an erasure or the event that ends a connection needs 3.
+ * connection needs 2, and bytes, an erasure or the event that ends a connection need 3.
  */
 export function formatOf(header: Headers[Table], text: string): number {
   const { name, to, isErasure } = (header ?? {}) as Partial<Headers['events'] & Timer>
-  if (isErasure || name === disconnectEvent) return 3
+  if (text[0] === bytesMarker || isErasure || name === disconnectEvent) return 3
   return text[0] === '~' || to !== undefined ? 2 : 1
 }
 

@@ -1,12 +1,13 @@
 /** Changes as server-sent events. The id of an event is the cursor that resumes after it. */
 
 import { parsePosition, toKeyRange, type WatchStep, watchRange } from '@orbitkv/kv'
-import type { Router } from '@orbitkv/routing'
+import { clusterVersions, type Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import * as v from 'valibot'
+import { httpErrors } from '../errors.ts'
 import { toJsonBytes } from '../fields.ts'
 import { type Route, route, type ServerEvent } from '../route.ts'
-import { authorizeRange, boundFields } from './common.ts'
+import { authorizeRange, boundFields, keyspaceOf, keyspaceQuery } from './common.ts'
 
 export function watchRoute(router: Router): Route {
   return route({
@@ -14,16 +15,21 @@ export function watchRoute(router: Router): Route {
     path: '/v1/watch',
     name: 'watch',
     summary: 'Follow the changes of a key, a prefix or a range',
-    query: v.strictObject({ ...boundFields, cursor: v.optional(v.string()) }),
+    query: v.strictObject({ ...boundFields, ...keyspaceQuery, cursor: v.optional(v.string()) }),
     headers: { 'Last-Event-ID': 'The cursor to resume after; overrides the query parameter' },
     reply: 'events',
     handle({ caller, query, headers }) {
       const range = toKeyRange(query)
-      authorizeRange(caller, 'orbit.watch', range)
+      const keyspace = keyspaceOf(router, query)
+      // An older node would watch the raw keys instead.
+      if (keyspace !== undefined && router.clusterVersion < clusterVersions.third) {
+        throw httpErrors.unavailable({ reason: 'not every node of the cluster is upgraded yet' })
+      }
+      authorizeRange(caller, 'orbit.watch', range, keyspace)
       const cursor = headers['last-event-id'] || query.cursor
       const after = cursor === undefined ? undefined : parsePosition(String(cursor), 'cursor')
       const id = Array.from({ length: 4 }, realRandomUint32).join('-')
-      return { events: (signal) => toEvents(watchRange(router, { id, range, after, signal })) }
+      return { events: (signal) => toEvents(watchRange(router, { id, range, keyspace, after, signal })) }
     },
   })
 }

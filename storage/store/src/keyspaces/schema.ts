@@ -2,7 +2,7 @@
 
 import { isBytes, isPromise } from '@orbitkv/base'
 import { argumentErrors } from '../argument-errors.ts'
-import type { SchemaIssue, StandardSchema } from './types.ts'
+import type { SchemaIssue, StandardSchema } from './codec-types.ts'
 
 /** The maximum number of issues in one error message. */
 const issuesMax = 3

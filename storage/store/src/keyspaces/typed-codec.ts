@@ -7,11 +7,11 @@ import { isPromise, messageOf } from '@orbitkv/base'
 import type { Codec } from '@orbitkv/codecs'
 import { argumentErrors } from '../argument-errors.ts'
 import { checkFunction, checkOptions } from '../options.ts'
+import type { StandardSchema, TypedRange } from './codec-types.ts'
 import { shown } from './schema.ts'
-import type { StandardSchema, TypedRange } from './types.ts'
 
+export type { KeyspaceOptions, StandardSchema, TypedEntry, TypedRange } from './codec-types.ts'
 export { shown, validated } from './schema.ts'
-export type { KeyspaceOptions, TypedEntry, TypedRange } from './types.ts'
 
 const nameCharsMax = 255
 

@@ -1,74 +1,11 @@
 /** The public interface of typed keyspaces, which `Store.keyspace` returns. keyspace.ts implements it. */
 
-import type { Codec, TupleElement } from '@orbitkv/codecs'
+import type { TupleElement } from '@orbitkv/codecs'
 import type { Transaction } from '../transactions/types.ts'
 import type { BatchBuilder, ConditionOptions, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { IndexRange, TypedEntry, TypedRange } from './codec-types.ts'
 
-/** A schema that implements Standard Schema 1 (https://standardschema.dev), as zod, valibot and arktype do. */
-export interface StandardSchema<Value> {
-  readonly '~standard': {
-    readonly version: 1
-    readonly vendor: string
-    readonly validate: (value: unknown) => SchemaResult<Value> | Promise<SchemaResult<Value>>
-  }
-}
-
-export type SchemaResult<Value> =
-  | { readonly value: Value; readonly issues?: undefined }
-  | { readonly issues: readonly SchemaIssue[] }
-
-export interface SchemaIssue {
-  readonly message: string
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
-}
-
-export interface KeyspaceOptions<Key, Value, IndexName extends string = never> {
-  /** Keys sort by their encoded bytes. The codec is fixed by the keyspace's first write. */
-  readonly key: Codec<Key>
-  readonly value: Codec<Value>
-  /** Validates each value on write; its output is what is stored. Existing values are not checked. It must be synchronous. */
-  readonly schema?: StandardSchema<Value>
-  readonly indexes?: Readonly<Record<IndexName, IndexOptions<Key, Value>>>
-}
-
-export interface IndexOptions<Key, Value> {
-  /**
-   * Computes the index key: one element, or a tuple, which can also be searched by prefix. Undefined leaves the value out of
-   * the index. It must be a pure function.
-   */
-  readonly by: (value: Value, key: Key) => TupleElement | undefined
-  /** Rejects a second entry with the same index key. Default: false. */
-  readonly unique?: boolean
-  /** Increase it when `by` changes, to rebuild the index. Default: 1. */
-  readonly version?: number
-}
-
-export interface TypedEntry<Key, Value> {
-  readonly key: Key
-  readonly value: Value
-  /** The revision that last wrote this key. */
-  readonly revision: number
-}
-
-/** The type of a range prefix: a whole key or, for tuple keys, the first elements of one. */
-export type LeadingPart<Key> = Key extends readonly [...infer Rest, unknown] ? Key | LeadingPart<Rest> : Key
-
-interface Bounds<Bound, Part> {
-  readonly gt?: Bound
-  readonly gte?: Bound
-  readonly lt?: Bound
-  readonly lte?: Bound
-  /** Selects the keys with this prefix, for utf8, byte and tuple keys. Cannot be combined with bounds. */
-  readonly prefix?: Part
-  readonly reverse?: boolean
-  /** Maximum number of entries. */
-  readonly limit?: number
-}
-
-export interface TypedRange<Key> extends Bounds<Key, LeadingPart<Key>> {}
-
-/** Bounds on index keys. A bound may be a tuple's prefix: `lte: ['de']` includes every tuple that starts with 'de'. */
-export interface IndexRange extends Bounds<TupleElement, TupleElement> {}
+export type * from './codec-types.ts'
 
 /** Read access to a keyspace. */
 export interface KeyspaceReads<Key, Value> {

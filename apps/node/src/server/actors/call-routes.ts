@@ -3,12 +3,13 @@
  * guards each of them.
  */
 
-import { type ActorGateway, actorErrors, type EventStep } from '@orbitkv/actors'
+import { type ActorGateway, actorErrors, type EventStep, packBytes, unpackBytes } from '@orbitkv/actors'
 import { type ApiRequest, type EventSource, fields, type Route, route, type ServerEvent } from '@orbitkv/http'
 import * as v from 'valibot'
 import {
   args,
   authorized,
+  bytes,
   callOptionsOf,
   idempotencyHeader,
   optionalText,
@@ -32,7 +33,7 @@ const calling = {
   body: v.pipe(
     v.unknown(),
     v.check((body) => !Array.isArray(body), 'expected {"args": [...]}'),
-    v.strictObject({ args }),
+    v.strictObject({ args, bytes }),
   ),
   statuses,
 } as const
@@ -50,11 +51,12 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       path: '/v1/actors/{type}/{id}/{method}',
       name: 'callActor',
       summary: 'Call a method of an actor',
-      reply: v.object({ result: v.optional(v.unknown()) }),
+      reply: v.object({ result: v.optional(v.unknown()), bytes }),
       async handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
         const method = textOf(request, 'method')
-        return { json: { result: await gateway.call(type, id, method, request.body.args, callOptionsOf(request)) } }
+        const result = await gateway.call(type, id, method, unpackBytes(request.body).args, callOptionsOf(request))
+        return { json: packBytes({ result }) }
       },
     }),
     route({
@@ -65,7 +67,13 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       reply: 'events',
       handle(request) {
         const { type, id } = authorized(request, 'orbit.actor', 'write')
-        const call = gateway.stream(type, id, textOf(request, 'method'), request.body.args, callOptionsOf(request))
+        const call = gateway.stream(
+          type,
+          id,
+          textOf(request, 'method'),
+          unpackBytes(request.body).args,
+          callOptionsOf(request),
+        )
         return { events: () => callEvents(call) }
       },
     }),
@@ -122,8 +130,8 @@ export function followRoutes(gateway: ActorGateway): Route[] {
 async function* callEvents({ steps, result }: ReturnType<ActorGateway['stream']>): AsyncGenerator<ServerEvent> {
   yield { event: 'progress', data: {} }
   for await (const { output } of steps)
-    yield { event: output === undefined ? 'progress' : 'output', data: output ?? {} }
-  yield { event: 'result', data: { result: await result } }
+    yield { event: output === undefined ? 'progress' : 'output', data: packBytes(output ?? {}) }
+  yield { event: 'result', data: packBytes({ result: await result }) }
 }
 
 /**
@@ -144,6 +152,6 @@ function convert({ value: step }: IteratorResult<EventStep>): IteratorResult<Ser
 }
 
 function serverEventOf({ position: id, event, output }: EventStep): ServerEvent {
-  if (event !== undefined) return { event: 'event', id, data: event }
-  return output === undefined ? { event: 'progress', id, data: {} } : { event: 'output', id, data: output }
+  if (event !== undefined) return { event: 'event', id, data: packBytes(event) }
+  return output === undefined ? { event: 'progress', id, data: {} } : { event: 'output', id, data: packBytes(output) }
 }

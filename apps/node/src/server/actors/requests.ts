@@ -24,6 +24,8 @@ export const statuses: Statuses = {
 export const idempotencyHeader = { 'Idempotency-Key': 'A repeated call with this key returns the recorded reply' }
 export const optionalText = v.optional(v.string())
 export const args = v.optional(v.array(v.unknown()))
+/** The paths of the strings that are bytes in base64, such as `[["args", 0]]`. */
+export const bytes = v.exactOptional(v.array(v.array(v.union([v.string(), v.number()]))))
 export const names = v.array(v.string())
 export const typesReply = v.object({
   types: v.array(v.object({ name: v.string(), version: v.number(), methods: names, views: names })),

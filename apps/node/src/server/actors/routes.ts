@@ -2,7 +2,7 @@
  * The HTTP routes of actors. This file has those that read and delete actors; requests.ts explains how ACL rules apply.
  */
 
-import { type ActorGateway, actorLimits, type TypeInfo } from '@orbitkv/actors'
+import { type ActorGateway, actorLimits, packBytes, type TypeInfo, unpackBytes } from '@orbitkv/actors'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
 import * as v from 'valibot'
 import { deadLetterRoutes, deploymentRoutes } from './admin-routes.ts'
@@ -10,6 +10,7 @@ import { callRoutes, followRoutes } from './call-routes.ts'
 import {
   args,
   authorized,
+  bytes,
   callOptionsOf,
   idempotencyHeader,
   keyOf,
@@ -72,18 +73,20 @@ function typeRoutes(gateway: ActorGateway): Route[] {
         prefix: optionalText,
         view: optionalText,
         args,
+        bytes,
         at: v.optional(fields.integer(0, timeMax)),
         cursor: optionalText,
         limit: v.optional(fields.integer(1, actorLimits.pageActorsMax)),
       }),
-      reply: pageOf(v.object({ id: v.string(), value: v.unknown() })),
+      reply: v.object({ ...pageOf(v.object({ id: v.string(), value: v.unknown() })).entries, bytes }),
       statuses,
       async handle(request) {
-        const { caller, body } = request
+        const { caller } = request
+        const body = unpackBytes(request.body)
         const type = textOf(request, 'type')
         if (body.ids === undefined) caller.authorizePrefix('get', keyOf(type, body.prefix))
         for (const id of body.ids ?? []) caller.authorize('get', keyOf(type, id))
-        return { json: await gateway.query(type, { ...body, at: pastTime(request, body.at) }) }
+        return { json: packBytes(await gateway.query(type, { ...body, at: pastTime(request, body.at) })) }
       },
     }),
   ]

@@ -42,7 +42,9 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   host.register(service)
   if (config.get('http.port') >= 0) {
     const { actorRoutes } = await import('../actors/routes.ts')
-    worker.shared(httpExtensions).routes.push(...actorRoutes(new ActorGateway(router, code, undefined, clock), { reload }))
+    worker
+      .shared(httpExtensions)
+      .routes.push(...actorRoutes(new ActorGateway(router, code, undefined, clock), { reload }))
   } else if (worker.index === 0) logger.tell('warn', 'actors cannot be called on this node without --http-port')
 
   const services = () => host.shards.flatMap(({ id }) => host.service(id, service) ?? [])

@@ -1,0 +1,77 @@
+/** The hooks of `orbitkv/react` in Chromium, on streams that the test controls. collab.ts runs them against a cluster. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { build } from 'esbuild'
+import { launch, noChromium } from '../console/browser.ts'
+import { root } from '../support/files.ts'
+
+const contents = `
+import { act, createElement } from 'react'
+import { createRoot } from 'react-dom/client'
+import { useActor, useWatch } from 'orbitkv/react'
+
+globalThis.IS_REACT_ACT_ENVIRONMENT = true
+const log = []
+const streams = {}
+function open(name, { onStatus }) {
+  let control
+  const events = new ReadableStream({ start: (controller) => (control = controller) })
+  log.push('open ' + name)
+  return (streams[name] = {
+    actor: name,
+    control,
+    onStatus,
+    ready: Promise.resolve().then(() => onStatus('connected')),
+    close: () => log.push('close ' + name),
+    [Symbol.asyncIterator]: () => events.values(),
+  })
+}
+const actors = { connect: (_, id, options) => open(id, options) }
+const source = { watch: (options) => open('watch', options) }
+function Room({ id, label }) {
+  const onOpen = (actor) => log.push('load ' + actor)
+  const { actor, status, error } = useActor(actors, 'room', id, { onOpen, onEvent: (event) => log.push(label + event) })
+  useWatch(source, { prefix: [1n] }, { onChange: (change) => log.push(label + change) })
+  if (actor !== undefined && actor !== id) log.push('stale actor')
+  return [actor, status, error?.code].join(' ').trim()
+}
+const root = createRoot(document.body.appendChild(document.createElement('main')))
+const show = (id, label) => root.render(createElement(Room, { id, label }))
+globalThis.run = async () => {
+  const seen = []
+  for (const step of [
+    () => show('a', 'old '),
+    () => show('a', 'new '),
+    () => [streams.a.control.enqueue('event'), streams.watch.control.enqueue('change')],
+    () => streams.a.onStatus('reconnecting', { code: 'lost' }),
+    () => streams.a.control.error({ code: 'actors.events_expired' }),
+    () => show('b', ''),
+    () => streams.b.control.error({ code: 'actors.forbidden' }),
+    () => root.unmount(),
+  ]) {
+    await act(async () => step())
+    seen.push([document.body.textContent, ...log.splice(0)].join(', '))
+  }
+  return seen
+}`
+
+test('the hooks follow their props, use the latest callbacks and reopen after missed events', {
+  skip: noChromium,
+}, async (t) => {
+  const options = { stdin: { contents, resolveDir: root }, bundle: true, conditions: ['orbit-source'] }
+  const [browser, { outputFiles }] = await Promise.all([launch(), build({ ...options, write: false })])
+  t.after(() => browser.close())
+  const page = await browser.newPage()
+  await page.addScriptTag({ content: outputFiles[0].text })
+  assert.deepEqual(await page.evaluate('run()'), [
+    'a connected, open a, open watch, load a',
+    'a connected',
+    'a connected, new event, new change',
+    'a reconnecting lost',
+    'a connected, close a, open a, load a',
+    'b connected, close a, open b, load b',
+    'b closed actors.forbidden, close b',
+    ', close b, close watch',
+  ])
+})
