@@ -33,6 +33,8 @@ export interface ActorCode {
   view(start: ViewStart, keys: KeySource): string[] | Promise<string[]>
   /** Runs the type's `authenticate` on JSON text, and resolves to its result as JSON text. */
   authenticate(type: string, input: string): Promise<string>
+  /** Runs the type's `onError`. */
+  reportError(actor: ActorName, method: string, error: Error): Promise<void>
   /** Runs the type's `authorize` for each of an actor's readers. Returns the refusal of each, or null. */
   authorize(start: AuthorizeStart, keys: KeySource): Refusals | Promise<Refusals>
 }

@@ -4,7 +4,15 @@ import { messageOf, OrbitError } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { type ActorName, labelOf } from './protocol.ts'
 
+export interface Cause {
+  readonly name: string
+  readonly message: string
+  readonly stack: string
+  readonly code?: string
+}
+
 export const shownCharsMax = 2000
+const causesMax = 8
 /** Errors that tell callers only about their own request. */
 const aboutRequest = ['cancelled', 'deadline_exceeded', 'idempotency_mismatch', 'events_expired']
 /** Stack frames of Node and of an installed OrbitKV. */
@@ -53,6 +61,21 @@ export function reasonOf(error: unknown): string {
   } catch {
     return 'it threw a value that has no text'
   }
+}
+
+/** The chain of an error's causes, outermost first, as plain data. The chain may be circular, so it has a limit. */
+export function causesOf(error: unknown): Cause[] {
+  const causes: Cause[] = []
+  for (let { cause } = Object(error); cause !== undefined && causes.length < causesMax; cause = Object(cause).cause) {
+    const { name, code, stack } = Object(cause)
+    causes.push({
+      name: typeof name === 'string' ? name.slice(0, shownCharsMax) : 'Error',
+      message: reasonOf(cause),
+      stack: typeof stack === 'string' ? stack.slice(0, 4 * shownCharsMax) : '',
+      ...(typeof code === 'string' && { code: code.slice(0, shownCharsMax) }),
+    })
+  }
+  return causes
 }
 
 /** The stack frames of a failure that are in the user's code, one per line. */

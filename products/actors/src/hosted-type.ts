@@ -12,6 +12,7 @@ const hookNames = [
   'onConnect',
   'onDisconnect',
   'onDeadLetter',
+  'onError',
 ] as const
 const retryMsMax = minute
 const shownCharsMax = 2000
@@ -26,6 +27,8 @@ interface RetryPolicy {
 /** An actor type's settings and method names as plain data, so that they can be sent between processes. */
 export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly hooks: readonly string[]
+  /** The oldest version of the state that the migrations can convert. */
+  readonly oldestVersion: number
   readonly internal: boolean | readonly string[]
   readonly reentrant: boolean | readonly string[]
   readonly timeoutMs: number
@@ -39,6 +42,7 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
   return {
     name: definition.name,
     version: definition.version ?? 1,
+    oldestVersion: (definition.version ?? 1) - Object.keys(definition.migrations ?? {}).length,
     methods: Object.keys(definition.methods),
     views: Object.keys(definition.views ?? {}),
     hooks: hookNames.filter((name) => definition[name] !== undefined),

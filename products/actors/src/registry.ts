@@ -1,10 +1,12 @@
 /** Actor definitions whose code runs in this process. */
 
+import type { OrbitError } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
 import { encodeJson } from './api/json.ts'
 import type { ActorType, TypeInfo } from './api/types.ts'
 import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
 import { failureOf } from './failure.ts'
+import type { ActorName } from './protocol.ts'
 import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
 import { LocalInstance } from './runner/turn.ts'
@@ -61,6 +63,14 @@ export class Registry implements ActorCode {
       return authorizeReaders(this.get(start.type), start, keys)
     } catch (error) {
       throw failureOf(error, start, 'authorize')
+    }
+  }
+
+  async reportError(actor: ActorName, method: string, error: Error): Promise<void> {
+    try {
+      await this.get(actor.type).definition.onError?.(error as OrbitError, { id: actor.id, method })
+    } catch (thrown) {
+      throw failureOf(thrown, actor, 'onError')
     }
   }
 

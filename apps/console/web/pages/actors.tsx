@@ -18,6 +18,7 @@ import { bytes, count, dateTime, integer, seconds } from '../format.ts'
 import { link, type Params, queryString, usePages, useQuery } from '../hooks.ts'
 import { total, useMetrics } from '../metrics.ts'
 import { ActorCall } from './actor-call.tsx'
+import { ActorDetails, type Details } from './actor-details.tsx'
 import { DeadLetters } from './dead-letters.tsx'
 
 interface ActorType {
@@ -32,6 +33,7 @@ interface Actor {
   readonly keys: number
   readonly outbox: number
   readonly mailbox: number
+  readonly details?: Details
   readonly lease?: { readonly node: string }
   readonly reminders: readonly { name: string; method: string; at: number; every?: number; cron?: string }[]
 }
@@ -126,7 +128,7 @@ function ActorDetail({ title, path }: { title: string; path: string }) {
   const query = useQuery(() => api<Actor>(path), [path], pollMs)
   return (
     <Loaded query={query}>
-      {({ shard, exists, state, keys, outbox, mailbox, lease, reminders }) => (
+      {({ shard, exists, state, keys, outbox, mailbox, lease, reminders, details }) => (
         <>
           <section class="card" aria-label="Actor">
             <header>
@@ -150,6 +152,7 @@ function ActorDetail({ title, path }: { title: string; path: string }) {
               <Empty>No state is stored yet.</Empty>
             )}
           </section>
+          {details && <ActorDetails details={details} keys={keys} outbox={outbox} />}
           {reminders.length > 0 && (
             <Card title="Reminders">
               <Table

@@ -31,6 +31,15 @@ export const actorKeys = [
       why: 'maximum processes for actor code per worker; extra ones start only while the others are blocked',
     }),
   ),
+  configKey(
+    'actors.inspect_port',
+    count({
+      default: 0,
+      min: 0,
+      max: 65_000,
+      why: 'loopback port of a debugger for actor code, plus one for each further worker; it suspends deadlines; 0: none',
+    }),
+  ),
   ...keysOf('actors.', actorsConfig.settings),
 ]
 

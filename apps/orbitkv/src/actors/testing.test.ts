@@ -59,3 +59,17 @@ test('an open connection lasts through any time, and a closed one ends', async (
   await actors.advance(4000)
   assert.deepEqual(await connection.actor.read(), ['left'])
 })
+
+test("the test runner's fake timers do not stop the actors", async (t) => {
+  t.mock.timers.enable()
+  const Alarm = defineActor({
+    name: 'alarm',
+    state: () => ({ rings: 0 }),
+    methods: { set: (ctx) => ctx.remind('ring', { after: 1000 }), ring: (ctx) => ++ctx.state.rings },
+  })
+  const actors = await testActors({ actors: [Alarm] })
+  await actors.get(Alarm, 'a').set()
+  await actors.advance(2000)
+  assert.deepEqual((await actors.inspect(Alarm, 'a')).state, { rings: 1 })
+  await actors.close()
+})

@@ -5,6 +5,9 @@
  * the wall clock in either direction does not affect timers.
  */
 
+// Imported because a test runner's fake timers replace the globals.
+import { nextTick } from 'node:process'
+import { setImmediate } from 'node:timers'
 import { assert } from '@orbitkv/base'
 import type { Clock, Timer } from '../clock.ts'
 
@@ -156,5 +159,5 @@ function turn(): Promise<void> {
 
 /** When called from a promise continuation, resolves once the microtask queue is empty. */
 function afterPromises(): Promise<void> {
-  return new Promise((resolve) => process.nextTick(resolve))
+  return new Promise((resolve) => nextTick(resolve))
 }

@@ -3,7 +3,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import type { Arguments, Result } from './storable.ts'
-import type { ActorLease, ActorReference, ActorType, DeadLetter, StateOf } from './types.ts'
+import type { ActorLease, ActorReference, ActorType, ConnectionInfo, DeadLetter, StateOf } from './types.ts'
 
 type ViewsOf<Type extends ActorType> = NonNullable<Type['views']>
 
@@ -124,6 +124,29 @@ export interface ActorInfo {
   /** The first 100 reminders by name, and the newest 100 dead letters. */
   readonly reminders: ReminderInfo[]
   readonly deadLetters: DeadLetter[]
+  /** Absent from a node of an older release. */
+  readonly details?: ActorDetails | undefined
+}
+
+/** What an actor holds and does. Each list has at most 100 entries, and a `preview` is the start of a JSON text. */
+export interface ActorDetails {
+  /** The methods and hooks in progress. Several run only if they are reentrant. */
+  readonly running: { readonly method: string; readonly durationMs: number }[]
+  readonly connectionCount: number
+  readonly connections: ConnectionInfo[]
+  readonly keys: { readonly key: string; readonly bytes: number; readonly preview: string }[]
+  readonly outbox: { readonly to: string; readonly method: string; readonly time: number; readonly preview: string }[]
+  /** Up to 20 of the shard's last 2,000 calls, newest first. */
+  readonly recentCalls: RecentCall[]
+}
+
+export interface RecentCall {
+  readonly method: string
+  readonly endedAt: number
+  /** The time in the mailbox and in the method. */
+  readonly durationMs: number
+  /** The error's code, if it failed. */
+  readonly error?: string | undefined
 }
 
 export interface TypeInfo {

@@ -56,6 +56,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onActivate: checkFunction,
   onDeactivate: checkFunction,
   onDeadLetter: checkFunction,
+  onError: checkFunction,
   authenticate: checkFunction,
   authorize: checkFunction,
   onConnect: checkFunction,

@@ -260,6 +260,14 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
   readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types>>, letter: DeadLetter) => unknown
+  /**
+   * Receives each failure of a method or hook, for an error tracker. `error.cause` is what the code threw. Nothing
+   * waits for it, and it cannot change the outcome.
+   */
+  readonly onError?: (
+    error: Error & { readonly code: string },
+    call: { readonly id: string; readonly method: string },
+  ) => unknown
 }
 
 /** The definition fields whose literal types are preserved, because callers' types depend on their exact values. */

@@ -5,7 +5,7 @@
 
 export { actorErrors } from '../api/errors.ts'
 export * from '../code.ts'
-export { failureOf, reasonOf, traceOf } from '../failure.ts'
+export { type Cause, causesOf, failureOf, reasonOf, traceOf } from '../failure.ts'
 export { HostedType, type TypeManifest } from '../hosted-type.ts'
 export { type ActorName, labelOf } from '../protocol.ts'
 export { Registry } from '../registry.ts'

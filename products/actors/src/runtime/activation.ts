@@ -136,8 +136,8 @@ export class Activation {
   }
 
   #start(job: Job): string | Promise<string> {
-    const { observer, shard, config } = this.environment
-    const startedMs = observer === undefined ? 0 : shard.clock.monotonic()
+    const { shard, config } = this.environment
+    const startedMs = shard.clock.monotonic()
     const attempt = new Attempt(this, job)
     let result: string | Promise<string>
     this.#jobs++
@@ -148,15 +148,15 @@ export class Activation {
       }
       result = attempt.start()
     } catch (error) {
-      this.#ended(attempt, false, startedMs)
+      this.#ended(attempt, startedMs, codeOf(error))
       throw error
     }
-    if (typeof result === 'string') this.#ended(attempt, true, startedMs)
+    if (typeof result === 'string') this.#ended(attempt, startedMs)
     else {
       this.#track(attempt, result)
       result.then(
-        () => this.#ended(attempt, true, startedMs),
-        () => this.#ended(attempt, false, startedMs),
+        () => this.#ended(attempt, startedMs),
+        (error: unknown) => this.#ended(attempt, startedMs, codeOf(error)),
       )
     }
     return result
@@ -173,16 +173,22 @@ export class Activation {
     this.owner.onPending(this)
   }
 
-  #ended(attempt: Attempt, isOk: boolean, startedMs: number): void {
-    const { observer, shard, owner } = this.environment
-    const { kind, guard } = attempt.job
+  #ended(attempt: Attempt, startedMs: number, error?: string): void {
+    const { observer, shard, owner, recentCalls } = this.environment
+    const { kind, method, guard } = attempt.job
+    const durationMs = shard.clock.monotonic() - startedMs
     this.#attempts?.delete(attempt)
     if (guard !== undefined && this.#byIdentity?.get(guard.identity) === attempt)
       this.#byIdentity.delete(guard.identity)
-    if (kind === 'method') observer?.onCall(this.address.type, isOk, shard.clock.monotonic() - startedMs)
+    if (kind === 'method') observer?.onCall(this.address.type, error === undefined, durationMs)
     this.usedAt = owner.now()
+    if (attempt.hasStarted) recentCalls.add(this.label, { method, endedAt: this.usedAt, durationMs, error })
     if (--this.#jobs > 0) return
     this.#attempts = this.#byIdentity = undefined
     this.owner.onIdle(this)
   }
+}
+
+function codeOf(error: unknown): string {
+  return String(Object(error).code ?? 'unknown')
 }

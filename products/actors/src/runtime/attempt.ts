@@ -10,7 +10,7 @@
  * promise.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, OrbitError } from '@orbitkv/base'
 import { fromPlainError } from '@orbitkv/routing'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -105,7 +105,10 @@ export class Attempt {
       else if (runningMs >= markAfterMs && job.mark !== undefined) this.#setMark(job.mark, true)
     } else if (this.#waitingSinceMs !== undefined) {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
-      if (this.waitedMs(nowMs) >= timeoutMs) this.abort(actorErrors.busy({ actor, timeoutMs }))
+      if (this.waitedMs(nowMs) < timeoutMs) return
+      const error = actorErrors.busy({ actor, timeoutMs })
+      this.#environment.onFailure(activation.address, job.method, error)
+      this.abort(error)
     }
   }
 
@@ -335,7 +338,9 @@ export class Attempt {
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
         throw this.#interrupted('its process ended after a nested call, and it has no idempotency key')
       }
-      if (isFailure(error)) this.#environment.onFailure(this.activation.address, job.method, error)
+      if (isFailure(error) || (error instanceof OrbitError && error.code.startsWith('actors.'))) {
+        this.#environment.onFailure(this.activation.address, job.method, error)
+      }
       throw error
     } finally {
       this.turn = undefined

@@ -12,6 +12,7 @@ import type { BatchTarget } from '../storage/batch.ts'
 import { type ActorAddress, slotOfActor } from '../storage/keys.ts'
 import type { CallOrder } from './call-order.ts'
 import type { Job } from './job.ts'
+import type { RecentCalls } from './recent-calls.ts'
 
 export interface ActorObserver {
   onActivation(type: string): void
@@ -28,6 +29,7 @@ export interface Environment extends BatchTarget {
   readonly registry: ActorCode
   readonly observer: ActorObserver | undefined
   readonly order: CallOrder
+  readonly recentCalls: RecentCalls
   /** Called after the write of an actor's events. */
   onEvents(actor: ActorName): void
   /** Called after the write in which an actor ends one of its connections. */

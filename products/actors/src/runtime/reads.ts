@@ -3,11 +3,11 @@
 import { storedAsJson } from '../api/codec.ts'
 import { decodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
-import type { ActorInfo } from '../api/types.ts'
+import type { ActorDetails, ActorInfo } from '../api/types.ts'
 import type { KeySource, ViewStart } from '../code.ts'
-import type { InspectRequest, QueryReply, QueryRequest } from '../protocol.ts'
+import { type InspectRequest, labelOf, type QueryReply, type QueryRequest } from '../protocol.ts'
 import { describeReminder } from '../schedule.ts'
-import { ActorAddress, directoryKeyspace, rangeOf, reminderTag } from '../storage/keys.ts'
+import { ActorAddress, directoryKeyspace, parsePeer, rangeOf, reminderTag } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { getKey, listKeys } from './actor-keys.ts'
@@ -16,6 +16,7 @@ import { assertSendable, type Environment, resume } from './environment.ts'
 
 const { pageBytesMax } = actorLimits
 const inspectedMax = 100
+const previewChars = 200
 
 type Rows = ViewStart['rows']
 
@@ -50,6 +51,7 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
   const address = new ActorAddress(request)
   const stored = records.get('states', address.prefix)
   const activation = request.time === undefined ? activations.find(address) : undefined
+  const nowMs = environment.shard.clock.monotonic()
   const reminders = records.range('timers', { ...address.range(reminderTag), limit: inspectedMax })
   const letters = records.range('deadLetters', { ...address.range(), reverse: true, limit: inspectedMax })
   return {
@@ -68,6 +70,37 @@ export function inspect(activations: Activations, request: InspectRequest): Acto
       return describeReminder([name, { reminder: header.reminder!, args: storedAsJson(text) }])
     }),
     deadLetters: firstPage(letters).map(letterOf),
+    details: {
+      running: [...(activation?.attempts ?? [])]
+        .flatMap(({ turn }) => (turn ? { method: turn.method, durationMs: turn.elapsedMs(nowMs) } : []))
+        .slice(0, inspectedMax),
+      recentCalls: request.time === undefined ? environment.recentCalls.of(labelOf(address)) : [],
+      ...storedDetails(records, address),
+    },
+  }
+}
+
+function storedDetails(records: Records, address: ActorAddress): Omit<ActorDetails, 'running' | 'recentCalls'> {
+  const range = { ...address.range(), limit: inspectedMax }
+  const suffixOf = (key: Buffer): string => key.toString('utf8', address.prefix.length)
+  const previewOf = (text: string): string => storedAsJson(text).slice(0, previewChars)
+  return {
+    connectionCount: records.count('connections', address.range()),
+    connections: firstPage(records.range('connections', range)).map(({ key, header, text }) => ({
+      id: suffixOf(key),
+      caller: decodeValue(text),
+      since: header.since,
+    })),
+    keys: firstPage(records.range('keys', range)).map(({ key, text }) => ({
+      key: suffixOf(key),
+      bytes: Buffer.byteLength(text),
+      preview: previewOf(text),
+    })),
+    outbox: firstPage(records.range('outbox', range)).map(({ key, header, text }) => ({
+      to: labelOf(parsePeer(suffixOf(key))),
+      ...header,
+      preview: previewOf(text),
+    })),
   }
 }
 

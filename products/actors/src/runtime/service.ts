@@ -22,6 +22,7 @@ import type { Job } from './job.ts'
 import { deliverChannel, receive } from './messages.ts'
 import { inspect, query } from './reads.ts'
 import { digest, Receipt } from './receipt.ts'
+import { RecentCalls } from './recent-calls.ts'
 import { Firing } from './reminders.ts'
 import { census, purge } from './retired.ts'
 import { Scheduler } from './scheduler.ts'
@@ -95,10 +96,19 @@ export class ActorService implements Service<ActorRequest> {
       onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
       onOutput: (actor, chunk) => this.#polls.onOutput(actor, chunk),
       listConnections: (address, job) => listConnections(environment, address, job),
+      onFailure({ type, id }, method, error) {
+        const { registry, onFailure } = options
+        onFailure({ type, id }, method, error)
+        if (!registry.find(type)?.hasHook('onError')) return
+        registry
+          .reportError({ type, id }, method, error)
+          .catch((failure) => onFailure({ type, id }, 'onError', failure))
+      },
       onParked: (what) => {
         if (!parked.has(what)) options.onParked(what)
         parked.add(what)
       },
+      recentCalls: new RecentCalls(),
       uniqueKey: () => `\0${shard.id} ${shard.epoch} ${owner.now()} ${keys++}`,
     }
     this.#environment = environment

@@ -51,6 +51,7 @@ export class Turn implements TurnHost {
   #isEnded = false
   #runningMs = 0
   #checkedAtMs = 0
+  #startedMs = 0
   /** The activation's write count when the turn was last suspended, to detect writes by other calls. */
   #writes = 0
   #outputs = 0
@@ -78,7 +79,7 @@ export class Turn implements TurnHost {
     )
     if ('finished' in started) {
       this.#running = started
-      this.#checkedAtMs = this.#environment.shard.clock.monotonic()
+      this.#startedMs = this.#checkedAtMs = this.#environment.shard.clock.monotonic()
     }
     return started
   }
@@ -91,6 +92,10 @@ export class Turn implements TurnHost {
     if (this.#running?.isHeldUp === false) this.#runningMs += nowMs - this.#checkedAtMs
     this.#checkedAtMs = nowMs
     return this.#runningMs
+  }
+
+  elapsedMs(nowMs: number): number {
+    return nowMs - this.#startedMs
   }
 
   /** Ends the turn. `reason` is given if the code has not returned. */

@@ -1,8 +1,9 @@
 /**
- * Logs events of actor code. A repeated line is written once a minute, so that a failing method cannot flood the log.
+ * Logs events of actor code. So that a failing method cannot flood the log, only the first failed calls of a minute are
+ * all written. After that, and for warnings, a repeated line is written once a minute.
  */
 
-import { type ActorName, labelOf, traceOf } from '@orbitkv/actors/runner'
+import { type ActorName, causesOf, labelOf, traceOf } from '@orbitkv/actors/runner'
 import { minute, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { LogFields, Logger } from '../log.ts'
@@ -10,12 +11,15 @@ import type { CodeLocation } from './isolation/messages.ts'
 
 const quietMs = minute
 const distinctLinesMax = 200
+const repeatedLinesMax = 100
 
 export class ActorLog {
   readonly #logger: Logger
   readonly #clock: Clock
   readonly #seen = new Set<string>()
   #seenSinceMs = 0
+  #repeats = 0
+  #omitted = 0
 
   constructor(logger: Logger, clock: Clock) {
     this.#logger = logger
@@ -26,7 +30,11 @@ export class ActorLog {
   onFailure(actor: ActorName, method: string, error: OrbitError): void {
     const stack = traceOf(error)
     const { code, details, message } = error
-    const fields = { actor: labelOf(actor), method, code, reason: String(details.reason ?? message), stack }
+    const causes = causesOf(error)
+      .map((cause) => `${cause.name}: ${cause.message}${cause.code === undefined ? '' : ` (${cause.code})`}`)
+      .join('; caused by ')
+    const reason = String(details.reason ?? message)
+    const fields = { actor: labelOf(actor), method, code, reason, ...(causes && { causes }), stack }
     this.#logOnce(`${actor.type} ${method} ${code} ${stack}`, 'info', 'an actor call failed', fields)
   }
 
@@ -59,10 +67,17 @@ export class ActorLog {
     if (nowMs - this.#seenSinceMs >= quietMs) {
       this.#seen.clear()
       this.#seenSinceMs = nowMs
+      this.#repeats = 0
     }
     // Warnings have twice the limit, so that failed calls cannot crowd them out.
-    if (this.#seen.has(key) || this.#seen.size >= (level === 'warn' ? 2 : 1) * distinctLinesMax) return
-    this.#seen.add(key)
-    this.#logger.tell(level, message, fields)
+    const isNew = !this.#seen.has(key) && this.#seen.size < (level === 'warn' ? 2 : 1) * distinctLinesMax
+    if (isNew) this.#seen.add(key)
+    if (isNew || (level === 'info' && this.#repeats++ < repeatedLinesMax)) this.#logger.tell(level, message, fields)
+    else if (level === 'info' && this.#omitted++ === 0) this.#clock.after(quietMs, () => this.#logOmitted())
+  }
+
+  #logOmitted(): void {
+    this.#logger.tell('info', 'more actor calls failed in the last minute than were logged', { calls: this.#omitted })
+    this.#omitted = 0
   }
 }

@@ -8,6 +8,7 @@ import { IsolatedCode } from '../actors/isolation/isolated-code.ts'
 import { ActorLog } from '../actors/log.ts'
 import { ActorMetrics } from '../actors/metrics.ts'
 import { watchModule } from '../actors/module.ts'
+import { checkStoredVersions } from '../actors/stored-versions.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
@@ -19,16 +20,19 @@ export function share(workerCount: number): WorkerShare<PeerPorts>[] {
 export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Component> {
   const { config, clock, host, logger, router } = worker
   const log = new ActorLog(logger, clock)
+  const inspectPort = config.get('actors.inspect_port')
   const code = new IsolatedCode({
     path: resolve(config.get('actors.module')),
     heapBytesMax: config.get('actors.heap_max'),
     processesMax: config.get('actors.processes_max'),
+    inspectPort: inspectPort === 0 ? undefined : inspectPort + worker.index,
     clock,
     onIncident: (what, location) => log.onIncident(what, location),
   })
   worker.onStop(() => code.stop())
   await code.load()
-  const reload = reloader(worker, code, ports)
+  const gateway = new ActorGateway(router, code, undefined, clock)
+  const reload = reloader(worker, code, gateway, ports)
   const metrics = new ActorMetrics(code)
   const service = actorService({
     ...actorSettings(config.get),
@@ -42,9 +46,7 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   host.register(service)
   if (config.get('http.port') >= 0) {
     const { actorRoutes } = await import('../actors/routes.ts')
-    worker
-      .shared(httpExtensions)
-      .routes.push(...actorRoutes(new ActorGateway(router, code, undefined, clock), { reload }))
+    worker.shared(httpExtensions).routes.push(...actorRoutes(gateway, { reload }))
   } else if (worker.index === 0) logger.tell('warn', 'actors cannot be called on this node without --http-port')
 
   const services = () => host.shards.flatMap(({ id }) => host.service(id, service) ?? [])
@@ -67,7 +69,12 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
  * Returns a function that reloads the module in every worker. This worker goes first, so that an invalid module changes
  * none of them.
  */
-function reloader(worker: WorkerContext, code: IsolatedCode, ports: PeerPorts): () => Promise<TypeInfo[]> {
+function reloader(
+  worker: WorkerContext,
+  code: IsolatedCode,
+  gateway: ActorGateway,
+  ports: PeerPorts,
+): () => Promise<TypeInfo[]> {
   const { logger } = worker
   const own = ports.filter((port) => port !== undefined)
   const peers = own.map((port) => channelOver<'reload', void>(port, () => code.load()))
@@ -76,7 +83,7 @@ function reloader(worker: WorkerContext, code: IsolatedCode, ports: PeerPorts): 
   })
   return async () => {
     try {
-      await code.load()
+      await code.load((types) => checkStoredVersions(gateway, code, types))
       await Promise.all(peers.map((peer) => peer.call('reload')))
     } catch (error) {
       logger.log('warn', 'could not reload the actor module; the old one stays in use', error)

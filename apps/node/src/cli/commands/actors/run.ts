@@ -78,7 +78,7 @@ async function call(context: Context, remote: Actors): Promise<Outcome> {
 }
 
 function rowsOf(info: ActorInfo): (string | number)[][] {
-  const { lease } = info
+  const { lease, details } = info
   const time = (ms: number): string => new Date(ms).toISOString()
   return [
     ['actor', `${info.type}/${info.id} on shard ${info.shard}`],
@@ -87,6 +87,20 @@ function rowsOf(info: ActorInfo): (string | number)[][] {
     ['keys', info.keys],
     ['mailbox', info.mailbox],
     ['outbox', info.outbox],
+    ...(details?.running ?? []).map(({ method, durationMs }) => [
+      'running',
+      `${method} for ${Math.round(durationMs)} ms`,
+    ]),
+    ...(details?.connections ?? []).map(({ caller, since }) => [
+      'connection',
+      `${JSON.stringify(caller ?? null)} since ${time(since)}`,
+    ]),
+    ...(details?.keys ?? []).map(({ key, preview }) => ['key', `${key}: ${preview}`]),
+    ...(details?.outbox ?? []).map(({ to, method, preview }) => ['message', `to ${to}: ${method} ${preview}`]),
+    ...(details?.recentCalls ?? []).map(({ method, endedAt, durationMs, error = 'ok' }) => [
+      'recent call',
+      `${time(endedAt)} ${method}: ${error} after ${Math.round(durationMs)} ms`,
+    ]),
     ...info.reminders.map(({ name, method, at }) => ['reminder', `${name}: ${method} at ${time(at)}`]),
     ...info.deadLetters.map((letter) => [
       'dead letter',

@@ -9,6 +9,8 @@
 import {
   type ActorCode,
   type AuthorizeStart,
+  type ActorName,
+  type TypeManifest,
   actorErrors,
   HostedType,
   type Instance,
@@ -25,6 +27,7 @@ import {
 } from '@orbitkv/actors/runner'
 import { Mutex, messageOf, minute, second } from '@orbitkv/base'
 import type { Sources, Work } from './messages.ts'
+import { toRemoteError } from './remote-error.ts'
 import { Runner, type RunnerOptions } from './runner.ts'
 
 export interface IsolationOptions extends RunnerOptions {
@@ -59,14 +62,18 @@ export class IsolatedCode implements ActorCode {
   }
 
   /**
-   * Loads the module from disk. If it rejects with `actors.bad_module` or `actors.bad_definition`, the previous module
-   * stays in use.
+   * Loads the module from disk. If it rejects with `actors.bad_module` or `actors.bad_definition`, or `check` rejects the
+   * new types, the previous module stays in use.
    */
-  load(): Promise<void> {
+  load(check?: (types: readonly TypeManifest[]) => Promise<void>): Promise<void> {
     return this.#loading.run(async () => {
       const runner = this.#spawn(undefined)
       const { types, sources } = await runner.loaded.finally(() => {
         this.files = Object.values(runner.sources?.urls ?? {})
+      })
+      await check?.(types).catch((error: unknown) => {
+        runner.retire()
+        throw error
       })
       for (const old of this.#current) old.retire()
       this.#current = [runner]
@@ -110,6 +117,10 @@ export class IsolatedCode implements ActorCode {
 
   authorize(start: AuthorizeStart, keys: KeySource): Promise<Refusals> {
     return this.#run({ kind: 'authorize', start }, start.type, 'authorize', keys)
+  }
+
+  reportError(actor: ActorName, method: string, error: Error): Promise<void> {
+    return this.#run({ kind: 'error', actor, method, error: toRemoteError(error) }, actor.type, 'onError', {})
   }
 
   /** Whether work can avoid a blocked runner, because another runner is responsive or one more may be started. */

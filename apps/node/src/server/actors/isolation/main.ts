@@ -5,7 +5,7 @@
 
 import { createHook } from 'node:async_hooks'
 import { writeFile } from 'node:fs'
-import { Socket } from 'node:net'
+import { createServer, Socket } from 'node:net'
 import { Worker } from 'node:worker_threads'
 import { actorErrors, Registry, reasonOf, traceOf } from '@orbitkv/actors/runner'
 import { hasCode } from '@orbitkv/base'
@@ -37,7 +37,6 @@ Error.stackTraceLimit = 20
 // The heap limit does not cover buffers. If they exhaust memory, the OOM killer should pick this process, not the
 // server.
 if (process.platform === 'linux') writeFile('/proc/self/oom_score_adj', '1000', () => {})
-startWatchdog()
 new Socket({ fd: pipes.commands, writable: false })
   .setEncoding('utf8')
   .on('data', readLines(handle))
@@ -49,7 +48,11 @@ function handle(command: Command): void {
   else tasks?.handle(command)
 }
 
-async function load({ path, sources = { urls: {}, files: {} }, traceMs }: Command & { kind: 'load' }): Promise<void> {
+async function load(command: Command & { kind: 'load' }): Promise<void> {
+  const { path, sources = { urls: {}, files: {} }, traceMs, inspectPort } = command
+  // The watchdog would take a breakpoint for an endless loop.
+  if (inspectPort === undefined) startWatchdog()
+  else acceptDebugger(inspectPort)
   try {
     const registry = Registry.fromExports(await importModule(path, sources))
     const types = registry.describe().map(({ name }) => registry.get(name).manifest)
@@ -75,6 +78,14 @@ function onStray(error: unknown, what: string): void {
     location: { origin: currentOrigin(), trace: traceOf(error) },
   })
   failCurrentTask(error)
+}
+
+/** Opens the inspector as soon as the port is free. After a reload, the previous runner holds it until it exits. */
+function acceptDebugger(port: number): void {
+  const host = '127.0.0.1'
+  const probe = createServer()
+    .on('error', () => setTimeout(acceptDebugger, watchMs, port).unref())
+    .listen(port, host, () => probe.close(() => process.getBuiltinModule('node:inspector').open(port, host)))
 }
 
 function startWatchdog(): void {

@@ -5,6 +5,8 @@
 
 import type {
   AuthorizeStart,
+  Cause,
+  ActorName,
   InstanceStart,
   OutgoingMessage,
   TurnStart,
@@ -58,6 +60,7 @@ export interface Sources {
 
 export interface RemoteError extends PlainError {
   readonly trace?: string
+  readonly causes?: readonly Cause[]
 }
 
 export type Answer = { readonly value?: unknown } | { readonly error: RemoteError }
@@ -79,10 +82,17 @@ export type Work =
   | { readonly kind: 'turn'; readonly instance: number; readonly start: TurnStart; readonly now: number }
   | { readonly kind: 'view'; readonly start: ViewStart }
   | { readonly kind: 'authorize'; readonly start: AuthorizeStart }
+  | { readonly kind: 'error'; readonly actor: ActorName; readonly method: string; readonly error: RemoteError }
   | { readonly kind: 'authenticate'; readonly type: string; readonly input: string }
 
 export type Command =
-  | { readonly kind: 'load'; readonly path: string; readonly sources: Sources | undefined; readonly traceMs: number }
+  | {
+      readonly kind: 'load'
+      readonly path: string
+      readonly sources: Sources | undefined
+      readonly traceMs: number
+      readonly inspectPort: number | undefined
+    }
   | { readonly kind: 'open'; readonly instance: number; readonly start: InstanceStart }
   | { readonly kind: 'close'; readonly instance: number }
   /** Tasks are numbered in the order in which they are sent. */

@@ -1,15 +1,21 @@
-/** Errors that pass between a server and a runner. They keep their code and their original stack trace. */
+/** Errors that pass between a server and a runner. They keep their code, their causes and their original stack trace. */
 
-import { traceOf } from '@orbitkv/actors/runner'
+import { causesOf, traceOf } from '@orbitkv/actors/runner'
 import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import type { Answer, RemoteError } from './messages.ts'
 
 export function toRemoteError(error: unknown): RemoteError {
-  return { ...toPlainError(error), trace: traceOf(error) }
+  return { ...toPlainError(error), trace: traceOf(error), causes: causesOf(error) }
 }
 
 export function fromRemoteError(remote: RemoteError): Error {
-  return withTrace(fromPlainError(remote), remote.trace)
+  const error = withTrace(fromPlainError(remote), remote.trace)
+  let outer = error
+  for (const cause of remote.causes ?? []) {
+    outer.cause = Object.assign(new Error(), cause)
+    outer = outer.cause as Error
+  }
+  return error
 }
 
 /** Replaces the error's stack frames with `trace`. This process's own frames are irrelevant to the user's code. */

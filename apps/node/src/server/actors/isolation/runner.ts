@@ -34,6 +34,8 @@ export interface RunnerOptions {
   readonly path: string
   /** The runner's heap limit. 0 selects the default: a quarter of the memory, and at most 4 GiB. */
   readonly heapBytesMax: number
+  /** The port on which the runner accepts a debugger. A breakpoint may pause it, so its tasks have no deadlines. */
+  readonly inspectPort?: number | undefined
   readonly clock: Clock
   /** Called when actor code blocks or crashes its process, or leaves an error unhandled. */
   readonly onIncident: (what: string, location: CodeLocation) => void
@@ -118,7 +120,7 @@ export class Runner {
     this.#listen<Alarm>(pipes.alarms, (alarm) => this.#onAlarm(alarm))
     this.#pipe(pipes.commands)
       ?.on('error', () => {})
-      .write(lineOf({ kind: 'load', path, sources, traceMs }))
+      .write(lineOf({ kind: 'load', path, sources, traceMs, inspectPort: options.inspectPort }))
   }
 
   get isWornOut(): boolean {
@@ -161,6 +163,7 @@ export class Runner {
   }
 
   holdsUp(task: number): boolean {
+    if (this.#options.inspectPort !== undefined) return true
     return this.state === 'loading' || (this.#blocked !== undefined && this.#blocked.origin?.task !== task)
   }
 

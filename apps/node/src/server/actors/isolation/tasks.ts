@@ -100,7 +100,9 @@ export class Tasks {
         if (work.kind === 'view') task.end({ value: this.#registry.view(work.start, task) })
         else if (work.kind === 'authorize') task.end({ value: this.#registry.authorize(work.start, task) })
         else if (work.kind === 'authenticate') task.follow(this.#registry.authenticate(work.type, work.input))
-        else {
+        else if (work.kind === 'error') {
+          task.follow(this.#registry.reportError(work.actor, work.method, fromRemoteError(work.error)))
+        } else {
           const started = this.#instance(work.instance).instance.run(work.start, task)
           if ('finished' in started) task.follow(started.finished, started)
           else task.end({ value: started })
@@ -116,6 +118,7 @@ export class Tasks {
     if (work.kind === 'view')
       return { task, type: work.start.type, id: '*', method: work.start.view ?? 'the migration' }
     if (work.kind === 'authorize') return { task, type: work.start.type, id: work.start.id, method: 'authorize' }
+    if (work.kind === 'error') return { task, ...work.actor, method: 'onError' }
     if (work.kind === 'authenticate') return { task, type: work.type, id: '*', method: 'authenticate' }
     const { type, id } = this.#instance(work.instance).actor
     return { task, type, id, method: work.start.method }
