@@ -94,7 +94,6 @@ test('inspect, its command and the console show calls, connections, keys and the
     for (const text of ['"ann"', '{"price":3}', 'shop/held', 'actors.method_failed']) {
       await page.getByRole('cell', { name: text }).waitFor()
     }
-    if (process.env.SHOT) await page.screenshot({ path: process.env.SHOT, fullPage: true })
     await assertAccessible(page)
   })
   connection.close()

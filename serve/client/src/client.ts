@@ -45,7 +45,7 @@ export function connectWith(platform: Platform): Connect {
   return async (url, options = {}) => {
     const urls = [url].flat()
     const transport = new Transport(platform, urls, options)
-    const patience = { timeoutMs: Infinity, isRepeatable: true, signal: undefined }
+    const patience = { timeoutMs: Infinity, isRepeatable: true }
     for (let tried = 1; ; tried++) {
       try {
         await (options.reconnect === 'always' ? retry(() => transport.connect(), patience) : transport.connect())

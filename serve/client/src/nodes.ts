@@ -131,7 +131,7 @@ export function parseUrls(texts: readonly string[]): URL[] {
     if (url !== undefined && /^https?:$/.test(url.protocol) && url.search === '') return url
     throw clientErrors.bad_argument({
       name: 'url',
-      expected: 'like http://127.0.0.1:8080 or https://user:password@host/path',
+      expected: 'like http://127.0.0.1:8080 or https://user:password@host',
     })
   })
   if (urls.length > 0 && urls.every(({ protocol }) => protocol === urls[0]!.protocol)) return urls

@@ -17,7 +17,7 @@ export interface RetryOptions {
   /** May be Infinity. The delays then grow longer, since an outage may leave thousands of clients trying. */
   readonly timeoutMs: number
   readonly isRepeatable: boolean
-  readonly signal: AbortSignal | undefined
+  readonly signal?: AbortSignal | undefined
   readonly onRetry?: (error: unknown) => void
 }
 

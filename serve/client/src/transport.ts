@@ -258,7 +258,6 @@ export class Transport implements Api {
     }
     const send = async (attempt: Attempt): Promise<Reply> => {
       const { headers } = call.obtainHeaders === undefined ? call : await this.#withObtainedHeaders(call)
-      if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
       if (call.runAttempt === undefined) return sendWith(attempt, headers)
       return call.runAttempt((more) => sendWith(attempt, { ...headers, ...more }), headers?.['idempotency-key'])
     }
@@ -271,7 +270,7 @@ export class Transport implements Api {
   }
 
   async #withObtainedHeaders(call: ApiCall): Promise<ApiCall> {
-    const obtained = await this.#credentials.ask('the credentials function', call.obtainHeaders!)
+    const obtained = await this.#credentials.ask('credentials', call.obtainHeaders!)
     return { ...call, headers: { ...call.headers, ...obtained } }
   }
 
@@ -290,6 +289,7 @@ export class Transport implements Api {
       throw clientErrors.connection_lost({ url: request.url, reason: error.message }, error)
     }
     await Promise.all(this.#opening)
+    if (attempt.isOver) throw clientErrors.closed({ what: 'call' })
     for (let next = events.next(); ; next = events.next().catch(cutOff)) {
       const { event, data } = (await next).value
       lifetime.signal.throwIfAborted()

@@ -5,11 +5,10 @@
  * the wall clock in either direction does not affect timers.
  */
 
-// Imported because a test runner's fake timers replace the globals.
+// Imported because a test runner's fake timers may replace the member of `process`.
 import { nextTick } from 'node:process'
-import { setImmediate } from 'node:timers'
 import { assert } from '@orbitkv/base'
-import type { Clock, Timer } from '../clock.ts'
+import { type Clock, realClock, type Timer } from '../clock.ts'
 
 interface Entry extends Timer {
   readonly dueMs: number
@@ -152,9 +151,9 @@ function isBefore(a: Entry, b: Entry): boolean {
   return a.dueMs < b.dueMs || (a.dueMs === b.dueMs && a.order < b.order)
 }
 
-/** Waits for one iteration of the event loop, in which pending promises and immediates run. */
+/** Waits for one iteration of the event loop, in which pending promises and immediates run. Fake timers do not affect it. */
 function turn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve))
+  return realClock.turn()
 }
 
 /** When called from a promise continuation, resolves once the microtask queue is empty. */
