@@ -33,6 +33,7 @@ import { clusterErrors } from './errors.ts'
 import type { NodeHealth } from './health/node-health.ts'
 import type { Seed } from './options.ts'
 import { nextStep } from './replica-change.ts'
+import { maySeed } from './seed-order.ts'
 import { SplitCopy } from './split/copy.ts'
 import { SplitSource } from './split/source.ts'
 import type { Splitter } from './split/splitter.ts'
@@ -255,6 +256,7 @@ export class Supervisor implements ShardScope {
     const isSeeded = seed?.shards.includes(shard) === true
     const isCreator = isSeeded ? this.#options.seed !== undefined : this.#planned[0] === this.#context.node
     if (!isCreator || client.metadata.all('nodes').size < size) return
+    if (isSeeded && !maySeed(client, this.#context.node, shard)) return
     await client.metadata.refresh()
     if (this.#record !== undefined || client.config.split?.child === shard) return
     await this.#open()
