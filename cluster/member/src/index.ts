@@ -1,6 +1,6 @@
 /** A cluster node, and the administration of a cluster. */
 
-export { defaultShardCount } from '@orbitkv/placement'
+export { defaultShardCount, place } from '@orbitkv/placement'
 export { checkCoordinator } from './admin/conditions.ts'
 export { drainNode, removeNode, shardsOn, undrainNode } from './admin/nodes.ts'
 export { recoverCluster, type ShardRecovery } from './admin/recover.ts'

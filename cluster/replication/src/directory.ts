@@ -13,7 +13,7 @@
 import { dirname } from 'node:path'
 import { assert, hasCode } from '@orbitkv/base'
 import { entriesOf } from '@orbitkv/log'
-import { makeDurableDirectory } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { compareEntries, type Entry, type Fence, unbounded } from './core/epochs.ts'
 import type { ReplicaId } from './core/quorum.ts'
@@ -32,6 +32,11 @@ export interface State {
 const unfenced: Fence = { epoch: 0, election: '', members: [], forming: true }
 const anything: Entry = { epoch: unbounded, position: unbounded }
 const damageCodes = ['engine.not_a_store', 'engine.corrupt', 'disk.not_found']
+
+/** Makes a closed store in `path` the store of a replica that is not part of a shard yet. */
+export function createReplicaOf(disk: Disk, path: string, replica: Pick<State, 'id' | 'store'>): Promise<void> {
+  return writeStateFile(disk, `${path}/replica.json`, { ...replica, fence: unfenced })
+}
 
 export class ReplicaDirectory {
   readonly #context: ReplicaContext

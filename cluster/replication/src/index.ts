@@ -11,6 +11,7 @@ export {
 } from './core/epochs.ts'
 export { electionTicks } from './core/progress.ts'
 export { isQuorum, nodeOf, type ReplicaId, type ReplicaSet, votersOf } from './core/quorum.ts'
+export { createReplicaOf } from './directory.ts'
 export { replicationErrors } from './errors.ts'
 export type { Leader } from './leader.ts'
 export * from './protocol.ts'

@@ -43,18 +43,18 @@ export async function resolveTransactions(
   }
   const decided = new Set([...stores.values()].flatMap(({ owner }) => readDecisions(owner).map(({ id }) => id)))
   const [committed, aborted] = [new Set<string>(), new Set<string>()]
-  for (const { owner } of stores.values()) {
-    owner.beginTurn()
-    for (const part of readPrepared(owner)) {
-      if (decided.has(part.id)) committed.add(part.id)
-      else {
-        append(owner, preparedDeletes(part))
-        aborted.add(part.id)
-      }
-    }
-    await new Promise<void>((resolve, reject) => owner.settle((error) => (error ? reject(error) : resolve()), 'always'))
+  for (const store of stores.values()) {
+    for (const { id } of readPrepared(store.owner)) (decided.has(id) ? committed : aborted).add(id)
+    await abortUndecided(store, decided)
   }
   return { committed: committed.size, aborted: aborted.size }
+}
+
+/** Durably removes a store's prepared parts, except those of the transactions that any store of its cut has decided. */
+export async function abortUndecided({ owner }: Store, decided: ReadonlySet<string>): Promise<void> {
+  owner.beginTurn()
+  for (const part of readPrepared(owner)) if (!decided.has(part.id)) append(owner, preparedDeletes(part))
+  await new Promise<void>((resolve, reject) => owner.settle((error) => (error ? reject(error) : resolve()), 'always'))
 }
 
 function newestCut(stores: ReadonlyMap<number, Store>): Cut {

@@ -1,7 +1,7 @@
 /** Two-phase commit across shards, and consistent cuts for backups and replicas. */
 
-export { consistentCut, resolveTransactions } from './cut.ts'
+export { abortUndecided, consistentCut, resolveTransactions } from './cut.ts'
 export { transactionErrors } from './errors.ts'
 export type { Decision, Outcome, Part, Participant, Plan, Vote } from './protocol.ts'
-export { dependenciesOf, dependencyOf, preparedKeyspace, readPrepared } from './records.ts'
+export { dependenciesOf, dependencyOf, preparedKeyspace, readDecisions, readPrepared } from './records.ts'
 export { checkSize, coordinate, type TransactionServiceOptions, transactionService } from './service.ts'

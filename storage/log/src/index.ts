@@ -74,3 +74,4 @@ export {
 } from './segments/sorted-segment.ts'
 export { walkBatches } from './segments/walk.ts'
 export { holdTableFiles } from './table-files.ts'
+export { readEpochs } from './replication/epochs.ts'

@@ -380,6 +380,23 @@ export const schemas = {
       seconds: number('Elapsed time, including opening the store.'),
     },
   },
+  restoreCluster: {
+    name: 'restore --cluster',
+    where: 'standard output, one document',
+    fields: {
+      path: text('The data directory.'),
+      target: text('The backup target.'),
+      cluster: text('Id of the new cluster.'),
+      node: text('Id of this node.'),
+      shards: list('The shards that this run has restored.', {
+        shard: number('Id of the shard.'),
+        revision: number('The restored revision.'),
+        bytes: number('Size of its files.'),
+      }),
+      bytes: number('Total size of the files.'),
+      seconds: number('Elapsed time, including the wait for other nodes.'),
+    },
+  },
   bench: {
     name: 'bench',
     where: 'standard output, one document at the end',

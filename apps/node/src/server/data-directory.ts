@@ -4,6 +4,7 @@ import { hasStore, lockPath } from '@orbitkv/log/layout'
 import { dealShards } from '@orbitkv/routing'
 import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
 import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
+import { nodeErrors } from '../directory/cluster-errors.ts'
 import {
   hasShards,
   markShardsCreated,
@@ -48,6 +49,7 @@ export async function openDataDirectory({ config, clock }: NodeOptions): Promise
  */
 async function openNodeDirectory(root: string, workerCount: number): Promise<DataDirectory> {
   const disk = realDisk()
+  if ((await import('@orbitkv/backup')).isBeingRestored(disk, root)) throw nodeErrors.restore_unfinished({ path: root })
   if (hasShards(disk, root) || hasStore(disk, root)) disk.lock(lockPath(root)).release()
   await makeDurableDirectory(disk, clusterPath(root))
   // The last process may have replaced node.json and then failed to sync the directory.

@@ -5,16 +5,14 @@
  * deletes data, and a pod that returns after a scale-in takes replicas again.
  */
 
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { get } from 'node:https'
 import { json } from 'node:stream/consumers'
-import { setTimeout as sleep } from 'node:timers/promises'
 
 const { ORBIT_NODE_ID: pod, NAMESPACE, MACHINE, ZONE_LABEL, DRAIN_SECONDS } = process.env
 const { RESTORE_FROM, RESTORE_AT, RESTORE_STORE } = process.env
-const restoredMarker = '/data/restored'
 const drainedMarker = '/data/drained'
 const requestMsMax = 10_000
 
@@ -22,24 +20,27 @@ await { start, stop }[process.argv[2]]()
 
 async function start() {
   const zone = ZONE_LABEL && (await kubernetes(`/api/v1/nodes/${MACHINE}`)).metadata.labels?.[ZONE_LABEL]
-  writeFileSync('/tmp/zone', zone || MACHINE.slice(0, 128))
-  if (RESTORE_FROM && !existsSync('/data/orbit/cluster') && !existsSync(restoredMarker)) await restore()
+  process.env.ORBIT_NODE_ZONE = zone || MACHINE.slice(0, 128)
+  writeFileSync('/tmp/zone', process.env.ORBIT_NODE_ZONE)
+  if (RESTORE_FROM && !existsSync('/data/orbit/cluster/node.json')) await restore()
   if (!existsSync(drainedMarker)) return
   drain('--undo')
   rmSync(drainedMarker)
 }
 
-/** The first pod restores the backup and creates the cluster from it; the others wait for that. An existing cluster is left alone. */
+/** Every pod restores its own shards, and resumes if it is restarted. A cluster that has another origin is left alone. */
 async function restore() {
-  for (; ; await sleep(2000)) {
-    const { stdout, stderr } = spawnSync('orbit', ['cluster', 'status', '--json'], { encoding: 'utf8' })
-    if (stdout !== '') return
-    if (pod.endsWith('-0') && stderr.includes('"cluster.not_found"')) break
-    console.error(`waiting for the restore: ${stderr.trim()}`)
-  }
   const flags = [...(RESTORE_AT ? ['--at', RESTORE_AT] : []), ...(RESTORE_STORE ? ['--store', RESTORE_STORE] : [])]
-  execFileSync('orbit', ['restore', '--from', RESTORE_FROM, ...flags], { stdio: 'inherit' })
-  writeFileSync(restoredMarker, '')
+  const child = spawn('orbit', ['restore', '--cluster', '--from', RESTORE_FROM, ...flags], {
+    stdio: ['ignore', 'inherit', 'pipe'],
+  })
+  let end = ''
+  child.stderr.on('data', (text) => {
+    process.stderr.write(text)
+    end = (end + text).slice(-4096)
+  })
+  const [code] = await once(child, 'close')
+  if (code !== 0 && !end.includes('node.cluster_exists')) process.exit(1)
 }
 
 async function stop() {

@@ -8,6 +8,7 @@ import { storeOptions } from '../../config/store-options.ts'
 import { pickSet } from '../../directory/backup/catalog.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { type RestoredStore, restoreSet } from '../../directory/backup/restore-set.ts'
+import { nodeErrors } from '../../directory/cluster-errors.ts'
 import { pathOf, type StoreLocation, total } from '../../directory/stores.ts'
 import { cliErrors } from '../../errors.ts'
 import { counted, thousands } from '../../text.ts'
@@ -15,12 +16,16 @@ import type { Context } from '../context.ts'
 import { exitCodes } from '../exit-codes.ts'
 import { eachStore, openFolder } from '../open-target.ts'
 import { byteProgress, timeText } from './backup/output.ts'
+import { clusterServeFlags } from './cluster/flags.ts'
 
 export async function restore(context: Context): Promise<number> {
   const { args, config, clock, output, json } = context
   if (config.get('persistence.backend') === 'memory') throw cliErrors.memory_backend()
   const path = config.get('persistence.mmap.data_dir')
   const moment = momentOf(args.text('at'))
+  if (args.typed('cluster')) return (await import('./backup/restore-cluster.ts')).restoreCluster(context, moment)
+  const stray = clusterServeFlags.find(({ name }) => args.typed(name))
+  if (stray !== undefined) throw nodeErrors.needs_flag({ given: `--${stray.name}`, needed: '--cluster' })
   const startedMs = clock.monotonic()
   const repository = await Repository.open(context, '--from', { isPatient: true })
   const target = repository.where

@@ -4,8 +4,6 @@
  * Invariant: the directory is marked as unfinished, and cannot be opened, until every store is restored.
  */
 
-/// <reference lib="es2024.collection" />
-
 import { rm } from 'node:fs/promises'
 import {
   type BackupRepository,
@@ -44,7 +42,7 @@ export interface RestoreSetOptions {
 
 export type RestoredStore = StoreLocation & RestoreReport
 
-interface PlannedStore extends StoreLocation {
+export interface PlannedStore extends StoreLocation {
   readonly vault: BackupRepository
   readonly plan: RestorePlan
 }
@@ -52,10 +50,13 @@ interface PlannedStore extends StoreLocation {
 export async function restoreSet(options: RestoreSetOptions): Promise<RestoredStore[]> {
   const { set, path, clock } = options
   const disk = realDisk()
-  const [lost] = set.unreadable.filter(({ key }) => !set.members.some(({ storeId }) => key.endsWith(storeId)))
-  if (lost !== undefined) throw lost.error
+  checkSet(set, options.moment, options.repository.where)
   const base = slotMapOf(set)
-  let planned = await planStores(options, base?.shards ?? [0])
+  let planned: PlannedStore[] = []
+  for (const shard of new Set(set.members.map(({ shard }) => shard))) {
+    const store = await planStore(options, shard, base?.shards ?? [0])
+    if (store !== undefined) planned.push(store)
+  }
   await claimDirectory(disk, path)
   for (;;) {
     const restored = await restoreStores(planned, options)
@@ -109,7 +110,10 @@ async function settleShards(
   const keyShards = restored.filter(({ shard }) => shard < serviceShardMin)
   try {
     for (const store of keyShards) stores.set(store.shard, await open(store))
-    const slots = slotsOf(stores, base, where)
+    const slots = slotsOf(
+      [...stores].flatMap(([shard, store]) => claimsOf(shard, store, base)),
+      where,
+    )
     const incomplete = keyShards.filter(({ shard }) => !slots.shards.includes(shard))
     if (incomplete.length > 0) return { slots, incomplete }
     const cut = new Map(keyShards.map(({ shard, revision }) => [shard, revision]))
@@ -124,19 +128,21 @@ async function settleShards(
   }
 }
 
+/** The slots that a restored shard owns by its own records. */
+export function claimsOf(shard: number, { owner }: Store, base: SlotMap): SlotAssignment[] {
+  const owned = readOwnership(owner)
+  if (owned === undefined) return base.rangesOf(shard)
+  return [{ shard, first: owned.freeze?.child === shard ? owned.freeze.first : owned.first, last: owned.last }]
+}
+
 /**
  * Builds the slot map from the range that each restored shard owns. Until a split completes, the parent shard's range
  * still includes the new shard's, so the wider range wins.
  */
-function slotsOf(stores: ReadonlyMap<number, Store>, base: SlotMap, where: string): SlotMap {
-  const claims = Array.from(stores).flatMap(([shard, { owner }]): SlotAssignment[] => {
-    const owned = readOwnership(owner)
-    if (owned === undefined) return base.rangesOf(shard)
-    return [{ shard, first: owned.freeze?.child === shard ? owned.freeze.first : owned.first, last: owned.last }]
-  })
+export function slotsOf(claims: readonly SlotAssignment[], where: string): SlotMap {
   const ranges: SlotAssignment[] = []
   let next = 0
-  for (const claim of claims.sort((a, b) => a.first - b.first || b.last - a.last || a.shard - b.shard)) {
+  for (const claim of claims.toSorted((a, b) => a.first - b.first || b.last - a.last || a.shard - b.shard)) {
     if (claim.first !== next) continue
     ranges.push(claim)
     next = claim.last + 1
@@ -153,7 +159,7 @@ function rangesText({ ranges }: SlotMap): string {
  * Reconstructs the slot map from before any split, because the backup may hold a map that is newer than the restore
  * point. Each split incremented the version and gave the end of a range to the next shard id.
  */
-function slotMapOf({ members }: BackupSet): SlotMap | undefined {
+export function slotMapOf({ members }: BackupSet): SlotMap | undefined {
   const recorded = members.find(({ slots }) => slots !== undefined)?.slots
   if (recorded === undefined) return undefined
   const shardCount = recorded.ranges.length - (recorded.version - 1)
@@ -162,32 +168,39 @@ function slotMapOf({ members }: BackupSet): SlotMap | undefined {
   return new SlotMap({ version: 1, ranges })
 }
 
-async function planStores(options: RestoreSetOptions, required: readonly number[]): Promise<PlannedStore[]> {
-  const { repository, set, moment } = options
-  const { where } = repository
-  const byShard = Map.groupBy(set.members, ({ shard }) => shard)
-  if (byShard.size > 1 && moment !== undefined && 'revision' in moment) {
+/** Throws if a set lacks a shard or the record of one, or cannot be restored to this kind of point. */
+export function checkSet(set: BackupSet, moment: Moment, where: string): void {
+  const [lost] = set.unreadable.filter(({ key }) => !set.members.some(({ storeId }) => key.endsWith(storeId)))
+  if (lost !== undefined) throw lost.error
+  const shards = new Set(set.members.map(({ shard }) => shard))
+  if (shards.size > 1 && moment !== undefined && 'revision' in moment) {
     throw backupErrors.needs_time({ where, directory: set.members.at(-1)!.directory })
   }
-  const planned: PlannedStore[] = []
-  for (const [shard, members] of byShard) {
-    const { directory } = members[0]
-    const vault = repository.at(directory)
-    const histories = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
-    const replicas = histories.map(({ manifests }) => manifests)
-    const unreadable = histories.map((history) => history.unreadable)
-    try {
-      planned.push({ shard, directory, vault, plan: planShard(replicas, moment, vault.where, unreadable) })
-    } catch (error) {
-      // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
-      // `slotsOf` fails because its slots have no owner.
-      const isAbsent = hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
-      if (!isAbsent || required.includes(shard) || shard >= serviceShardMin) throw error
-    }
-  }
-  const missing = required.find((shard) => !byShard.has(shard))
+  const missing = (slotMapOf(set)?.shards ?? [0]).find((shard) => !shards.has(shard))
   if (missing !== undefined) throw backupErrors.shard_missing({ where, shard: missing })
-  return planned
+}
+
+/** Plans the restore of a shard of the set. Resolves to undefined if it is not `required` and has no such backup. */
+export async function planStore(
+  { repository, set, moment }: Pick<RestoreSetOptions, 'repository' | 'set' | 'moment'>,
+  shard: number,
+  required: readonly number[],
+): Promise<PlannedStore | undefined> {
+  const members = set.members.filter((member) => member.shard === shard)
+  const { directory } = members[0]
+  const vault = repository.at(directory)
+  const histories = await Promise.all(members.map(({ storeId }) => vault.history(storeId)))
+  const replicas = histories.map(({ manifests }) => manifests)
+  const unreadable = histories.map((history) => history.unreadable)
+  try {
+    return { shard, directory, vault, plan: planShard(replicas, moment, vault.where, unreadable) }
+  } catch (error) {
+    // A shard that a later split created has no backup for this time, and can be skipped. If it is needed after all,
+    // `slotsOf` fails because its slots have no owner.
+    const isAbsent = hasCode(error, 'backup.none') || hasCode(error, 'backup.not_covered')
+    if (!isAbsent || required.includes(shard) || shard >= serviceShardMin) throw error
+    return undefined
+  }
 }
 
 async function stageStores(

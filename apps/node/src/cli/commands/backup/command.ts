@@ -2,6 +2,7 @@
 
 import type { Command, Flag } from '../../args/command.ts'
 import { commonFlags, dataFlag } from '../../flags.ts'
+import { clusterServeFlags } from '../cluster/flags.ts'
 
 const targetFlag = (name: string): Flag => ({
   name,
@@ -83,6 +84,7 @@ export const restoreCommand: Command = {
   summary: 'restore a backup to any point in time',
   description: [
     'Restores a store, a sharded directory or a cluster into a new or empty directory, and verifies it. If it is interrupted, run it again: it keeps what it has fetched.',
+    'With --cluster, every node of a new cluster runs it at the same time, with the configuration of its server, and fetches only its own shards. Then start the servers.',
     'A restored store has a new id, and its revisions start one billion above the highest backed-up revision, so clients never see them decrease.',
   ],
   operands: [],
@@ -96,6 +98,8 @@ export const restoreCommand: Command = {
       default: 'the latest state',
       help: 'A time with a time zone, such as 2026-11-21T12:00:00Z, or a revision of a single store.',
     },
+    { name: 'cluster', kind: 'switch', help: "Restore this node's part of a new cluster." },
+    ...clusterServeFlags,
     keyFileFlag,
     storeFlag,
     ...commonFlags,
@@ -105,6 +109,10 @@ export const restoreCommand: Command = {
     {
       line: 'orbit restore --from s3://bucket/orbit --at 2026-11-21T11:59:00Z --data ./restored',
       does: 'restore an earlier state',
+    },
+    {
+      line: 'orbit restore --from s3://bucket/orbit --cluster --coordinator http://etcd:2379 --cluster-size 5',
+      does: 'restore one of five nodes',
     },
   ],
   exits: ['store', 'damage', 'network'],

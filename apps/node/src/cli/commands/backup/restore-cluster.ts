@@ -1,0 +1,84 @@
+/** `orbit restore --cluster`: restores this node's part of a new cluster, together with the other nodes. */
+
+import { hostname } from 'node:os'
+import type { Moment } from '@orbitkv/backup'
+import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
+import { etcdStoreOptions } from '@orbitkv/etcd'
+import { etcdShard } from '@orbitkv/routing'
+import { open, type Store, tiersOf } from 'orbitkv'
+import { storeOptions } from '../../../config/store-options.ts'
+import { type ClusterProgress, ClusterRestore } from '../../../directory/backup/cluster/restore.ts'
+import { Repository } from '../../../directory/backup/repository.ts'
+import { nodeErrors } from '../../../directory/cluster-errors.ts'
+import { total } from '../../../directory/stores.ts'
+import { cliErrors } from '../../../errors.ts'
+import { clientOptions } from '../../../server/cluster/connect.ts'
+import { shareOfMachine } from '../../../server/components/shards.ts'
+import { counted, thousands } from '../../../text.ts'
+import type { Context } from '../../context.ts'
+import { exitCodes } from '../../exit-codes.ts'
+
+export async function restoreCluster(context: Context, moment: Moment): Promise<number> {
+  const { args, config, clock, output, progress, json } = context
+  const endpoints = config.get('cluster.coordinator')
+  if (endpoints === '')
+    throw nodeErrors.needs_flag({ given: '--cluster', needed: '--coordinator or cluster.coordinator' })
+  const path = config.get('persistence.mmap.data_dir')
+  const size = config.get('cluster.size')
+  const node = config.get('node.id') || hostname()
+  const peer = { host: config.get('cluster.advertise') || config.get('cluster.host'), port: config.get('cluster.port') }
+  const startedMs = clock.monotonic()
+  const repository = await Repository.open(context, '--from', { isPatient: true })
+  const { coordinator } = await clientOptions(config, clock, endpoints)
+  const restore = new ClusterRestore({
+    ...{ repository, moment, path, coordinator, size, clock },
+    setId: args.text('store'),
+    patienceMs: config.get('cluster.join_timeout'),
+    replicas: Math.min(size, config.get('cluster.replicas')),
+    node: {
+      id: node,
+      zone: config.get('node.zone'),
+      endpoints: { peer },
+      serviceShards: config.get('etcd.port') >= 0 ? [etcdShard] : [],
+    },
+    open: (...store) => openRestored(context, ...store),
+    report: (state) => progress.write(`${progressLine(state)}\n`),
+  })
+  const { cluster, shards } = await restore.run().finally(() => {
+    coordinator.close()
+    repository.close()
+  })
+  const bytes = total(shards, 'bytes')
+  const seconds = (clock.monotonic() - startedMs) / 1000
+  if (json) await output.json({ path, target: repository.where, cluster, node, shards, bytes, seconds })
+  else {
+    await output.lines([
+      ...shards.map((one) => `shard ${one.shard}: revision ${thousands(one.revision)}, ${formatBytes(one.bytes)}`),
+      `${output.styles.good('restored')}: ${counted(shards.length, 'shard')} of cluster ${cluster} in ${path}; now start node ${node} with orbit serve`,
+    ])
+  }
+  return exitCodes.ok.code
+}
+
+async function openRestored({ config, progress }: Context, shard: number, path: string, count: number): Promise<Store> {
+  const options = shareOfMachine(storeOptions(config), count)
+  const store = await open(path, { ...options, ...(shard === etcdShard && etcdStoreOptions), createIfMissing: false })
+  const { status, reason } = store.health
+  if (status !== 'ok') {
+    await store.close()
+    throw cliErrors.restored_damaged({ path, reason })
+  }
+  // The credentials of a restore may be read-only, and the server claims the cold objects again.
+  const warn = (error: unknown): void =>
+    progress.write(`cannot claim the cold objects of shard ${shard} yet: ${messageOf(error)}\n`)
+  if (options.tiering?.coldTarget) await tiersOf(store).claim().catch(warn)
+  return store
+}
+
+function progressLine({ own, all, awaited }: ClusterProgress): string {
+  const share = ({ bytesDone, bytesTotal }: typeof own): string =>
+    `${formatBytes(bytesDone)} of ${formatBytes(bytesTotal)}`
+  const left = all.leftMs === undefined ? '' : `, ${formatDuration(all.leftMs)} left`
+  const waiting = awaited === '' ? '' : `; waiting for ${awaited}`
+  return `restoring: ${share(own)} on this node, ${share(all)} in the cluster${left}${waiting}`
+}

@@ -1,0 +1,128 @@
+/**
+ * The records through which the nodes of a new cluster restore it together. They are kept in the coordinator, under
+ * `restore/`. Spec: docs/formats/restore-v1.md
+ *
+ * Every request is repeated while the coordinator is unavailable, for at most `patienceMs`.
+ */
+
+import type { Moment } from '@orbitkv/backup'
+import { OrbitError, second } from '@orbitkv/base'
+import { type Coordinator, coordinatorErrors, type Entry } from '@orbitkv/coordination'
+import type { SlotAssignment } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+
+const version = 1
+const putAttemptsMax = 5
+
+/** What is restored, and by whom. The first node writes it, and the others add themselves. */
+export interface Agreement {
+  /** It becomes the id of the cluster. */
+  readonly id: string
+  readonly set: string
+  readonly moment?: Moment
+  readonly size: number
+  readonly replicas: number
+  readonly shards: readonly number[]
+  /** They count in the placement, whether or not the backup has them. */
+  readonly serviceShards: readonly number[]
+  readonly nodes: readonly { readonly id: string; readonly zone: string }[]
+}
+
+/** Only the node that restores the shard writes it. */
+export interface ShardProposal {
+  /** Where the shard is cut. It only falls. Null: the shard does not exist at the restore point. */
+  readonly revision: number | null
+  /** The fingerprint of the last cut that met this shard's needs. */
+  readonly accepts?: string
+  /** Present once the shard's store is restored to that cut. */
+  readonly contents?: ShardContents
+}
+
+/** What the other nodes must know of a restored store. */
+export interface ShardContents {
+  readonly claims: readonly SlotAssignment[]
+  /** The ids of the transactions that it has decided to commit. */
+  readonly decided: readonly string[]
+  /** A shard of which it needs more than the cut includes. */
+  readonly lacks?: number | undefined
+}
+
+export interface NodeProgress {
+  readonly bytesDone: number
+  readonly bytesTotal: number
+  readonly leftMs?: number | undefined
+}
+
+interface Records {
+  readonly 'restore/agreement': Agreement
+  readonly [key: `restore/shards/${number}`]: ShardProposal
+  readonly [key: `restore/progress/${string}`]: NodeProgress
+}
+
+export class RestoreRecords {
+  readonly #coordinator: Coordinator
+  readonly #clock: Clock
+  readonly #patienceMs: number
+  readonly #entries = new Map<string, Entry>()
+
+  constructor(coordinator: Coordinator, clock: Clock, patienceMs: number) {
+    this.#coordinator = coordinator
+    this.#clock = clock
+    this.#patienceMs = patienceMs
+  }
+
+  async refresh(): Promise<void> {
+    const { entries } = await this.patiently(() => this.#coordinator.list())
+    for (const entry of entries) this.#remember(entry)
+  }
+
+  /** A listing may arrive after the reply to a later write. */
+  #remember(entry: Entry): void {
+    if (entry.revision > (this.#entries.get(entry.key)?.revision ?? 0)) this.#entries.set(entry.key, entry)
+  }
+
+  get hasCluster(): boolean {
+    return this.#entries.has('cluster/config')
+  }
+
+  /** As of the last refresh or write. Throws `coordinator.bad_record`. */
+  get<Key extends keyof Records>(key: Key): Records[Key] | undefined {
+    const text = this.#entries.get(key)?.value
+    if (text === undefined) return undefined
+    try {
+      const { version: found, ...record } = JSON.parse(text)
+      if (found === version) return record
+    } catch (error) {
+      throw coordinatorErrors.bad_record({ key, problem: 'it is not a JSON object' }, error)
+    }
+    throw coordinatorErrors.bad_record({ key, problem: `it does not have version ${version}` })
+  }
+
+  /** Replaces the record that `get` returns. Resolves to false, after a refresh, if it has changed since. */
+  async swap<Key extends keyof Records>(key: Key, record: Records[Key]): Promise<boolean> {
+    const swap = { key, expected: this.#entries.get(key)?.value, value: JSON.stringify({ version, ...record }) }
+    if (swap.expected === swap.value) return true
+    const revision = await this.patiently(() => this.#coordinator.swap(swap))
+    if (revision === undefined) await this.refresh()
+    else this.#remember({ key, value: swap.value, revision })
+    return revision !== undefined
+  }
+
+  /** Writes a record that has no other writer. A swap fails then only if an earlier reply was lost. */
+  async put<Key extends keyof Records>(key: Key, record: Records[Key]): Promise<void> {
+    for (let attempt = 0; attempt < putAttemptsMax; attempt++) if (await this.swap(key, record)) return
+    throw coordinatorErrors.contended({ key, attempts: putAttemptsMax })
+  }
+
+  async patiently<Result>(request: () => Promise<Result>): Promise<Result> {
+    const deadlineMs = this.#clock.monotonic() + this.#patienceMs
+    for (; ; await this.#clock.sleep(second)) {
+      try {
+        return await request()
+      } catch (error) {
+        if (!(error instanceof OrbitError) || error.retry !== 'later' || this.#clock.monotonic() > deadlineMs)
+          throw error
+      }
+    }
+  }
+}

@@ -1,0 +1,261 @@
+/**
+ * Restores this node's part of a new cluster: the shards that placement makes it lead. Every node runs it before its
+ * first start. Spec: docs/formats/restore-v1.md
+ *
+ * It leaves each shard as a new cluster does: with one replica, whose leader then copies it to the other planned nodes.
+ *
+ * Invariants:
+ * 1. The cluster record is created only once the cut is final. It names the shards as seeded, so no server creates one.
+ * 2. A shard's record is created only once its replica is durable.
+ * 3. The directory is marked as unfinished, and no server starts on it, until all of its shards have their records.
+ */
+
+import { claimDirectory, isBeingRestored, type Moment, releaseDirectory } from '@orbitkv/backup'
+import { second } from '@orbitkv/base'
+import { place } from '@orbitkv/cluster'
+import { type Coordinator, Metadata, type NodeRecord } from '@orbitkv/coordination'
+import { readEpochs } from '@orbitkv/log'
+import { lockPath } from '@orbitkv/log/layout'
+import { SlotMap, serviceShardMin } from '@orbitkv/routing'
+import { type Clock, makeDurableDirectory, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import { abortUndecided } from '@orbitkv/transactions'
+import { clusterPath } from '../../cluster.ts'
+import { nodeErrors } from '../../cluster-errors.ts'
+import { total } from '../../stores.ts'
+import { type BackupSet, pickSet } from '../catalog.ts'
+import type { Repository } from '../repository.ts'
+import { checkSet, planStore, slotMapOf } from '../restore-set.ts'
+import { agreeOnCut, type FinalCut } from './cut.ts'
+import { type Agreement, type NodeProgress, RestoreRecords } from './records.ts'
+import { RestoredShard } from './shard.ts'
+
+const reportMs = 5 * second
+/** The time left follows from the rate in this many reports. */
+const rateReports = 12
+
+export interface ClusterRestoreOptions {
+  readonly repository: Repository
+  /** The id of the backup set, if the repository has several. */
+  readonly setId: string | undefined
+  readonly moment: Moment
+  /** The node's data directory. */
+  readonly path: string
+  readonly coordinator: Coordinator
+  /** How long the coordinator may be unavailable. */
+  readonly patienceMs: number
+  readonly size: number
+  readonly replicas: number
+  readonly node: Pick<NodeRecord, 'id' | 'zone' | 'endpoints' | 'serviceShards'>
+  readonly clock: Clock
+  /** Opens one of `count` restored stores. */
+  readonly open: (shard: number, path: string, count: number) => Promise<Store>
+  readonly report: (progress: ClusterProgress) => void
+}
+
+export interface ClusterProgress {
+  readonly own: NodeProgress
+  /** Of the nodes that have reported. `leftMs` is that of the slowest. */
+  readonly all: NodeProgress
+  /** Whom this node waits for, or empty while it works. */
+  readonly awaited: string
+}
+
+export interface ClusterRestoreReport {
+  readonly cluster: string
+  /** The shards that this run has restored. */
+  readonly shards: readonly { readonly shard: number; readonly revision: number; readonly bytes: number }[]
+}
+
+export class ClusterRestore {
+  readonly #options: ClusterRestoreOptions
+  readonly #records: RestoreRecords
+  readonly #metadata: Metadata
+  readonly #samples: { readonly atMs: number; readonly bytes: number }[] = []
+  #own: RestoredShard[] = []
+  #awaited = ''
+
+  constructor(options: ClusterRestoreOptions) {
+    this.#options = options
+    this.#records = new RestoreRecords(options.coordinator, options.clock, options.patienceMs)
+    this.#metadata = new Metadata(options.coordinator)
+  }
+
+  /** Throws `node.cluster_exists`, `node.restore_differs`, or an error of a restore. */
+  async run(): Promise<ClusterRestoreReport> {
+    const { path, repository, clock } = this.#options
+    const disk = realDisk()
+    await this.#refresh()
+    const { cluster } = this.#metadata
+    const isUnfinished = isBeingRestored(disk, path)
+    const hasRestored = !isUnfinished && disk.exists(clusterPath(path))
+    if (
+      cluster !== undefined &&
+      (hasRestored || !cluster.seed?.shards.some((shard) => this.#isPending(shard, cluster.id)))
+    ) {
+      if (isUnfinished) await releaseDirectory(disk, path)
+      return { cluster: cluster.id, shards: [] }
+    }
+    // By now the new cluster may have backups of its own in the same repository.
+    const set = await pickSet(repository, this.#options.setId ?? this.#records.get('restore/agreement')?.set)
+    checkSet(set, this.#options.moment, repository.where)
+    await claimDirectory(disk, path)
+    await makeDurableDirectory(disk, clusterPath(path))
+    const lock = disk.lock(lockPath(clusterPath(path)))
+    const tick = (): void => {
+      timer = clock.after(reportMs, tick)
+      // A coordinator that stays unavailable also fails the restore itself.
+      this.#report().catch(() => {})
+    }
+    let timer = clock.after(reportMs, tick)
+    try {
+      const report = await this.#restore(set, await this.#join(set))
+      await releaseDirectory(disk, path)
+      return report
+    } finally {
+      timer.cancel()
+      await Promise.allSettled(this.#own.map((one) => one.close()))
+      lock.release()
+    }
+  }
+
+  /** Adds this node to the agreement if it has room, and waits until it is complete. */
+  async #join(set: BackupSet): Promise<Agreement> {
+    const { moment, size, replicas, node } = this.#options
+    const shards = [...new Set(set.members.map(({ shard }) => shard))]
+    const id = Array.from({ length: 4 }, () => realRandomUint32().toString(16).padStart(8, '0')).join('')
+    const wanted = { set: set.id, moment, size, replicas }
+    for (;;) {
+      const agreement = this.#records.get('restore/agreement') ?? {
+        id,
+        ...wanted,
+        shards,
+        serviceShards: node.serviceShards,
+        nodes: [],
+      }
+      for (const [name, flag] of [
+        ['set', '--store'],
+        ['moment', '--at'],
+        ['size', 'cluster.size'],
+        ['replicas', 'cluster.replicas'],
+      ] as const) {
+        const [found, given] = [agreement, wanted].map((one) => JSON.stringify(one[name] ?? 'the latest state'))
+        if (found !== given) throw nodeErrors.restore_differs({ setting: flag, found, given })
+      }
+      const missing = size - agreement.nodes.length
+      if (missing === 0) return agreement
+      if (agreement.nodes.some((one) => one.id === node.id)) await this.#wait(`${missing} more of ${size} nodes`)
+      else
+        await this.#records.swap('restore/agreement', {
+          ...agreement,
+          nodes: [...agreement.nodes, { id: node.id, zone: node.zone }],
+        })
+    }
+  }
+
+  async #restore(set: BackupSet, agreement: Agreement): Promise<ClusterRestoreReport> {
+    const { repository, path, node, clock, open } = this.#options
+    const { id } = agreement
+    const plan = place(
+      [...new Set([...agreement.shards, ...agreement.serviceShards])],
+      agreement.nodes,
+      agreement.replicas,
+    )
+    const base = slotMapOf(set) ?? SlotMap.even(1)
+    await this.#register(agreement)
+    const isOwn = (shard: number): boolean => plan.get(shard)![0] === node.id && this.#isPending(shard, id)
+    const own = agreement.shards.filter(isOwn).map(
+      (shard, _, { length }) =>
+        new RestoredShard({
+          ...{ shard, id, clock, path: `${clusterPath(path)}/replicas/${shard}` },
+          plan: (moment, isRequired) =>
+            planStore({ repository, set, moment }, shard, isRequired ? [shard] : base.shards),
+          open: (_shard, storePath) => open(shard, storePath, length),
+        }),
+    )
+    this.#own = own
+    const waitFor = (shards: readonly number[]): Promise<void> =>
+      this.#wait([...new Set(shards.map((shard) => plan.get(shard)![0]))].sort().join(', '))
+    const cut = await agreeOnCut({ records: this.#records, agreement, own, base, where: repository.where, waitFor })
+    await this.#createCluster(agreement, cut)
+    const restored = own.filter(({ shard }) => cut.revisions.has(shard))
+    for (const one of restored) await this.#createShard(one, agreement, cut, plan.get(one.shard)!.slice(1))
+    const shards = restored.map(({ shard, bytesTotal }) => ({
+      shard,
+      revision: cut.revisions.get(shard)!,
+      bytes: bytesTotal,
+    }))
+    return { cluster: id, shards }
+  }
+
+  /** A shard that has had an election belongs to the cluster, which rebuilds a lost replica by itself. */
+  #isPending(shard: number, id: string): boolean {
+    return (this.#metadata.get('shards', shard)?.election ?? id) === id
+  }
+
+  /** Lists the node before it starts. Otherwise the first servers would place replicas among themselves. */
+  async #register({ nodes }: Agreement): Promise<void> {
+    const { node } = this.#options
+    if (!nodes.some(({ id }) => id === node.id) || this.#metadata.get('nodes', node.id) !== undefined) return
+    const record = { ...node, directory: '', state: 'active', lost: false } as const
+    await this.#records.patiently(() => this.#metadata.swap('nodes', node.id, undefined, record))
+  }
+
+  async #createCluster({ id, size, replicas }: Agreement, { slots, revisions }: FinalCut): Promise<void> {
+    const seed = { directory: id, shards: [...revisions.keys()] }
+    const record = { id, size, replicas, slots: slots.toJSON(), seed, readLeases: true }
+    await this.#records.patiently(() => this.#metadata.swap('cluster', 'config', undefined, record))
+    await this.#refresh()
+  }
+
+  async #createShard(
+    one: RestoredShard,
+    { id, replicas }: Agreement,
+    cut: FinalCut,
+    learners: string[],
+  ): Promise<void> {
+    const store = await one.storeAt(cut.revisions.get(one.shard)!)
+    if (one.shard < serviceShardMin) await abortUndecided(store, cut.decided)
+    const epoch = (readEpochs(store.owner).at(-1)?.epoch ?? 0) + 1
+    // A node that has lost its disk restores the same replica again. That is safe, because it has never voted.
+    const replica = `${this.#options.node.id}/${id.slice(0, 16)}`
+    await one.install(replica)
+    const record = { epoch, election: id, members: [replica], learners, forming: replicas > 1 }
+    await this.#records.patiently(() => this.#metadata.swap('shards', one.shard, undefined, record))
+  }
+
+  /** Pauses if there is anyone to wait for. Every node reads all records, so a larger cluster reads them less often. */
+  async #wait(awaited: string): Promise<void> {
+    this.#awaited = awaited
+    if (awaited !== '') await this.#options.clock.sleep(20 * this.#options.size)
+    await this.#records.refresh()
+    if (this.#records.hasCluster && this.#metadata.cluster === undefined) await this.#refresh()
+    this.#awaited = ''
+  }
+
+  async #refresh(): Promise<void> {
+    await this.#records.patiently(() => this.#metadata.refresh())
+    await this.#records.refresh()
+    const cluster = this.#metadata.cluster?.id
+    if (cluster !== undefined && cluster !== this.#records.get('restore/agreement')?.id) {
+      throw nodeErrors.cluster_exists({ cluster })
+    }
+  }
+
+  async #report(): Promise<void> {
+    const { clock, node, report } = this.#options
+    const [bytesDone, bytesTotal] = [total(this.#own, 'bytesDone'), total(this.#own, 'bytesTotal')]
+    const [first] = this.#samples
+    const atMs = clock.monotonic()
+    if (this.#samples.push({ atMs, bytes: bytesDone }) > rateReports) this.#samples.shift()
+    const rate = first === undefined ? 0 : (bytesDone - first.bytes) / (atMs - first.atMs)
+    const own = { bytesDone, bytesTotal, leftMs: rate > 0 ? Math.round((bytesTotal - bytesDone) / rate) : undefined }
+    const others = (this.#records.get('restore/agreement')?.nodes ?? []).filter(({ id }) => id !== node.id)
+    const nodes = [own, ...others.flatMap(({ id }) => this.#records.get(`restore/progress/${id}`) ?? [])]
+    const leftMs = Math.max(...nodes.map((one) => one.leftMs ?? 0)) || undefined
+    const all = { bytesDone: total(nodes, 'bytesDone'), bytesTotal: total(nodes, 'bytesTotal'), leftMs }
+    report({ own, all, awaited: this.#awaited })
+    await this.#records.put(`restore/progress/${node.id}`, own)
+    await this.#records.refresh()
+  }
+}

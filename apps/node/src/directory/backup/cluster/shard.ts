@@ -1,0 +1,118 @@
+/**
+ * One shard that this node restores for a new cluster, straight into the directory of its replica.
+ *
+ * Each method does whatever its result still needs, so it may be called again, also by a later process.
+ * Invariants: `restored.json` exists only while the store is complete at the revision that it names, and `replica.json`
+ * is written last.
+ */
+
+import { rm } from 'node:fs/promises'
+import { isBeingRestored, type Moment, type StagedRestore, stageRestore } from '@orbitkv/backup'
+import { type ShardTail, tailOf } from '@orbitkv/regions'
+import { createReplicaOf, readStateFile, writeStateFile } from '@orbitkv/replication'
+import { serviceShardMin } from '@orbitkv/routing'
+import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import type { Store } from '@orbitkv/store'
+import type { PlannedStore } from '../restore-set.ts'
+
+const storeName = 'store-restored'
+
+export interface RestoredShardOptions {
+  readonly shard: number
+  /** The replica's directory. */
+  readonly path: string
+  /** The id of the restore. */
+  readonly id: string
+  readonly clock: Clock
+  /** Resolves to undefined if the shard did not exist at that point. */
+  readonly plan: (moment: Moment, isRequired: boolean) => Promise<PlannedStore | undefined>
+  readonly open: (shard: number, path: string) => Promise<Store>
+}
+
+export class RestoredShard {
+  readonly shard: number
+  bytesDone = 0
+  bytesTotal = 0
+  readonly #options: RestoredShardOptions
+  readonly #disk = realDisk()
+  readonly #storePath: string
+  readonly #markPath: string
+  #planned: { store: PlannedStore; moment: Moment } | undefined
+  #staged: StagedRestore | undefined
+  #tail: ShardTail | undefined
+  #store: Store | undefined
+
+  constructor(options: RestoredShardOptions) {
+    this.shard = options.shard
+    this.#options = options
+    this.#storePath = `${options.path}/${storeName}`
+    this.#markPath = `${options.path}/restored.json`
+  }
+
+  /** Chooses the backup to restore. Resolves to false if the shard did not exist at that point. */
+  async plan(moment: Moment, { isRequired = false } = {}): Promise<boolean> {
+    const store = await this.#options.plan(moment, isRequired)
+    this.#planned = store && { store, moment }
+    this.bytesTotal = store?.plan.bytes ?? 0
+    return store !== undefined
+  }
+
+  /** Downloads the planned backup, and reads from its log what the shard needs of others. */
+  async tail(): Promise<ShardTail> {
+    if (this.#tail !== undefined) return this.#tail
+    const staged = await this.#stage()
+    const tail = tailOf(this.shard, staged.batches(), staged.plan.base.oldest.revision)
+    this.#tail = this.shard < serviceShardMin ? tail : { ...tail, needs: [] }
+    return this.#tail
+  }
+
+  /** Completes the store at a revision, and opens it. */
+  async storeAt(revision: number): Promise<Store> {
+    const { id, open } = this.#options
+    const mark = readStateFile<{ id: string; revision: number }>(this.#disk, this.#markPath)
+    if (mark?.id !== id || mark.revision !== revision) {
+      await (await this.#stage()).finish(revision)
+      this.#staged = undefined
+      await writeStateFile(this.#disk, this.#markPath, { id, revision })
+    }
+    this.bytesDone = this.bytesTotal
+    this.#store ??= await open(this.shard, this.#storePath)
+    return this.#store
+  }
+
+  /** Closes the store, and makes it the replica with this id. */
+  async install(replica: string): Promise<void> {
+    await this.close()
+    await createReplicaOf(this.#disk, this.#options.path, { id: replica, store: storeName })
+  }
+
+  async discard(): Promise<void> {
+    await this.close()
+    this.bytesDone = this.bytesTotal = 0
+    await rm(this.#options.path, { recursive: true, force: true })
+  }
+
+  async close(): Promise<void> {
+    const store = this.#store
+    this.#store = undefined
+    await store?.close()
+  }
+
+  async #stage(): Promise<StagedRestore> {
+    if (this.#staged !== undefined) return this.#staged
+    const { store, moment } = this.#planned!
+    const [disk, path] = [this.#disk, this.#storePath]
+    await this.close()
+    if (disk.exists(this.#markPath)) {
+      disk.remove(this.#markPath)
+      await disk.syncDirectory(this.#options.path)
+    }
+    // The files of a completed store are no longer those of the backup.
+    if (!isBeingRestored(disk, path)) await rm(path, { recursive: true, force: true })
+    const progress = (bytesDone: number, bytesTotal: number): void =>
+      void Object.assign(this, { bytesDone, bytesTotal })
+    const parts = { disk, clock: this.#options.clock, randomUint32: realRandomUint32 }
+    this.#staged = await stageRestore(store.plan, { ...parts, vault: store.vault, path, moment, progress })
+    return this.#staged
+  }
+}
