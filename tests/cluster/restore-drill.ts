@@ -36,7 +36,7 @@ export async function restoreDrill(t: TestContext, drill: Drill): Promise<void> 
   const backups = join(old.directory, 'backups')
   await addNodes(old, drill.from, { ORBIT_BACKUP_TARGET: backups })
   await Promise.all(old.nodes.map((node) => node.start()))
-  await old.untilSettled()
+  await old.untilHealthy()
   await fillAndBackUp(old.nodes[0], drill)
   await Promise.all([...old.nodes, ...old.etcd.members].map((daemon) => daemon.kill()))
   for (const size of drill.to) await t.test(`onto ${size} nodes`, (sub) => restoreOnto(sub, size, backups, drill))
@@ -120,7 +120,7 @@ async function restoreOnto(t: TestContext, size: number, backups: string, drill:
   }
   await restore(victim)
   await Promise.all([running, victim.start()])
-  await cluster.untilSettled()
+  await cluster.untilHealthy()
   measure()
   clearInterval(timer)
 

@@ -124,12 +124,10 @@ async function restoreWithKills({ root, connect, restore }: World, random: Rando
   const { shards } = new SlotMap(metadata.cluster!.slots)
   assert.equal(metadata.all('shards').size, shards.length)
   assert.equal(metadata.all('nodes').size, 3)
-  const held = ['a', 'b', 'c'].flatMap((id) => readdirSync(`${root}/${id}/cluster`, { recursive: true }))
-  assert.equal(
-    held.filter((name) => /^replicas\/\d+$/.test(String(name))).length,
-    shards.length,
-    'each is restored once',
+  const held = ['a', 'b', 'c'].flatMap((id) =>
+    readdirSync(`${root}/${id}/cluster`, { recursive: true, encoding: 'utf8' }),
   )
+  assert.equal(held.filter((name) => /^replicas\/\d+$/.test(name)).length, shards.length, 'each is restored once')
   const states: string[] = []
   for (const shard of shards.toSorted()) {
     const [node] = metadata.get('shards', shard)!.members[0].split('/')
