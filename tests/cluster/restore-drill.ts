@@ -9,7 +9,7 @@ import { schemas } from '@orbitkv/node'
 import { Redis } from 'ioredis'
 import { actorsOf, connect } from 'orbitkv/client'
 import type { Ledger } from '../actors/bank.ts'
-import { root } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { orbit, orbitJson, orbitOk, Run } from '../support/orbit.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually } from '../support/wait.ts'
@@ -32,14 +32,17 @@ const products = {
 const valueOf = (index: number) => Buffer.from(new Random(index + 1).bytes(16_384))
 
 export async function restoreDrill(t: TestContext, drill: Drill): Promise<void> {
+  const backups = temporaryFolder(t).path
+  await t.test(`from ${drill.from} nodes`, (sub) => backUpCluster(sub, backups, drill))
+  for (const size of drill.to) await t.test(`onto ${size} nodes`, (sub) => restoreOnto(sub, size, backups, drill))
+}
+
+export async function backUpCluster(t: TestContext, backups: string, drill: Drill): Promise<void> {
   const old = new TestCluster(t, { size: drill.from, env: { ...products, ORBIT_CLUSTER_SHARDS: String(drill.shards) } })
-  const backups = join(old.directory, 'backups')
   await addNodes(old, drill.from, { ORBIT_BACKUP_TARGET: backups })
   await Promise.all(old.nodes.map((node) => node.start()))
   await old.untilHealthy()
   await fillAndBackUp(old.nodes[0], drill)
-  await Promise.all([...old.nodes, ...old.etcd.members].map((daemon) => daemon.kill()))
-  for (const size of drill.to) await t.test(`onto ${size} nodes`, (sub) => restoreOnto(sub, size, backups, drill))
 }
 
 async function addNodes(cluster: TestCluster, size: number, env = {}): Promise<void> {
@@ -95,7 +98,7 @@ async function fillAndBackUp(node: TestNode, { values }: Drill): Promise<void> {
   await db.close()
 }
 
-async function restoreOnto(t: TestContext, size: number, backups: string, drill: Drill): Promise<void> {
+export async function restoreOnto(t: TestContext, size: number, backups: string, drill: Drill): Promise<void> {
   const cluster = new TestCluster(t, { size, env: products })
   await addNodes(cluster, size)
   const peaks = cluster.nodes.map(() => 0)
