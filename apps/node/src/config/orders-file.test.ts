@@ -23,6 +23,7 @@ test('errors name their cause', (t) => {
     [`${valid}[archive]\nclickhouse = "127.0.0.1:1"`, /must start with http/],
     [`${valid}[archive]\nclickhouse = "http://127.0.0.1:1"\nhold = "long"`, /archive.hold/],
     [valid.replace('X', 'BRK.B'), /needs quotes: \[instruments\."BRK\.B"\]/],
+    [`receipts_kept = 90\n${valid}`, /receipts_kept must be a duration/],
     ['', /at least one instrument/],
   ]
   for (const [text, message] of files) {

@@ -8,11 +8,10 @@ import { hasCode, messageOf, type Retry, second } from '@orbitkv/base'
 import { type ClientStream, GrpcClient, GrpcError, healthCheck, type Init, type Method, status } from '@orbitkv/grpc'
 import { assertFields, type ConnectOrdersOptions, ordersErrors } from '@orbitkv/orders'
 import { fromPlainError, routingErrors } from '@orbitkv/routing'
-import { awaited, realClock as clock } from '@orbitkv/runtime'
+import { awaited, realClock as clock, type Timer } from '@orbitkv/runtime'
 
-/** A node answers within its own limit of 10 s, and sends an idle stream a message every few seconds. */
-const silenceMsMax = 15 * second
-const connectMsMax = 3 * second
+/** A node that has sent a call nothing for this long is probed, and has as long again to answer. */
+const silenceMs = 5 * second
 const backoffMsMax = 500
 
 export interface SendOptions {
@@ -20,7 +19,6 @@ export interface SendOptions {
   readonly effect?: 'none' | 'idempotent' | 'once'
   /** Called when an attempt may have taken effect. */
   readonly onDoubt?: () => void
-  readonly silenceMs?: number
   readonly signal?: AbortSignal | undefined
 }
 
@@ -79,7 +77,7 @@ export class Channel {
   async *stream<Request, Response>(
     method: Method<Request, Response>,
     request: () => Init<Request>,
-    { effect = 'none', onDoubt, silenceMs = silenceMsMax, signal }: SendOptions,
+    { effect = 'none', onDoubt, signal }: SendOptions,
   ): AsyncGenerator<Response> {
     let [deadlineMs, failures, isInDoubt] = [clock.monotonic() + this.#timeoutMs, 0, false]
     while (!signal?.aborted) {
@@ -89,7 +87,7 @@ export class Channel {
         connection = await this.#connection()
         this.#count(connection, 1)
         stream = connection.stream(method, signal)
-        for await (const response of responsesOf(connection, stream, request(), silenceMs)) {
+        for await (const response of responsesOf(connection, stream, request())) {
           if (signal?.aborted) return
           yield response
           ;[deadlineMs, failures] = [Number.POSITIVE_INFINITY, 0]
@@ -128,12 +126,7 @@ export class Channel {
   async #connect(url: string): Promise<GrpcClient> {
     const { username, password, tls } = this.#options
     const connection = new GrpcClient(url, tls as ConstructorParameters<typeof GrpcClient>[1])
-    const timer = clock.after(connectMsMax, () => connection.close(), awaited)
-    const failure = await connection.call(healthCheck, {}).then(
-      () => undefined,
-      (error: GrpcError) => (error.status === status.unimplemented ? undefined : error),
-    )
-    timer.cancel()
+    const failure = await probe(connection)
     if (failure !== undefined || this.#isClosed) {
       connection.close()
       this.#connecting = undefined
@@ -155,18 +148,35 @@ export class Channel {
   }
 }
 
-/** Sends the request, and closes the connection if the node stays silent while a response is awaited. */
+/** Resolves to the failure unless the node answers. A node that does not answer in time loses its connection. */
+async function probe(connection: GrpcClient): Promise<GrpcError | undefined> {
+  const timer = clock.after(silenceMs, () => connection.close(), awaited)
+  const failure = await connection.call(healthCheck, {}).then(
+    () => undefined,
+    (error: GrpcError) => (error.status === status.unimplemented ? undefined : error),
+  )
+  timer.cancel()
+  return failure
+}
+
+/** Sends the request, and probes the node while a response is awaited. A quiet stream or a long call is no failure. */
 async function* responsesOf<Request, Response>(
   connection: GrpcClient,
   stream: ClientStream<Request, Response>,
   request: Init<Request>,
-  silenceMs: number,
 ): AsyncGenerator<Response> {
   stream.send(request)
   stream.end()
   for (;;) {
-    const timer = clock.after(silenceMs, () => connection.close())
-    const { done, value } = await stream.responses.next().finally(() => timer.cancel())
+    let timer: Timer | undefined
+    const watch = (): void => {
+      timer = clock.after(silenceMs, () => void probe(connection).then((failure) => failure ?? (timer && watch())))
+    }
+    watch()
+    const { done, value } = await stream.responses.next().finally(() => {
+      timer?.cancel()
+      timer = undefined
+    })
     if (done) return
     yield value
   }

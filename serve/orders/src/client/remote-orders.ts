@@ -33,7 +33,6 @@ import { ordersMethods as methods } from '../messages.ts'
 import { Channel, type SendOptions } from './channel.ts'
 import { commandOf, eventOf, present, requestOf, resultOf } from './wire.ts'
 
-const archiveMsMax = 3_600_000
 const idempotent = { effect: 'idempotent' } as const
 
 export async function connectOrders(
@@ -114,7 +113,7 @@ function remoteOrders(calls: Calls): RemoteOrders {
     async *events(query, options) {
       for await (const page of calls.pages(query, options)) yield* page.events
     },
-    archiveNow: async () => void (await calls.send(methods.archiveNow, {}, { silenceMs: archiveMsMax })),
+    archiveNow: async () => void (await calls.send(methods.archiveNow, {})),
     close: () => calls.close(),
     [Symbol.asyncDispose]: () => calls.close(),
   }
