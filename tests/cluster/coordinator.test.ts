@@ -2,13 +2,15 @@
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { test } from 'node:test'
-import { Random } from '@orbitkv/base'
+import { MiB, Random } from '@orbitkv/base'
 import { type Coordinator, connectEtcd, type Entry } from '@orbitkv/coordination'
 import { realClock } from '@orbitkv/runtime'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { SimulatedCoordinator } from '@orbitkv/simulation'
-import { temporaryFolder } from '../support/files.ts'
+import { root, temporaryFolder } from '../support/files.ts'
 import { freePort } from '../support/ports.ts'
 import { eventually, waitMsMax } from '../support/wait.ts'
 import { missingEtcd, startEtcd } from './harness.ts'
@@ -110,4 +112,35 @@ test('a read of a sole etcd member is repeated after a timeout', { skip: missing
   t.after(() => coordinator.close())
   assert.deepEqual((await coordinator.list()).entries, [])
   assert.equal(timers, 2)
+})
+
+test('a full etcd refuses even a swap that cannot match, until the steps of the manual free it', {
+  skip: missingEtcd,
+}, async (t) => {
+  const { members, urls } = await startEtcd(temporaryFolder(t).path, { args: [`--quota-backend-bytes=${2 * MiB}`] })
+  t.after(() => members[0].kill())
+  const coordinator = await connectEtcd({ endpoints: urls, name: 'test', clock: realClock })
+  t.after(() => coordinator.close())
+  const testWrite = () => coordinator.swap({ key: 'test/write', expected: 'never stored', value: '{}' })
+  const { revision } = await coordinator.list()
+  assert.equal(await testWrite(), undefined)
+  assert.deepEqual(await coordinator.list(), { entries: [], revision })
+
+  const lease = await coordinator.grant(600_000)
+  const fill = async (): Promise<void> => {
+    for (let count = 0, expected: string | undefined; count < 1000; count++) {
+      const value = String(count).padEnd(100_000)
+      await coordinator.swap({ key: 'large', expected, value })
+      expected = value
+    }
+  }
+  await assert.rejects(fill(), /database space exceeded/)
+  await assert.rejects(testWrite(), /database space exceeded/)
+  assert.equal(await coordinator.renew(lease), true)
+
+  const [steps] = readFileSync(join(root, 'docs/cluster.md'), 'utf8').match(/^etcdctl compact[^`]*/m)!
+  const env = { ...process.env, ETCDCTL_ENDPOINTS: urls[0], ETCDCTL_COMMAND_TIMEOUT: '60s' }
+  execFileSync('sh', ['-ec', steps], { env, stdio: 'pipe' })
+  assert.equal(await testWrite(), undefined)
+  assert.ok(await coordinator.swap({ key: 'small', expected: undefined, value: '1' }))
 })

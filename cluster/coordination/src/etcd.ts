@@ -26,6 +26,10 @@ const readAttemptsMin = 2
 const quotaError = 'database space exceeded'
 const accessErrors = /authentication failed|permission denied|user name is empty|authentication is not enabled/
 
+type HostPolicy = ReturnType<NonNullable<NonNullable<IOptions['faultHandling']>['host']>>
+/** The library's breaker would hide why a write was refused, and then fail the reads that still work. */
+const noCircuitBreaker = { execute: async (run: () => unknown) => run() } as unknown as HostPolicy
+
 export async function connectEtcd(options: EtcdOptions): Promise<Coordinator> {
   const { Etcd3 } = await import('etcd3')
   const { clock, auth, tls } = options
@@ -34,6 +38,7 @@ export async function connectEtcd(options: EtcdOptions): Promise<Coordinator> {
       hosts,
       ...(auth && { auth }),
       ...(tls && { credentials: tls }),
+      faultHandling: { host: () => noCircuitBreaker },
       grpcOptions: { 'grpc.use_local_subchannel_pool': 1, 'grpc.enable_http_proxy': 0 },
       defaultCallOptions: ({ isStream }) => (isStream ? {} : { deadline: clock.now() + callTimeoutMs }),
     })
