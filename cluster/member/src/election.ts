@@ -36,7 +36,7 @@ const graceTicks = electionTicks / 2
 export interface Poll {
   /** Of those that answered in time. */
   readonly statuses: readonly ReplicaStatus[]
-  /** The leader of the record refuses connections, or says that it does not lead. */
+  /** The leader of the record refuses connections, or neither leads nor is about to. */
   readonly isLeaderGone: boolean
 }
 
@@ -54,7 +54,7 @@ export async function pollVoters(
     try {
       const status = await client.replicasOf(shard)(node, 'status')
       statuses.push(status)
-      isLeaderGone ||= node === leader && !status.hasLeader
+      isLeaderGone ||= node === leader && !status.hasLeader && !status.isCandidate
     } catch (error) {
       isLeaderGone ||= node === leader && hasCode((error as Error).cause, 'network.refused')
     }

@@ -280,7 +280,7 @@ export class ClusterNode implements Locator {
     // The lease expires by itself otherwise.
     await this.#membership.leave({ isClean: false }).catch(() => {})
     await this.client.close()
-    this.health.close()
+    await this.health.close()
     await this.#membership.close().catch(() => {})
     await Promise.all(Array.from(this.#supervisors.values(), (supervisor) => supervisor.close()))
   }

@@ -76,6 +76,7 @@ export class Supervisor implements ShardScope {
   /** Whether this process has known a leader of the shard. */
   #hasHadLeader = false
   #election = ''
+  #winner: string | undefined
   #leaderlessTicks = 0
   #leaderlessEpochs = 0
   #preferredReadyTicks = 0
@@ -169,6 +170,9 @@ export class Supervisor implements ShardScope {
       this.#leaderlessTicks = 0
       this.#leaderlessEpochs++
     }
+    // The winner of a slow election needs time to make itself heard.
+    if (record.leader !== this.#winner) this.#leaderlessTicks = 0
+    this.#winner = record.leader
     if (this.replica.activeLeader === undefined || this.replica.epoch !== record.epoch) this.#leaderlessTicks++
     else this.#leaderlessTicks = this.#leaderlessEpochs = 0
     this.#hasHadLeader ||= this.replica.activeLeader !== undefined

@@ -15,6 +15,8 @@ export interface ReplicaStatus {
   readonly revision: number
   /** Whether it leads, or has just heard from a leader, in the epoch of its fence. */
   readonly hasLeader: boolean
+  /** It has entered the epoch of its fence, and may yet be told to lead it. */
+  readonly isCandidate?: boolean | undefined
   readonly isDiskFull?: boolean | undefined
   /** The nodes that its worker has failed to call for some time. Only older nodes read it here. */
   readonly unreachable?: readonly string[] | undefined

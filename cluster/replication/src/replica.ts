@@ -265,6 +265,7 @@ export class Replica implements ReplicaProtocol {
       head: this.#head(),
       revision: this.#damaged?.revision ?? this.store.publishedRevision,
       hasLeader: this.activeLeader !== undefined,
+      isCandidate: this.#candidacy !== undefined,
       isDiskFull: this.#store?.log.isDiskFull,
       unreachable: this.#context.unreachable?.(),
       followers: this.#leader?.followers,

@@ -24,6 +24,8 @@ export interface DiskHealthOptions {
 export class DiskHealth {
   readonly #options: DiskHealthOptions
   #isSlow = false
+  /** The start of the test during which the disk was last found to hang. It hangs until that test ends. */
+  #hungTestAtMs: number | undefined
 
   constructor(options: DiskHealthOptions) {
     this.#options = options
@@ -48,7 +50,8 @@ export class DiskHealth {
       return { ...own, standing: doMostSync(recentMs, electionTimeoutMs) ? 'stopped' : 'suspect' }
     const isOvertaken =
       pendingMs >= electionTimeoutMs && doMostSync(test.startedAtMs + slowMsMin, pendingMs / slowFactor)
-    if (isOvertaken || holdsUpCommits) {
+    if (isOvertaken || holdsUpCommits) this.#hungTestAtMs = test.startedAtMs
+    if (holdsUpCommits || (this.#hungTestAtMs === test.startedAtMs && pendingMs > 0)) {
       const text = `its disk hangs: a sync has been pending for ${formatDuration(Math.max(pendingMs, electionTimeoutMs))}`
       return { kind: 'disk-hung', text, standing: 'stopped' }
     }

@@ -49,11 +49,9 @@ export class DiskTest {
       })
   }
 
-  /** Does not wait for a running test, which may never end. */
-  close(): void {
-    this.#timer?.cancel()
-    if (this.#running === undefined) this.#closeFile()
-    else void this.#running.then(() => this.#closeFile())
+  async close(): Promise<void> {
+    await this.#running
+    this.#closeFile()
   }
 
   async #run(): Promise<void> {

@@ -57,7 +57,7 @@ const startEvents: Partial<Record<NodeProblem['kind'], string>> = {
 export class NodeHealth {
   /** As of the last tick. */
   verdict: Verdict = { standing: 'sound', reason: undefined, problems: [] }
-  /** The node has been stopped for `replaceAfterMs`, and has not been sound since. Its replicas are to be replaced. */
+  /** The node has been stopped for `replaceAfterMs` since it was last sound. Its replicas are to be replaced. */
   isLost = false
   readonly links: LinkProbes
   readonly coordinatorTest: CoordinatorTest
@@ -110,9 +110,9 @@ export class NodeHealth {
     const before = this.verdict
     this.verdict = this.#combine(findings)
     const { standing } = this.verdict
-    this.#stoppedTicks = standing === 'stopped' ? this.#stoppedTicks + 1 : 0
-    const isOverdue = (this.#stoppedTicks * electionTimeoutMs) / electionTicks > replaceAfterMs
-    this.isLost = isOverdue || (this.isLost && standing !== 'sound')
+    if (standing === 'sound') this.#stoppedTicks = 0
+    else if (standing === 'stopped') this.#stoppedTicks++
+    this.isLost = (this.#stoppedTicks * electionTimeoutMs) / electionTicks > replaceAfterMs
     if (this.#sources.workers.index === 0) this.#reportChanges(before.problems)
   }
 
@@ -121,8 +121,8 @@ export class NodeHealth {
     this.#hasLostQuorum = true
   }
 
-  close(): void {
-    this.#diskTest.close()
+  close(): Promise<void> {
+    return this.#diskTest.close()
   }
 
   /** What this worker finds now. */
