@@ -1,4 +1,4 @@
-/** Real write errors, on ext4 over a loop device. Its writes fail while the backing file is immutable. */
+/** Failed syncs on real files. The writes of ext4 over a loop device fail while the backing file is immutable. */
 
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
@@ -6,8 +6,10 @@ import { randomBytes } from 'node:crypto'
 import { mkdirSync } from 'node:fs'
 import { test } from 'node:test'
 import { KiB } from '@orbitkv/base'
+import { TableBatch } from '@orbitkv/engine'
+import { diskErrors, realClock, realDisk } from '@orbitkv/runtime'
 import { open, type Store } from 'orbitkv'
-import { newDirectory, tableBackends } from './backends.ts'
+import { newDirectory, tableBackends, tables } from './backends.ts'
 
 const run = (program: string, ...args: string[]): void => void execFileSync(program, args)
 
@@ -58,3 +60,35 @@ for (const backend of ['mmap', ...tableBackends] as const) {
     for (const [key, value] of Object.entries(values)) assert.deepEqual(Buffer.from(third.get(key)!), value, key)
   })
 }
+
+test('btree: a blocking sync sees an error that a running sync has already taken', async () => {
+  // Linux reports each error once to every open file.
+  let errors = 0
+  const disk = realDisk()
+  const openFile = disk.open.bind(disk)
+  disk.open = (path, mode) => {
+    const file = openFile(path, mode)
+    if (!path.endsWith('data.mdb')) return file
+    let errorsSeen = errors
+    const trySync = (): boolean => {
+      if (errorsSeen === errors) return true
+      errorsSeen = errors
+      throw diskErrors.failed({ operation: 'sync', path, reason: 'EIO' })
+    }
+    return Object.assign(file, { trySync, sync: async () => void trySync() })
+  }
+  const directory = newDirectory()
+  mkdirSync(directory)
+  const table = await tables.btree({ disk, directory, clock: realClock })
+  const batch = new TableBatch()
+  for (let key = 0; key < 4096; key++) batch.put(Buffer.from(`key-${key}`), Buffer.from('v'))
+  errors++
+  // The first write starts a flush. The writer never yields, so a later one must flush by blocking.
+  assert.throws(
+    () => {
+      for (let count = 0; count < 10; count++) table.write(batch)
+    },
+    { code: 'engine.poisoned' },
+  )
+  await table.close()
+})

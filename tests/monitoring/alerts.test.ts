@@ -8,9 +8,8 @@ import { test } from 'node:test'
 import { parse } from 'yaml'
 import { root, temporaryFolder } from '../support/files.ts'
 import { startServer } from '../support/orbit.ts'
+import { noPromtool, rulesFile } from './prometheus.ts'
 
-const rulesFile = join(root, 'deploy/helm/orbitkv/files/alerts.yml')
-const noPromtool = spawnSync('promtool', ['--version']).status !== 0 && 'promtool is not installed (Debian: prometheus)'
 const alerts: { alert: string; labels: object }[] = parse(readFileSync(rulesFile, 'utf8'))
   .groups.flatMap(({ rules }: { rules: object[] }) => rules)
   .filter((rule: object) => 'alert' in rule)
@@ -32,7 +31,7 @@ const cases: [string, string, object, (value: number) => Record<string, string>,
   ['StoreDamaged', 'a has damaged or missing data', node, (v) => ({ 'orbit_store_damaged{}': steady(v) }), 1, 0],
   [
     'WriteLatencyHigh',
-    'p95 write latency on a is 380ms',
+    'Writes on a take 380ms',
     node,
     (v) => histogram('orbit_write_duration_seconds', '', v),
     0.4,
@@ -40,7 +39,7 @@ const cases: [string, string, object, (value: number) => Record<string, string>,
   ],
   [
     'WriteLatencyHigh',
-    'p95 write latency on a is 380ms',
+    'Writes on a take 380ms',
     node,
     (v) => histogram('orbit_http_request_duration_seconds', 'route="put",', v),
     0.4,
@@ -122,6 +121,23 @@ const cases: [string, string, object, (value: number) => Record<string, string>,
     0,
   ],
   [
+    'DiskFailing',
+    'a can store nothing: disk-hung',
+    { ...node, kind: 'disk-hung' },
+    (v) => ({ 'orbit_node_problem{kind="disk-hung"}': steady(v) }),
+    1,
+    0,
+  ],
+  [
+    'QuotaHigh',
+    'A store on a uses 51% of its quota',
+    node,
+    (v) => ({ 'orbit_storage_quota_used_ratio{}': steady(v) }),
+    0.51,
+    0.49,
+  ],
+  ['WriteLatencyHigh', 'Writes on a take 3s', node, (v) => ({ 'orbit_durable_lag_seconds{}': steady(v) }), 3, 0.1],
+  [
     'ShardTimeAhead',
     'The time of shard 0 is 8h 0m 0s ahead',
     { shard: '0' },
@@ -194,9 +210,13 @@ test('alerts fire beyond the thresholds that a server is configured with', { ski
   assert.equal(status, 0, `${stdout}${stderr}`)
 })
 
-test('every alert has a test and a runbook entry', () => {
+test('every alert has a case here, a test that causes it, and a runbook entry', () => {
   const names = alerts.map(({ alert }) => alert).sort()
   const runbook = readFileSync(join(root, 'docs/operating/runbook.md'), 'utf8')
   assert.deepEqual([...new Set(cases.map(([name]) => `Orbit${name}`))].sort(), names)
+  const causing = ['server-problems.test.ts', 'cluster-problems.ts'].map((name) =>
+    readFileSync(join(import.meta.dirname, name), 'utf8'),
+  )
+  assert.deepEqual([...new Set(causing.join('').match(/(?<=')Orbit\w+/g))].sort(), names)
   assert.deepEqual(runbook.match(/(?<=^## )Orbit\w+/gm)?.sort(), names)
 })

@@ -58,6 +58,7 @@ etcd:
   image: quay.io/coreos/etcd:v3.5.21
   # Fixed at installation.
   members: 3
+  # At least 2Gi: etcd's quota is 1 GiB, and its log needs room too. It compacts its history every hour.
   size: 2Gi
   storageClass: ""
   resources:

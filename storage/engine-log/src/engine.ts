@@ -298,6 +298,7 @@ export class LogEngine extends LogState implements Engine {
         oldestRevision: this.oldestRevision,
         syncs: this.#log.syncs,
         reclaimableBytes: this.#maintenance.garbageBytes,
+        ...this.#log.space.stats(),
         ...this.#indexCap.stats(),
         ...orderedStats(this.index),
         ...this.#maintenance.stats(),

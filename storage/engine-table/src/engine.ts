@@ -389,6 +389,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         syncs: this.#log.syncs,
         compactions: this.#maintenance.reclaims + Number(table.details.compactions ?? 0),
         reclaimableBytes: this.reclaimableBytes,
+        ...this.#log.space.stats(table.diskBytes),
         tableBytes: table.diskBytes,
         tablePosition: stored.meta.position,
         overlayChanges: overlay.queue.length,

@@ -63,6 +63,18 @@ export class LogSpace {
     return diskBudget(availableBytes, this.#log.inOrder(), this.#options.config)
   }
 
+  /** Whether puts have no room for another segment. */
+  get isDiskFull(): boolean {
+    const { diskFreeBytes, segmentBytes } = this.budget()
+    return diskFreeBytes < segmentBytes
+  }
+
+  /** `stateBytes` is the size of a backend's own files. `quotaUsed` is a share, and 0 if there is no quota. */
+  stats(stateBytes = 0): { diskFull: boolean; quotaUsed: number } {
+    const quotaBytes = this.#options.config.storedBytesMax || Number.POSITIVE_INFINITY
+    return { diskFull: this.isDiskFull, quotaUsed: (this.#log.storedBytes + stateBytes) / quotaBytes }
+  }
+
   /** Throws if `bytes` exceeds the free space or the quota. Preallocated space is used without this check. */
   assertFits(bytes: number, diskFreeBytes: number): void {
     if (bytes > diskFreeBytes) throw engineErrors.full({ path: this.#options.directory })

@@ -2,7 +2,7 @@
 
 import { hasStore, lockPath } from '@orbitkv/log/layout'
 import { dealShards } from '@orbitkv/routing'
-import { makeDurableDirectory, realDisk } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
 import { nodeErrors } from '../directory/cluster-errors.ts'
 import {
@@ -24,15 +24,14 @@ export interface DataDirectory {
 /** The layout of an unsharded server. It takes no lock, because the store locks its own directory. */
 export const singleStore: DataDirectory = unlocked({ kind: 'single', shardsByWorker: [[0]], nodeId: '' })
 
-export async function openDataDirectory({ config, clock }: NodeOptions): Promise<DataDirectory> {
+export async function openDataDirectory({ config, clock }: NodeOptions, disk: Disk): Promise<DataDirectory> {
   const path = config.get('persistence.mmap.data_dir')
-  if (config.get('cluster.coordinator') !== '') return openNodeDirectory(path, config.get('server.workers'))
+  if (config.get('cluster.coordinator') !== '') return openNodeDirectory(disk, path, config.get('server.workers'))
   const wanted = { workers: config.get('server.workers'), shards: config.get('server.shards'), now: clock.now() }
   const wantsShards = wanted.workers > 1 || wanted.shards > 1
   if (config.get('persistence.backend') === 'memory') {
     return wantsShards ? unlocked(shardedLayout(shardsInMemory(wanted), wanted.workers)) : singleStore
   }
-  const disk = realDisk()
   assertNotClusterNode(path)
   if (!wantsShards && !hasShards(disk, path)) return singleStore
   const folder = await openShardFolder(disk, path, wanted)
@@ -47,8 +46,7 @@ export async function openDataDirectory({ config, clock }: NodeOptions): Promise
  * Creates and locks a cluster node's directory. Throws `disk.locked` if it is in use, including by a standalone server
  * whose stores would become the cluster's initial data.
  */
-async function openNodeDirectory(root: string, workerCount: number): Promise<DataDirectory> {
-  const disk = realDisk()
+async function openNodeDirectory(disk: Disk, root: string, workerCount: number): Promise<DataDirectory> {
   if ((await import('@orbitkv/backup')).isBeingRestored(disk, root)) throw nodeErrors.restore_unfinished({ path: root })
   if (hasShards(disk, root) || hasStore(disk, root)) disk.lock(lockPath(root)).release()
   await makeDurableDirectory(disk, clusterPath(root))

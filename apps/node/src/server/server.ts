@@ -7,13 +7,20 @@
  */
 
 import { type Family, type MachineResources, type MetricsPage, mergeFamilies } from '@orbitkv/metrics'
-import { DiskMonitor } from '@orbitkv/runtime'
+import { DiskMonitor, diskProblem } from '@orbitkv/runtime'
 import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
 import { loadComponents } from './components/index.ts'
 import type { DataDirectory } from './data-directory.ts'
 import { machineResources, startNodeMetrics } from './metrics.ts'
+import { logProblems } from './monitoring/problems.ts'
 import { spawnWorker } from './workers/spawn.ts'
-import { LocalWorker, type WorkerControl, type WorkerOptions, type WorkerReport } from './workers/worker.ts'
+import {
+  LocalWorker,
+  type WorkerControl,
+  type WorkerOptions,
+  type WorkerReport,
+  type WorkerSetup,
+} from './workers/worker.ts'
 
 export interface Server {
   readonly layout: Layout
@@ -29,8 +36,18 @@ export interface Server {
   stop(): Promise<void>
 }
 
-/** Starts the workers and their listeners. The server releases `directory` when it stops or fails to start. */
-export async function startServer(options: NodeOptions, directory: DataDirectory): Promise<Server> {
+/**
+ * Starts the workers and their listeners. The server releases `directory` when it stops or fails to start. `diskMonitor`
+ * must have been created for at least as many workers as the directory's layout has.
+ */
+export async function startServer(
+  options: NodeOptions,
+  directory: DataDirectory,
+  diskMonitor: DiskMonitor = new DiskMonitor({
+    clock: options.clock,
+    workerCount: directory.layout.shardsByWorker.length,
+  }),
+): Promise<Server> {
   const { config, logger } = options
   const { layout } = directory
   let fail: (error: Error) => void
@@ -39,7 +56,13 @@ export async function startServer(options: NodeOptions, directory: DataDirectory
   })
   let workers: WorkerControl[] = []
   let metrics: MetricsPage | undefined
+  // This thread logs for the disk, because a hung disk may block the workers.
+  const diskLog =
+    layout.kind === 'cluster'
+      ? undefined
+      : logProblems(options, () => [diskProblem(diskMonitor.progress()) ?? []].flat())
   const stop = async (): Promise<void> => {
+    diskLog?.cancel()
     await metrics?.close()
     await onAll(workers, (worker) => worker.stop()).finally(() => directory.release())
   }
@@ -59,7 +82,7 @@ export async function startServer(options: NodeOptions, directory: DataDirectory
       fail: (error) => fail(error),
       nodeMetrics: () => collect(machineResources(folder)),
     }
-    workers = createWorkers(workerOptions, layout, await loadComponents(config))
+    workers = createWorkers(workerOptions, { layout, diskMemory: diskMonitor.memory }, await loadComponents(config))
     await onAll(workers, (worker) => worker.start().catch(failedStart))
     starting.signal.throwIfAborted()
     await directory.markCreated()
@@ -84,10 +107,13 @@ export async function startServer(options: NodeOptions, directory: DataDirectory
   }
 }
 
-function createWorkers(options: WorkerOptions, layout: Layout, modules: readonly ComponentModule[]): WorkerControl[] {
+function createWorkers(
+  options: WorkerOptions,
+  { layout, diskMemory }: Pick<WorkerSetup, 'layout' | 'diskMemory'>,
+  modules: readonly ComponentModule[],
+): WorkerControl[] {
   const workerCount = layout.shardsByWorker.length
   const sharesByModule = modules.map((module) => module.share?.(workerCount))
-  const diskMemory = new DiskMonitor({ clock: options.clock, workerCount }).memory
   const bytesDone: number[] = []
   const bytesTotal: number[] = []
   return layout.shardsByWorker.map((_, index) => {

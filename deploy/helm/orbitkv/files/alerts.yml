@@ -54,12 +54,31 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has damaged or missing data"
+      - alert: OrbitDiskFailing
+        expr: orbit_node_problem{kind=~"disk-hung|disk-failed"} > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} can store nothing: {{ $labels.kind }}"
+      # Nodes that have not been upgraded yet export only the second name.
+      - alert: OrbitNodeProblem
+        expr: |
+          orbit_node_problem{kind!~"disk-hung|disk-failed"} > 0 or orbit_cluster_node_problem{kind!~"disk-hung|disk-failed"} > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
+      # The percentile covers only writes that have completed, and is NaN if none has. The other terms cover those that wait.
       - alert: OrbitWriteLatencyHigh
-        expr: instance:orbit_write_latency_seconds:p95 > ignoring (signal) orbit_alert_threshold{signal="write_latency_p95"}
+        expr: |
+          instance:orbit_write_latency_seconds:p95 > ignoring (signal) orbit_alert_threshold{signal="write_latency_p95"}
+          or orbit_durable_lag_seconds > ignoring (signal) orbit_alert_threshold{signal="write_latency_p95"}
+          or (orbit_disk_sync_pending_seconds > ignoring (signal) orbit_alert_threshold{signal="write_latency_p95"}
+            unless instance:orbit_write_latency_seconds:p95 >= 0)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "p95 write latency on {{ $labels.instance }} is {{ humanizeDuration $value }}"
+          summary: "Writes on {{ $labels.instance }} take {{ humanizeDuration $value }}"
       - alert: OrbitReadLatencyHigh
         expr: instance:orbit_read_latency_seconds:p95 > ignoring (signal) orbit_alert_threshold{signal="read_latency_p95"}
         for: 5m
@@ -86,6 +105,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses {{ humanizePercentage $value }} of its disk"
+      - alert: OrbitQuotaHigh
+        expr: orbit_storage_quota_used_ratio > ignoring (signal) orbit_alert_threshold{signal="disk_usage"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A store on {{ $labels.instance }} uses {{ humanizePercentage $value }} of its quota"
 
   - name: orbitkv.cluster
     rules:
@@ -108,12 +133,6 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot reach etcd"
-      - alert: OrbitNodeProblem
-        expr: orbit_cluster_node_problem > 0
-        for: 1m
-        labels: { severity: warning }
-        annotations:
-          summary: "{{ $labels.instance }} reports {{ $labels.kind }}"
       - alert: OrbitShardTimeAhead
         expr: max by (namespace, job, shard) (orbit_shard_time_ahead_seconds) > 300
         for: 5m

@@ -16,6 +16,7 @@
   "initial-advertise-peer-urls" (printf "%s:2380" $own)
   "initial-cluster" (join "," $members)
   "enable-grpc-gateway" true
+  "quota-backend-bytes" 1073741824
   "auto-compaction-mode" "periodic"
   "auto-compaction-retention" "1h" -}}
 apiVersion: v1

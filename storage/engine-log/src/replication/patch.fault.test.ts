@@ -197,3 +197,13 @@ test('the end of a log is certain only if nothing suggests that it continued', a
   assert.equal(survey(disk, '/a').isEndCertain, false, 'the durable watermark is beyond it')
   assert.equal(survey(disk, '/missing').isEndCertain, false)
 })
+
+test('a patch whose sync fails is made again, although the page cache would keep it', async () => {
+  const { disk, segments, patch, expectIntact } = await twoReplicas()
+  disk.flipBit(segments('/a')[0], 5000, 1)
+  disk.fail({ operation: 'sync', error: 'failed' })
+  await assert.rejects(patch('/a', '/b'), { code: 'disk.failed' })
+  await patch('/a', '/b')
+  disk.crash({ mode: 'drop-all' })
+  await expectIntact('/a', 'after the second patch')
+})

@@ -60,8 +60,7 @@ export class Shipping implements LogReplication {
   }
 
   get isDiskFull(): boolean {
-    const { diskFreeBytes, segmentBytes } = this.#options.log.space.budget()
-    return diskFreeBytes < segmentBytes
+    return this.#options.log.space.isDiskFull
   }
 
   epochs(): readonly EpochStart[] {

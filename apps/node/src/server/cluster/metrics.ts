@@ -5,6 +5,7 @@
 
 import { type ClusterNode, problemKinds, shardStatus } from '@orbitkv/cluster'
 import type { Family, Sample } from '@orbitkv/metrics'
+import { problemFamily } from '../monitoring/problems.ts'
 
 export function clusterMetrics(node: ClusterNode): Family[] {
   const { replicas, elections, hasCoordinator } = node.describe()
@@ -18,6 +19,7 @@ export function clusterMetrics(node: ClusterNode): Family[] {
   )
   const leaderless = node.leaderlessShards()
   const condition = node.condition()
+  const problems = problemFamily(problemKinds, condition.problems)
   const up = nodes.filter(({ live }) => live).length
   return [
     ofNode('cluster_nodes', 'Nodes of the cluster by state.', [
@@ -35,14 +37,8 @@ export function clusterMetrics(node: ClusterNode): Family[] {
     ofNode('cluster_leaderless_shards', 'Shards whose leader is unknown to this node or unresponsive.', [
       { value: leaderless.length },
     ]),
-    ofNode(
-      'cluster_node_problem',
-      'Whether this node has a problem of this kind.',
-      problemKinds.map((kind) => ({
-        labels: { kind },
-        value: Number(condition.problems.some((problem) => problem.kind === kind)),
-      })),
-    ),
+    problems,
+    { ...problems, name: 'orbit_cluster_node_problem', help: 'The former name of orbit_node_problem.' },
     gauge(
       'shard_time_ahead_seconds',
       "How far the time of a shard led by this node is ahead of the cluster's; 0 within the allowed clock offset.",

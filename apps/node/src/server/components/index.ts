@@ -8,6 +8,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     config.get('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
     import('./store-warnings.ts'),
     import('./verify.ts'),
+    import('../monitoring/problems.ts'),
     import('../monitoring/thresholds.ts'),
     config.get('backup.target') !== '' && import('./backup.ts'),
     (config.get('data_tiering.cold_bucket') || config.get('data_tiering.warm_directory')) !== '' &&

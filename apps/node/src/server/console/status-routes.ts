@@ -6,6 +6,7 @@ import type { Family } from '@orbitkv/metrics'
 import * as v from 'valibot'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
+import { nodeProblems, type Problem } from '../monitoring/problems.ts'
 import { type Activity, activityOf, activitySchema, latencyBounds } from './activity.ts'
 import { onEveryNode, sortedNodes } from './every-node.ts'
 
@@ -18,6 +19,8 @@ interface Report {
   readonly shards: readonly ShardStatus[]
   /** The node's own report of its condition. Absent outside a cluster, and for nodes that run release 0.1.0. */
   readonly condition?: NodeCondition | undefined
+  /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
+  readonly problems?: Problem[]
 }
 
 const number = v.number()
@@ -67,13 +70,15 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
   const node = clusterOf(worker)
   const askAll = onEveryNode(worker, 'status-report', async (): Promise<Report> => {
     const families = await info.metrics()
+    const condition = await node?.nodeCondition()
     return {
       activity: activityOf(families, worker.clock.now()),
       hasFailed: families.some(
         ({ name, samples }) => /^orbit_store_(failed|damaged)$/.test(name) && samples[0].value > 0,
       ),
       shards: node === undefined ? [] : await ledShards(node),
-      condition: await node?.nodeCondition(),
+      condition,
+      problems: nodeProblems(worker, families, condition?.problems ?? []),
     }
   })
   return route({
@@ -94,11 +99,12 @@ function statusRoute(worker: WorkerContext, info: NodeInfo): Route {
 type State = Omit<Status, 'version' | 'isCluster' | 'latencyBounds'>
 
 function standaloneState(reports: ReadonlyMap<string, Report>): State {
-  const [[id, { activity, hasFailed }]] = reports
+  const [[id, { activity, hasFailed, problems = [] }]] = reports
+  const isHung = problems.some(({ kind }) => kind === 'disk-hung')
   return {
     self: id,
-    health: hasFailed ? 'failed' : 'healthy',
-    nodes: [{ id, state: 'up', zone: '', activity }],
+    health: hasFailed || isHung ? 'failed' : problems.length > 0 ? 'degraded' : 'healthy',
+    nodes: [{ id, state: 'up', zone: '', activity, problems }],
     shards: [],
   }
 }
@@ -138,7 +144,7 @@ async function clusterState(node: ClusterNode, info: NodeInfo, reports: Readonly
       state: stateOf(id, state === 'draining'),
       url: urls.get(id),
       activity: reports.get(id)?.activity,
-      problems: reports.get(id)?.condition?.problems.slice(),
+      problems: reports.get(id)?.problems ?? reports.get(id)?.condition?.problems.slice(),
     })),
     shards: shards.map((shard) => ({ ...shard, replicas: [...shard.replicas] })),
   }

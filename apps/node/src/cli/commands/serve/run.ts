@@ -1,7 +1,8 @@
 /** `orbit serve`: starts the server, prints its addresses, and shuts it down gracefully. */
 
 import { formatDuration } from '@orbitkv/base'
-import { realNetwork } from '@orbitkv/runtime'
+import { DiskMonitor, realDisk, realNetwork, type Timer } from '@orbitkv/runtime'
+import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory } from '../../../server/data-directory.ts'
 import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
@@ -10,6 +11,7 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { Progress } from '../../terminal/progress.ts'
 import { announce } from './announce.ts'
+import { killIfDiskHangs } from './hung-stop.ts'
 
 export async function serve(context: Context): Promise<number> {
   const { config, clock, env, interrupts, notes } = context
@@ -29,7 +31,28 @@ export async function serve(context: Context): Promise<number> {
     signal: interrupts.signal,
     recovering: recoveryProgress(context),
   }
-  const server = await startServer(options, await openDataDirectory(options))
+  const diskMonitor = new DiskMonitor({ clock, workerCount: config.get('server.workers') })
+  let deadline: Timer | undefined
+  const beginStop = (): void => {
+    deadline ??= killIfDiskHangs(options, diskMonitor)
+  }
+  void untilStopped(context).then(beginStop)
+  try {
+    return await run(context, options, { diskMonitor, beginStop })
+  } finally {
+    deadline?.cancel()
+  }
+}
+
+async function run(
+  context: Context,
+  options: NodeOptions,
+  { diskMonitor, beginStop }: { diskMonitor: DiskMonitor; beginStop: () => void },
+): Promise<number> {
+  const { config, interrupts } = context
+  const { logger } = options
+  const disk = diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir'))
+  const server = await startServer(options, await openDataDirectory(options, disk), diskMonitor)
   await announce(context, server)
   logger.tell('info', 'ready', {
     url: server.listenersByWorker[0]?.redis?.url ?? '',
@@ -40,6 +63,7 @@ export async function serve(context: Context): Promise<number> {
   const failure = await Promise.race([untilStopped(context), server.failure])
   if (failure !== undefined) {
     logger.log('error', 'stopping after a fatal error', failure)
+    beginStop()
     await server.stop()
     throw failure
   }
