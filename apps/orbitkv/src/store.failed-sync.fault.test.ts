@@ -8,7 +8,7 @@ import { test } from 'node:test'
 import { KiB, OrbitError } from '@orbitkv/base'
 import { diskErrors } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { type OpenOptions, open, type Store } from './index.ts'
+import { type OpenOptions, open, repairStore, type Store } from './index.ts'
 import { entriesOf, read, smallSegments } from './store-suite.ts'
 
 const path = '/srv/data/store'
@@ -110,3 +110,21 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     assert.deepEqual(entriesOf(reopened), [['kept', 'v']])
   })
 }
+
+test('the watermarks of batches that a repair has moved do not hide a later failed sync', async () => {
+  const disk = new SimulatedDisk()
+  const options = { ...smallSegments, segmentBytes: 128 * KiB, checkpointBytes: 0, disk, clock: new SimulatedClock() }
+  const damaged = await open('/damaged', options)
+  for (const key of ['lost', 'kept']) await damaged.put(key, key === 'lost' ? 'v'.repeat(40 * KiB) : 'v')
+  await damaged.close()
+  disk.flipBit('/damaged/log-00/0000000001.log', 20 * KiB, 0)
+  await repairStore('/damaged', { disk, target: '/repaired' })
+
+  const repaired = await open('/repaired', options)
+  disk.fail({ operation: 'sync', error: 'failed' })
+  await assert.rejects(repaired.put('failed', valueOf(1)), { code: 'engine.poisoned' })
+  disk.kill()
+  const shown = entriesOf(await open('/repaired', options))
+  disk.crash({ mode: 'drop-all' })
+  assert.deepEqual([shown.length, entriesOf(await open('/repaired', options))], [2, shown])
+})

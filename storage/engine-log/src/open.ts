@@ -57,14 +57,14 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const steps = loadEngine({ ...loading, memory })
     // A replica shares the event loop with other shards, whose peers would declare a blocked node dead.
     const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2 }) : runAtOnce(steps)
-    const { engine, faults, gaps, cut, orphans, durable, isFromCheckpoint, opening } = loaded!
+    const { engine, faults, gaps, cut, orphans, unsynced, isFromCheckpoint, opening } = loaded!
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
       await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
       if (!isFromCheckpoint) await removeCheckpoint(disk, shard)
-      await log.start(cut, durable)
+      await log.start(cut, unsynced)
       await log.finish()
       if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
     }

@@ -156,7 +156,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   let lastPosition = tail?.position ?? base.position
   const recovering = { disk, log, storeId, tail, segmentBytes: config.segmentBytes, done: () => {} }
   const positionMax = inspect ? Number.POSITIVE_INFINITY : undefined
-  const { faults, gaps, cut, orphans, durable } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
+  const { faults, gaps, cut, orphans, unsynced } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
     lastPosition = head.position
     if (head.position <= meta.position) engine.recover(segment, head, true)
     else {
@@ -181,7 +181,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
     for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) disk.remove(orphan)
-    await log.start(cut, durable)
+    await log.start(cut, unsynced)
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)
 

@@ -27,6 +27,7 @@ export { findLogBase, findSegmentManifest, readWhole } from './recovery/find-seg
 export { type Gap, unboundedGap } from './recovery/gaps.ts'
 export { finishImport, type ImportOptions, importLogStore, prepareImport } from './recovery/import.ts'
 export { logFileBytes, recoverLog, recoverLogInSteps, type Tail } from './recovery/recovery.ts'
+export type { UnsyncedTail } from './recovery/rewrite-tail.ts'
 export type { Lost, RepairReport, Salvage } from './recovery/repair-report.ts'
 export { type RestoredState, type RestoreStoreOptions, restoreStore, storeFilePath } from './recovery/restore.ts'
 export { salvageLog } from './recovery/salvage-log.ts'

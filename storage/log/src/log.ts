@@ -19,7 +19,7 @@ import { retractDurableWatermark, writeDurableWatermark } from './durable-waterm
 import { segmentFileName } from './layout.ts'
 import { LogSpace } from './log-space.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
-import { rewriteTail } from './recovery/rewrite-tail.ts'
+import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
 import { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
@@ -229,12 +229,12 @@ export class Log {
 
   /**
    * Completes recovery: makes the batches that it found durable, truncates a torn tail, then continues in the newest segment
-   * if it can be appended to, or else in a new one. `durable` is how far earlier syncs are known to have reached.
+   * if it can be appended to, or else in a new one.
    */
-  async start(tornAt: LogAddress | undefined, durable: LogAddress): Promise<void> {
+  async start(tornAt: LogAddress | undefined, unsynced: UnsyncedTail): Promise<void> {
     this.space.reserveFile.take()
     this.#active = this.newestLog
-    rewriteTail(this, durable)
+    rewriteTail(this, unsynced)
     if (tornAt !== undefined) await this.cut(tornAt)
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {

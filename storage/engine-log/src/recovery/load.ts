@@ -15,6 +15,7 @@ import {
   type Steps,
   shardDirectoryOf,
   type Tail,
+  type UnsyncedTail,
   unboundedGap,
 } from '@orbitkv/log'
 import type { Clock, Disk, DiskLock } from '@orbitkv/runtime'
@@ -52,8 +53,7 @@ export interface Loaded {
   /** If a crash left the last writes incomplete, where they start. `orphans` are the segment files after that point. */
   readonly cut: LogAddress | undefined
   readonly orphans: readonly string[]
-  /** How far the log is known to have been synced. */
-  readonly durable: LogAddress
+  readonly unsynced: UnsyncedTail
   readonly isFromCheckpoint: boolean
   /** Describes how the store was opened, for checkpoint scheduling. Call it only after the log has been started. */
   readonly opening: () => Opening
@@ -93,7 +93,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   // Without a full point index, lookups use the ordered indexes, so inserts into them cannot be deferred.
   if (config.pointIndex) index.newKeys = new NewKeys(index, options.replica ? replicaKeysPerStep : undefined)
   const { segmentBytes } = config
-  const { cut, orphans, durable, ...recovered } = yield* recoverLogInSteps(
+  const { cut, orphans, unsynced, ...recovered } = yield* recoverLogInSteps(
     { disk, log, storeId, segmentBytes, done, tail: loaded?.tail, positionMax: reader?.positionMax },
     (segment, batch) => engine.recover(segment, batch),
   )
@@ -113,7 +113,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     problem: 'problem' in checkpoint ? checkpoint.problem : '',
     replayedBytes: log.storedBytes - (loaded?.coveredBytes ?? 0),
   })
-  return { engine, faults, gaps, cut, orphans, durable, isFromCheckpoint: loaded !== undefined, opening }
+  return { engine, faults, gaps, cut, orphans, unsynced, isFromCheckpoint: loaded !== undefined, opening }
 }
 
 function bytesToRead(disk: Disk, log: Log, tail: Tail | undefined): number {

@@ -23,6 +23,7 @@ import { segmentHeaderBytes } from '../segments/format.ts'
 import { type BatchHead, findBatch, newBatchHead, readBatchHead, skipZeros } from '../segments/scan.ts'
 import { decodeHeader, Segment } from '../segments/segment.ts'
 import { type Gap, LogFaults } from './gaps.ts'
+import type { UnsyncedTail } from './rewrite-tail.ts'
 import { runAtOnce, type Steps } from './steps.ts'
 
 export interface Recovered {
@@ -32,8 +33,7 @@ export interface Recovered {
   readonly cut: LogAddress | undefined
   /** Segment files after the truncation point, to be removed. */
   readonly orphans: readonly string[]
-  /** How far the log is known to have been synced. What follows may exist only in the page cache. */
-  readonly durable: LogAddress
+  readonly unsynced: UnsyncedTail
 }
 
 export interface RecoverOptions {
@@ -91,11 +91,14 @@ export function* recoverLogInSteps(
   const closedAt = readDurableWatermark(disk, log.directory)
   let durable = options.tail !== undefined && covers(options.tail, closedAt) ? options.tail : closedAt
   const visitAndTrack = (segment: Segment, batch: BatchHead): void => {
-    durable = laterWatermark(durable, batch)
+    // A repair moves batches without changing them, so a watermark may point past the batch that carries it.
+    const recorded = laterWatermark(durable, batch)
+    if (!covers(recorded, { segment: segment.number, bytes: batch.offset })) durable = recorded
     visit(segment, batch)
   }
   try {
-    return { ...(yield* recoverSegments(options, closedAt, numbers, sourceOf, visitAndTrack)), durable }
+    const recovered = yield* recoverSegments(options, closedAt, numbers, sourceOf, visitAndTrack)
+    return { ...recovered, unsynced: { durable, replayedFrom: options.tail } }
   } finally {
     const adopted = new Set(log.segments.map((segment) => segment?.file))
     for (const file of opened) if (!adopted.has(file)) file.close()
@@ -108,7 +111,7 @@ function* recoverSegments(
   numbers: readonly number[],
   sourceOf: (number: number) => Source,
   visit: (segment: Segment, batch: BatchHead) => void,
-): Steps<Omit<Recovered, 'durable'>> {
+): Steps<Omit<Recovered, 'unsynced'>> {
   const faults = new LogFaults({ ...log.contents.base, ...tail?.lastBatch, ...(tail && { position: tail.position }) })
   const head = newBatchHead()
   let { position } = tail ?? log.contents.base

@@ -13,13 +13,21 @@ import { segmentHeaderBytes } from '../segments/format.ts'
 import { newBatchHead, readBatchHead } from '../segments/scan.ts'
 import { decodeHeader, type Segment } from '../segments/segment.ts'
 
+export interface UnsyncedTail {
+  /** How far the log is known to have been synced. In a repaired store this may lie within a batch. */
+  readonly durable: LogAddress
+  /** Where recovery began to read and check batches, unless that was the start of the log. */
+  readonly replayedFrom: LogAddress | undefined
+}
+
 /** Rewrites every log segment from `durable` on. The caller must sync them. */
-export function rewriteTail(log: Log, durable: LogAddress): void {
+export function rewriteTail(log: Log, { durable, replayedFrom }: UnsyncedTail): void {
   for (const segment of log.inOrder()) {
     if (segment.kind !== 'log' || segment.number < durable.segment) continue
     const from = segment.number === durable.segment ? durable.bytes : 0
     if (from >= segment.end) continue
-    const bytes = segment.mapping === undefined ? segment.bytes : readAgain(segment, from)
+    const checkedFrom = segment.number === replayedFrom?.segment ? replayedFrom.bytes : 0
+    const bytes = segment.mapping === undefined ? segment.bytes : readAgain(segment, checkedFrom)
     // A copy-on-write file system needs space even for an overwrite.
     log.space.allocate(true, () => segment.file.write(bytes, from, segment.end - from, from))
   }
