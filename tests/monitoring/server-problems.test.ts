@@ -110,6 +110,15 @@ test('a slow, hung or failed disk', { skip: noPromtool || noSickDisk }, async (t
     assert.deepEqual(await server.status(), ['healthy', ''])
     assert.deepEqual([await server.redis.get('acknowledged'), await server.redis.set('refused', 'v')], ['v', 'OK'])
   })
+
+  await t.test('a second signal ends a server whose disk hangs', async () => {
+    disk.set({ hangs: true })
+    server.redis.set('waiting', 'v').catch(() => undefined)
+    await server.until(/^orbit_disk_sync_pending_seconds/, 1)
+    server.run.child.kill('SIGTERM')
+    await server.logs(/info {2}stopping/)
+    assert.equal((await server.stop('SIGTERM')).signal, 'SIGKILL')
+  })
 })
 
 test('a crash loop, a full quota and damage', { skip: noPromtool }, async (t) => {

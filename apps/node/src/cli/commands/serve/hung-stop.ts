@@ -14,16 +14,20 @@ const checkMs = 1 * second
 export function killIfDiskHangs({ config, clock, logger }: NodeOptions, monitor: DiskMonitor): Timer {
   const directory = config.get('persistence.mmap.data_dir')
   const disk = monitor.watch(realDisk(), directory)
-  const check = (): void => {
+  const killIfPendingFor = (limitMs: number): void => {
     const { pendingMs } = monitor.progress()
-    if (pendingMs >= pendingMsMax) {
-      logger.tell('error', 'cannot stop cleanly: the disk hangs', { pending: formatDuration(pendingMs) })
-      // `process.exit` would wait for the thread that is in the sync. The first process of a container ignores its own SIGKILL.
-      process.kill(process.pid, 'SIGKILL')
-      process.abort()
-    }
+    if (pendingMs < limitMs) return
+    logger.tell('error', 'cannot stop cleanly: the disk hangs', { pending: formatDuration(pendingMs) })
+    // An exit would wait for the thread that is in the sync. The first process of a container ignores its own SIGKILL.
+    process.kill(process.pid, 'SIGKILL')
+    process.abort()
+  }
+  // A second signal exits without waiting for the deadline.
+  process.once('exit', () => killIfPendingFor(checkMs))
+  const check = (): void => {
+    killIfPendingFor(pendingMsMax)
     // The stop may be waiting for a table's own thread, whose syncs the monitor does not see.
-    if (pendingMs === 0) disk.syncDirectory(directory).catch(() => undefined)
+    if (monitor.progress().pendingMs === 0) disk.syncDirectory(directory).catch(() => undefined)
     timer = clock.after(checkMs, check)
   }
   let timer = clock.after(config.get('server.drain_timeout'), check)
