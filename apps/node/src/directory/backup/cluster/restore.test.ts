@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { type Coordinator, type Entry, Metadata } from '@orbitkv/coordination'
 import { type Change, putChange } from '@orbitkv/engine'
-import { SlotMap } from '@orbitkv/routing'
+import { clusterVersionMax, SlotMap } from '@orbitkv/routing'
 import { type Clock, realClock } from '@orbitkv/runtime'
 import { readPrepared } from '@orbitkv/transactions'
 import { open, type Store } from 'orbitkv'
@@ -124,6 +124,7 @@ async function restoreWithKills({ root, connect, restore }: World, random: Rando
   const { shards } = new SlotMap(metadata.cluster!.slots)
   assert.equal(metadata.all('shards').size, shards.length)
   assert.equal(metadata.all('nodes').size, 3)
+  assert.equal(metadata.cluster!.clusterVersion, clusterVersionMax)
   const held = ['a', 'b', 'c'].flatMap((id) =>
     readdirSync(`${root}/${id}/cluster`, { recursive: true, encoding: 'utf8' }),
   )

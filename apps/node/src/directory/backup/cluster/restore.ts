@@ -16,7 +16,7 @@ import { place } from '@orbitkv/cluster'
 import { type Coordinator, Metadata, type NodeRecord } from '@orbitkv/coordination'
 import { readEpochs } from '@orbitkv/log'
 import { lockPath } from '@orbitkv/log/layout'
-import { SlotMap, serviceShardMin } from '@orbitkv/routing'
+import { clusterVersionMax, SlotMap, serviceShardMin } from '@orbitkv/routing'
 import { type Clock, makeDurableDirectory, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { abortUndecided } from '@orbitkv/transactions'
@@ -203,7 +203,16 @@ export class ClusterRestore {
 
   async #createCluster({ id, size, replicas }: Agreement, { slots, revisions }: FinalCut): Promise<void> {
     const seed = { directory: id, shards: [...revisions.keys()] }
-    const record = { id, size, replicas, slots: slots.toJSON(), seed, readLeases: true }
+    // Shards may serve before every node has started, and their data may need the newest cluster version.
+    const record = {
+      id,
+      size,
+      replicas,
+      slots: slots.toJSON(),
+      seed,
+      readLeases: true,
+      clusterVersion: clusterVersionMax,
+    }
     await this.#records.patiently(() => this.#metadata.swap('cluster', 'config', undefined, record))
     await this.#refresh()
   }
