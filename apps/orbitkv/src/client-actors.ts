@@ -35,6 +35,7 @@ import {
   unpackBytes,
   type ViewQueryOptions,
 } from '@orbitkv/actors/api'
+import { hasCode } from '@orbitkv/base'
 import {
   type Api,
   type ApiCall,
@@ -188,6 +189,7 @@ class RemoteActors implements Actors {
     const { queues, openings } = this.#traffic
     const name = `${actorPath} ${call.headers?.['orbit-credentials']}`
     const queue = queues.get(name) ?? new CallQueue()
+    const isBacklog = queue.isFull && options.timeout === undefined
     const queued = queue.add()
     const opening = openings.get(actorPath)
     const runAttempt: ApiCall['runAttempt'] = async (send, key) => {
@@ -196,7 +198,18 @@ class RemoteActors implements Actors {
     }
     queues.set(name, queue)
     try {
-      return await this.#api.write({ ...call, runAttempt }, options)
+      // A call that had no room in the window gets another timeout for as long as the queue advances.
+      for (let next = { ...call, runAttempt }; ; ) {
+        const { successes } = queue
+        try {
+          return await this.#api.write(next, options)
+        } catch (error) {
+          const { key } = queued
+          const isOutOfTime = hasCode(error, 'client.timeout') || Object(error).retry === 'later'
+          if (!isBacklog || !isOutOfTime || queue.successes === successes || key === undefined) throw error
+          next = { ...next, headers: { ...call.headers, 'idempotency-key': key }, firstHeaders: undefined }
+        }
+      }
     } finally {
       queue.remove(queued)
       if (queue.isEmpty) queues.delete(name)

@@ -22,15 +22,23 @@ export interface QueuedCall {
 }
 
 export class CallQueue {
+  /** The number of calls that have succeeded. */
+  successes = 0
   #last: QueuedCall | undefined
   #next: QueuedCall | undefined
   #count = 0
+  #size = 0
   #inFlight = 0
   /** It halves when the actor is overloaded, and grows by one with each success. */
   #window = windowMax
 
   get isEmpty(): boolean {
-    return this.#last === undefined
+    return this.#size === 0
+  }
+
+  /** Whether a new call would have to wait for room in the window. */
+  get isFull(): boolean {
+    return this.#size >= this.#window
   }
 
   add(): QueuedCall {
@@ -45,6 +53,7 @@ export class CallQueue {
     }
     if (previous !== undefined) previous.next = call
     this.#last = call
+    this.#size++
     this.#next ??= call
     return call
   }
@@ -52,6 +61,7 @@ export class CallQueue {
   /** Sends one attempt of a call when its turn has come. `key` is the call's idempotency key. */
   async attempt<Reply>(call: QueuedCall, key: string | undefined, send: Send<Reply>): Promise<Reply> {
     call.key = key
+    this.#takeBack(call)
     try {
       const reply = await new Promise<Reply>((resolve, reject) => {
         call.start = () => {
@@ -61,16 +71,13 @@ export class CallQueue {
         this.#advance()
       })
       this.#window = Math.min(this.#window + 1, windowMax)
+      this.successes++
       return reply
     } catch (error) {
       if (/^actors\.(mailbox_full|out_of_order|overloaded|busy)$/.test(Object(error).code)) {
         this.#window = Math.max(this.#window >> 1, windowMin)
       }
-      if (call.state === 'sent') {
-        call.state = 'idle'
-        this.#inFlight--
-        if (this.#next === undefined || call.number < this.#next.number) this.#next = call
-      }
+      this.#takeBack(call)
       throw error
     }
   }
@@ -80,11 +87,19 @@ export class CallQueue {
     const { previous, next } = call
     if (call.state === 'sent') this.#inFlight--
     call.state = 'ended'
+    this.#size--
     if (previous !== undefined) previous.next = next
     if (next !== undefined) next.previous = previous
     else this.#last = previous
     if (this.#next === call) this.#next = next
     this.#advance()
+  }
+
+  #takeBack(call: QueuedCall): void {
+    if (call.state !== 'sent') return
+    call.state = 'idle'
+    this.#inFlight--
+    if (this.#next === undefined || call.number < this.#next.number) this.#next = call
   }
 
   #advance(): void {

@@ -31,6 +31,8 @@ export class ActorLog {
     const stack = traceOf(error)
     const { code, details, message } = error
     const causes = causesOf(error)
+      // `reason` already says all about a plain error.
+      .filter((cause, depth) => depth > 0 || cause.name !== 'Error' || cause.code !== undefined)
       .map((cause) => `${cause.name}: ${cause.message}${cause.code === undefined ? '' : ` (${cause.code})`}`)
       .join('; caused by ')
     const reason = String(details.reason ?? message)
