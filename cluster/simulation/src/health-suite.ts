@@ -1,7 +1,7 @@
 /** What the health verdict decides beyond leadership, which sickness.ts covers, and where leaders start. */
 
 import assert from 'node:assert/strict'
-import { clusterStatus, planSplit, requestSplit, shardLoads, shardsOn } from '@orbitkv/cluster'
+import { clusterStatus, planSplit, removeNode, requestSplit, shardLoads, shardsOn } from '@orbitkv/cluster'
 import type { SimulatedCluster } from './cluster.ts'
 import { impairments } from './faults.ts'
 import type { Machine } from './machine.ts'
@@ -86,6 +86,12 @@ scenario(
   },
   { node: { replaceAfterMs: 60_000 } },
 )
+
+scenario('a node cannot be removed if the rest of a majority has a hung disk', async (cluster, _leader, a, b) => {
+  impairments['hung disk'](cluster, a)
+  await cluster.clock.sleep(10_000)
+  await assert.rejects(removeNode(cluster.admin, b.name), { code: 'cluster.majority_lost' })
+})
 
 scenario(
   'a node stays suspect twice as long after each relapse, and every worker knows',

@@ -23,9 +23,10 @@ export async function undrainNode(client: ClusterClient, node: string): Promise<
 /** Bars the node's data directory for good. Throws `cluster.majority_lost` if a shard still needs it for a quorum. */
 export async function removeNode(client: ClusterClient, node: string): Promise<void> {
   await checkNode(client, node)
+  const canStore = (id: string): boolean => client.isLive(id) && !client.metadata.get('nodes', id)?.lost
   for (const shard of shardsOn(client, node)) {
     const record = client.metadata.get('shards', shard)!
-    const others = votersOf(record).filter((id) => nodeOf(id) !== node && client.isLive(nodeOf(id)))
+    const others = votersOf(record).filter((id) => nodeOf(id) !== node && canStore(nodeOf(id)))
     if (!isQuorum(record, others)) throw clusterErrors.majority_lost({ shard, nodes: voterNodes(record).join(', ') })
   }
   await setState(client, node, 'removed')
