@@ -43,9 +43,12 @@ const staggerTicks = 2
 const backoffFactorMax = 4
 /** The preferred leader must keep up for this long before it takes over. One that keeps failing has an obstacle. */
 const transferTicks = electionTicks / 2
+/** That time doubles, up to this factor, whenever the preferred leader loses the election that was held for it. */
+const transferFactorMax = 64
 /** An obstacle must last this long before a leader gives way, since its peers may be about to find the same. */
 const obstacleTicks = 1.25 * electionTicks
-const repairTicks = electionTicks / 4
+/** Between attempts to repair a replica or to give way. */
+const retryTicks = electionTicks / 4
 const copyPollMs = 10
 
 export interface SupervisorOptions {
@@ -80,6 +83,8 @@ export class Supervisor implements ShardScope {
   #leaderlessTicks = 0
   #leaderlessEpochs = 0
   #preferredReadyTicks = 0
+  /** The last node that this one held an election for, until that node leads. */
+  #transfer: { readonly to: string; readonly factor: number } | undefined
   #obstacleTicks = 0
   #ticksUntilRepair = 0
 
@@ -173,6 +178,7 @@ export class Supervisor implements ShardScope {
     // The winner of a slow election needs time to make itself heard.
     if (record.leader !== this.#winner) this.#leaderlessTicks = 0
     this.#winner = record.leader
+    if (record.leader !== undefined && nodeOf(record.leader) === this.#transfer?.to) this.#transfer = undefined
     if (this.replica.activeLeader === undefined || this.replica.epoch !== record.epoch) this.#leaderlessTicks++
     else this.#leaderlessTicks = this.#leaderlessEpochs = 0
     this.#hasHadLeader ||= this.replica.activeLeader !== undefined
@@ -185,7 +191,7 @@ export class Supervisor implements ShardScope {
     if (leader === undefined || !(isStopped || this.#obstacleTicks > obstacleTicks)) return
     this.#givingWay ??= this.#giveWay(leader, isStopped)
       .catch(this.#context.onError)
-      .then(() => this.client.clock.sleep(repairTicks * this.tickMs))
+      .then(() => this.client.clock.sleep(retryTicks * this.tickMs))
       .finally(() => {
         this.#givingWay = undefined
       })
@@ -249,7 +255,7 @@ export class Supervisor implements ShardScope {
   async #repair(record: ShardRecord): Promise<void> {
     // With a leader, a snapshot is on its way.
     if (this.replica.activeLeader !== undefined || this.#ticksUntilRepair-- > 0) return
-    this.#ticksUntilRepair = repairTicks
+    this.#ticksUntilRepair = retryTicks
     await this.replica.repair(record, (await pollVoters(this, record)).statuses)
   }
 
@@ -338,11 +344,13 @@ export class Supervisor implements ShardScope {
     if (step !== undefined && !step.needsEpoch)
       return void (await client.metadata.swap('shards', shard, record, { ...record, ...step.change }))
     const needsEpoch = step !== undefined || leader.isEpochContested
+    const factor = this.#transfer?.to === planned[0] ? (this.#transfer?.factor ?? 1) : 1
     // A new leader would have to start a learner's snapshot again.
-    if (!needsEpoch && (this.#preferredReadyTicks <= transferTicks || record.learners.length > 0)) return
+    if (!needsEpoch && (this.#preferredReadyTicks <= factor * transferTicks || record.learners.length > 0)) return
     this.#preferredReadyTicks = 0
     const isPreferredReady = isPreferredInSync && (await this.#soundSuccessors(record, leader))[0] === planned[0]
     if (leader !== this.replica.leader || !(needsEpoch || isPreferredReady)) return
+    if (isPreferredReady) this.#transfer = { to: planned[0], factor: Math.min(2 * factor, transferFactorMax) }
     await this.#elect(record, step?.change ?? {}, isPreferredReady ? planned : [this.#context.node])
   }
 

@@ -1,7 +1,15 @@
 /** What the health verdict decides beyond leadership, which sickness.ts covers, and where leaders start. */
 
 import assert from 'node:assert/strict'
-import { clusterStatus, planSplit, removeNode, requestSplit, shardLoads, shardsOn } from '@orbitkv/cluster'
+import {
+  clusterStatus,
+  planSplit,
+  removeNode,
+  requestSplit,
+  requestTransfer,
+  shardLoads,
+  shardsOn,
+} from '@orbitkv/cluster'
 import type { SimulatedCluster } from './cluster.ts'
 import { impairments } from './faults.ts'
 import type { Machine } from './machine.ts'
@@ -86,6 +94,18 @@ scenario(
   },
   { node: { replaceAfterMs: 60_000 } },
 )
+
+scenario('a preferred leader that keeps losing its elections is tried ever more seldom', async (cluster, leader, a) => {
+  // It keeps up with the log, but every answer to a fence comes too late.
+  const replica = a.running!.node.replica(0)
+  const fence = replica.fence.bind(replica)
+  replica.fence = (...parameters) => cluster.clock.sleep(1500).then(() => fence(...parameters))
+  const elections = logged(cluster, /electing/)
+  await requestTransfer(cluster.admin, 0, a.name)
+  await cluster.clock.sleep(30_000)
+  assert.equal(cluster.leaderOf(0), leader)
+  assert.ok(logged(cluster, /electing/) - elections <= 5)
+})
 
 scenario('a node cannot be removed if the rest of a majority has a hung disk', async (cluster, _leader, a, b) => {
   impairments['hung disk'](cluster, a)
