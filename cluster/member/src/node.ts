@@ -329,9 +329,7 @@ export class ClusterNode implements Locator {
 
   /** Why the node should get no traffic. Undefined while it is ready. */
   notReady(): string | undefined {
-    const { standing, reason, problems } = this.health.verdict
-    if (standing === 'stopped') return reason
-    return this.reach.notReady() ?? problems.find(({ kind }) => kind === 'link')?.text
+    return this.health.reasonToAvoid ?? this.reach.notReady()
   }
 
   /** Of this worker. */

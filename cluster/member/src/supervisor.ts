@@ -49,6 +49,8 @@ const transferFactorMax = 64
 const obstacleTicks = 1.25 * electionTicks
 /** Between attempts to repair a replica or to give way. */
 const retryTicks = electionTicks / 4
+/** How long a suspect node leaves a necessary election to a sound one. It outlasts that node's backoff. */
+const deferralTicks = (backoffFactorMax + 1) * electionTicks
 const copyPollMs = 10
 
 export interface SupervisorOptions {
@@ -82,6 +84,8 @@ export class Supervisor implements ShardScope {
   #winner: string | undefined
   #leaderlessTicks = 0
   #leaderlessEpochs = 0
+  /** The value of `#leaderlessTicks` when no election was last needed. */
+  #unneededAtTicks = 0
   #preferredReadyTicks = 0
   /** The last node that this one held an election for, until that node leads. */
   #transfer: { readonly to: string; readonly factor: number } | undefined
@@ -233,17 +237,24 @@ export class Supervisor implements ShardScope {
     const { replica, client } = this
     const rank = votersOf(record).indexOf(replica.id)
     const ticks = this.#leaderlessTicks - rank * staggerTicks
-    if (rank < 0 || ticks <= staggerTicks) return
+    if (rank < 0 || ticks <= staggerTicks) {
+      this.#unneededAtTicks = 0
+      return
+    }
     // Slow disks must not make elections interrupt each other forever.
     const hasTimedOut = ticks >= electionTicks * Math.min(Math.max(1, this.#leaderlessEpochs), backoffFactorMax)
     const isNeeded = (poll: Poll): boolean => needsElection(record, poll, hasTimedOut)
     const isClear = (poll: Poll): boolean => isNeeded(poll) && poll.statuses.every(({ head }) => !head.obstacle)
     const poll = await pollVoters(this, record, isClear)
     await replica.catchUpWithDamaged(poll.statuses).catch(this.#context.onError)
-    if (!(await isCurrent(this, record, poll)) || !isNeeded(poll)) return
+    if (!(await isCurrent(this, record, poll)) || !isNeeded(poll)) {
+      this.#unneededAtTicks = this.#leaderlessTicks
+      return
+    }
     // A sick node's own view is the least reliable, and it may be unable to finish what it starts.
     const deputies = soundNodes(record, leaderless(record, poll)).filter((node) => client.isLive(node))
-    if (replica.obstacle !== undefined && deputies.some((node) => node !== this.#context.node)) return
+    const mayDefer = replica.obstacle !== undefined && this.#leaderlessTicks - this.#unneededAtTicks < deferralTicks
+    if (mayDefer && deputies.some((node) => node !== this.#context.node)) return
     // After a restart the preferred leader may be a moment behind, and waiting for it saves a handover.
     const [first] = this.#planned
     const isAbsent =

@@ -106,8 +106,13 @@ export class Replica implements ReplicaProtocol {
     return this.#damaged?.reason
   }
 
+  /** It asks the file system. One that cannot answer has failed, which its syncs show. */
   get isDiskFull(): boolean {
-    return this.isHealthy && this.store.log.isDiskFull
+    try {
+      return this.isHealthy && this.store.log.isDiskFull
+    } catch {
+      return false
+    }
   }
 
   /** Whether it has a status to report. */
@@ -266,7 +271,7 @@ export class Replica implements ReplicaProtocol {
       revision: this.#damaged?.revision ?? this.store.publishedRevision,
       hasLeader: this.activeLeader !== undefined,
       isCandidate: this.#candidacy !== undefined,
-      isDiskFull: this.#store?.log.isDiskFull,
+      isDiskFull: this.isDiskFull,
       unreachable: this.#context.unreachable?.(),
       followers: this.#leader?.followers,
     }

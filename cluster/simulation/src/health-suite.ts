@@ -10,6 +10,7 @@ import {
   shardLoads,
   shardsOn,
 } from '@orbitkv/cluster'
+import { diskErrors } from '@orbitkv/runtime'
 import type { SimulatedCluster } from './cluster.ts'
 import { impairments } from './faults.ts'
 import type { Machine } from './machine.ts'
@@ -62,6 +63,7 @@ scenario('when every link loses large packets, small writes go on under the same
   await cluster.clock.sleep(12_000)
   await put(a, ['key'])
   assert.deepEqual(await diagnosis(cluster), ['degraded', 'n1 link', 'n2 link', 'n3 link'])
+  for (const { running } of cluster.machines) assert.equal(running!.node.notReady(), undefined)
   assert.equal(logged(cluster, /electing/), elections)
 })
 
@@ -105,6 +107,23 @@ scenario('a preferred leader that keeps losing its elections is tried ever more 
   await cluster.clock.sleep(30_000)
   assert.equal(cluster.leaderOf(0), leader)
   assert.ok(logged(cluster, /electing/) - elections <= 5)
+})
+
+scenario('a suspect node runs the election that a sound one fails to run', async (cluster, leader, a, b) => {
+  a.wallOffsetMs = 60_000
+  await cluster.clock.sleep(2000)
+  b.running!.node.client.metadata.swap = () => new Promise(() => {})
+  leader.crash('keep-all')
+  await cluster.clock.sleep(16_000)
+  assert.equal(cluster.leaderOf(0), b)
+})
+
+scenario('a file system that cannot report its free space does not end the node', async (cluster, leader) => {
+  leader.disk.freeBytes = () => {
+    throw diskErrors.failed({ operation: 'statfs', path: '/data', reason: 'EIO' })
+  }
+  await cluster.clock.sleep(2000)
+  assert.deepEqual(await diagnosis(cluster), ['healthy'])
 })
 
 scenario('a node cannot be removed if the rest of a majority has a hung disk', async (cluster, _leader, a, b) => {

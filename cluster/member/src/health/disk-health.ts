@@ -4,7 +4,7 @@
  */
 
 import { formatDuration } from '@orbitkv/base'
-import { type Clock, type DiskMonitor, diskProblem } from '@orbitkv/runtime'
+import { type Clock, type DiskMonitor, type DiskProgress, diskProblem } from '@orbitkv/runtime'
 import { type DiskTest, stepMs } from './disk-test.ts'
 import type { PeerWatch, Vitals } from './peer-watch.ts'
 import type { Finding } from './problems.ts'
@@ -24,6 +24,7 @@ export interface DiskHealthOptions {
 export class DiskHealth {
   readonly #options: DiskHealthOptions
   #isSlow = false
+  #lastPendingMs = 0
   /** The start of the test during which the disk was last found to hang. It hangs until that test ends. */
   #hungTestAtMs: number | undefined
 
@@ -39,10 +40,10 @@ export class DiskHealth {
 
   /** `holdsUpCommits`: a leader has waited an election timeout for a sync that a quorum of its followers has done. */
   judge(holdsUpCommits: boolean): Finding | undefined {
-    const { clock, electionTimeoutMs, test, monitor, watch } = this.#options
+    const { clock, electionTimeoutMs, test, watch } = this.#options
     const { samplesMs, pendingMs } = test
     const [fastestMs, , medianMs] = samplesMs
-    const own = diskProblem({ ...monitor.progress(), syncMs: fastestMs, recentSyncs: samplesMs.length })
+    const own = diskProblem({ ...this.#progress(), syncMs: fastestMs, recentSyncs: samplesMs.length })
     const doMostSync = (sinceMs: number, withinMs: number): boolean =>
       watch.holdsForMost(({ syncMs, syncAgeMs }, askedAtMs) => askedAtMs - syncAgeMs > sinceMs && syncMs < withinMs)
     const recentMs = clock.monotonic() - 2 * electionTimeoutMs
@@ -61,5 +62,13 @@ export class DiskHealth {
     if (!this.#isSlow) return own && { ...own, standing: 'sound' }
     const text = `its disk is slow: a sync takes ${formatDuration(medianMs)}, far longer than on most nodes`
     return { kind: 'disk-slow', text, standing: 'suspect' }
+  }
+
+  /** After a pause of the process, a sync looks old until its end is delivered, so its age is taken one reading late. */
+  #progress(): DiskProgress {
+    const progress = this.#options.monitor.progress()
+    const pendingMs = Math.min(progress.pendingMs, this.#lastPendingMs)
+    this.#lastPendingMs = progress.pendingMs
+    return { ...progress, pendingMs }
   }
 }

@@ -69,6 +69,7 @@ export class NodeHealth {
   #ticks = 0
   #stoppedTicks = 0
   #hasLostQuorum = false
+  #isDiskFull = false
   #tickedAtMs: number | undefined
   /** The last time that this worker had any trouble, however slight, on the monotonic clock. */
   #troubledAtMs = 0
@@ -90,6 +91,13 @@ export class NodeHealth {
     return { ...this.#disk.vitals, calmMs: this.#options.clock.monotonic() - this.#troubledAtMs }
   }
 
+  /** Why clients would be better served by another node. Trouble that most nodes share is no reason. */
+  get reasonToAvoid(): string | undefined {
+    const { standing, reason, problems } = this.verdict
+    if (standing === 'stopped') return reason
+    return this.#probation.isRecovering ? problems.find(({ kind }) => kind === 'link')?.text : undefined
+  }
+
   /** Why this node's replica of a shard would make a poor leader (rule 9). */
   obstacle(shard: number, set: ReplicaSet): string | undefined {
     const isLinked = (voter: string): boolean => {
@@ -103,9 +111,10 @@ export class NodeHealth {
   /** `wasBusy`: the time since the last tick went to work that the worker announced to its peers. */
   tick(wasBusy: boolean): void {
     const { electionTimeoutMs, replaceAfterMs } = this.#options
-    if (this.#ticks++ % diskTestTicks === 0) this.#diskTest.start()
+    const isDiskDue = this.#ticks++ % diskTestTicks === 0
+    if (isDiskDue) this.#diskTest.start()
     this.links.tick()
-    const findings = this.findings()
+    const findings = this.findings({ checksSpace: isDiskDue })
     this.#noteTrouble(findings, wasBusy)
     const before = this.verdict
     this.verdict = this.#combine(findings)
@@ -125,24 +134,23 @@ export class NodeHealth {
     return this.#diskTest.close()
   }
 
-  /** What this worker finds now. */
-  findings(): Finding[] {
+  /** What this worker finds now. The check of free space costs a system call for each replica. */
+  findings({ checksSpace = true } = {}): Finding[] {
     const { replicas, storeClock, isCutOff, outdated } = this.#sources
     const findings: (Finding | undefined)[] = []
     const lostRecords = outdated()
     if (lostRecords) findings.push({ kind: 'coordinator-outdated', text: lostRecords.message, standing: 'sound' })
     const wrongClock = clockProblem(storeClock)
     if (wrongClock) findings.push({ kind: 'clock', text: wrongClock, standing: 'suspect' })
-    let isDiskFull = false
+    if (checksSpace) this.#isDiskFull = [...replicas.values()].some(({ replica }) => replica.isDiskFull)
     let holdsUpCommits = false
     for (const [shard, { replica }] of replicas) {
-      isDiskFull ||= replica.isDiskFull
       holdsUpCommits ||= replica.leader?.progress.isDiskStalled === true
       if (replica.damage === undefined) continue
       const text = `its replica of shard ${shard} is damaged: ${replica.damage}`
       findings.push({ kind: 'damaged', text, standing: 'sound' })
     }
-    if (isDiskFull) findings.push({ kind: 'disk-full', text: 'its disk is full', standing: 'suspect' })
+    if (this.#isDiskFull) findings.push({ kind: 'disk-full', text: 'its disk is full', standing: 'suspect' })
     findings.push(this.#disk.judge(holdsUpCommits), this.coordinatorTest.finding, this.#relapses(), this.#crashLoop())
     if (!isCutOff()) findings.push(this.#brokenLinks())
     else findings.push({ kind: 'cut-off', text: 'it is cut off from a majority of the nodes', standing: 'sound' })
