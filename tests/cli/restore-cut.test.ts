@@ -61,6 +61,13 @@ test('a transaction that is missing from one backup is omitted from all shards, 
   assert.deepEqual(keys, ['a', 'b'])
 })
 
+test('--cluster and the flags of a node need each other', async () => {
+  for (const flag of ['--cluster', '--node-id=a']) {
+    const { code, stderr } = await orbit(['restore', '--from', 'backups', flag])
+    assert.deepEqual([code, /--cluster/.test(stderr)], [2, true], stderr)
+  }
+})
+
 test('a completed split is restored with its slot map', async (t) => {
   const { folder, keys } = await restore(t, [parent, [[put('a')]], child])
   assert.deepEqual(keys, ['a', 'b', 'c', 'f', '{c}2'])

@@ -16,7 +16,6 @@ export const nodeErrors = defineErrors('node', {
     text: 'this restore was started with {setting} {found}, but this node has {given}; give every node the same, or start again under a new cluster.name',
   },
   restore_unfinished: { retry: 'no', text: '{path} holds an unfinished restore; run the same orbit restore again' },
-  needs_flag: { retry: 'no', text: '{given} needs {needed}' },
   unreadable_file: { retry: 'no', text: 'cannot read {path}, named by {key}: {reason}' },
   missing_argument: { retry: 'no', text: 'orbit cluster {action} needs {argument}' },
   still_moving: {

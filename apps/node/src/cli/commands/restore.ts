@@ -8,7 +8,6 @@ import { storeOptions } from '../../config/store-options.ts'
 import { pickSet } from '../../directory/backup/catalog.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { type RestoredStore, restoreSet } from '../../directory/backup/restore-set.ts'
-import { nodeErrors } from '../../directory/cluster-errors.ts'
 import { pathOf, type StoreLocation, total } from '../../directory/stores.ts'
 import { cliErrors } from '../../errors.ts'
 import { counted, thousands } from '../../text.ts'
@@ -25,7 +24,8 @@ export async function restore(context: Context): Promise<number> {
   const moment = momentOf(args.text('at'))
   if (args.typed('cluster')) return (await import('./backup/restore-cluster.ts')).restoreCluster(context, moment)
   const stray = clusterServeFlags.find(({ name }) => args.typed(name))
-  if (stray !== undefined) throw nodeErrors.needs_flag({ given: `--${stray.name}`, needed: '--cluster' })
+  if (stray !== undefined)
+    throw cliErrors.flag_not_here({ flag: `--${stray.name}`, what: 'orbit restore without --cluster' })
   const startedMs = clock.monotonic()
   const repository = await Repository.open(context, '--from', { isPatient: true })
   const target = repository.where

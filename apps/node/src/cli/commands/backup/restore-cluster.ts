@@ -9,7 +9,6 @@ import { open, type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
 import { type ClusterProgress, ClusterRestore } from '../../../directory/backup/cluster/restore.ts'
 import { Repository } from '../../../directory/backup/repository.ts'
-import { nodeErrors } from '../../../directory/cluster-errors.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
 import { clientOptions } from '../../../server/cluster/connect.ts'
@@ -22,7 +21,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const { args, config, clock, output, progress, json } = context
   const endpoints = config.get('cluster.coordinator')
   if (endpoints === '')
-    throw nodeErrors.needs_flag({ given: '--cluster', needed: '--coordinator or cluster.coordinator' })
+    throw cliErrors.flag_needs_flag({ flag: '--cluster', other: '--coordinator (cluster.coordinator)' })
   const path = config.get('persistence.mmap.data_dir')
   const size = config.get('cluster.size')
   const node = config.get('node.id') || hostname()
