@@ -106,8 +106,9 @@ async function endureSickness(cluster: SimulatedCluster, name: string): Promise<
   const replacements = machines.length > initial.replicas ? replacementEpochs : 0
   for (const [shard, { leader, epoch }] of before.entries()) {
     const elections = after[shard].epoch - epoch
-    // A replacement changes the plan, and with it the preferred leaders.
-    const limit = victims.has(leader) || replacements > 0 ? victims.size * (electionsMax + replacements) : 0
+    // The loss of a node changes the plan, which spreads the leaders over the nodes that are left.
+    const handovers = before.length > 1 ? nodes.filter(({ lost }) => lost).length : 0
+    const limit = victims.has(leader) || replacements > 0 ? victims.size * (electionsMax + replacements) : handovers
     assert.ok(elections <= limit, `${name}: shard ${shard} had ${elections} elections; the limit is ${limit}`)
   }
   for (const { id, problems } of nodes) {
