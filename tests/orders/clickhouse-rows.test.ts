@@ -140,4 +140,17 @@ test('the current ClickHouse', { skip: noChdb }, async (t) => {
       },
     )
   }
+
+  await t.test('earlier rows are corrected although the request that widened their table got no reply', async (t) => {
+    const url = await serveQueries(t, (sql) => {
+      const reply = query(sql)
+      return sql.startsWith('ALTER TABLE slow MODIFY COLUMN') ? assert.fail('timed out') : reply
+    })
+    const orders = await finishWideOrders(t, { url, table: 'slow' })
+    await (await open(t, { url, table: 'slow' })).holdMs!(signal)
+    query(`INSERT INTO slow (instrument, id, wide_amounts) VALUES ('OLD', 9, '1 ${hundredEther} 0')`)
+    await assert.rejects(orders.archiveNow(), { code: 'orders.archive_too_narrow' })
+    await orders.archiveNow()
+    await eventually(() => query("SELECT quantity FROM slow WHERE instrument = 'OLD'") === hundredEther)
+  })
 })

@@ -35,7 +35,7 @@ export interface Guarantees {
  */
 export const wideColumn = 'wide_amounts'
 /** Holds every amount, since none has more than 39 digits before the point or 18 after it. */
-export const wideDecimal = 'Decimal(76, 18)'
+const wideDecimal = 'Decimal(76, 18)'
 
 /**
  * The table settings that turn on fsync, which is off by default. Merges and fetches from other replicas replace synced
@@ -131,14 +131,24 @@ async function extend(sql: Sql, { name: table, columns }: Schema, engine: string
 /**
  * Gives a table's amounts a type that holds every amount, and fills in those that earlier rows have only in the overflow
  * column. Returns undefined if it succeeds, and otherwise what the operator can do.
+ *
+ * Each step is skipped only if its own result is there: changing the type of a large table outlasts its request.
  */
 export async function widenAmounts(sql: Sql, table: string, amounts: readonly string[]): Promise<string | undefined> {
   if (!(await isAtLeast(sql, 21, 8))) return 'upgrade ClickHouse to 21.8 or later, or archive to Parquet'
-  const exact = (index: number): string => `toDecimal256(splitByChar(' ', ${wideColumn})[${index + 1}], 18)`
+  const wideAmount = (index: number): string => `splitByChar(' ', ${wideColumn})[${index + 1}]`
+  const exact = (index: number): string => `toDecimal256(${wideAmount(index)}, 18)`
   const statements = [
     `ALTER TABLE ${table} ${amounts.map((name) => `MODIFY COLUMN ${name} ${wideDecimal}`).join(', ')}`,
     `ALTER TABLE ${table} UPDATE ${amounts.map((name, index) => `${name} = ${exact(index)}`).join(', ')} WHERE ${wideColumn} != ''`,
   ]
+  const types = await columnsOf(sql, table)
+  if (amounts.every((name) => types.get(name) === wideDecimal)) {
+    statements.shift()
+    const zeroed = amounts.map((name, index) => `(${name} = 0 AND ${wideAmount(index)} != '0')`).join(' OR ')
+    const stale = await sql.rows(`SELECT 1 FROM ${table} WHERE ${wideColumn} != '' AND (${zeroed}) LIMIT 1`)
+    if (stale.length === 0) return undefined
+  }
   try {
     for (const statement of statements) await sql.run(statement)
     return undefined

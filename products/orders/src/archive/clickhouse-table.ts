@@ -15,7 +15,6 @@ import {
   type Sql,
   serverOf,
   wideColumn,
-  wideDecimal,
   widenAmounts,
 } from './clickhouse-schema.ts'
 import { missingFrom, type Relation, type RowKey, rowOf, textOfKey } from './columns.ts'
@@ -52,6 +51,8 @@ export class ClickHouseTable<Row extends object> {
   readonly #inserts: InsertQueue
   /** Undefined before the first use, and reset after a failure in case the table has changed. */
   #guarantees: Guarantees | undefined
+  /** The value of `#guarantees` when the table was last found wide, so that a table that has changed is checked again. */
+  #widened: Guarantees | undefined
   #insertSettings: Guarantees['insertSettings'] = {}
 
   constructor(connection: Connection, name: string, relation: Relation<Row>, clock: Clock) {
@@ -83,13 +84,14 @@ export class ClickHouseTable<Row extends object> {
     const wideAmountOf = (row: Row) => amounts.find(({ field }) => tooWide.test(row[field] as string))
     const wide = rows.filter(wideAmountOf)
     if (wide.length === 0) return
-    await this.prepare(signal)
-    const sql = this.#connection.sql(signal)
-    const types = await columnsOf(sql, table)
+    const prepared = await this.prepare(signal)
+    if (prepared === this.#widened) return
     const names = amounts.map(({ name }) => name)
-    if (names.every((name) => types.get(name) === wideDecimal)) return
-    const remedy = await widenAmounts(sql, table, names)
-    if (remedy === undefined) return
+    const remedy = await widenAmounts(this.#connection.sql(signal), table, names)
+    if (remedy === undefined) {
+      this.#widened = prepared
+      return
+    }
     const instruments = [...new Set(wide.map((row) => this.#relation.keyOf(row).instrument))].join(', ')
     const { name, field } = wideAmountOf(wide[0]!)!
     throw ordersErrors.archive_too_narrow({
