@@ -82,6 +82,19 @@ export async function loadDecoder(): Promise<Decode> {
   }
 }
 
+/** Checks a file before it is stored. `rows` must not have passed through the encoder. */
+export async function assertDecodesTo<Row>(
+  decode: Decode,
+  relation: Relation<Row>,
+  key: string,
+  file: Uint8Array,
+  rows: readonly Row[],
+): Promise<void> {
+  const decoded = await decode(relation, key, file)
+  if (!decoded.isShifted && decoded.equals(rows)) return
+  throw ordersErrors.archive_unavailable({ reason: `${key} was not written, because it does not decode to its rows` })
+}
+
 function hasValues<Row>(values: readonly unknown[], { field, type }: Column<Row>, rows: readonly Row[]): boolean {
   for (let index = 0; index < rows.length; index++)
     if ((type === 'integer' ? Number(values[index]) : values[index]) !== (rows[index]![field] ?? '')) return false

@@ -1,8 +1,8 @@
 /**
  * Finds the shifted files of a Parquet archive and rewrites them. Spec: docs/formats/orders-archive-v2.md#shifted-files
  *
- * Invariant: a file is replaced only after a copy of it has been stored and read back. Each replacement is atomic, so a
- * repair may run beside a server, and may be interrupted and run again.
+ * Invariant: a file is replaced only by one that decodes to its rows, and a shifted file only after a copy of it has been
+ * stored and read back. Each replacement is atomic, so a repair may run beside a server, and may be interrupted and run again.
  */
 
 import { messageOf } from '@orbitkv/base'
@@ -13,7 +13,7 @@ import type { Execution, Order } from '../types.ts'
 import { agreesWith, executionRelation, isIncomplete, orderRelation, type Relation } from './columns.ts'
 import { openFiles, putChecked } from './directory.ts'
 import { loadEncoder } from './parquet-file.ts'
-import { loadDecoder } from './parquet-reader.ts'
+import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
 import { tableOfRows } from './parquet-tables.ts'
 
 /** Returns what the order store knows of an archived order or execution, or undefined if it does not have it. */
@@ -52,7 +52,11 @@ export async function repairParquetArchive(
     })
     if (decoded === undefined) return
     const rows = decoded.rows()
-    const rewrite = async (): Promise<void> => putChecked(files, file, encode(tableOfRows(relation, rows))!)
+    const rewrite = async (): Promise<void> => {
+      const encoded = encode(tableOfRows(relation, rows))!
+      await assertDecodesTo(decode, relation, file, encoded, rows)
+      await putChecked(files, file, encoded)
+    }
     // This comes first, because a server that does not recognise shifted files would recall the wrong values from one.
     if (decoded.isShifted && !dryRun) await putChecked(files, `${file}.shifted`, stored).then(rewrite)
     let isCompleted = false

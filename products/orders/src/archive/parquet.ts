@@ -5,7 +5,6 @@
 
 import { hasCode } from '@orbitkv/base'
 import { realClock } from '@orbitkv/runtime'
-import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
 import { type Archive, type ArchiveBatch, type Backend, groupBy } from './archive.ts'
 import {
@@ -20,7 +19,7 @@ import {
 import { type ArchiveFiles, putChecked } from './directory.ts'
 import { joinedLookUps } from './look-ups.ts'
 import { loadEncoder } from './parquet-file.ts'
-import { loadDecoder } from './parquet-reader.ts'
+import { assertDecodesTo, loadDecoder } from './parquet-reader.ts'
 import { type ParquetTable, tablesOf } from './parquet-tables.ts'
 
 /** The maximum number of batches that are read or written concurrently. */
@@ -39,19 +38,6 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
   const encode = await loadEncoder()
   const decode = await loadDecoder()
 
-  /** Encodes a table, and checks that the file decodes to `rows`, which did not pass through the encoder. */
-  async function encodeChecked<Row>(
-    relation: Relation<Row>,
-    key: string,
-    table: ParquetTable,
-    rows: readonly Row[],
-  ): Promise<Uint8Array> {
-    const file = encode(table)!
-    const decoded = await decode(relation, key, file)
-    if (!decoded.isShifted && decoded.equals(rows)) return file
-    throw ordersErrors.archive_unavailable({ reason: `${key} was not written, because it does not decode to its rows` })
-  }
-
   async function storeFile<Row extends Order | Execution>(
     relation: Relation<Row>,
     key: string,
@@ -60,7 +46,8 @@ export async function openParquet(objects: ArchiveFiles): Promise<Backend> {
     signal: AbortSignal,
   ): Promise<void> {
     if (rows.length === 0) return
-    const file = await encodeChecked(relation, key, table, rows)
+    const file = encode(table)!
+    await assertDecodesTo(decode, relation, key, file, rows)
     if ((await objects.head(key, { signal })) === undefined) await objects.put(key, file, { signal })
     const stored = await objects.get(key, { signal })
     if (Buffer.compare(file, stored) === 0) return
