@@ -43,6 +43,9 @@ const synonyms = new Map([
 /** A filter that is ignored selects too much, such as the orders of all users. */
 const filterSynonyms = new Map([...synonyms, ['owner', 'user'], ['account', 'user'], ['symbol', 'instrument']])
 
+/** What other queries page and filter by. A list that ignored these would return its first page for ever. */
+const foreignToLists = ['after', 'before', 'next', 'state']
+
 /** Whether a value is, or was copied from, an order or an acknowledgement that the store returned. */
 export const isReturned = (value: object): boolean => (value as { state?: unknown }).state !== undefined
 
@@ -58,7 +61,8 @@ export function assertField(value: object, field: string, kind: ArgumentKind): v
   const synonym = (kind === 'order' || kind === 'trade' ? synonyms : filterSynonyms).get(name)
   const meant = known.find((one) => given[one] === undefined && (one === synonym || misspells(name, one.toLowerCase())))
   if (meant !== undefined) throw badRequest(field.slice(0, 64), `spelled ${meant}`)
-  if (orderTerms.has(name)) throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
+  if (orderTerms.has(name) || (kind === 'list' && foreignToLists.includes(field)))
+    throw badRequest(field.slice(0, 64), `left out; the fields here are ${known.join(', ')}`)
 }
 
 /** Longer words may differ more. Most short words are within two edits of some other word. */

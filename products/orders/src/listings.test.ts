@@ -58,6 +58,8 @@ test('a page asks the archive only for its own orders, and reads little of a lon
     { to: -1 },
     { user: '' },
     { form: 1 },
+    { before: '1' },
+    { state: 'filled' },
   ])
     await assert.rejects(orders.listTrades({ user, ...query } as never), { code: 'orders.bad_request' })
 })
@@ -82,6 +84,19 @@ test('what was stored at cluster version 2 is listed after the upgrade, without 
   for (const [key, rows] of archive.batches) archive.batches.set(key, rows.filter(isKept))
   assert.deepEqual(await readList(orders, 'listFinished', { user, limit: 170 }), all.filter(isKept))
   assert.equal(all.length, 6100)
+})
+
+test('a list gives up on a long run of lost rows whose receipts have no time', async (t) => {
+  const { host, archive, orders, churn } = await open(t)
+  host.router.clusterVersion = 2
+  await churn(3000, ['A'], 10)
+  await orders.archiveNow()
+  archive.batches.clear()
+  host.router.clusterVersion = 3
+  await churn(3, ['A'], 10)
+  const finds = t.mock.method(archive, 'find')
+  assert.equal((await readList(orders, 'listFinished', { user })).length, 3)
+  assert.ok(finds.mock.callCount() < 1500, `${finds.mock.callCount()} look-ups`)
 })
 
 test('receipts are pruned after their time, and the index and the store stop growing', async (t) => {

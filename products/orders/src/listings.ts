@@ -49,6 +49,8 @@ export interface ListSource {
 
 /** How often one page goes back to the shards to replace orders that the archive no longer has. */
 const roundsMax = 10
+/** Retention removes the oldest rows first, so an instrument's list ends after this many lost rows without a time. */
+const lostRowsMax = 1000
 const lastInstrument = '\x7f'
 
 function compare(a: Position, b: Position): number {
@@ -72,7 +74,7 @@ export async function listPage<Value>(
   const values: Value[] = []
   for (let round = 0; round < roundsMax && values.length < limit; round++) {
     // One row more than the page tells whether another page follows.
-    const count = (round === 0 ? limit : limits.historyOrdersMax) + 1
+    const count = Math.min(limit * 4 ** round, limits.historyOrdersMax) + 1
     const rows = (await ask({ kind: 'list', listing, user, instrument, after, from, count })).flat().sort(compare)
     let taken = 0
     for (const { value, ...position } of rows.slice(0, count - 1)) {
@@ -96,15 +98,15 @@ export function listOpen(book: Book, { user, instrument: name, after, from, coun
   if (name === undefined) book.instruments.assertAllLoaded()
   const found = holdingsOf(book, name, user).flatMap(({ instrument, rows }) => {
     const { view } = instrument.open.rows
-    return rows().map((row) => ({
-      time: createdAtOf(view, recordOf(row)),
-      instrument: instrument.name,
-      sequence: idOf(view, recordOf(row)),
-      row,
-    }))
+    const newest = []
+    for (const row of rows().reverse()) {
+      const at = recordOf(row)
+      const one = { time: createdAtOf(view, at), instrument: instrument.name, sequence: idOf(view, at), row }
+      if (one.time >= from && compare(one, after) > 0 && newest.push(one) === count) break
+    }
+    return newest
   })
   return found
-    .filter((one) => one.time >= from && compare(one, after) > 0)
     .sort(compare)
     .slice(0, count)
     .map(({ row, ...position }) => ({ ...position, value: orderAt(book.instruments.loaded(position.instrument), row) }))
@@ -144,6 +146,7 @@ class Reader {
   /** The unread rows have lower sequence numbers. Undefined if none is left. */
   #before: number | undefined = u48Max
   #step = 1
+  #lostCount = 0
 
   constructor(source: ListSource, request: ListRequest, name: string) {
     this.#source = source
@@ -174,9 +177,11 @@ class Reader {
   /** Reads until there is a row, or none is left. */
   async fill(): Promise<void> {
     while (this.rows.length === 0 && this.#before !== undefined) {
-      this.#step = Math.min(2 * this.#step, limits.historyOrdersMax)
+      // An archive may be slow to say that it lacks a row, so lost rows are passed in few steps.
+      this.#step = Math.min((this.#lostCount > 0 ? 32 : 2) * this.#step, limits.historyOrdersMax)
       const { rows, next } = await this.#read(this.#before, this.#step, 0)
-      this.#accept(rows, next)
+      this.#lostCount = rows.length === 0 ? this.#lostCount + this.#step : 0
+      this.#accept(rows, this.#lostCount < lostRowsMax ? next : undefined)
     }
   }
 

@@ -187,9 +187,9 @@ class Calls {
     const isUnavailable = ({ error }: Pick<typeof reply, 'error'>): boolean => error?.code === 'routing.unavailable'
     // The node may be cut off from the cluster.
     if (isUnavailable(reply) || reply.results.some(isUnavailable)) this.#channel.moveOn()
-    // Only the order store's own rejection proves that an earlier attempt had no effect.
+    // Only a rejection that follows the check for duplicates proves that an earlier attempt had no effect.
     for (const one of isInDoubt ? [reply, ...reply.results] : [])
-      if (one.error !== undefined && !one.error.code.startsWith('orders.'))
+      if (one.error !== undefined && !/^orders\.(?!unreadable|forbidden|upgrade_pending)/.test(one.error.code))
         one.error = toPlainError(routingErrors.outcome_unknown({ reason: one.error.message })) as Required<PlainError>
     if (reply.error !== undefined)
       throw fromPlainError({ ...(reply.error as PlainError), details: present({ index: reply.errorIndex }) })
