@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import net from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -133,6 +133,30 @@ describe('TLS', { skip }, () => {
 })
 
 describe('users', () => {
+  test('a lost ACL file removes no user and opens no server, until the advised marker is deleted', async () => {
+    const file = join(folder, 'lost.acl')
+    const start = () => serve('lost', ['--acl-file', file])
+    const server = await start()
+    assert.match(server.run.stderr, /the ACL file \S+lost.acl does not exist/)
+    const client = await RawClient.connect(server.port)
+    await client.call('ACL', 'SETUSER', 'ada', 'on', '>secret', '+@all')
+    assert.deepEqual(await client.call('ACL', 'SAVE'), { status: 'OK' })
+    const users = await client.call('ACL', 'LIST')
+    renameSync(file, `${file}.old`)
+    assert.match(JSON.stringify(await client.call('ACL', 'LOAD')), /lost.acl \(it does not exist\)/)
+    writeFileSync(file, '# nobody\n')
+    assert.match(JSON.stringify(await client.call('ACL', 'LOAD')), /it lists no user/)
+    assert.deepEqual(await client.call('ACL', 'LIST'), users)
+    client.close()
+    await server.stop()
+
+    await assert.rejects(start(), /lists no user, but this server has had users/)
+    rmSync(file)
+    await assert.rejects(start(), /does not exist, but this server has had users/)
+    rmSync(join(folder, 'lost/has-users'))
+    await (await start()).stop()
+  })
+
   test('users are loaded from the configured file, and no password is shown anywhere', async () => {
     const file = join(folder, 'users.acl')
     writeFileSync(file, 'user default on >topsecret ~* &* +@all\nuser ada on >alsosecret ~ada:* +@all\n')

@@ -21,8 +21,8 @@ import { Users } from './users.ts'
 /** An ACL file, as latin1 text. */
 export interface UsersFile {
   readonly path: string
-  /** Returns the file's contents, or an empty string if the file does not exist. */
-  read(): string
+  /** Returns the file's contents. It throws if the file is unusable, but may return '' at a server's first start. */
+  read(options?: { readonly isStart?: boolean }): string
   /** Replaces the file atomically. */
   write(text: string): void
 }
@@ -74,7 +74,7 @@ export class AccessRegistry {
     this.denials = new DenialLog(this.limits.deniedEntriesMax)
     this.file = file
     if (password !== '') this.users.setDefaultPassword(textOf(Buffer.from(password)))
-    const text = file?.read() ?? ''
+    const text = file?.read({ isStart: true }) ?? ''
     if (text !== '') this.users.load(text)
     this.limitsChanged()
   }

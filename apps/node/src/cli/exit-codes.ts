@@ -40,6 +40,8 @@ export const exitCodes = {
       'cli.no_node',
       'cli.tls_file',
       'cli.tls_clients',
+      'cli.users_file',
+      'cli.users_file_lost',
       'access',
       'actors.bad_module',
       'actors.bad_definition',

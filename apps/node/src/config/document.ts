@@ -2,11 +2,10 @@
  * Reads a small TOML or JSON document, such as a configuration or a plan, in UTF-8 or UTF-16 and with any line endings.
  */
 
-import { closeSync, openSync, readSync } from 'node:fs'
-import { formatBytes, MiB } from '@orbitkv/base'
+import { MiB } from '@orbitkv/base'
 import { parse as parseToml, TomlError } from 'smol-toml'
-import { binaryKind, isGzip, utf16Of } from '../charset.ts'
 import { exactText } from '../text.ts'
+import { readOperatorFile, whyUnreadable } from './operator-file.ts'
 
 const bytesMax = 1 * MiB
 const depthMax = 32
@@ -27,38 +26,18 @@ export interface DocumentErrors {
 export function readDocument(path: string, language: 'TOML' | 'JSON', errors: DocumentErrors): Document {
   let bytes: Buffer
   try {
-    bytes = readBounded(path)
+    bytes = readOperatorFile(path, bytesMax)
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException
-    throw errors.unreadable(code ?? message, error)
+    throw errors.unreadable(whyUnreadable(error), error)
   }
-  const kind = isGzip(bytes) ? 'compressed with gzip' : binaryKind(bytes)?.problem
-  if (kind !== undefined) throw errors.unreadable(`it is ${kind}`)
-  const encoding = utf16Of(bytes) ?? 'utf-8'
-  const text = new TextDecoder(encoding).decode(bytes).replace(/\r{1,2}\n|\r/g, '\n')
+  const text = bytes.toString()
   const value = parse(text, language, errors)
   const problem = exceededLimit(value)
   if (problem !== undefined) throw errors.unreadable(problem)
   // Invalid UTF-8 is harmless in comments, so check only the values.
-  if (encoding === 'utf-8' && exactText(bytes) === undefined && JSON.stringify(value).includes('\ufffd'))
+  if (exactText(bytes) === undefined && JSON.stringify(value).includes('\ufffd'))
     throw errors.unreadable('a value is not UTF-8; save the file as UTF-8')
   return { text, value }
-}
-
-/** Reads up to `bytesMax`, also from pipes and devices, whose size is unknown. */
-function readBounded(path: string): Buffer {
-  const fd = openSync(path, 'r')
-  try {
-    const buffer = Buffer.allocUnsafe(bytesMax + 1)
-    for (let length = 0; length <= bytesMax; ) {
-      const count = readSync(fd, buffer, length, buffer.length - length, null)
-      if (count === 0) return buffer.subarray(0, length)
-      length += count
-    }
-    throw new Error(`it is larger than ${formatBytes(bytesMax)}`)
-  } finally {
-    closeSync(fd)
-  }
 }
 
 function parse(text: string, language: 'TOML' | 'JSON', errors: DocumentErrors): unknown {

@@ -1,6 +1,5 @@
 /** Reads the file of `orbit serve --orders`: instruments, operators and the archive. Manual: docs/orders.md */
 
-import { readFileSync } from 'node:fs'
 import { messageOf, OrbitError, parseDuration, snakeCase } from '@orbitkv/base'
 import {
   assertClickHouseOptions,
@@ -12,6 +11,7 @@ import {
   ruleNames,
 } from '@orbitkv/orders'
 import { parse, TomlError } from 'smol-toml'
+import { readOperatorFile } from './operator-file.ts'
 
 export interface OrdersFile {
   readonly instruments: RuleSet
@@ -34,7 +34,7 @@ const ruleByKey = new Map(ruleNames.map((name) => [snakeCase(name), name]))
  */
 export function readOrdersFile(path: string): OrdersFile {
   try {
-    return interpret(parse(readFileSync(path, 'utf8').replace(/^\uFEFF/, '')))
+    return interpret(parse(readOperatorFile(path).toString()))
   } catch (error) {
     const location = error instanceof TomlError ? `${path}:${error.line}` : path
     const reason = error instanceof OrbitError ? error.details.problem : messageOf(error).split('\n', 1)[0]
@@ -106,7 +106,7 @@ function archiveOf(section: unknown): Pick<OrdersFile, 'archiveIntervalMs' | 'cl
   if (archiveIntervalMs === 0) throw new Error('archive.interval must be a duration such as "5s"')
   const holdMs = hold === undefined ? undefined : (parseDuration(hold) ?? Number.NaN)
   if (Number.isNaN(holdMs)) throw new Error('archive.hold must be a duration such as "8m"')
-  const password = password_file && readFileSync(password_file, 'utf8').trimEnd()
+  const password = password_file && readOperatorFile(password_file).toString().trimEnd()
   const clickHouse = url === undefined ? undefined : { url, database, table, username: user, password, holdMs }
   if (clickHouse !== undefined) assertClickHouseOptions(clickHouse)
   return { archiveIntervalMs, clickHouse, parquet }

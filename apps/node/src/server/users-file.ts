@@ -1,17 +1,48 @@
-/** The ACL file, which is read and replaced as a whole. It contains password hashes, so only its owner may read it. */
+/**
+ * The ACL file, which is read and replaced as a whole. It contains password hashes, so only its owner may read it.
+ *
+ * Invariant: a file that is missing, empty or unreadable never removes users. A marker in the data directory records that
+ * the file has held some, so that a server does not start open when the file's volume is not mounted.
+ */
 
-import { closeSync, existsSync, fsyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { dirname } from 'node:path'
+import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import type { UsersFile } from '@orbitkv/redis'
+import { readOperatorFile, whyUnreadable } from '../config/operator-file.ts'
+import { cliErrors } from '../errors.ts'
 
 /** One character per byte, because names and patterns need not be UTF-8. */
 const encoding = 'latin1'
 const ownerOnly = 0o600
 
-export function usersFile(path: string): UsersFile {
+export interface UsersFileOptions {
+  /** The data directory. A server that stores nothing has none, and so cannot know whether it had users. */
+  readonly directory: string | undefined
+  /** Whether the marker may be written. A check of the configuration writes nothing. */
+  readonly marks: boolean
+}
+
+export function usersFile(path: string, { directory, marks }: UsersFileOptions): UsersFile {
+  const marker = directory === undefined ? undefined : join(directory, 'has-users')
+  const mark = (): void => {
+    if (!marks || marker === undefined || existsSync(marker)) return
+    writeFileSync(marker, '')
+    syncDirectory(dirname(marker))
+  }
   return {
     path,
-    read: () => (existsSync(path) ? readFileSync(path, encoding) : ''),
+    read({ isStart = false } = {}) {
+      const text = readIfPresent(path)
+      // Any line but a comment names a user, or is an error that the caller reports.
+      if (text !== undefined && /^[ \t]*[^#\s]/m.test(text)) {
+        mark()
+        return text
+      }
+      const problem = text === undefined ? 'does not exist' : 'lists no user'
+      if (!isStart) throw cliErrors.users_file({ path, reason: `it ${problem}` })
+      if (marker !== undefined && existsSync(marker)) throw cliErrors.users_file_lost({ path, problem, marker })
+      return ''
+    },
     write(text) {
       const temporary = `${path}.tmp`
       // Remove any leftover temporary file, which may have looser permissions or be a symbolic link.
@@ -25,7 +56,18 @@ export function usersFile(path: string): UsersFile {
       }
       renameSync(temporary, path)
       syncDirectory(dirname(path))
+      mark()
     },
+  }
+}
+
+function readIfPresent(path: string): string | undefined {
+  try {
+    return readOperatorFile(path).toString(encoding)
+  } catch (error) {
+    const reason = whyUnreadable(error)
+    if (reason === 'ENOENT') return undefined
+    throw cliErrors.users_file({ path, reason }, error)
   }
 }
 

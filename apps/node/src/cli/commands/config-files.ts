@@ -4,7 +4,7 @@
  */
 
 import { X509Certificate } from 'node:crypto'
-import { accessSync, closeSync, constants, existsSync, openSync, readFileSync } from 'node:fs'
+import { accessSync, closeSync, constants, existsSync, openSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { parseKey } from '@orbitkv/backup'
 import { messageOf } from '@orbitkv/base'
@@ -14,6 +14,7 @@ import { createAccessRegistry } from '@orbitkv/redis'
 import { type Clock, createTlsNetwork, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type ConfigPath, s3Settings } from '../../config/keys.ts'
 import { type ConfigFault, type ConfigNote, Configuration } from '../../config/load.ts'
+import { readOperatorFile } from '../../config/operator-file.ts'
 import { checkOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
 import { valueWithoutSecrets, withoutSecrets } from '../../secrets.ts'
@@ -55,9 +56,9 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
   }
   let isOpenToAll = config.get('redis.requirepass') === '' && config.get('redis.acl_file') === ''
   await check('redis.acl_file', (path) => {
-    if (!existsSync(path)) addNote('redis.acl_file', 'the file does not exist, so there is only the default user')
     if (config.faults.length > 0) return
     const registry = createAccessRegistry(accessOf(config))
+    if (!existsSync(path)) addNote('redis.acl_file', 'the file does not exist, so there is only the default user')
     isOpenToAll = registry.isOpenToAll
     const warning = passwordWarning(config, registry)
     if (warning !== undefined) addNote('redis.acl_file', warning)
@@ -70,7 +71,7 @@ export async function checkFiles(config: Configuration, clock: Clock): Promise<C
     const objects = await openObjects(target, { disk: realDisk(), clock, randomUint32: realRandomUint32, s3 })
     objects.close()
   })
-  await check('backup.key_file', (path) => parseKey(readFileSync(path, 'utf8')))
+  await check('backup.key_file', (path) => parseKey(readOperatorFile(path).toString()))
   await check('orders.file', (path) => {
     const problems = checkOrdersFile(path)
     if (problems.length > 0) throw new Error(problems.join('; '))

@@ -1,6 +1,5 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
-import { readFileSync } from 'node:fs'
 import {
   type BackupConfig,
   BackupRepository,
@@ -12,6 +11,7 @@ import { FolderObjects, type ObjectStore, openObjects, s3Config } from '@orbitkv
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings, s3Settings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
+import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
 import { cliErrors } from '../../errors.ts'
 
 export interface RepositoryOptions {
@@ -91,11 +91,11 @@ function readKey(config: Configuration, env: Env): Uint8Array | undefined {
   const path = config.get('backup.key_file')
   const given = env.ORBIT_BACKUP_KEY ?? ''
   if (path === '') return given === '' ? undefined : parseKey(given)
+  let text: string
   try {
-    return parseKey(readFileSync(path, 'utf8'))
+    text = readOperatorFile(path).toString()
   } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
-    if (code?.startsWith('E')) throw cliErrors.file_missing({ file: path, reason: code }, error)
-    throw error
+    throw cliErrors.file_missing({ file: path, reason: whyUnreadable(error) }, error)
   }
+  return parseKey(text)
 }

@@ -1,6 +1,5 @@
 /** Builds the options with which nodes and commands connect to the coordinator and to peers. */
 
-import { readFileSync } from 'node:fs'
 import type { ClientOptions } from '@orbitkv/cluster'
 import { connectEtcd } from '@orbitkv/coordination'
 import {
@@ -13,6 +12,7 @@ import {
 } from '@orbitkv/runtime'
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
+import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
 import { nodeErrors } from '../../directory/cluster-errors.ts'
 
 export async function clientOptions(config: Configuration, clock: Clock, endpoints: string): Promise<ClientOptions> {
@@ -57,8 +57,8 @@ function peerNetwork(config: Configuration): Network {
 function readPem(config: Configuration, key: ConfigPath & `${string}_file`): Buffer | undefined {
   const path = config.get(key)
   try {
-    return path === '' ? undefined : readFileSync(path)
+    return path === '' ? undefined : readOperatorFile(path)
   } catch (error) {
-    throw nodeErrors.unreadable_file({ path, key, reason: (error as NodeJS.ErrnoException).code }, error)
+    throw nodeErrors.unreadable_file({ path, key, reason: whyUnreadable(error) }, error)
   }
 }

@@ -1,6 +1,5 @@
 /** The etcd v3 API component: a dedicated shard, the service that runs on it, and a listener on worker 0. */
 
-import { unwatchFile, watchFile } from 'node:fs'
 import { MiB } from '@orbitkv/base'
 import { EtcdMetrics, etcdService, etcdStoreOptions, listenEtcd, storeFamilies } from '@orbitkv/etcd'
 import type { Family } from '@orbitkv/metrics'
@@ -11,6 +10,7 @@ import type { Configuration } from '../../config/load.ts'
 import { readPem } from '../../config/pem.ts'
 import { storeOptions } from '../../config/store-options.ts'
 import { accessRegistry } from '../access.ts'
+import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, ServiceShard, WorkerContext } from '../component.ts'
 import { etcdCluster } from '../etcd-cluster.ts'
@@ -78,7 +78,7 @@ export function start(worker: WorkerContext): Component {
         cluster: node && etcdCluster(node, scheme),
         clientUrls: ({ localAddress }) => urlsAt(localAddress?.replace(/^::ffff:/, '')),
       })
-      reloadCertificates(worker, server)
+      reloadCertificates(worker, server, tls)
       if (worker.workerCount === 1) limitYoungGeneration(clock, server.closed)
       return {
         etcd: {
@@ -106,16 +106,12 @@ function readTls(config: Configuration): TlsOptions {
   return { certificate, key, authorities, clients: config.get('etcd.tls_ca_cert_file') === '' ? 'none' : 'required' }
 }
 
-function reloadCertificates(worker: WorkerContext, server: Server): void {
-  const reload = (): void => {
-    try {
-      server.useCertificates(readTls(worker.config))
-    } catch (error) {
-      worker.logger.log('warn', 'cannot reload the etcd TLS certificates; the previous ones stay in use', error)
-    }
+function reloadCertificates(worker: WorkerContext, server: Server, current: TlsOptions): void {
+  const source: CertificateSource = {
+    name: 'etcd TLS certificates',
+    paths: () => tlsKeys.map((name) => worker.config.get(name)),
+    read: () => readTls(worker.config),
+    use: (options) => server.useCertificates(options),
   }
-  for (const path of tlsKeys.map((name) => worker.config.get(name)).filter(Boolean)) {
-    watchFile(path, { persistent: false, interval: 2000 }, reload)
-    worker.onStop(() => unwatchFile(path, reload))
-  }
+  new CertificateRenewal(worker, source, current)
 }

@@ -11,10 +11,15 @@ import type { Configuration } from '../../config/load.ts'
 import { type OrdersFile, readOrdersFile } from '../../config/orders-file.ts'
 import { readPem } from '../../config/pem.ts'
 import { accessRegistry } from '../access.ts'
+import { CertificateRenewal, type CertificateSource } from '../certificates.ts'
 import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { listenerAt } from '../listener.ts'
 import { ordersMetrics } from '../orders/metrics.ts'
+
+type Server = Awaited<ReturnType<typeof listenOrders>>
+
+const tlsKeys = ['redis.tls_cert_file', 'redis.tls_key_file', 'redis.tls_ca_cert_file'] as const
 
 export async function start(worker: WorkerContext): Promise<Component> {
   const { config, clock, logger } = worker
@@ -31,7 +36,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
     operators: file.operators,
   }
   worker.shared(httpExtensions).routes.push(...ordersRoutes(api))
-  let server: Awaited<ReturnType<typeof listenOrders>> | undefined
+  let server: Server | undefined
   worker.onStop(() => server?.close())
   return {
     async listen() {
@@ -48,6 +53,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
       const tls = config.get('orders.tls') || config.get('redis.tls_only') ? readTls(config) : undefined
       const onError = (error: unknown): void => logger.log('error', 'an order request failed', error)
       server = await listenOrders({ ...api, host, port, tls, access, clock, isProtected, onError })
+      if (tls) reloadCertificates(worker, server, tls)
       return { orders: listenerAt(tls ? 'https' : 'http', { host, port: server.port }) }
     },
     drain: async () => server?.close(),
@@ -62,13 +68,22 @@ async function openArchive({ clickHouse, parquet }: OrdersFile, config: Configur
 }
 
 function readTls(config: Configuration): TlsOptions {
-  const [certificate = '', key = '', authorities = ''] = (['cert', 'key', 'ca_cert'] as const).map((name) => {
-    const path = config.get(`redis.tls_${name}_file`)
-    return path && readPem(path)
-  })
+  const [certificate = '', key = '', authorities = ''] = tlsKeys.map(
+    (name) => config.get(name) && readPem(config.get(name)),
+  )
   if (certificate === '' || key === '') {
     throw ordersErrors.bad_config({ problem: 'orders.tls needs redis.tls_cert_file and redis.tls_key_file' })
   }
   const clients = config.get('redis.tls_auth_clients') === 'yes' ? 'required' : 'none'
   return { certificate, key, authorities, clients }
+}
+
+function reloadCertificates(worker: WorkerContext, server: Server, current: TlsOptions): void {
+  const source: CertificateSource = {
+    name: 'TLS certificates of the orders port',
+    paths: () => tlsKeys.map((name) => worker.config.get(name)),
+    read: () => readTls(worker.config),
+    use: (options) => server.useCertificates(options),
+  }
+  new CertificateRenewal(worker, source, current)
 }

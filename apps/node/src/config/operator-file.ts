@@ -1,0 +1,42 @@
+/** Reads the files that operators write: configurations, users, certificates, keys and passwords. */
+
+import { closeSync, openSync, readSync } from 'node:fs'
+import { formatBytes, KiB, MiB, messageOf } from '@orbitkv/base'
+import { binaryKind, isGzip, utf16Of } from '../charset.ts'
+
+/**
+ * Returns the file's text with LF line endings and without a byte order mark. UTF-16 becomes UTF-8, and all other bytes
+ * stay as they are, because the names in an ACL file need not be UTF-8. Pass what this throws to `whyUnreadable`.
+ */
+export function readOperatorFile(path: string, bytesMax: number = 64 * MiB): Buffer {
+  const stored = readBounded(path, bytesMax)
+  const kind = isGzip(stored) ? 'compressed with gzip' : binaryKind(stored)?.problem
+  if (kind !== undefined) throw new Error(`it is ${kind}`)
+  const utf16 = utf16Of(stored)
+  const bytes = utf16 === undefined ? stored : Buffer.from(new TextDecoder(utf16).decode(stored))
+  const text = bytes.toString('latin1').replace(/^\xef\xbb\xbf/, '')
+  return Buffer.from(text.replace(/\r{1,2}\n|\r/g, '\n'), 'latin1')
+}
+
+/** The system's error code, or what is wrong with the contents. */
+export function whyUnreadable(error: unknown): string {
+  return (error as NodeJS.ErrnoException).code ?? messageOf(error)
+}
+
+/** Also reads pipes and devices, whose size is unknown. */
+function readBounded(path: string, bytesMax: number): Buffer {
+  const fd = openSync(path, 'r')
+  try {
+    const chunks: Buffer[] = []
+    for (let length = 0; length <= bytesMax; ) {
+      const chunk = Buffer.allocUnsafe(64 * KiB)
+      const count = readSync(fd, chunk)
+      if (count === 0) return Buffer.concat(chunks)
+      chunks.push(chunk.subarray(0, count))
+      length += count
+    }
+    throw new Error(`it is larger than ${formatBytes(bytesMax)}`)
+  } finally {
+    closeSync(fd)
+  }
+}

@@ -1,0 +1,100 @@
+/**
+ * Renews a listener's certificates when their files change. The files are polled, because not every file system sends
+ * change notifications.
+ *
+ * Invariant: files that are unreadable, invalid or expired leave the previous certificates in use.
+ */
+
+import { X509Certificate } from 'node:crypto'
+import { statSync } from 'node:fs'
+import { messageOf, second } from '@orbitkv/base'
+import { createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
+import { whyUnreadable } from '../config/operator-file.ts'
+import { cliErrors } from '../errors.ts'
+import type { WorkerContext } from './component.ts'
+
+const pollMs = 2 * second
+
+export interface CertificateSource {
+  /** What the log calls these certificates. */
+  readonly name: string
+  /** The files to watch. An empty path is ignored. */
+  paths(): readonly string[]
+  read(): TlsOptions
+  use(options: TlsOptions): void
+}
+
+export class CertificateRenewal {
+  readonly #worker: WorkerContext
+  readonly #source: CertificateSource
+  #current: TlsOptions
+  /** The state of the files from which `#current` was read. */
+  #fingerprint: string
+  #loggedFailure = ''
+  #timer: Timer
+
+  /** `current` is what the listener already uses. */
+  constructor(worker: WorkerContext, source: CertificateSource, current: TlsOptions) {
+    this.#worker = worker
+    this.#source = source
+    this.#current = current
+    this.#fingerprint = fingerprintOf(source.paths())
+    if (this.#hasExpired(current)) worker.logger.log('warn', `the ${source.name} have expired; renew them`)
+    this.#timer = worker.clock.after(pollMs, () => this.#poll())
+    worker.onStop(() => this.#timer.cancel())
+  }
+
+  /** Throws unless `next` may replace the certificates in use. */
+  check(next: TlsOptions): void {
+    // This throws if the key does not match its certificate.
+    createTlsNetwork(next)
+    if (this.#hasExpired(next) && !this.#hasExpired(this.#current)) throw cliErrors.tls_expired({ time: validTo(next) })
+  }
+
+  use(next: TlsOptions, fingerprint: string = fingerprintOf(this.#source.paths())): void {
+    this.#source.use(next)
+    this.#current = next
+    this.#fingerprint = fingerprint
+    this.#loggedFailure = ''
+  }
+
+  /** A failed reload is tried again at each poll, because a correction need not change the files themselves. */
+  #poll(): void {
+    const { clock, logger } = this.#worker
+    const { name } = this.#source
+    this.#timer = clock.after(pollMs, () => this.#poll())
+    const fingerprint = fingerprintOf(this.#source.paths())
+    if (fingerprint === this.#fingerprint) return
+    try {
+      const next = this.#source.read()
+      this.check(next)
+      this.use(next, fingerprint)
+      logger.tell('info', `reloaded the ${name}`)
+    } catch (error) {
+      const failure = `${fingerprint} ${messageOf(error)}`
+      if (failure === this.#loggedFailure) return
+      this.#loggedFailure = failure
+      logger.log('warn', `cannot reload the ${name}; the previous ones stay in use`, error)
+    }
+  }
+
+  #hasExpired(options: TlsOptions): boolean {
+    return Date.parse(validTo(options)) < this.#worker.clock.now()
+  }
+}
+
+function validTo({ certificate = '' }: TlsOptions): string {
+  return new X509Certificate(certificate).validTo
+}
+
+function fingerprintOf(paths: readonly string[]): string {
+  const states = paths.filter(Boolean).map((path) => {
+    try {
+      const { mtimeMs, ino, size } = statSync(path)
+      return `${mtimeMs} ${ino} ${size}`
+    } catch (error) {
+      return whyUnreadable(error)
+    }
+  })
+  return states.join(', ')
+}
