@@ -78,7 +78,7 @@ export function start(worker: WorkerContext): Component {
         cluster: node && etcdCluster(node, scheme),
         clientUrls: ({ localAddress }) => urlsAt(localAddress?.replace(/^::ffff:/, '')),
       })
-      reloadCertificates(worker, server, tls)
+      if (tls) reloadCertificates(worker, server, tls)
       if (worker.workerCount === 1) limitYoungGeneration(clock, server.closed)
       return {
         etcd: {
