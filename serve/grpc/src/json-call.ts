@@ -3,7 +3,7 @@
  * with lines of `{"result": ...}`.
  */
 
-import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
 import { exceededJsonLimit } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
@@ -11,6 +11,9 @@ import type { Message } from './message.ts'
 import type { Peer, Route } from './route.ts'
 import { ServerCall } from './server-call.ts'
 import { GrpcError, status, toGrpcError } from './status.ts'
+
+// An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
+const { STATUS_CODES } = process.getBuiltinModule('node:http')
 
 /** Indexed by gRPC status code. */
 const httpStatuses = [200, 408, 500, 400, 504, 404, 409, 403, 429, 412, 409, 400, 501, 500, 503, 500, 401]

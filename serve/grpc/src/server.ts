@@ -1,7 +1,7 @@
 /** The listener: gRPC over HTTP/2 and JSON over either HTTP version, on one port, with or without TLS. */
 
 import { once } from 'node:events'
-import http, { type IncomingMessage, type ServerResponse } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import http2, { type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
@@ -12,6 +12,9 @@ import type { Call, CallObserver, Peer, Route } from './route.ts'
 import type { ServerCall } from './server-call.ts'
 import { GrpcError, status } from './status.ts'
 import { repairUrlAuthority } from './url-authority.ts'
+
+// An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
+const http = process.getBuiltinModule('node:http')
 
 /** `body` is sent as JSON, `text` as plain text. */
 export type ProbeReply = { readonly status: number } & ({ readonly body: unknown } | { readonly text: string })

@@ -5,12 +5,15 @@
  * Invariant: a connection that waits for its peer, to send a request or to take a reply, is closed after a bounded time.
  */
 
-import { createServer, type RequestListener, type ServerResponse, STATUS_CODES } from 'node:http'
+import type { RequestListener, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
 import type { Address, Clock, Connection, Network } from '@orbitkv/runtime'
 import { ConnectionSocket } from './connection-socket.ts'
 import { errorBody, httpErrors } from './errors.ts'
+
+// An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
+const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http')
 
 export interface ListenerOptions {
   readonly network: Network

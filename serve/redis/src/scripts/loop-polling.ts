@@ -129,6 +129,10 @@ const operandCounts = [
   [0x11, 0x11, 2], // call_indirect
   [0x1a, 0x1b, 0], // drop, select
 ] as const
+const operandCountByOpcode = Array.from(
+  { length: 256 },
+  (_, opcode) => operandCounts.find(([first, last]) => opcode >= first && opcode <= last)?.[2],
+)
 /**
  * The operand counts of the instructions with the prefix 0xfc, indexed by the number that follows it. The first eight
  * are saturating conversions, and the rest are bulk memory instructions.
@@ -141,10 +145,7 @@ function skipOperands(reader: Reader, opcode: number): void {
   else if (opcode === f64Const) reader.offset += 8
   else if (opcode === brTable) reader.skipNumbers(reader.number() + 1)
   else {
-    const count =
-      opcode === prefix
-        ? prefixedOperandCounts[reader.number()]
-        : operandCounts.find((row) => opcode >= row[0] && opcode <= row[1])?.[2]
+    const count = opcode === prefix ? prefixedOperandCounts[reader.number()] : operandCountByOpcode[opcode]
     assert(count !== undefined, 'the Lua module uses only known instructions')
     reader.skipNumbers(count)
   }
