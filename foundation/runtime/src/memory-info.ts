@@ -13,9 +13,15 @@ export function memoryBytes(): number {
   return limit > 0 && limit < total ? limit : total
 }
 
+/** The limit of a container can change, but reading it takes several system calls, and caches ask for it often. */
+const comfortRefreshMs = 1000
+let comfort = { bytes: 0, readMs: Number.NEGATIVE_INFINITY }
+
 /** The default memory limit for caching data that could be read again from disk: an eighth of the available memory. */
 export function comfortBytes(): number {
-  return Math.floor(memoryBytes() / 8)
+  const nowMs = performance.now()
+  if (nowMs >= comfort.readMs + comfortRefreshMs) comfort = { bytes: Math.floor(memoryBytes() / 8), readMs: nowMs }
+  return comfort.bytes
 }
 
 /** The process's resident anonymous memory, which excludes file pages. */

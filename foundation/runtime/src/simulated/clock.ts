@@ -14,6 +14,7 @@ interface Entry extends Timer {
   readonly dueMs: number
   readonly order: number
   readonly run: () => void
+  isCancelled: boolean
 }
 
 /** More timers than this in one advance indicate a timer that rearms itself with no delay. */
@@ -26,7 +27,6 @@ export class SimulatedClock implements Clock {
   #order = 0
   /** A binary min-heap. */
   readonly #heap: Entry[] = []
-  readonly #cancelled = new WeakSet<Entry>()
 
   /** `startMs` is the initial wall time in Unix milliseconds; by default, the start of 2024. */
   constructor(startMs = Date.UTC(2024, 0, 1)) {
@@ -42,12 +42,14 @@ export class SimulatedClock implements Clock {
   }
 
   after(delayMs: number, run: () => void): Timer {
-    const cancelled = this.#cancelled
     const entry: Entry = {
       dueMs: this.#monotonicMs + Math.max(0, delayMs),
       order: this.#order++,
       run,
-      cancel: () => void cancelled.add(entry),
+      isCancelled: false,
+      cancel() {
+        entry.isCancelled = true
+      },
     }
     this.#push(entry)
     return entry
@@ -112,7 +114,7 @@ export class SimulatedClock implements Clock {
   #peek(): Entry | undefined {
     for (;;) {
       const first = this.#heap[0]
-      if (first === undefined || !this.#cancelled.has(first)) return first
+      if (first === undefined || !first.isCancelled) return first
       this.#pop()
     }
   }

@@ -162,9 +162,19 @@ function absolute(path: string): string {
   return isNormal ? path : posix.resolve('/', path)
 }
 
+/** A store uses the same few paths again and again, and splitting them costs more than the look-up that follows. */
+const splitPaths = new Map<string, readonly string[]>()
+const splitPathsMax = 4096
+
 /** The components of `path`, starting at the root. */
-export function split(path: string): string[] {
-  return absolute(path)
-    .split('/')
-    .filter((name) => name !== '')
+export function split(path: string): readonly string[] {
+  let names = splitPaths.get(path)
+  if (names === undefined) {
+    if (splitPaths.size === splitPathsMax) splitPaths.clear()
+    names = absolute(path)
+      .split('/')
+      .filter((name) => name !== '')
+    splitPaths.set(path, names)
+  }
+  return names
 }
