@@ -89,7 +89,10 @@ class Pair {
     const wide = new Uint8Array(key.length + 2).fill(7)
     wide.set(key, 1)
     if (this.index.find(wide, 1, 1 + key.length) !== expected) assert.fail(`${key} is ${expected ? 'not ' : ''}found`)
-    if (expected) assert.deepEqual([this.index.segment, this.index.offset8], [segmentOf(entry.id), entry.id])
+    if (expected) {
+      assert.equal(this.index.segment, segmentOf(entry.id))
+      assert.equal(this.index.offset8, entry.id)
+    }
     return expected
   }
 

@@ -44,18 +44,21 @@ class Pair implements PointKeys {
   equalsAt(segment: number, offset8: number, keyspace: number, key: Uint8Array, start: number, end: number): boolean {
     this.comparisons++
     const id = offset8 & 0xffffff
-    assert.deepEqual([segment, offset8], [segmentOf(id), offset8Of(id)], 'segment and offset belong together')
+    assert.ok(segment === segmentOf(id) && offset8 === offset8Of(id), 'segment and offset belong together')
     const entry = this.entries[id]
     assert.ok(entry !== undefined, 'the record is still there')
-    return entry.keyspace === keyspace && Buffer.compare(entry.key, key.subarray(start, end)) === 0
+    const isSame = entry.key.length === end - start && entry.key.every((byte, at) => byte === key[start + at])
+    return entry.keyspace === keyspace && isSame
   }
 
   find(keyspace: number, key: Uint8Array): number | undefined {
     const expected = this.model.get(nameOf(keyspace, key))
-    const wide = Uint8Array.of(1, ...key, 2, 3)
+    const wide = new Uint8Array(key.length + 3).fill(2)
+    wide.set(key, 1)
     assert.equal(this.index.find(keyspace, wide, 1, 1 + key.length), expected !== undefined)
     if (expected === undefined) return undefined
-    assert.deepEqual([this.index.segment, this.index.offset8], [segmentOf(expected), offset8Of(expected)])
+    assert.equal(this.index.segment, segmentOf(expected))
+    assert.equal(this.index.offset8, offset8Of(expected))
     this.#findAt(keyspace, wide, expected)
     return expected
   }
