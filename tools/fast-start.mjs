@@ -4,7 +4,7 @@
  *
  * The workspace has no symbolic links within a package and is all ES modules, so the `stat`, `realpath` and package.json
  * look-ups that Node repeats for every import can be skipped. With TEST_BUNDLES, the index that test-bundles.mjs
- * wrote, packages are loaded from their bundles.
+ * wrote, packages other than the test's own are loaded from their bundles.
  */
 
 import { readFileSync } from 'node:fs'
@@ -17,9 +17,13 @@ const flushIntervalMs = 1000
 /** @type {Map<string, import('node:module').ResolveFnOutput>} */
 const packages = new Map()
 
-// A test inside a package imports that package's files by path, and must not meet a second instance of them.
-const main = pathToFileURL(process.argv[1] ?? '').href
-if (main.endsWith('.test.ts') && !main.startsWith(`${workspace}tests/`)) delete process.env.TEST_BUNDLES
+const main = pathToFileURL(process.argv[1] ?? '')
+if (main.href.endsWith('.test.ts')) {
+  // A test inside a package imports that package's files by path, and must not meet a second instance of them.
+  process.env.TEST_PACKAGE = main.href.slice(0, main.href.lastIndexOf('/src/') + 1)
+  // A test that watches or rewrites modules as they load must see their source.
+  if (readFileSync(main, 'utf8').includes('registerHooks')) delete process.env.TEST_BUNDLES
+}
 /** @type {Record<string, string>} */
 const bundles = process.env.TEST_BUNDLES ? JSON.parse(readFileSync(process.env.TEST_BUNDLES, 'utf8')) : {}
 
@@ -34,8 +38,9 @@ registerHooks({
     const known = isPackage ? packages.get(specifier) : undefined
     if (known !== undefined) return known
     const found = next(specifier, context)
+    const isOwn = found.url.startsWith(`${process.env.TEST_PACKAGE}src/`)
     // A test that rewrites source as it loads deletes the variable first.
-    const bundle = process.env.TEST_BUNDLES && bundles[found.url]
+    const bundle = process.env.TEST_BUNDLES && !isOwn && bundles[found.url]
     const resolved = { ...found, ...(bundle && { url: bundle, format: 'module' }), shortCircuit: true }
     if (isPackage) packages.set(specifier, resolved)
     return resolved

@@ -16,16 +16,20 @@ import { run } from 'node:test'
 import { spec } from 'node:test/reporters'
 import { testFlags } from './toolchain.mjs'
 
-/** @typedef {{ files: string[], filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string }} RunSettings */
+/** @typedef {Record<string, string[]>} Programs The test files that each process runs: its own file, or a group. */
+/** @typedef {{ programs: Programs, filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string }} RunSettings */
 
 /** @type {RunSettings} */
-const { files, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(process.argv[2] ?? '')
+const { programs, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(process.argv[2] ?? '')
 
 const slowFileMs = 10_000
 /** @type {{ file: string, durationMs: number }[]} */
 const slowFiles = []
 let hasPassed = false
-const unfinished = new Set(files.map((file) => resolve(file)))
+const files = Object.keys(programs)
+const groups = new Set(files.filter((file) => programs[file].length > 1))
+const grouped = new Set([...groups].flatMap((group) => programs[group]))
+const unfinished = new Set([...files, ...grouped].map((file) => resolve(file)))
 const execArgv = [...testFlags, `--import=${new URL('whole-report.mjs', import.meta.url)}`]
 // Without the forced exit, a file would wait forever on the handles that a timed-out test left open.
 const events = run({ files, concurrency: filesAtOnce, timeout: timeoutMs, forceExit: true, execArgv })
@@ -33,12 +37,24 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
   // Each file has its own summary. The summary without a file covers the whole run.
   if (file !== undefined) {
     unfinished.delete(resolve(file))
-    if (durationMs >= slowFileMs) slowFiles.push({ file, durationMs })
+    if (durationMs >= slowFileMs && !groups.has(file)) slowFiles.push({ file, durationMs })
     return
   }
   hasPassed = success
   writeFileSync(totalsPath, JSON.stringify({ ...counts, durationMs }))
 })
+// A grouped file is a suite, whose result follows those of its tests.
+let hasTests = false
+for (const type of /** @type {const} */ (['test:pass', 'test:fail'])) {
+  events.on(type, (/** @type {{ name: string, nesting: number, details: { duration_ms: number } }} */ result) => {
+    const { name, nesting, details } = result
+    if (nesting === 0 && grouped.has(name)) {
+      if (hasTests) unfinished.delete(resolve(name))
+      if (details.duration_ms >= slowFileMs) slowFiles.push({ file: name, durationMs: details.duration_ms })
+    }
+    hasTests = nesting > 0
+  })
+}
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,
 })

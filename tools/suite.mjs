@@ -10,7 +10,8 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { filesBelow, pinnedNode, root, run, sourceFlags, toolEnvironment } from './toolchain.mjs'
+import { groupTests, writeGroup } from './test-groups.mjs'
+import { filesBelow, pinnedNode, root, run, sourceFlags, testFlags, toolEnvironment } from './toolchain.mjs'
 
 /** Folders that contain no source files. */
 export const notOurs = new Set(['node_modules', 'dist', 'build', 'prebuilds', 'data', 'coverage', '.git', '.cache'])
@@ -71,20 +72,37 @@ function isReal(path) {
   return suites.some((suite) => isReal(join(dirname(path), suite)))
 }
 
+/** See fill-compile-cache.mjs. A file that does not compile is reported when it runs. @param {readonly string[]} files */
+export async function fillCompileCache(files) {
+  const node = pinnedNode()
+  const args = [...sourceFlags, ...testFlags, join(root, 'tools/fill-compile-cache.mjs'), ...files]
+  await run(node, args, { env: testEnvironment(node, {}) })
+}
+
 /**
  * Runs test files; an empty list is a run without tests.
  * @param {readonly string[]} files
- * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean }} [options] `isQuiet`: the runner's
- *   output is not shown but returned
+ * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean, isGrouped?: boolean }} [options]
+ *   `isQuiet`: the runner's output is not shown but returned; `isGrouped`: files may share a process (test-groups.mjs)
  * @returns {Promise<{ exitCode: number, totals: Totals, output: string }>}
  */
-export async function runTests(files, { node = pinnedNode(), variables = {}, isQuiet = false } = {}) {
+export async function runTests(
+  files,
+  { node = pinnedNode(), variables = {}, isQuiet = false, isGrouped = false } = {},
+) {
   if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '' }
   const folder = mkdtempSync(join(tmpdir(), 'orbit-totals-'))
   try {
     const totalsPath = join(folder, 'totals.json')
     const outputPath = join(folder, 'output.txt')
-    const settings = { files, filesAtOnce, timeoutMs: testTimeoutMs, totalsPath, ...(isQuiet ? { outputPath } : {}) }
+    /** @type {Record<string, string[]>} */
+    const programs = {}
+    for (const [index, group] of (isGrouped ? groupTests(files) : files.map((file) => [file])).entries()) {
+      const program = group.length === 1 ? group[0] : join(folder, `group-${index}.mjs`)
+      if (group.length > 1) writeGroup(group, program)
+      programs[program] = group
+    }
+    const settings = { programs, filesAtOnce, timeoutMs: testTimeoutMs, totalsPath, ...(isQuiet ? { outputPath } : {}) }
     const env = testEnvironment(node, variables)
     const exitCode = await run(node, [...sourceFlags, join(root, 'tools/run-files.mjs'), JSON.stringify(settings)], {
       env,

@@ -19,7 +19,7 @@ import { build } from './build.mjs'
 import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
 import { hasCompiler } from './debian.mjs'
 import { installTestServers, setup } from './setup.mjs'
-import { addTotals, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
+import { addTotals, fillCompileCache, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
 
@@ -46,11 +46,15 @@ await runTool(async () => {
   /** @type {string[]} */
   const failures = []
   let totals = noTotals()
+  let bundles = ''
   /** @param {string} name @param {string[]} paths @param {Record<string, string>} variables */
   const runPass = async (name, paths, variables) => {
     if (paths.length === 0) return
     console.log(`test: ${name}, ${paths.length} files`)
-    const result = await runTests(paths, { variables: { ...variables, ...seeds } })
+    const result = await runTests(paths, {
+      variables: { ...variables, ...seeds, TEST_BUNDLES: bundles },
+      isGrouped: true,
+    })
     totals = addTotals(totals, result.totals)
     if (result.exitCode !== 0 || result.totals.failed > 0) failures.push(name)
   }
@@ -66,13 +70,14 @@ await runTool(async () => {
       filter === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())
+    // If the source does not bundle, the steps above have already failed, and the tests will give details.
+    bundles = await writeTestBundles().catch(() => '')
+    await fillCompileCache(files)
     if (!isFast) await runPass('tests on the plain JavaScript disk', onDisk(files), { ORBIT_NATIVE: '0' })
   } finally {
     if (!(await servers)) failures.push('installing servers')
   }
-  // If the source does not bundle, the steps above have already failed, and the tests will give details.
-  const bundles = files.some(isSlow) ? await writeTestBundles().catch(() => '') : ''
-  await runPass('tests', files, { TEST_BUNDLES: bundles })
+  await runPass('tests', files, {})
 
   console.log(failures.length === 0 ? 'test: all passed' : `test: failed: ${failures.join(', ')}`)
   console.log(formatTotals(totals))

@@ -4,10 +4,11 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { join, relative } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { findTests, isSlow, onDisk, testVariables } from './suite.mjs'
+import { groupTests, writeGroup } from './test-groups.mjs'
 import { root } from './toolchain.mjs'
 
 test('a second path filter is rejected', () => {
@@ -78,17 +79,55 @@ test('every file that uses fast-check gives it a seed', () => {
   assert.deepEqual(unseeded, [])
 })
 
-/** Runs a file that contains these tests the way the suite does. */
-function runFile(tests: string) {
+test('every file is in one group, with files of its own package that leave their process unchanged', () => {
+  const files = findTests({ slow: true })
+  const groups = groupTests(files)
+  assert.deepEqual(groups.flat().sort(), files.toSorted())
+  const shared = groups.filter((group) => group.length > 1)
+  for (const group of shared) assert.equal(new Set(group.map((path) => path.split('/', 2).join())).size, 1)
+  assert.ok(shared.flat().includes('storage/engine-log/src/sorted/compaction.model.test.ts'))
+  assert.ok(!shared.flat().some(isSlow))
+  for (const path of ['foundation/base/src/random.test.ts', 'storage/objects/src/sdk-missing.test.ts'])
+    assert.ok(files.includes(path) && !shared.flat().includes(path), path)
+})
+
+test('the files of a group run in one process, in order, each with its own hooks', () => {
+  const file = (name: string) => `
+    const note = (what) => () => console.log(process.pid, 'event ${name}', what)
+    test.beforeEach(note('before')); test.after(note('after')); test('${name}', note('test'))`
+  const { status, stdout } = runFile(file('a'), file('b'))
+  assert.equal(status, 0)
+  const events = [...stdout.matchAll(/(\d+) event (.*)/g)]
+  assert.equal(new Set(events.map(([, pid]) => pid)).size, 1)
+  assert.equal(events.map(([, , what]) => what).join(), 'a before,a test,a after,b before,b test,b after')
+})
+
+test('a grouped file fails the run if it fails, throws, awaits or has no tests, and the others still run', () => {
+  for (const bad of [`test('a', () => a)`, `throw new Error('broken')`, `await null; test('a', () => {})`, '']) {
+    const { status, stdout } = runFile(`test('first', () => {})`, bad, `test('last', () => {})`)
+    assert.equal(status, 1, bad)
+    assert.match(stdout, /pass 2\b/, bad)
+  }
+  assert.equal(runFile(`test('ends', () => process.exit(0))`, `test('never runs', () => {})`).status, 1)
+})
+
+/** Runs a file that contains these tests the way the suite does. Several files run as a group. */
+function runFile(...contents: string[]) {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-run-files-'))
   try {
-    const file = join(folder, 'some.test.mjs')
-    writeFileSync(file, `import { test } from 'node:test'\n${tests}`)
-    const settings = { files: [file], filesAtOnce: 1, timeoutMs: 60_000, totalsPath: join(folder, 'totals.json') }
+    const files = contents.map((tests, index) => {
+      const file = join(folder, `${index}-some.test.mjs`)
+      writeFileSync(file, `import { test } from 'node:test'\n${tests}`)
+      return relative(root, file)
+    })
+    const program = files.length === 1 ? files[0] : join(folder, 'group.mjs')
+    if (files.length > 1) writeGroup(files, program)
+    const totalsPath = join(folder, 'totals.json')
+    const settings = { programs: { [program]: files }, filesAtOnce: 1, timeoutMs: 60_000, totalsPath }
     // The runner refuses to start inside another test.
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
     const args = [join(root, 'tools/run-files.mjs'), JSON.stringify(settings)]
-    return spawnSync(process.execPath, args, { encoding: 'utf8', env })
+    return spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8', env })
   } finally {
     rmSync(folder, { recursive: true })
   }

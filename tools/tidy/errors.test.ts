@@ -1,4 +1,7 @@
-/** Tidy rule: docs/errors.md lists exactly the error codes that the packages declare, as tools/docs-errors.ts writes it. */
+/**
+ * Tidy rule: docs/errors.md lists exactly the error codes that the packages declare, as tools/docs-errors.ts writes it.
+ * It needs its own process, because docs-errors.ts has a top-level `await`.
+ */
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
