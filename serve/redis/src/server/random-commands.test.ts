@@ -105,7 +105,12 @@ for (const seed of seedsFor('redis replies, a failed disk', { kept: [], fresh })
     for (let round = 0; round < rounds; round++) {
       if (round === failsAt) workers.disks[random.below(4)]?.fail({ operation: 'sync', error: 'failed' })
       const sent = Array.from({ length: commandsPerRound }, () => commands.next())
-      const received = await client.say(sent.map(encode).join(''), 50)
+      let received = await client.say(sent.map(encode).join(''), 50)
+      // A transaction on the failed shard keeps its locks, so a command may wait for one until it gets TRYAGAIN.
+      if (round >= failsAt && !client.isClosed && countReplies(received) < sent.length) {
+        received += await client.say('', 10_000)
+        assert.match(received, /^-TRYAGAIN /m)
+      }
       const told = `seed ${seed}, round ${round} of ${failsAt}: ${JSON.stringify(sent)}`
       assert.ok(client.isClosed || countReplies(received) === sent.length, told)
       if (client.isClosed || random.chance(5)) {
