@@ -58,6 +58,12 @@ const guards: Readonly<Record<string, Guard>> = {
     '!this.#hasHadLeader',
     'false',
   ],
+  'a failed sync counts later': [
+    'a follower whose sync has failed',
+    'log/src/log.ts',
+    'rewriteTail(this, unsynced)',
+    'undefined',
+  ],
   'a lease never ends': ['until its lease ends', 'core/lease.ts', 'nowMs < this.#endsAtMs', 'true'],
   'a read needs no lease': ['until its lease ends', 'hosted-shard.ts', '!owner.isCurrent', 'false'],
   'a lease covers uncommitted keys': [
@@ -122,6 +128,7 @@ registerHooks({
 })
 await Promise.all([
   import('./clocks-suite.ts'),
+  import('./failed-syncs-suite.ts'),
   import('./health-suite.ts'),
   import('./leases-suite.ts'),
   import('./restores-suite.ts'),

@@ -3,6 +3,7 @@
 import { test } from 'node:test'
 import './busy-suite.ts'
 import './clocks-suite.ts'
+import './failed-syncs-suite.ts'
 import './handovers-suite.ts'
 import './health-suite.ts'
 import './leases-suite.ts'

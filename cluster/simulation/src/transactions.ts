@@ -16,6 +16,7 @@ const clientCount = 5
 const accounts = ['ash', 'birch', 'cedar', 'elm', 'fir'].map((name) => `account:${name}`)
 const lists = ['a', 'b', 'c', 'd', 'e', 'f'].map((name) => `list:${name}`)
 const unknownOutcomes = [
+  'engine.poisoned',
   'routing.timeout',
   'routing.outcome_unknown',
   'replication.not_acknowledged',
