@@ -28,6 +28,7 @@ export const Log = defineActor({
     append(ctx, n) { if (n !== ctx.state.count++) ctx.state.misplaced++ },
     read: (ctx) => ctx.state,
     echo(ctx, data) { ctx.emit('echo', data); ctx.stream(data); return data },
+    kick(ctx) { ctx.remind('who', { cron: '0 0 1 1 *' }); ctx.disconnect(ctx.connection, ctx.reminders()[0].name) },
     who: (ctx) => ctx.caller,
     hold: () => new Promise((resolve) => (release = resolve)),
     release: () => release?.() ?? release !== undefined,
@@ -141,6 +142,10 @@ test('a patient stream still ends when it is refused, and reports why', async (t
   await assert.rejects(actorsOf(db).connect('absent', 'a', { onStatus }).ready, { code: 'actors.unknown_type' })
   await eventually(async () => reports.length > 0)
   assert.deepEqual(reports, [['closed', 'actors.unknown_type']])
+  const room = actorsOf(db).connect('log', 'kicked')
+  await Object(room.actor).kick()
+  await assert.rejects(take(room, 2), { code: 'actors.disconnected', message: 'log/kicked ended the connection: who' })
+  assert.equal(room.status, 'closed')
 })
 
 test('calls keep their order when some of their requests are refused on the way', async (t) => {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Router } from '@orbitkv/routing'
-import { type ActorContext, defineActor } from './api/index.ts'
+import { type ActorCallOptions, type ActorContext, defineActor } from './api/index.ts'
 import { callActor, sendCall } from './runtime/environment.ts'
 import { Counter, gate, outcomeOf, type State, scripted, World } from './world-suite.ts'
 
@@ -170,4 +170,24 @@ test('close finishes even if hooks keep activating each other or new actors', as
   assert.deepEqual(left.splice(0), ['a', 'b'])
   await world.actors.close()
   assert.equal(left.length, 1001)
+})
+
+test('a call waits for its predecessor, and is refused if that never comes or leaves the mailbox without running', async (t) => {
+  const { type, script } = scripted({ timeout: 1000 })
+  const world = new World(t)
+  const actors = await world.open([type])
+  const count = script((ctx) => ++ctx.state.n)
+  const call = (index: number, idempotencyKey: string, after?: string) =>
+    outcomeOf(actors.call(type, 'a', 'run', [index], { idempotencyKey, after } as ActorCallOptions))
+  assert.deepEqual(await Promise.all([call(count, 'b', 'a'), call(count, 'a')]), [2, 1])
+  const orphan = call(count, 'd', 'c')
+  await world.pass(600)
+  assert.equal(await orphan, 'actors.out_of_order')
+
+  const slow = script(() => world.clock.sleep(700))
+  const calls = [call(slow, 'e'), call(slow, 'f'), call(count, 'g')]
+  await world.pass(800)
+  calls.push(call(count, 'h', 'g'))
+  await world.pass(1000)
+  assert.deepEqual(await Promise.all(calls), [undefined, undefined, 'actors.busy', 'actors.out_of_order'])
 })

@@ -8,9 +8,8 @@
 
 import {
   type ActorCode,
-  type AuthorizeStart,
   type ActorName,
-  type TypeManifest,
+  type AuthorizeStart,
   actorErrors,
   HostedType,
   type Instance,
@@ -23,6 +22,7 @@ import {
   TurnLost,
   type TurnResult,
   type TurnStart,
+  type TypeManifest,
   type ViewStart,
 } from '@orbitkv/actors/runner'
 import { Mutex, messageOf, minute, second } from '@orbitkv/base'

@@ -4,9 +4,9 @@
  */
 
 import type {
+  ActorName,
   AuthorizeStart,
   Cause,
-  ActorName,
   InstanceStart,
   OutgoingMessage,
   TurnStart,
