@@ -1,4 +1,4 @@
-/** `npm run test:alerts`: causes each condition of a cluster that has an alert, on real nodes and etcd. */
+/** Causes each condition of a cluster that has an alert, on real nodes and etcd. Only run.ts runs it. */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'

@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { existsSync, globSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
@@ -18,6 +19,9 @@ import { assertFires, firingAlerts, highest, noPromtool, scrape } from './promet
 import { noSickDisk, sickDisk } from './sick-disk.ts'
 
 preferThisProcess()
+
+/** The `skip` option of tests that are too long for `npm test`. */
+const longRunOnly = noPromtool || (process.env.TEST_ALERTS !== '1' && 'npm run test:alerts runs it')
 
 async function serve(t: TestContext, args: readonly string[], options: RunOptions) {
   const server = await startServer(['--data', 'data', '--http-port', '0', ...args], options)
@@ -121,7 +125,7 @@ test('a slow, hung or failed disk', { skip: noPromtool || noSickDisk }, async (t
   })
 })
 
-test('a crash loop, a full quota and damage', { skip: noPromtool }, async (t) => {
+test('a crash loop, a full quota and damage', { skip: longRunOnly }, async (t) => {
   const folder = temporaryFolder(t).path
   // Each of the 32 stores gets 32 MiB of the quota.
   const start = (quotaGb: string) =>
@@ -164,7 +168,22 @@ test('a crash loop, a full quota and damage', { skip: noPromtool }, async (t) =>
   })
 })
 
-test('load beyond the thresholds, and copies that fail', { skip: noPromtool }, async (t) => {
+test('a full disk is reported until it has room again', { skip: noPromtool }, async (t) => {
+  const folder = temporaryFolder(t).path
+  if (spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=64m', 'tmpfs', folder]).status !== 0) {
+    return t.skip('mounting a tmpfs needs root')
+  }
+  t.after(() => spawnSync('umount', ['--lazy', folder]))
+  const server = await serve(t, [], { folder })
+  assert.deepEqual(await server.status(), ['healthy', ''])
+  assert.throws(() => writeFileSync(join(folder, 'other'), Buffer.alloc(64 * MiB)), { code: 'ENOSPC' })
+  await server.logs(/warn .* kind=disk-full/)
+  assertFires(['OrbitDiskHigh', 'OrbitNodeProblem/disk-full'], await server.metrics())
+  rmSync(join(folder, 'other'))
+  await server.logs(/the problem has ended kind=disk-full/)
+})
+
+test('load beyond the thresholds, and copies that fail', { skip: longRunOnly }, async (t) => {
   const folder = temporaryFolder(t).path
   const path = (name: string): string => join(folder, name)
   const thresholds = { read_latency_p95: '"1ms"', memory_usage: '"0.01%"', disk_usage: '"0%"', archive_backlog: 1 }

@@ -11,6 +11,8 @@ import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { type OpenOptions, open, repairStore, type Store } from './index.ts'
 import { entriesOf, read, smallSegments } from './store-suite.ts'
 
+/** `npm run test:all` fails every sync, and `npm test` every third. */
+const step = process.env.TEST_SEEDS === 'new' ? 1 : 3
 const path = '/srv/data/store'
 const valueOf = (round: number): string => String(round).padEnd(5 * KiB, '.')
 
@@ -55,7 +57,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
       await live(sound.open, new Map())
       const count = sound.disk.counts[operation === 'sync' ? 'syncs' : 'directorySyncs']
       assert.ok(count > 20)
-      for (let nth = 1; nth <= count; nth++) {
+      for (let nth = 1; nth <= count; nth += step) {
         const { disk, open } = machine(settings)
         const acknowledged = new Map<string, number>()
         disk.fail({ operation, nth, error: 'failed' })
@@ -66,7 +68,7 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
         const restarted = await open()
         if (nth % 2 === 0) await restarted.put('later', 'v')
         const shown = entriesOf(restarted)
-        disk.crash({ mode: nth % 3 === 0 ? 'random' : 'drop-all' })
+        disk.crash({ mode: nth % 5 === 0 ? 'random' : 'drop-all' })
 
         const store = await open()
         const when = `after failure ${nth}`
