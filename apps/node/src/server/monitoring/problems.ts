@@ -6,7 +6,7 @@
  * server applies the same rule to its disk, `diskProblem`, without peers to compare with.
  */
 
-import { second } from '@orbitkv/base'
+import { OrbitError, second } from '@orbitkv/base'
 import type { Family } from '@orbitkv/metrics'
 import { type Clock, diskProblem, type Timer } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
@@ -32,6 +32,12 @@ const texts = {
 
 type Kind = keyof typeof texts
 
+interface StoreState {
+  readonly status: Store['health']['status']
+  readonly isDiskFull: boolean
+  readonly quotaUsed: number
+}
+
 const problemMetric = 'orbit_node_problem'
 const checkMs = 1 * second
 /** A store refuses a write that would exceed its quota, so it never quite reaches it. */
@@ -44,31 +50,34 @@ export async function start(worker: WorkerContext): Promise<Component> {
   const crashes = countsCrashes
     ? await CrashRecord.open(disk, config.get('persistence.mmap.data_dir'), clock)
     : undefined
-  const someStore = (check: (store: Store) => boolean) => (): boolean => host.shards.some(({ store }) => check(store))
-  const checks: Partial<Record<Kind, () => boolean>> = {
-    quota: someStore((store) => quotaUsed(store) >= quotaUsedMax),
-    ...(!isCluster && {
-      'disk-failed': someStore(({ health }) => health.status === 'failed'),
-      'disk-full': someStore((store) => store.stats().details.diskFull === true),
-      damaged: someStore(({ health }) => health.status === 'damaged'),
-      'crash-loop': () => crashes?.isLooping === true,
-    }),
+  const kinds: readonly Kind[] = isCluster ? ['quota'] : (Object.keys(texts) as Kind[])
+  const found = (stores: readonly StoreState[]): Problem[] => {
+    const has: Record<Kind, boolean> = {
+      'disk-failed': stores.some(({ status }) => status === 'failed'),
+      'disk-full': stores.some(({ isDiskFull }) => isDiskFull),
+      damaged: stores.some(({ status }) => status === 'damaged'),
+      'crash-loop': crashes?.isLooping === true,
+      quota: stores.some(({ quotaUsed }) => quotaUsed >= quotaUsedMax),
+    }
+    return kinds.filter((kind) => has[kind]).map((kind) => ({ kind, text: texts[kind] }))
   }
-  const found = (): Problem[] =>
-    Object.entries(checks).flatMap(([kind, check]) => (check() ? { kind, text: texts[kind as Kind] } : []))
-  const logging = logProblems({ clock, logger }, found)
+  const storeStates = (): StoreState[] => host.shards.map(({ store }) => stateOf(store))
+  const logging = logProblems({ clock, logger }, () => found(storeStates()))
   worker.onStop(() => logging.cancel())
   worker.shared(httpExtensions).readinessChecks.push(() => {
     const problem = ownDiskProblem(worker)
     return problem?.kind === 'disk-hung' ? problem.text : undefined
   })
-  const kinds = [...Object.keys(checks), ...(isCluster ? [] : ['disk-hung', 'disk-slow'])]
   return {
     drain: async () => crashes?.remove(),
-    metrics: () => [
-      problemFamily(kinds, [...found(), ownDiskProblem(worker) ?? []].flat()),
-      ...diskMetrics(diskMonitor.progress(), Math.max(0, ...host.shards.map(({ store }) => quotaUsed(store)))),
-    ],
+    metrics() {
+      const stores = storeStates()
+      const problems = [...found(stores), ownDiskProblem(worker) ?? []].flat()
+      return [
+        problemFamily(isCluster ? kinds : [...kinds, 'disk-hung', 'disk-slow'], problems),
+        ...diskMetrics(diskMonitor.progress(), Math.max(0, ...stores.map(({ quotaUsed }) => quotaUsed))),
+      ]
+    },
   }
 }
 
@@ -97,7 +106,7 @@ export function nodeProblems(
   return problems
 }
 
-/** Logs each kind of problem when it begins and when it ends. */
+/** Logs each kind of problem when it begins and ends. A failure has no end, because its store goes on refusing writes. */
 export function logProblems({ clock, logger }: { clock: Clock; logger: Logger }, find: () => Problem[]): Timer {
   let before: string[] = []
   let timer: Timer
@@ -106,7 +115,8 @@ export function logProblems({ clock, logger }: { clock: Clock; logger: Logger },
     const kinds = problems.map(({ kind }) => kind)
     for (const { kind, text } of problems)
       if (!before.includes(kind)) logger.tell('warn', 'this server has a problem', { kind, problem: text })
-    for (const kind of before) if (!kinds.includes(kind)) logger.tell('info', 'the problem has ended', { kind })
+    for (const kind of before)
+      if (!kinds.includes(kind) && kind !== 'disk-failed') logger.tell('info', 'the problem has ended', { kind })
     before = kinds
     timer = clock.after(checkMs, check)
   }
@@ -118,6 +128,14 @@ function ownDiskProblem({ layout, diskMonitor }: WorkerContext): Problem | undef
   return layout.kind === 'cluster' ? undefined : diskProblem(diskMonitor.progress())
 }
 
-function quotaUsed(store: Store): number {
-  return Number(store.stats().details.quotaUsed)
+function stateOf(store: Store): StoreState {
+  const { status } = store.health
+  try {
+    const { diskFull, quotaUsed } = store.stats().details
+    return { status, isDiskFull: diskFull === true, quotaUsed: Number(quotaUsed) }
+  } catch (error) {
+    // A table reads its size from the disk, which may have failed. The store still serves what it can.
+    if (!(error instanceof OrbitError)) throw error
+    return { status, isDiskFull: false, quotaUsed: 0 }
+  }
 }
