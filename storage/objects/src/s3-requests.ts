@@ -99,7 +99,8 @@ export async function openS3(config: S3Config, clock: Clock, isGoogle = false): 
   async function conditionally(send: (form: Precondition) => Promise<unknown>, forms = preconditions): Promise<void> {
     try {
       await send(forms[0])
-      preconditions = forms
+      // Google itself ignores the other forms, so a passing refusal must not make them the rule.
+      if (!hostOf(endpoint).endsWith('.googleapis.com')) preconditions = forms
     } catch (error) {
       const refusals = { google: [400, 403, 501], 'if-none-match': [501], none: [] as number[] }[forms[0]]
       if (!refusals.includes(statusOf(error) ?? 0) || isRetained(error)) throw error

@@ -394,6 +394,7 @@ export const schemas = {
         bytes: number('Size of its files.'),
       }),
       bytes: number('Total size of the files.'),
+      unchecked: optional({ type: 'any', means: 'What was not checked, as a list of strings.' }),
       seconds: number('Elapsed time, including the wait for other nodes.'),
     },
   },

@@ -5,9 +5,11 @@ import type { Moment } from '@orbitkv/backup'
 import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
 import { etcdStoreOptions } from '@orbitkv/etcd'
 import { etcdShard } from '@orbitkv/routing'
+import { tierErrors } from '@orbitkv/tiering'
 import { open, type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
 import { type ClusterProgress, ClusterRestore } from '../../../directory/backup/cluster/restore.ts'
+import type { RestoredShardOptions } from '../../../directory/backup/cluster/shard.ts'
 import { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -16,6 +18,9 @@ import { shareOfMachine } from '../../../server/components/shards.ts'
 import { counted, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
+import { verifyCold } from './verify.ts'
+
+const coldProbesMax = 3
 
 export async function restoreCluster(context: Context, moment: Moment): Promise<number> {
   const { args, config, clock, output, progress, json } = context
@@ -26,6 +31,7 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const size = config.get('cluster.size')
   const node = config.get('node.id') || hostname()
   const peer = { host: config.get('cluster.advertise') || config.get('cluster.host'), port: config.get('cluster.port') }
+  const unchecked = new Set<string>()
   const startedMs = clock.monotonic()
   const repository = await Repository.open(context, '--from', { isPatient: true })
   const { coordinator } = await clientOptions(config, clock, endpoints)
@@ -40,7 +46,8 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
       endpoints: { peer },
       serviceShards: config.get('etcd.port') >= 0 ? [etcdShard] : [],
     },
-    open: (...store) => openRestored(context, ...store),
+    open: (store, count) => openRestored(context, store, count, unchecked),
+    warn: (error) => progress.write(`${error.message}; trying again\n`),
     report: (state) => progress.write(`${progressLine(state)}\n`),
   })
   const { cluster, shards } = await restore.run().finally(() => {
@@ -49,18 +56,43 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   })
   const bytes = total(shards, 'bytes')
   const seconds = (clock.monotonic() - startedMs) / 1000
-  if (json) await output.json({ path, target: repository.where, cluster, node, shards, bytes, seconds })
+  if (json)
+    await output.json({
+      path,
+      target: repository.where,
+      cluster,
+      node,
+      shards,
+      bytes,
+      ...(unchecked.size > 0 && { unchecked: [...unchecked] }),
+      seconds,
+    })
+  else if (shards.length === 0)
+    await output.lines([`nothing was restored: cluster ${cluster} exists, and needs no more shards from node ${node}`])
   else {
     await output.lines([
       ...shards.map((one) => `shard ${one.shard}: revision ${thousands(one.revision)}, ${formatBytes(one.bytes)}`),
       `${output.styles.good('restored')}: ${counted(shards.length, 'shard')} of cluster ${cluster} in ${path}; now start node ${node} with orbit serve`,
+      ...Array.from(unchecked, (what) => `not checked: ${what}`),
     ])
   }
   return exitCodes.ok.code
 }
 
-async function openRestored({ config, progress }: Context, shard: number, path: string, count: number): Promise<Store> {
-  const options = shareOfMachine(storeOptions(config), count)
+/** Opens a restored store, and adds to `unchecked` what it cannot confirm of its cold values. */
+async function openRestored(
+  context: Context,
+  { shard, path, coldObjects }: Parameters<RestoredShardOptions['open']>[0],
+  count: number,
+  unchecked: Set<string>,
+): Promise<Store> {
+  const options = shareOfMachine(storeOptions(context.config), count)
+  // If all of a few objects are lost, the bucket is the wrong one.
+  const sample = coldObjects.slice(0, coldProbesMax)
+  const cold = await verifyCold(context, sample)
+  if (sample.length > 0 && cold.faults.length === sample.length)
+    throw tierErrors.wrong_bucket({ path, object: cold.faults[0].object })
+  if (cold.unchecked.length > 0) unchecked.add(`the cold values of shard ${shard}: data_tiering.cold_bucket is not set`)
   const store = await open(path, { ...options, ...(shard === etcdShard && etcdStoreOptions), createIfMissing: false })
   const { status, reason } = store.health
   if (status !== 'ok') {
@@ -68,8 +100,8 @@ async function openRestored({ config, progress }: Context, shard: number, path: 
     throw cliErrors.restored_damaged({ path, reason })
   }
   // The credentials of a restore may be read-only, and the server claims the cold objects again.
-  const warn = (error: unknown): void =>
-    progress.write(`cannot claim the cold objects of shard ${shard} yet: ${messageOf(error)}\n`)
+  const warn = (error: unknown): unknown =>
+    unchecked.add(`that the cold objects are kept for shard ${shard}: ${messageOf(error)}`)
   if (options.tiering?.coldTarget) await tiersOf(store).claim().catch(warn)
   return store
 }

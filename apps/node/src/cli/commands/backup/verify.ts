@@ -86,7 +86,7 @@ function faultsOf(set: BackupSet, reports: readonly StoreReport[]): BackupFault[
   ]
 }
 
-async function verifyCold(
+export async function verifyCold(
   { config, clock }: Context,
   objects: readonly HeldColdObject[],
 ): Promise<{ faults: BackupFault[]; unchecked: string[] }> {

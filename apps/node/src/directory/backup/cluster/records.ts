@@ -59,16 +59,21 @@ interface Records {
   readonly [key: `restore/progress/${string}`]: NodeProgress
 }
 
+export interface RecordsOptions {
+  readonly coordinator: Coordinator
+  readonly clock: Clock
+  readonly patienceMs: number
+  readonly warn: (error: Error) => void
+}
+
 export class RestoreRecords {
   readonly #coordinator: Coordinator
-  readonly #clock: Clock
-  readonly #patienceMs: number
+  readonly #options: RecordsOptions
   readonly #entries = new Map<string, Entry>()
 
-  constructor(coordinator: Coordinator, clock: Clock, patienceMs: number) {
-    this.#coordinator = coordinator
-    this.#clock = clock
-    this.#patienceMs = patienceMs
+  constructor(options: RecordsOptions) {
+    this.#coordinator = options.coordinator
+    this.#options = options
   }
 
   async refresh(): Promise<void> {
@@ -115,14 +120,16 @@ export class RestoreRecords {
   }
 
   async patiently<Result>(request: () => Promise<Result>): Promise<Result> {
-    const deadlineMs = this.#clock.monotonic() + this.#patienceMs
-    for (; ; await this.#clock.sleep(second)) {
+    const { clock, patienceMs, warn } = this.#options
+    const deadlineMs = clock.monotonic() + patienceMs
+    for (let attempt = 1; ; attempt++) {
       try {
         return await request()
       } catch (error) {
-        if (!(error instanceof OrbitError) || error.retry !== 'later' || this.#clock.monotonic() > deadlineMs)
-          throw error
+        if (!(error instanceof OrbitError) || error.retry !== 'later' || clock.monotonic() > deadlineMs) throw error
+        if (attempt === 1) warn(error)
       }
+      await clock.sleep(second)
     }
   }
 }

@@ -1,11 +1,11 @@
 /** The nodes of a restore reach the state that one machine restores, whichever of them are killed and when. */
 
 import assert from 'node:assert/strict'
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
-import { type Coordinator, type Entry, Metadata } from '@orbitkv/coordination'
+import { type Coordinator, coordinatorErrors, type Entry, Metadata } from '@orbitkv/coordination'
 import { type Change, putChange } from '@orbitkv/engine'
 import { clusterVersionMax, SlotMap } from '@orbitkv/routing'
 import { type Clock, realClock } from '@orbitkv/runtime'
@@ -87,7 +87,8 @@ async function setUp(t: TestContext, logs: readonly Log[], firstShards = logs.le
       path: `${root}/${id}`,
       coordinator: connect(),
       node: { id, zone: id, endpoints: { peer: { host: '127.0.0.1', port: 1 } }, serviceShards: [] },
-      open: (_, path) => open(path, small),
+      open: ({ path }) => open(path, small),
+      warn: () => {},
       report: () => {},
       ...more,
     }).run()
@@ -187,6 +188,29 @@ test('the records of version 1', async (t) => {
   const records = Object.fromEntries(kept.map(({ key, value }) => [key, JSON.parse(value!.replace(cluster, 'ID'))]))
   const golden = new URL('../../../../../../fixtures/restore-v1/records.json', import.meta.url)
   assert.deepEqual(records, JSON.parse(readFileSync(golden, 'utf8')))
+})
+
+test('a repeated restore accepts neither another state, nor a directory that lacks its shards', async (t) => {
+  const { root, restore } = await setUp(t, [[[put('a')]]])
+  const alone = { size: 1, replicas: 1 }
+  await restore('a', alone)
+  for (const other of [{ moment: { time: 1 } }, { setId: 'another' }]) {
+    await assert.rejects(restore('a', { ...alone, ...other }), { code: 'node.cluster_exists' })
+  }
+  rmSync(`${root}/a/cluster/replicas`, { recursive: true })
+  await assert.rejects(restore('a', alone), { code: 'backup.not_empty' })
+})
+
+test('the replicas of an abandoned restore are removed, and an unavailable coordinator is reported', async (t) => {
+  const { root, connect, restore } = await setUp(t, [[[put('a')]]])
+  await assert.rejects(restore('a', { size: 1, replicas: 1, coordinator: connect(0) }), killed)
+  mkdirSync(`${root}/a/cluster/replicas/7`, { recursive: true })
+  const warnings: Error[] = []
+  const down = coordinatorErrors.unavailable({ endpoints: 'etcd', reason: 'down' })
+  const working = connect()
+  const coordinator = { ...working, list: () => (warnings.length === 0 ? Promise.reject(down) : working.list()) }
+  await restore('a', { size: 1, replicas: 1, coordinator, patienceMs: 60_000, warn: (error) => warnings.push(error) })
+  assert.deepEqual([warnings, existsSync(`${root}/a/cluster/replicas/7`)], [[down], false])
 })
 
 test('a node reports whom it waits for, and other settings or another cluster are refused', async (t) => {

@@ -10,11 +10,12 @@
  * 3. The directory is marked as unfinished, and no server starts on it, until all of its shards have their records.
  */
 
+import { rm } from 'node:fs/promises'
 import { claimDirectory, isBeingRestored, type Moment, releaseDirectory } from '@orbitkv/backup'
 import { second } from '@orbitkv/base'
 import { place } from '@orbitkv/cluster'
-import { type Coordinator, Metadata, type NodeRecord } from '@orbitkv/coordination'
-import { readEpochs } from '@orbitkv/log'
+import { type ClusterRecord, type Coordinator, Metadata, type NodeRecord } from '@orbitkv/coordination'
+import { entriesOf, readEpochs } from '@orbitkv/log'
 import { lockPath } from '@orbitkv/log/layout'
 import { clusterVersionMax, SlotMap, serviceShardMin } from '@orbitkv/routing'
 import { type Clock, makeDurableDirectory, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -28,7 +29,7 @@ import type { Repository } from '../repository.ts'
 import { checkSet, planStore, slotMapOf } from '../restore-set.ts'
 import { agreeOnCut, type FinalCut } from './cut.ts'
 import { type Agreement, type NodeProgress, RestoreRecords } from './records.ts'
-import { RestoredShard } from './shard.ts'
+import { isRestoredReplica, RestoredShard, type RestoredShardOptions } from './shard.ts'
 
 const reportMs = 5 * second
 /** The time left follows from the rate in this many reports. */
@@ -49,7 +50,9 @@ export interface ClusterRestoreOptions {
   readonly node: Pick<NodeRecord, 'id' | 'zone' | 'endpoints' | 'serviceShards'>
   readonly clock: Clock
   /** Opens one of `count` restored stores. */
-  readonly open: (shard: number, path: string, count: number) => Promise<Store>
+  readonly open: (store: Parameters<RestoredShardOptions['open']>[0], count: number) => Promise<Store>
+  /** Called when a request to the coordinator fails for the first time, and will be repeated. */
+  readonly warn: (error: Error) => void
   readonly report: (progress: ClusterProgress) => void
 }
 
@@ -77,7 +80,7 @@ export class ClusterRestore {
 
   constructor(options: ClusterRestoreOptions) {
     this.#options = options
-    this.#records = new RestoreRecords(options.coordinator, options.clock, options.patienceMs)
+    this.#records = new RestoreRecords(options)
     this.#metadata = new Metadata(options.coordinator)
   }
 
@@ -87,13 +90,8 @@ export class ClusterRestore {
     const disk = realDisk()
     await this.#refresh()
     const { cluster } = this.#metadata
-    const isUnfinished = isBeingRestored(disk, path)
-    const hasRestored = !isUnfinished && disk.exists(clusterPath(path))
-    if (
-      cluster !== undefined &&
-      (hasRestored || !cluster.seed?.shards.some((shard) => this.#isPending(shard, cluster.id)))
-    ) {
-      if (isUnfinished) await releaseDirectory(disk, path)
+    if (cluster !== undefined && this.#hasNothingLeft(cluster)) {
+      if (isBeingRestored(disk, path)) await this.#keepReplicas([]).then(() => releaseDirectory(disk, path))
       return { cluster: cluster.id, shards: [] }
     }
     // By now the new cluster may have backups of its own in the same repository.
@@ -117,6 +115,31 @@ export class ClusterRestore {
       await Promise.allSettled(this.#own.map((one) => one.close()))
       lock.release()
     }
+  }
+
+  get #replicasPath(): string {
+    return `${clusterPath(this.#options.path)}/replicas`
+  }
+
+  /** Whether the cluster, which this restore has created, needs nothing more of this node. Throws if it asks for another state. */
+  #hasNothingLeft({ id, seed }: ClusterRecord): boolean {
+    const { path, node, moment, setId } = this.#options
+    const agreement = this.#records.get('restore/agreement')!
+    const isSame =
+      JSON.stringify(moment) === JSON.stringify(agreement.moment) && (setId ?? agreement.set) === agreement.set
+    if (!isSame) throw nodeErrors.cluster_exists({ cluster: id })
+    const plan = placementOf(agreement)
+    const pending = seed!.shards.filter((shard) => plan.get(shard)![0] === node.id && this.#isPending(shard, id))
+    if (isBeingRestored(realDisk(), path)) return pending.length === 0
+    return pending.every((shard) => isRestoredReplica(`${this.#replicasPath}/${shard}`, id))
+  }
+
+  /** Removes what an abandoned restore has left of other shards. No server has run on an unfinished directory. */
+  async #keepReplicas(shards: readonly number[]): Promise<void> {
+    const [disk, path] = [realDisk(), this.#replicasPath]
+    const stale = entriesOf(disk, path).filter((name) => !shards.includes(Number(name)))
+    for (const name of stale) await rm(`${path}/${name}`, { recursive: true })
+    if (stale.length > 0) await disk.syncDirectory(path)
   }
 
   /** Adds this node to the agreement if it has room, and waits until it is complete. */
@@ -154,26 +177,23 @@ export class ClusterRestore {
   }
 
   async #restore(set: BackupSet, agreement: Agreement): Promise<ClusterRestoreReport> {
-    const { repository, path, node, clock, open } = this.#options
+    const { repository, node, clock, open } = this.#options
     const { id } = agreement
-    const plan = place(
-      [...new Set([...agreement.shards, ...agreement.serviceShards])],
-      agreement.nodes,
-      agreement.replicas,
-    )
+    const plan = placementOf(agreement)
     const base = slotMapOf(set) ?? SlotMap.even(1)
     await this.#register(agreement)
     const isOwn = (shard: number): boolean => plan.get(shard)![0] === node.id && this.#isPending(shard, id)
     const own = agreement.shards.filter(isOwn).map(
       (shard, _, { length }) =>
         new RestoredShard({
-          ...{ shard, id, clock, path: `${clusterPath(path)}/replicas/${shard}` },
+          ...{ shard, id, clock, path: `${this.#replicasPath}/${shard}` },
           plan: (moment, isRequired) =>
             planStore({ repository, set, moment }, shard, isRequired ? [shard] : base.shards),
-          open: (_shard, storePath) => open(shard, storePath, length),
+          open: (store) => open(store, length),
         }),
     )
     this.#own = own
+    await this.#keepReplicas(own.map(({ shard }) => shard))
     const waitFor = (shards: readonly number[]): Promise<void> =>
       this.#wait([...new Set(shards.map((shard) => plan.get(shard)![0]))].sort().join(', '))
     const cut = await agreeOnCut({ records: this.#records, agreement, own, base, where: repository.where, waitFor })
@@ -267,4 +287,9 @@ export class ClusterRestore {
     await this.#records.put(`restore/progress/${node.id}`, own)
     await this.#records.refresh()
   }
+}
+
+/** The nodes of each shard. The first restores it. */
+function placementOf({ shards, serviceShards, nodes, replicas }: Agreement): Map<number, string[]> {
+  return place([...new Set([...shards, ...serviceShards])], nodes, replicas)
 }

@@ -7,7 +7,7 @@
  */
 
 import { rm } from 'node:fs/promises'
-import { isBeingRestored, type Moment, type StagedRestore, stageRestore } from '@orbitkv/backup'
+import { isBeingRestored, type Moment, type RestorePlan, type StagedRestore, stageRestore } from '@orbitkv/backup'
 import { type ShardTail, tailOf } from '@orbitkv/regions'
 import { createReplicaOf, readStateFile, writeStateFile } from '@orbitkv/replication'
 import { serviceShardMin } from '@orbitkv/routing'
@@ -16,6 +16,7 @@ import type { Store } from '@orbitkv/store'
 import type { PlannedStore } from '../restore-set.ts'
 
 const storeName = 'store-restored'
+const markName = 'restored.json'
 
 export interface RestoredShardOptions {
   readonly shard: number
@@ -26,7 +27,17 @@ export interface RestoredShardOptions {
   readonly clock: Clock
   /** Resolves to undefined if the shard did not exist at that point. */
   readonly plan: (moment: Moment, isRequired: boolean) => Promise<PlannedStore | undefined>
-  readonly open: (shard: number, path: string) => Promise<Store>
+  readonly open: (store: Pick<RestorePlan, 'coldObjects'> & { shard: number; path: string }) => Promise<Store>
+}
+
+interface Mark {
+  readonly id: string
+  readonly revision: number
+}
+
+/** Whether the restore with this id has completed the store in a replica's directory. */
+export function isRestoredReplica(path: string, id: string): boolean {
+  return readStateFile<Mark>(realDisk(), `${path}/${markName}`)?.id === id
 }
 
 export class RestoredShard {
@@ -46,7 +57,7 @@ export class RestoredShard {
     this.shard = options.shard
     this.#options = options
     this.#storePath = `${options.path}/${storeName}`
-    this.#markPath = `${options.path}/restored.json`
+    this.#markPath = `${options.path}/${markName}`
   }
 
   /** Chooses the backup to restore. Resolves to false if the shard did not exist at that point. */
@@ -69,14 +80,15 @@ export class RestoredShard {
   /** Completes the store at a revision, and opens it. */
   async storeAt(revision: number): Promise<Store> {
     const { id, open } = this.#options
-    const mark = readStateFile<{ id: string; revision: number }>(this.#disk, this.#markPath)
+    const mark = readStateFile<Mark>(this.#disk, this.#markPath)
     if (mark?.id !== id || mark.revision !== revision) {
       await (await this.#stage()).finish(revision)
       this.#staged = undefined
       await writeStateFile(this.#disk, this.#markPath, { id, revision })
     }
     this.bytesDone = this.bytesTotal
-    this.#store ??= await open(this.shard, this.#storePath)
+    const { coldObjects } = this.#planned!.store.plan
+    this.#store ??= await open({ shard: this.shard, path: this.#storePath, coldObjects })
     return this.#store
   }
 
