@@ -165,3 +165,78 @@ test('with errors: public, callers see only a PublicError, with its data', async
   assert.deepEqual(await actors.get(Shy, 'a').join().catch(publicErrorOf), expected)
   assert.deepEqual(await actors.connect(Shy, 'a').ready.catch(publicErrorOf), expected)
 })
+
+test('with errors: public, the failure of a nested call reveals nothing about the other actor', async (t) => {
+  const validate = (value: unknown) => (value === 1 ? { value } : { issues: [{ message: `${value} is not 1` }] })
+  const one = { '~standard': { version: 1, vendor: 'test', validate } } as const
+  const Vault = defineActor({
+    name: 'vault',
+    state: () => ({}),
+    inputs: { unlock: [one] },
+    methods: { unlock: (_, _pin: unknown) => Promise.reject(new PublicError('closed today')) },
+  })
+  const Desk = defineActor({
+    name: 'desk',
+    errors: 'public',
+    state: () => ({}),
+    inputs: { check: [one] },
+    methods: {
+      check: (_, _value: unknown) => {},
+      ask: (ctx, knowsPin: boolean) => ctx.call(Vault, 'secret').unlock(knowsPin ? 1 : 'secret'),
+    },
+  })
+  const desk = (await new World(t).open([Desk, Vault])).get(Desk, 'a')
+  await assert.rejects(desk.check(2), { code: 'actors.invalid', message: /2 is not 1/ })
+  const errors = await Promise.all([false, true].map((knowsPin) => desk.ask(knowsPin).catch((error) => error)))
+  assert.doesNotMatch(inspect(errors), /secret|vault|unlock/)
+  assert.deepEqual(
+    errors.map((error) => publicErrorOf(error)?.message),
+    [undefined, 'closed today'],
+  )
+})
+
+test('the events of a deleted actor do not reach those whom only its initial state admits', async (t) => {
+  const Chat = defineActor({
+    name: 'chat',
+    state: () => ({ owner: '' }),
+    authenticate: ({ credentials = '' }) => credentials,
+    authorize: ({ state, caller }) => state.owner === '' || state.owner === caller,
+    methods: {
+      say(ctx, text: string) {
+        ctx.state.owner = ctx.caller!
+        ctx.emit('said', text)
+      },
+      close(ctx) {
+        ctx.emit('said', 'last secret')
+        for (const { id } of ctx.connections()) ctx.disconnect(id, 'closed')
+        ctx.delete()
+      },
+    },
+  })
+  const actors = await new World(t).open([Chat])
+  const ann = actors.connect(Chat, 'a', as('ann'))
+  await ann.ready
+  for (const id of ['a', 'b']) await actors.get(Chat, id, as('ann')).say('secret')
+  assert.equal((await ann.next()).value.data, 'secret')
+  await ann.actor.close()
+  await actors.delete(Chat, 'b')
+  assert.deepEqual(await untilFailure(ann), ['chat/a ended the connection: closed'])
+  for (const id of ['a', 'b']) {
+    const events = actors.subscribe(Chat, id, { ...as('eve'), from: '0' })
+    await actors.get(Chat, id, as('eve')).say('mine')
+    assert.equal((await take(events, 1))[0].data, 'mine')
+  }
+})
+
+test('onConnect does not run for a member who was removed while the connection waited', async (t) => {
+  const world = new World(t)
+  const { opened, open } = gate()
+  const actors = await world.open([{ ...Room, methods: { ...Room.methods, wait: () => opened } }])
+  const calls = [actors.call('room', 'a', 'wait', [], as('ann')), actors.get(Room, 'a', as('ann')).remove('bob')]
+  const connecting = outcomeOf(actors.connect(Room, 'a', as('bob')).ready)
+  await world.pass(10)
+  assert.equal((await actors.inspect(Room, 'a')).mailbox, 2)
+  open()
+  await Promise.all(calls)
+  assert.deepEqual([await connecting, await actors.get(Room, 'a', as('ann')).log()], ['actors.forbidden', ''])
+})

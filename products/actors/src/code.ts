@@ -7,7 +7,7 @@
  */
 
 import type { PlainError } from '@orbitkv/routing'
-import type { KeyListOptions, TypeInfo } from './api/types.ts'
+import type { AccessRequest, KeyListOptions, TypeInfo } from './api/types.ts'
 import type { HostedType } from './hosted-type.ts'
 import type { ActorName } from './protocol.ts'
 import type { Reader } from './protocol-clients.ts'
@@ -71,10 +71,10 @@ export interface StoredState {
 }
 
 /**
- * `call` marks a call from outside, which `authorize` must allow. `subscribe` marks a run of `onConnect` that only
- * admits a subscription.
+ * Marks a turn for an external caller, which `authorize` must allow: a call, or a run of `onConnect`. With `subscribe`,
+ * that run only admits a subscription.
  */
-export type Access = 'call' | 'subscribe'
+export type Access = AccessRequest['kind']
 
 export interface TurnStart {
   readonly isHook: boolean

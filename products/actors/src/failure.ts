@@ -44,15 +44,22 @@ export function failureOf(error: unknown, actor: ActorName, method: string): Orb
   return actorErrors.method_failed(details, error)
 }
 
-/** Returns the error that an external caller gets from a type with `errors: 'public'`. */
+/**
+ * Returns the error that an external caller gets from a type with `errors: 'public'`. The error of a nested call keeps
+ * its code, so this also hides the other actor's name and schemas.
+ */
 export function publicFailureOf(error: unknown, actor: ActorName, method: string): unknown {
-  if (!(error instanceof OrbitError) || error.retry !== 'no' || !error.code.startsWith('actors.')) return error
-  const { publicData, what } = error.details
-  const name = error.code.slice('actors.'.length)
-  const isAboutRequest = aboutRequest.includes(name) || (name === 'invalid' && what !== 'the state')
-  if (publicData !== undefined || isAboutRequest) return error
-  const details = { actor: labelOf(actor), method, reason: 'the reason is not public' }
-  return actorErrors[name === 'unauthenticated' || name === 'forbidden' ? name : 'method_failed'](details)
+  if (!(error instanceof OrbitError) || !error.code.startsWith('actors.')) return error
+  const name = error.code.slice('actors.'.length) as keyof typeof actorErrors.specs
+  const { publicData, what, actor: source } = error.details
+  const own = { actor: labelOf(actor), method }
+  const hidden = { ...own, reason: 'the reason is not public' }
+  if (name === 'not_running') return actorErrors.not_running(hidden)
+  const isAboutRequest = aboutRequest.includes(name) || (name === 'invalid' && String(what).endsWith(` of ${method}`))
+  if (publicData === undefined && error.retry === 'no' && !isAboutRequest) {
+    return actorErrors[name === 'unauthenticated' || name === 'forbidden' ? name : 'method_failed'](hidden)
+  }
+  return source === undefined || source === own.actor ? error : actorErrors[name]({ ...error.details, ...own })
 }
 
 export function reasonOf(error: unknown): string {
@@ -66,14 +73,18 @@ export function reasonOf(error: unknown): string {
 /** The chain of an error's causes, outermost first, as plain data. The chain may be circular, so it has a limit. */
 export function causesOf(error: unknown): Cause[] {
   const causes: Cause[] = []
-  for (let { cause } = Object(error); cause !== undefined && causes.length < causesMax; cause = Object(cause).cause) {
-    const { name, code, stack } = Object(cause)
-    causes.push({
-      name: typeof name === 'string' ? name.slice(0, shownCharsMax) : 'Error',
-      message: reasonOf(cause),
-      stack: typeof stack === 'string' ? stack.slice(0, 4 * shownCharsMax) : '',
-      ...(typeof code === 'string' && { code: code.slice(0, shownCharsMax) }),
-    })
+  try {
+    for (let { cause } = Object(error); cause !== undefined && causes.length < causesMax; cause = Object(cause).cause) {
+      const { name, code, stack } = Object(cause)
+      causes.push({
+        name: typeof name === 'string' ? name.slice(0, shownCharsMax) : 'Error',
+        message: reasonOf(cause),
+        stack: typeof stack === 'string' ? stack.slice(0, 4 * shownCharsMax) : '',
+        ...(typeof code === 'string' && { code: code.slice(0, shownCharsMax) }),
+      })
+    }
+  } catch {
+    // A getter of the user's error has thrown. The failure must still be reported.
   }
   return causes
 }

@@ -10,6 +10,7 @@ import { decodeStored } from '../api/codec.ts'
 import { actorErrors } from '../api/errors.ts'
 import { encodeValue } from '../api/json.ts'
 import type {
+  Access,
   ActorCode,
   Instance,
   InstanceStart,
@@ -99,12 +100,12 @@ export class Turn {
 
   run(): TurnResult | RunningTurn {
     const { type } = this.instance
-    const { isHook, method, args, stored } = this.start
+    const { isHook, method, args, access, stored } = this.start
     try {
       this.#context.state = this.#load(stored)
       const run = isHook ? type.hook(method) : type.method(method)
       const values = type.argumentsFor(method, args)
-      if (this.start.access === 'call' && type.definition.authorize !== undefined) this.#authorize(values)
+      if (access !== undefined && type.definition.authorize !== undefined) this.#authorize(access, values)
       const value = run(this.#context, ...values)
       return isThenable(value) || this.#pause !== undefined ? this.#finishLater(value) : this.#finish(value)
     } catch (error) {
@@ -126,10 +127,10 @@ export class Turn {
     return result
   }
 
-  #authorize(args: readonly unknown[]): void {
+  #authorize(kind: Access, args: readonly unknown[]): void {
     const { id, state, caller } = this.#context
     const ctx = { id, state: state as object, keys: new Keys(this.host, id), caller }
-    assertAuthorized(this.instance.type, ctx, { kind: 'call', method: this.start.method, args })
+    assertAuthorized(this.instance.type, ctx, kind === 'call' ? { kind, method: this.start.method, args } : { kind })
   }
 
   #finishLater(pending: unknown): RunningTurn {

@@ -374,11 +374,11 @@ export class Attempt {
 
   #delete(): string {
     const { activation, job } = this
-    const { records } = this.#environment
+    const { records, registry } = this.#environment
     const result = String(records.has('states', activation.address.prefix))
     const batch = new Batch(this.#environment)
     job.guard?.recordResult(batch, result)
-    deleteActor(batch, records, activation.address)
+    deleteActor(batch, records, activation.address, registry.find(activation.address.type))
     batch.write()
     activation.writes++
     activation.mayHaveOldKeys = true

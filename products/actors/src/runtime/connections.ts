@@ -113,7 +113,7 @@ export class Connections {
         const missed = { gt: address.key('', after), lt: address.range().lt, limit: missedEventsMax }
         if (records.keys(keyspaces.events, missed).length === missedEventsMax) start = newestSequence(records, address)
       })
-      await this.#activations.submit(address, () => hookJob('onConnect', id, caller, guard))
+      await this.#activations.submit(address, () => ({ ...hookJob('onConnect', id, caller, guard), access: 'connect' }))
     }
     this.#grant(address, id).holder = holder
     return start

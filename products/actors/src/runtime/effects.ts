@@ -41,7 +41,7 @@ export function addChanges(
     if (stored) batch.put('connections', address.key(to!), { ...stored.header, isDismissed: true }, stored.text)
   }
   if (deletesActor) {
-    deleteActor(batch, records, address, effects?.events)
+    deleteActor(batch, records, address, type, effects?.events)
     return
   }
   if (effects !== undefined) {
@@ -70,11 +70,15 @@ export function addMessage(batch: Batch, records: Records, sender: ActorAddress,
  * Deletes an actor's state, keys, reminders, events and dead letters. Its latest events stay briefly for current
  * subscribers. Undelivered messages, recorded replies and the last sequence number from each sender are kept, because
  * exactly-once delivery and retries need them. Connections are also kept.
+ *
+ * A type with `authorize` keeps only the events that end connections. The hook would judge the readers of the others by
+ * the initial state, which may admit anyone.
  */
 export function deleteActor(
   batch: Batch,
   records: Records,
   address: ActorAddress,
+  type: HostedType | undefined,
   lastEvents: readonly EmittedEvent[] = [],
 ): void {
   if (records.has('states', address.prefix)) {
@@ -86,17 +90,19 @@ export function deleteActor(
   for (const key of records.keys(keyspaces.timers, address.range(reminderTag))) batch.setTimer(key, undefined)
 
   if (!batch.isUpgraded) return
+  const isGuarded = type?.hasHook('authorize') === true
   let bytes = 0
   for (const { key, header, text } of records.range('events', {
     ...address.range(),
     reverse: true,
     limit: effectsMax,
   })) {
-    if (batch.now - header.time >= lingerMs || bytes >= pageBytesMax) break
+    if (isGuarded || batch.now - header.time >= lingerMs || bytes >= pageBytesMax) break
     batch.put('events', key, { ...header, isDeleted: true }, text, lingerMs)
     bytes += text.length
   }
-  for (const { sequence, header, data } of numbered(batch, records, address, lastEvents)) {
+  const kept = isGuarded ? lastEvents.filter(({ name }) => name === disconnectEvent) : lastEvents
+  for (const { sequence, header, data } of numbered(batch, records, address, kept)) {
     batch.put('events', address.key('', sequence), { ...header, isDeleted: true }, data, lingerMs)
   }
 }

@@ -43,7 +43,7 @@ function purgeActors(environment: Environment, type: string): PurgeReply {
     // After a split, the index of actors may still list actors that moved to the other shard.
     if (records.has('states', address.prefix)) actors++
     else batch.unindex(directoryKeyspace, key)
-    deleteActor(batch, records, address)
+    deleteActor(batch, records, address, undefined)
     batch.write()
   }
   return { actors, messages: 0, cursor: keys.length === actorsPerStep ? '' : '00' }
