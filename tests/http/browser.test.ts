@@ -43,7 +43,7 @@ const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, tuple, u32, u64, u64
 for (const [what, names, bytesMax] of [
   ['all codecs', `{ connect, ${codecs} }`, 23_500],
   ['actors', '{ connect, actorsOf }', 25_500],
-  ['everything', '*', 27_000],
+  ['everything', '*', 27_500],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {
     const { length } = gzipSync(await bundle(`export ${names} from 'orbitkv/client'`))

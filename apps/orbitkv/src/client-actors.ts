@@ -36,14 +36,7 @@ import {
   type ViewQueryOptions,
 } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
-import {
-  type Api,
-  type ApiCall,
-  type Client,
-  encodePathSegment,
-  type OutputOptions,
-  type WriteOptions,
-} from '@orbitkv/client'
+import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
 import { realRandomUint32 } from '@orbitkv/runtime/portable'
 import { CallQueue } from './client-call-queue.ts'
 
@@ -70,6 +63,7 @@ interface Traffic {
   readonly openings: Map<string, Promise<unknown>>
 }
 const trafficOfClient = new WeakMap<Api, Traffic>()
+const callerOfFunction = new WeakMap<object, string>()
 
 /**
  * Returns the actors of the server or cluster that `client` is connected to. Each call gets an idempotency key, so the
@@ -121,8 +115,7 @@ class RemoteActors implements Actors {
     } as const
     signal?.throwIfAborted()
     try {
-      return unpackBytes(await this.#writeInOrder(actorPath, call, { ...options, onOutput: receiverOf(onOutput) }))
-        .result
+      return unpackBytes(await this.#writeInOrder(actorPath, call, options)).result
     } catch (error) {
       // The caller does not wait for the cancellation. If it fails, the call still ends at its deadline.
       if (signal?.aborted)
@@ -184,10 +177,10 @@ class RemoteActors implements Actors {
   async #writeInOrder(
     actorPath: string,
     call: ApiCall,
-    options: WriteOptions & OutputOptions,
+    options: ActorCallOptions<never>,
   ): Promise<{ result?: unknown }> {
     const { queues, openings } = this.#traffic
-    const name = `${actorPath} ${call.headers?.['orbit-credentials']}`
+    const name = `${actorPath} ${callerOf(options.credentials ?? this.#credentials, call)}`
     const queue = queues.get(name) ?? new CallQueue()
     const isBacklog = queue.isFull && options.timeout === undefined
     const queued = queue.add()
@@ -196,17 +189,20 @@ class RemoteActors implements Actors {
       if (opening !== undefined) await opening
       return queue.attempt(queued, key, send)
     }
+    let timedOut: unknown
     queues.set(name, queue)
     try {
       // A call that had no room in the window gets another timeout for as long as the queue advances.
       for (let next = { ...call, runAttempt }; ; ) {
         const { successes } = queue
         try {
-          return await this.#api.write(next, options)
+          return await this.#api.write(next, { ...options, onOutput: receiverOf(options.onOutput) })
         } catch (error) {
           const { key } = queued
-          const isOutOfTime = hasCode(error, 'client.timeout') || Object(error).retry === 'later'
-          if (!isBacklog || !isOutOfTime || queue.successes === successes || key === undefined) throw error
+          if (hasCode(error, 'client.timeout')) timedOut = error
+          else if (Object(error).retry !== 'later') throw error
+          // After a timeout the call may have run, which a later refusal would deny.
+          if (!isBacklog || queue.successes === successes || key === undefined) throw timedOut ?? error
           next = { ...next, headers: { ...call.headers, 'idempotency-key': key }, firstHeaders: undefined }
         }
       }
@@ -249,6 +245,14 @@ class RemoteActors implements Actors {
       headersWith(await (attempts++ === 0 ? first : obtainCredentials(credentials)))
     return { headers: headersWith(undefined), obtainHeaders }
   }
+}
+
+/** Names the caller whose calls share a queue. A function stays one caller, whatever it returns later. */
+function callerOf(credentials: Credentials | undefined, { headers, obtainHeaders }: ApiCall): string {
+  const text = headers?.['orbit-credentials'] ?? ''
+  if (typeof credentials !== 'function') return text
+  if (!callerOfFunction.has(credentials)) callerOfFunction.set(credentials, obtainHeaders ? randomKey() : text)
+  return callerOfFunction.get(credentials)!
 }
 
 function remoteDeadLetters(api: Api): DeadLetters {

@@ -5,11 +5,15 @@
  * Invariant: every call before `#next` is in flight.
  */
 
+import { portableClock as clock, type Timer } from '@orbitkv/runtime/portable'
+
 type Send<Reply> = (headers: Readonly<Record<string, string>>) => Promise<Reply>
 
 /** A mailbox of the default size takes a full window. */
 const windowMax = 1000
 const windowMin = 8
+/** A full window widens after this long without a success, since its calls may be waiting for one behind them. */
+const stallMs = 250
 
 export interface QueuedCall {
   readonly number: number
@@ -31,9 +35,12 @@ export class CallQueue {
   #inFlight = 0
   /** It halves when the actor is overloaded, and grows by one with each success. */
   #window = windowMax
+  /** How many further calls the next stall lets through. It doubles until the actor refuses one. */
+  #probeCount = windowMin
+  #stallTimer: Timer | undefined
 
   get isEmpty(): boolean {
-    return this.#size === 0
+    return this.#last === undefined
   }
 
   /** Whether a new call would have to wait for room in the window. */
@@ -76,6 +83,7 @@ export class CallQueue {
     } catch (error) {
       if (/^actors\.(mailbox_full|out_of_order|overloaded|busy)$/.test(Object(error).code)) {
         this.#window = Math.max(this.#window >> 1, windowMin)
+        this.#probeCount = windowMin
       }
       this.#takeBack(call)
       throw error
@@ -106,8 +114,12 @@ export class CallQueue {
     for (let call = this.#next; call !== undefined; call = this.#next) {
       if (call.state === 'idle') {
         const { start } = call
+        if (start === undefined) return
         // The oldest call ignores the window, which its successors may fill while they wait for it.
-        if (start === undefined || (this.#inFlight >= this.#window && call.previous !== undefined)) return
+        if (this.#inFlight >= this.#window && call.previous !== undefined) {
+          this.#watchForStall()
+          return
+        }
         call.start = undefined
         call.state = 'sent'
         this.#inFlight++
@@ -115,5 +127,17 @@ export class CallQueue {
       }
       this.#next = call.next
     }
+  }
+
+  #watchForStall(): void {
+    const { successes } = this
+    this.#stallTimer ??= clock.after(stallMs, () => {
+      this.#stallTimer = undefined
+      if (this.successes === successes) {
+        this.#window = this.#inFlight + this.#probeCount
+        this.#probeCount *= 2
+      }
+      this.#advance()
+    })
   }
 }
