@@ -7,13 +7,14 @@ import { launch, noChromium } from '../console/browser.ts'
 import { root } from '../support/files.ts'
 
 const contents = `
-import { act, createElement } from 'react'
+import { act, createElement, StrictMode } from 'react'
 import { createRoot } from 'react-dom/client'
 import { useActor, useWatch } from 'orbitkv/react'
 
 globalThis.IS_REACT_ACT_ENVIRONMENT = true
 const log = []
 const streams = {}
+const loadFailures = []
 function open(name, { onStatus }) {
   let control
   const events = new ReadableStream({ start: (controller) => (control = controller) })
@@ -30,7 +31,7 @@ function open(name, { onStatus }) {
 const actors = { connect: (_, id, options) => open(id, options) }
 const source = { watch: (options) => open('watch', options) }
 function Room({ id, label }) {
-  const onOpen = (actor) => log.push('load ' + actor)
+  const onOpen = (actor) => log.push('load ' + actor) && loadFailures.length > 0 && Promise.reject(loadFailures.shift())
   const { actor, status, error } = useActor(actors, 'room', id, { onOpen, onEvent: (event) => log.push(label + event) })
   useWatch(source, { prefix: [1n] }, { onChange: (change) => log.push(label + change) })
   if (actor !== undefined && actor !== id) log.push('stale actor')
@@ -40,6 +41,8 @@ const root = createRoot(document.body.appendChild(document.createElement('main')
 const show = (id, label) => root.render(createElement(Room, { id, label }))
 globalThis.run = async () => {
   const seen = []
+  const timers = []
+  globalThis.setTimeout = (run) => timers.push(run)
   for (const step of [
     () => show('a', 'old '),
     () => show('a', 'new '),
@@ -48,6 +51,9 @@ globalThis.run = async () => {
     () => streams.a.control.error({ code: 'actors.events_expired' }),
     () => show('b', ''),
     () => streams.b.control.error({ code: 'actors.forbidden' }),
+    () => [loadFailures.push({ code: 'actors.busy', retry: 'later' }, { code: 'client.bad_reply' }), show('c', '')],
+    () => timers.splice(0).forEach((run) => run()),
+    () => root.render(createElement(StrictMode, null, createElement(Room, { id: 'd' }))),
     () => root.unmount(),
   ]) {
     await act(async () => step())
@@ -56,7 +62,7 @@ globalThis.run = async () => {
   return seen
 }`
 
-test('the hooks follow their props, use the latest callbacks and reopen after missed events', {
+test('the hooks follow their props, use the latest callbacks and reopen after missed events or an outage', {
   skip: noChromium,
 }, async (t) => {
   const options = { stdin: { contents, resolveDir: root }, bundle: true, conditions: ['orbit-source'] }
@@ -72,6 +78,9 @@ test('the hooks follow their props, use the latest callbacks and reopen after mi
     'a connected, close a, open a, load a',
     'b connected, close a, open b, load b',
     'b closed actors.forbidden, close b',
-    ', close b, close watch',
+    'c reconnecting client.bad_reply, close b, open c, load c, close c, open c, load c, close c',
+    'c connected, open c, load c',
+    'd connected, close c, close watch, open d, open watch, close d, close watch, open d, open watch, load d',
+    ', close d, close watch',
   ])
 })

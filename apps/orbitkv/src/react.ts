@@ -40,8 +40,10 @@ interface Handlers<Stream, Item> {
 }
 
 const connecting = { status: 'connecting', error: undefined, stream: undefined } as const
-/** A stream that has been open starts afresh after it has missed events, or if an outage has interrupted its `onOpen`. */
-const reasonsToReopen = ['actors.events_expired', 'engine.compacted', 'client.timeout', 'client.unreachable']
+const missedEvents = ['actors.events_expired', 'engine.compacted']
+const outages = ['client.timeout', 'client.connection_lost', 'client.bad_reply']
+const reopenMsMin = 100
+const reopenMsMax = 5000
 
 /** Connects to an actor. `actors` must keep its identity between renders; the callbacks need not. */
 export function useActor<Type extends ActorType>(
@@ -89,6 +91,8 @@ function useStream<Stream extends Watch<Item>, Item>(
     let isMounted = true
     let stream: Stream | undefined
     let opened: Stream | undefined
+    let failures = 0
+    let timer: ReturnType<typeof setTimeout> | undefined
     const onStatus: OnStatus = (status, error) => {
       if (status === 'connected') opened = stream
       if (isMounted) setState({ status, error, stream: opened, identity })
@@ -98,18 +102,23 @@ function useStream<Stream extends Watch<Item>, Item>(
       stream = latest.current.open((status, error) => status !== 'closed' && onStatus(status, error))
       await stream.ready
       if (isMounted) await latest.current.onOpen(stream)
+      failures = 0
       for await (const item of stream) if (isMounted) latest.current.onItem(item)
       onStatus('closed')
     }
     function onFailure(error: unknown): void {
-      const reopens = stream === opened && reasonsToReopen.includes(Object(error).code)
+      const reopens = stream === opened && isReasonToReopen(error)
       stream?.close()
       onStatus(reopens ? 'reconnecting' : 'closed', error)
-      if (reopens && isMounted) follow().catch(onFailure)
+      if (!reopens || !isMounted) return
+      if (failures++ === 0) start()
+      else timer = setTimeout(start, Math.min(reopenMsMin * 2 ** failures, reopenMsMax) * Math.random())
     }
-    follow().catch(onFailure)
+    const start = (): void => void follow().catch(onFailure)
+    start()
     return () => {
       isMounted = false
+      clearTimeout(timer)
       stream?.close()
       setState(undefined)
     }
@@ -117,6 +126,12 @@ function useStream<Stream extends Watch<Item>, Item>(
   }, identity)
   // The first render with another identity must not return the previous stream.
   return state?.identity.every((part, index) => part === identity[index]) ? state : connecting
+}
+
+/** A stream that has been open starts afresh after it has missed events, or if an outage has interrupted its `onOpen`. */
+function isReasonToReopen(error: unknown): boolean {
+  const { code, retry } = Object(error)
+  return missedEvents.includes(code) || outages.includes(code) || retry === 'later' || retry === 'now'
 }
 
 function useLatest<Value>(value: Value): { readonly current: Value } {
