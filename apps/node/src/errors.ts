@@ -52,8 +52,8 @@ export const cliErrors = defineErrors('cli', {
   config_faults: { retry: 'no', text: '{faults}; `orbit config check` shows the whole configuration' },
   no_node: { retry: 'no', text: 'Node {version} is too old; use Node 22.18 or later' },
   tls_file: { retry: 'no', text: 'cannot read {path} for TLS ({reason}); it must be a readable PEM file' },
-  tls_expired: { retry: 'no', text: 'the new TLS certificate expired on {time}' },
-  users_file: { retry: 'no', text: 'cannot use the ACL file {path} ({reason})' },
+  tls_expired: { retry: 'no', text: 'the new TLS certificate expired on {time}; install a valid one' },
+  users_file: { retry: 'no', text: 'cannot use the ACL file {path} ({reason}); restore or correct it' },
   users_file_lost: {
     retry: 'no',
     text: 'the ACL file {path} {problem}, but this server has had users; restore the file, or delete {marker} to start without them',
