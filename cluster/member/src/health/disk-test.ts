@@ -38,6 +38,10 @@ export class DiskTest {
     return this.#samplesMs.toSorted((a, b) => a - b)
   }
 
+  get isRunning(): boolean {
+    return this.#running !== undefined
+  }
+
   /** Starts a test unless one is running. Its error goes to the disk's monitor, like that of any other sync. */
   start(): void {
     this.#running ??= this.#run()

@@ -70,6 +70,7 @@ export class NodeHealth {
   #stoppedTicks = 0
   #hasLostQuorum = false
   #isDiskFull = false
+  #isTestDue = false
   #tickedAtMs: number | undefined
   /** The last time that this worker had any trouble, however slight, on the monotonic clock. */
   #troubledAtMs = 0
@@ -112,7 +113,12 @@ export class NodeHealth {
   tick(wasBusy: boolean): void {
     const { electionTimeoutMs, replaceAfterMs } = this.#options
     const isDiskDue = this.#ticks++ % diskTestTicks === 0
-    if (isDiskDue) this.#diskTest.start()
+    // A test that overruns its interval is followed at once, so that a very slow disk is not the last to be noticed.
+    this.#isTestDue ||= isDiskDue
+    if (this.#isTestDue && !this.#diskTest.isRunning) {
+      this.#isTestDue = false
+      this.#diskTest.start()
+    }
     this.links.tick()
     const findings = this.findings({ checksSpace: isDiskDue })
     this.#noteTrouble(findings, wasBusy)
