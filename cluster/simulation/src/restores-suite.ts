@@ -142,15 +142,20 @@ for (const [step, isReached] of Object.entries({
 })) {
   scenario(
     `a lost split that was ${step} is not mistaken for the next one, which gets its attempt`,
-    async (cluster, leader) => {
+    async (cluster, leader, other) => {
       const { admin, coordinator } = cluster
       await put(leader, keys)
       const { revision } = coordinator
+      // The parent cannot freeze while one node knows nothing of the split.
+      if (step === 'copying') other.blocked.add('coordinator')
       await requestSplit(admin, { parent: 0, first: 4000 })
       await until(cluster, () => isReached(leader), 0.2)
       for (const machine of cluster.machines) machine.blocked.add('coordinator')
       coordinator.restore(revision)
       await requestSplit(admin, step === 'frozen' ? { parent: 0, first: 2000 } : { parent: 1, first: 12_000 })
+      // Nor may it freeze later, for a split that only it still believes in.
+      leader.blocked.delete('coordinator')
+      if (step === 'copying') await leader.running!.node.client.metadata.refresh()
       cluster.heal()
       await cluster.verify()
       assert.deepEqual(await present(leader, keys), keys)
