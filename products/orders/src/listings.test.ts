@@ -86,17 +86,32 @@ test('what was stored at cluster version 2 is listed after the upgrade, without 
   assert.equal(all.length, 6100)
 })
 
-test('a list gives up on a long run of lost rows whose receipts have no time', async (t) => {
+test('long runs of lost rows whose receipts have no time give short pages, and hide no older order', async (t) => {
   const { host, archive, orders, churn } = await open(t)
   host.router.clusterVersion = 2
-  await churn(3000, ['A'], 10)
+  await churn(4, ['A', 'B'], 10)
+  for (let round = 0; round < 2; round++) await churn(3000, ['A', 'B'], 10)
   await orders.archiveNow()
-  archive.batches.clear()
+  for (const [key, rows] of archive.batches)
+    archive.batches.set(
+      key,
+      rows.filter((one) => Number(one.clientOrderId) < 4),
+    )
   host.router.clusterVersion = 3
   await churn(3, ['A'], 10)
   const finds = t.mock.method(archive, 'find')
-  assert.equal((await readList(orders, 'listFinished', { user })).length, 3)
-  assert.ok(finds.mock.callCount() < 1500, `${finds.mock.callCount()} look-ups`)
+  const found = []
+  for (let [cursor, pageCount] = [undefined as string | undefined, 0]; pageCount === 0 || cursor; pageCount++) {
+    finds.mock.resetCalls()
+    const page = await orders.listFinished({ user, cursor })
+    assert.ok(
+      finds.mock.callCount() < 3000 && pageCount < 10,
+      `${finds.mock.callCount()} look-ups in page ${pageCount}`,
+    )
+    found.push(...page.orders.map(({ clientOrderId }) => clientOrderId))
+    cursor = page.next
+  }
+  assert.deepEqual(found, ['6006', '6005', '6004', '2', '0', '3', '1'])
 })
 
 test('receipts are pruned after their time, and the index and the store stop growing', async (t) => {

@@ -8,6 +8,8 @@
  * The archive is asked for the orders of the page, and for the times of receipts from before storage format 3.
  */
 
+import { minute } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
 import type { Book } from './book.ts'
 import { badRequest, integerIn } from './checks.ts'
 import type { Archived, Timed } from './kept.ts'
@@ -28,6 +30,8 @@ interface Position {
 /** `value` is undefined if the archive no longer has the order. */
 export interface Row<Value = Order | Execution | undefined> extends Position {
   readonly value: Value
+  /** Marks the position after which a shard has not found its next row yet. The page ends there. */
+  readonly isPause?: true
 }
 
 /** Asks a shard for its first `count` rows that follow `after` and are not older than `from`. */
@@ -45,13 +49,52 @@ export interface ListSource {
   /** Runs `read` on the book once it is up to date. Other work may run first, in proportion to `rowCount`. */
   read<Value>(rowCount: number, read: (book: Book) => Value): Promise<Value>
   find(instrument: string, receipt: Archived): Promise<Order | undefined>
+  readonly lost: LostRows
+}
+
+/**
+ * Remembers runs of a user's rows that have no time and that the archive has lost. A cursor cannot point into such a
+ * run, so the shard keeps the progress through it. It forgets when it is idle, in case the archive is restored.
+ */
+export class LostRows {
+  /** By instrument and user, the sequence numbers from `low` to before `high`. */
+  readonly #runs = new Map<string, { high: number; low: number }[]>()
+  #learnedAtMs = 0
+  readonly #clock: Clock
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  add(key: string, high: number, low: number): void {
+    this.#learnedAtMs = this.#clock.monotonic()
+    if (this.#runs.size === lostKeysMax) this.#runs.clear()
+    const runs = this.#runs.get(key) ?? []
+    const above = runs.find((run) => run.low === high)
+    if (above !== undefined) above.low = low
+    else
+      this.#runs.set(
+        key,
+        [...runs, { high, low }].sort((a, b) => b.high - a.high),
+      )
+  }
+
+  /** Moves `before` past the runs that begin at it. */
+  skip(key: string, before: number): number {
+    if (this.#clock.monotonic() - this.#learnedAtMs > lostKeptMs) this.#runs.clear()
+    for (const { high, low } of this.#runs.get(key) ?? []) if (before <= high && before > low) before = low
+    return before
+  }
 }
 
 /** How often one page goes back to the shards to replace orders that the archive no longer has. */
 const roundsMax = 10
-/** Retention removes the oldest rows first, so an instrument's list ends after this many lost rows without a time. */
+/** A page ends after about this many lost rows without a time in one instrument. */
 const lostRowsMax = 1000
-const lastInstrument = '\x7f'
+const lostKeysMax = 200_000
+const lostKeptMs = 10 * minute
+/** Sorts after every name. */
+const lastInstrument = '~'.repeat(33)
 
 function compare(a: Position, b: Position): number {
   return (
@@ -77,7 +120,8 @@ export async function listPage<Value>(
     const count = Math.min(limit * 4 ** round, limits.historyOrdersMax) + 1
     const rows = (await ask({ kind: 'list', listing, user, instrument, after, from, count })).flat().sort(compare)
     let taken = 0
-    for (const { value, ...position } of rows.slice(0, count - 1)) {
+    for (const { value, isPause, ...position } of rows.slice(0, count - 1)) {
+      if (isPause) return { values, next: cursorOf(after) }
       if (values.length === limit) break
       if (value !== undefined) values.push(value as Value)
       after = position
@@ -85,11 +129,13 @@ export async function listPage<Value>(
     }
     if (taken === rows.length) return { values, next: undefined }
   }
-  return { values, next: `${after.time}_${after.sequence}_${after.instrument}` }
+  return { values, next: cursorOf(after) }
 }
 
+const cursorOf = ({ time, sequence, instrument }: Position): string => `${time}_${sequence}_${instrument}`
+
 function parseCursor(cursor: string): Position {
-  const [, time, sequence, instrument] = /^(\d{1,14})_(\d{1,14})_([!-~]{1,32})$/.exec(String(cursor)) ?? []
+  const [, time, sequence, instrument] = /^(\d{1,15})_(\d{1,14})_([!-~]{1,33})$/.exec(String(cursor)) ?? []
   if (instrument === undefined) throw badRequest('cursor', 'the next of the previous page')
   return { time: Number(time), instrument, sequence: Number(sequence) }
 }
@@ -123,18 +169,21 @@ export async function listKept(source: ListSource, request: ListRequest): Promis
   await Promise.all(all.map((reader) => reader.seek()))
   const readers = all.filter(({ rows }) => rows.length > 0)
   const page: Row<Timed['value']>[] = []
-  while (readers.length > 0) {
+  let isPaused = all.some((reader) => reader.isPaused)
+  while (readers.length > 0 && !isPaused) {
     const newest = readers.reduce((a, b) => (compare(a.rows[0]!, b.rows[0]!) <= 0 ? a : b))
     if (page.push(newest.rows.shift()!) === request.count) break
     await newest.fill()
+    isPaused = newest.isPaused
     if (newest.rows.length === 0) readers.splice(readers.indexOf(newest), 1)
   }
-  return Promise.all(
+  const rows: Row[] = await Promise.all(
     page.map(async ({ value, ...position }) => ({
       ...position,
       value: 'batch' in value ? await source.find(position.instrument, value) : value,
     })),
   )
+  return isPaused ? [...rows, { ...(page.at(-1) ?? request.after), value: undefined, isPause: true }] : rows
 }
 
 /** Reads the rows of one instrument, in growing steps, since most instruments add little to a page. */
@@ -174,14 +223,23 @@ class Reader {
     return this.fill()
   }
 
-  /** Reads until there is a row, or none is left. */
+  get isPaused(): boolean {
+    return this.#lostCount >= lostRowsMax && this.#before !== undefined
+  }
+
+  /** Reads until there is a row, none is left, or too many were lost. */
   async fill(): Promise<void> {
-    while (this.rows.length === 0 && this.#before !== undefined) {
+    const { lost } = this.#source
+    const key = `${this.#request.listing} ${this.#name} ${this.#request.user}`
+    while (this.rows.length === 0 && this.#before !== undefined && !this.isPaused) {
       // An archive may be slow to say that it lacks a row, so lost rows are passed in few steps.
       this.#step = Math.min((this.#lostCount > 0 ? 32 : 2) * this.#step, limits.historyOrdersMax)
-      const { rows, next } = await this.#read(this.#before, this.#step, 0)
+      const before = lost.skip(key, this.#before)
+      if (before === 0) return void this.#accept([], undefined)
+      const { rows, next } = await this.#read(before, this.#step, 0)
+      if (rows.length === 0) lost.add(key, before, next ?? 0)
       this.#lostCount = rows.length === 0 ? this.#lostCount + this.#step : 0
-      this.#accept(rows, this.#lostCount < lostRowsMax ? next : undefined)
+      this.#accept(rows, next)
     }
   }
 

@@ -18,7 +18,7 @@ import { Executor, type Settle } from './executor.ts'
 import { slotOfInstrument } from './instruments.ts'
 import type { Archived } from './kept.ts'
 import { IndexWriter } from './index/index-writer.ts'
-import { type ListRequest, type ListSource, listKept, listOpen, type Row } from './listings.ts'
+import { type ListRequest, type ListSource, LostRows, listKept, listOpen, type Row } from './listings.ts'
 import { Loader } from './loader.ts'
 import { activeOrders, executionsOf, getOrder, orderHistoryOf, snapshotOf } from './queries.ts'
 import { checkRules, entriesOf, type InstrumentRules, isInstrumentName, problemOf, type RuleSet } from './rules.ts'
@@ -173,6 +173,7 @@ export class OrdersService implements Service<OrdersRequest> {
   readonly #settings: Settings
   readonly #waiters: EventWaiters
   readonly #loader: Loader
+  readonly #lost: LostRows
   /** The executor, background jobs and archiver exist only on a leader, once its book has loaded. */
   #executor: Executor | undefined
   #upkeep: Upkeep | undefined
@@ -183,6 +184,7 @@ export class OrdersService implements Service<OrdersRequest> {
     const { store } = shard
     this.#shard = shard
     this.#settings = settings
+    this.#lost = new LostRows(shard.clock)
     this.#waiters = new EventWaiters(shard.clock)
     const kept = settings.books.get(store)
     settings.books.delete(store)
@@ -399,7 +401,10 @@ export class OrdersService implements Service<OrdersRequest> {
     // A leader indexes the trades of a small store of an earlier format at once, instead of failing the first list.
     for (let step = 0; request.listing === 'trades' && this.#executor !== undefined && step < backfillStepsMax; step++)
       if (!(await read(rowsPerTurn, (book) => backfillFor(book, request.instrument)))) break
-    return listKept({ read, find: (instrument, receipt) => this.#findArchived(instrument, receipt) }, request)
+    return listKept(
+      { read, lost: this.#lost, find: (instrument, receipt) => this.#findArchived(instrument, receipt) },
+      request,
+    )
   }
 
   async #events(query: EventQuery, wait: boolean): Promise<EventPage> {
