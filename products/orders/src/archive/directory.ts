@@ -30,7 +30,26 @@ export async function openFiles(
   const disk = realDisk()
   if (/^(?![a-z][a-z0-9+.-]*:\/\/)./i.test(target))
     return { ...directoryFiles(disk, target), list: () => keysIn(disk, target, '') }
-  return openObjects(target, { disk, clock: realClock, randomUint32: realRandomUint32, s3 })
+  return objectFiles(await openObjects(target, { disk, clock: realClock, randomUint32: realRandomUint32, s3 }))
+}
+
+/** A file counts as gone only if its prefix has others. An empty prefix may be the wrong one. */
+export function objectFiles(objects: ObjectStore): ArchiveFiles & Pick<ObjectStore, 'list'> {
+  return {
+    head: (key, options) => objects.head(key, options),
+    put: (key, body, options) => objects.put(key, body, options),
+    list: (prefix, options) => objects.list(prefix, options),
+    close: () => objects.close(),
+    async get(key, options) {
+      try {
+        return await objects.get(key, options)
+      } catch (error) {
+        if (!hasCode(error, 'objects.not_found')) throw error
+        for await (const _ of objects.list('', options?.signal && { signal: options.signal })) throw error
+        throw ordersErrors.archive_unavailable({ reason: 'its prefix has no files; check the URL' }, error)
+      }
+    },
+  }
 }
 
 /** Writes a file, replacing any that exists, and reads it back. */
