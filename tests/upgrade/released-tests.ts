@@ -55,7 +55,8 @@ function canLoad(file: string, seen = new Set<string>()): boolean {
 /** Writes a TypeScript project of these files and the examples, and returns its path. */
 export function writeTypeProject(folder: string, files: readonly string[]): string {
   const path = join(folder, 'tsconfig.released.json')
-  writeFileSync(path, JSON.stringify({ extends: './tsconfig.json', files, include: ['examples/*/*.ts'] }))
+  const settings = { extends: './tsconfig.json', compilerOptions: { rewriteRelativeImportExtensions: false } }
+  writeFileSync(path, JSON.stringify({ ...settings, files, include: ['examples/*/*.ts'] }))
   return path
 }
 
