@@ -24,7 +24,7 @@ for (const [name, workers] of Object.entries({ 'redis-v1': '1', 'shards-v1': '2'
     const client = await RawClient.connect(JSON.parse(ready).redis.port)
     await fillRedis(client)
     if (workers === '1') await client.call('SWAPDB', 1, 7)
-    // Release 0.1.0 refuses these. The `redis-v1` output of the next version is committed as `redis-v2`.
+    // A reader of cluster version 1 refuses these. The `redis-v1` output of the next version is committed as `redis-v2`.
     await client.call('ZADD', 'long member', 1, `${longestMember}tail`)
     await client.call('HSET', 'long field', `${longestMember}tail`, 'value')
     writeFileSync(join(output, name, 'expected.ndjson'), `${(await readRedis(client)).join('\n')}\n`)

@@ -24,7 +24,7 @@ export interface ClusterRecord {
   readonly cancelledAttempt?: number | undefined
   /** The newest version that every node knows. Absent: 1. */
   readonly clusterVersion?: number | undefined
-  /** Whether leaders take read leases by default. Release 0.1.0 promised strong reads that depend on no clock. */
+  /** Whether leaders take read leases by default. Cluster version 1 promised strong reads that depend on no clock. */
   readonly readLeases?: boolean | undefined
   /** Counts the runs of `orbit cluster recover`. */
   readonly recoveries?: number | undefined

@@ -42,7 +42,7 @@ export class ClusterClient {
     if (this.#isPlanChecked) return this.#plan
     const { slots, replicas, seed } = this.config
     const all = [...this.metadata.all('nodes').values()]
-    // All nodes must reach the same plan, and release 0.1.0 knows no workers.
+    // All nodes must reach the same plan, and a node of cluster version 1 knows no workers.
     const heedsWorkers = versionOfCluster(this.config) >= clusterVersions.second
     const nodes = all
       .filter(({ id, state, lost }) => state === 'active' && !lost && !isOutdated(this.metadata, id))

@@ -9,7 +9,7 @@ import type { NodeState } from './membership.ts'
 export interface NodeDescription extends NodeState {
   readonly record: NodeRecord
   readonly replicas: ReadonlyMap<number, ReplicaStatus>
-  /** Of the replicas that have been part of a split. Release 0.1.0 does not send it. */
+  /** Of the replicas that have been part of a split. A node of cluster version 1 does not send it. */
   readonly ownership?: ReadonlyMap<number, Ownership>
   readonly elections: number
   readonly hasCoordinator: boolean

@@ -56,7 +56,7 @@ export interface NodeOptions extends ClientOptions {
   readonly moveBytesPerSecond: number
   /** Default: shards split only on request. */
   readonly split?: SplitThresholds | undefined
-  /** Whether its leaders take read leases. Default: yes, unless release 0.1.0 created the cluster. */
+  /** Whether its leaders take read leases. Default: yes, unless the cluster was created at version 1. */
   readonly readLeases?: boolean | undefined
   /** Default: the newest. A simulation lowers it to stand for an older release. */
   readonly clusterVersionMax?: number | undefined

@@ -43,7 +43,7 @@ export interface PrimaryDescription extends RegionRecord {
   readonly slots: SlotMapData
   readonly serviceShards: readonly number[]
   readonly shared: readonly (readonly [name: string, record: SharedRecord])[]
-  /** As in the cluster's record. Release 0.1.0 does not send it. */
+  /** As in the cluster's record. A node of cluster version 1 does not send it. */
   readonly readLeases?: boolean | undefined
 }
 

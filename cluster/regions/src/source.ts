@@ -80,7 +80,7 @@ export class Source {
     for (const method of ['region.describe', 'region.depose'] as const)
       this.#node.handle<never>(method, handlers[method])
     workers.handleShard('region.read', ({ shard }) => shard, handlers['region.read'])
-    // A node of release 0.1.0 names no shard. Its transfers are only passed on, which any worker can do.
+    // A node of cluster version 1 names no shard. Its transfers are only passed on, which any worker can do.
     workers.handleShard(
       'region.chunk',
       ({ transfer }) => Number(/^(\d+)\//.exec(transfer)?.[1] ?? 0),

@@ -149,7 +149,7 @@ export class Leader implements CommitPolicy, Source {
     const { progress } = this
     progress.startRound()
     const { host } = this.#context
-    // Release 0.1.0 confirms rounds without holding its vote back.
+    // A node of cluster version 1 confirms rounds without holding its vote back.
     if (host.router.clusterVersion >= clusterVersions.second) this.#lease?.startRound(progress.round, this.#nowMs)
     // The only voter confirms a round by itself.
     this.#lease?.confirm(progress.confirmed)

@@ -74,7 +74,7 @@ export interface ReplicaProtocol {
   attach(request: AttachRequest): Promise<Acknowledged>
   /** Returns the durable position. Without batches it is a heartbeat. They are valid only until it first waits. */
   append(election: string, committed: number, batches?: Uint8Array): Promise<number>
-  /** The leader of this election has stepped down, and its lease has ended. Release 0.1.0 refuses it. */
+  /** The leader of this election has stepped down, and its lease has ended. A node of cluster version 1 refuses it. */
   release(election: string): void
   /** Has a follower fetch a snapshot through `chunk` and replace its store. Returns its new head. */
   install(election: string, transfer: string): Promise<number>

@@ -9,7 +9,7 @@
  */
 
 export const clusterVersions = {
-  /** Release 0.1.0. Its nodes announce no version. */
+  /** Its nodes announce no version. */
   initial: 1,
   /** The formats and peer messages that docs/formats marks "cluster version 2". */
   second: 2,

@@ -26,7 +26,7 @@ async function assertRecovers(cluster: SimulatedCluster): Promise<void> {
   await put(cluster.machines[0], keys)
 }
 
-/** Restarts every node with the coordinator and node.json as they are now, as release 0.1.0 left them after a restore. */
+/** Restarts every node with the coordinator and node.json as they are now, as a node of cluster version 1 left them after a restore. */
 function amnesia(cluster: SimulatedCluster): () => Promise<void> {
   const { machines, coordinator } = cluster
   const { revision } = coordinator

@@ -37,7 +37,7 @@ interface Session {
 const backlogBytesMax = 32 * MiB
 const silentPeerWaitShare = 1 / 8
 const linksMax = 8192
-/** Release 0.1.0 sends no busy notices, and closes the connection that asks for them. */
+/** A node of cluster version 1 sends no busy notices, and closes the connection that asks for them. */
 const resubscribeTimeouts = 15
 
 export class Peers {

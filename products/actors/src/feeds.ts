@@ -35,7 +35,7 @@ export interface Page extends Pick<EventsReply, 'caller' | 'isGuarded'> {
   readonly next: Cursor
   /** A map key for `next`: equal cursors have equal keys. */
   readonly nextKey: string
-  /** The time on the leader's clock, or 0 from a node of release 0.1.0. */
+  /** The time on the leader's clock, or 0 from a node of cluster version 1. */
   readonly time: number
 }
 

@@ -228,7 +228,7 @@ export class ActorGateway implements Actors {
     options: SenderOptions & { readonly wantsOutput?: boolean } = {},
   ): Steps {
     const actor = this.#hostedActor(type, id)
-    // A node of release 0.1.0 would send an event meant for one connection to all of its subscribers.
+    // A node of cluster version 1 would send an event meant for one connection to all of its subscribers.
     if (options.connection !== undefined && this.#router.clusterVersion < clusterVersions.second) {
       throw actorErrors.not_upgraded({ what: 'connecting to an actor' })
     }

@@ -15,7 +15,7 @@ export interface EventsRequest extends ActorName, Sender {
   readonly mark?: string | undefined
 }
 
-/** A node of release 0.1.0 sends only `after` and `events`. */
+/** A node of cluster version 1 sends only `after` and `events`. */
 export interface EventsReply {
   /** The position before the first of the events. */
   readonly after: number

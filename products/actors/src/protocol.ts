@@ -64,7 +64,7 @@ export interface Message {
   readonly sequence: number
   readonly method: string
   readonly args: string
-  /** When the message was sent. Release 0.1.0 leaves it out. */
+  /** When the message was sent. A node of cluster version 1 leaves it out. */
   readonly time?: number
 }
 

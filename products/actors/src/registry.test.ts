@@ -1,4 +1,4 @@
-/** Tests that the actor types of an exported `Registry` still have the members that release 0.1.0 exposed. */
+/** Tests that the actor types of an exported `Registry` still have the members that were released. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'

@@ -127,7 +127,7 @@ export async function callerTypes(actors: Actors) {
   for await (const event of actors.subscribe('room', 'a')) event satisfies ActorEvent
 }
 
-/** Never run: generic code that was written against release 0.1.0 must still compile. */
+/** Never run: generic code that was written against a release must still compile. */
 export async function genericCaller<Type extends ActorType>(actors: Actors, type: Type) {
   const reference: ActorReference<Type> = actors.get(type, 'a')
   const events: ActorSubscription = actors.subscribe(type, 'a')

@@ -279,7 +279,7 @@ export class Executor {
 
   #change(instrument: Instrument, type: Transition, command: CommandDraft): void {
     const row = this.#openRow(instrument, findOrder(this.#book, instrument, command), type, 'version', command.version)
-    // The gRPC service of release 0.1.0 gives every command an expiry, 0 by default.
+    // The gRPC service of cluster version 1 gives every command an expiry, 0 by default.
     if (command.expiresAt === 0 && !this.#book.isUpgraded()) command.expiresAt = undefined
     assertNoIgnoredTerms(command, instrument.open.rows.view, recordOf(row))
     if (type === 'cancel' || type === 'expire') this.#finish(instrument, row, type)

@@ -1,7 +1,7 @@
 /**
  * Tests the golden stores of docs/formats/orders-v2.md and orders-v3.md, and the migration from format version 1.
  *
- * Release 0.1.0 wrote `orders-v1-aged`. Each fixture has stubs of archived orders (receipts) and finished orders. The
+ * `orders-v1-aged` is in format 1. Each fixture has stubs of archived orders (receipts) and finished orders. The
  * first two have a checkpoint, and a batch that the archive stored but did not confirm. `expected.json.gz` holds the results that the
  * writing program saw and, for version 1, the commands that it ran.
  */
@@ -257,7 +257,7 @@ test('the largest chunk of version 1 is archived, whatever receipts come before 
     await old.execute(placements.slice(earlier).map((one) => ({ ...one, type: 'fill' })))
     host.stop()
 
-    // Release 0.1.0 writes these 400 events as one chunk.
+    // Format 1 stores these 400 events as one chunk.
     const [first, second] = Array.from(store.owner.range(keyspaces.outbox, {}), (record) => ({
       key: [instrumentInKey(record), numberInKey(record)] as const,
       value: copyValue(record),

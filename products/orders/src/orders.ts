@@ -420,7 +420,7 @@ export class Orders {
     for (let index = 0; index < commands.length; index++) {
       const command = commands[index] as Command & Partial<Placement>
       try {
-        // A leader of release 0.1.0 would silently ignore `data`.
+        // A leader of cluster version 1 would silently ignore `data`.
         if (!isUpgraded && command?.data) throw needsUpgrade('the field data')
         if (!isUpgraded && command?.type === 'trade') throw needsUpgrade('a trade')
         const group = byInstrument.get(command?.instrument) ?? groupOf(command?.instrument)

@@ -2,7 +2,7 @@
  * Converts records between storage format version 1 and the current format. Spec: docs/formats/orders-v1.md
  *
  * Version 1 values are converted whenever they are read. They are written only while the cluster may still have a node
- * of release 0.1.0, and `assertFitsV1` then rejects data that they cannot hold. Amounts in version 1 always use the
+ * of cluster version 1, and `assertFitsV1` then rejects data that they cannot hold. Amounts in version 1 always use the
  * instrument's original scales (`firstScales`).
  */
 

@@ -1,4 +1,4 @@
-/** `@orbitkv/engine-log/log`: re-exports from @orbitkv/log, kept for programs written against release 0.1.0. */
+/** `@orbitkv/engine-log/log`: re-exports from @orbitkv/log, kept because they were released. */
 
 import {
   type BatchLocation,

@@ -86,7 +86,7 @@ const settings = {
   'cluster.read_leases': choice({
     default: 'auto',
     choices: ['auto', 'on', 'off'],
-    why: 'leaders answer strong reads without a round trip, assuming bounded clock drift; auto: on, unless release 0.1.0 created the cluster',
+    why: 'leaders answer strong reads without a round trip, assuming bounded clock drift; auto: on, unless the cluster was created at version 1',
   }),
   'cluster.clock_offset_max': duration({
     default: 5 * second,

@@ -5,7 +5,7 @@ import type { EtcdCluster } from '@orbitkv/etcd'
 import { etcdShard } from '@orbitkv/routing'
 import { listenerAt } from './listener.ts'
 
-/** Creates the adapter. `scheme` completes the client URLs of nodes that run release 0.1.0, which advertise no URLs. */
+/** Creates the adapter. `scheme` completes the client URLs of nodes of cluster version 1, which advertise no URLs. */
 export function etcdCluster(node: ClusterNode, scheme: string): EtcdCluster {
   const shard = () => node.topology().shards.find(({ id }) => id === etcdShard)
   return {

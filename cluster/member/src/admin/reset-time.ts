@@ -11,7 +11,7 @@ import type { NodeOptions } from '../options.ts'
 import type { Workers } from '../workers.ts'
 
 const method = 'reset-time'
-/** Followers of release 0.1.0 refuse a batch whose time decreases. */
+/** Followers of cluster version 1 refuse a batch whose time decreases. */
 const tooOld = 'upgrade every node first'
 
 /** Resolves to the milliseconds that were taken back: 0 if the shard was not ahead. Throws `cluster.cannot_reset_time`. */

@@ -2,7 +2,7 @@
  * The part of a recovery that rebuilds the records other than those of shards: the newest copy of each wins.
  *
  * The slot map is then checked against the shards' own ownership records, which are in their logs and cannot go back.
- * That finds a split which no node had saved, or which release 0.1.0 let a restored coordinator erase from them.
+ * That finds a split which no node had saved, or which cluster version 1 let a restored coordinator erase from them.
  */
 
 import { bySplitProgress, type ClusterRecord, isOlder, versionOfCluster } from '@orbitkv/coordination'

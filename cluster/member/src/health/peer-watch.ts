@@ -44,7 +44,7 @@ export interface PeerWatchOptions {
 }
 
 interface Watched {
-  /** Undefined before the first answer. A node of release 0.1.0 answers that it has no such method. */
+  /** Undefined before the first answer. A node of cluster version 1 answers that it has no such method. */
   reply?: ProbeReply | 'unsupported'
   /** When the probe that brought the reply was sent, on the monotonic clock. */
   repliedToMs?: number

@@ -86,7 +86,7 @@ export class Backend {
     return connection
   }
 
-  /** Whether every node runs a version after 0.1.0, and so supports the newer operations and reads on followers. */
+  /** Whether every node knows cluster version 2, and so supports the newer operations and reads on followers. */
   get isUpgraded(): boolean {
     return this.#router.clusterVersion >= clusterVersions.second
   }

@@ -48,7 +48,7 @@ export function maintenanceRoutes(backend: Backend, clientUrls: (peer: Peer) => 
     }),
 
     unary(rpc.moveLeader, async (request, call) => {
-      // Check that the caller is an administrator. Release 0.1.0 lacks `checkAdmin`, but `roleList` needs the same
+      // Check that the caller is an administrator. A node of cluster version 1 lacks `checkAdmin`, but `roleList` needs the same
       // right.
       const check = backend.isUpgraded ? 'checkAdmin' : 'roleList'
       const { header, user = '' } = await backend.call(check, {}, backend.callerOf(call), call.remainingMs)
@@ -88,7 +88,7 @@ async function* snapshotPages(backend: Backend, call: Call): AsyncGenerator<Page
 }
 
 /**
- * Yields a snapshot's pages during a rolling upgrade. The leader may run release 0.1.0, which cannot return accounts.
+ * Yields a snapshot's pages during a rolling upgrade. The leader may know only cluster version 1, which cannot return accounts.
  */
 async function* pagesDuringUpgrade(backend: Backend, call: Call): AsyncGenerator<Page> {
   const caller = backend.callerOf(call)

@@ -23,7 +23,7 @@ async function fill({ client }: Harness, random: Random): Promise<void> {
   }
 }
 
-/** Reads a range in one call, as a listener of release 0.1.0 does. */
+/** Reads a range in one call, as a listener of cluster version 1 does. */
 async function whole({ host }: Harness, request: Init<RangeRequest>): Promise<RangeResponse> {
   const sent = { operation: 'range', request: RangeRequest.create(request), caller: 'server' }
   return RangeResponse.create((await host.router.call<RangeResponse>(etcdShard, 'etcd', sent)).value)

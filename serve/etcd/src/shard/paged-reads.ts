@@ -13,7 +13,7 @@ import type { State } from './state.ts'
 
 /**
  * `mayPage` is set by a listener that accepts a partial result, and can continue from that result's `rest`. A leader
- * running release 0.1.0 ignores the flag and returns everything.
+ * of cluster version 1 ignores the flag and returns everything.
  */
 export interface MayPage {
   readonly mayPage?: boolean

@@ -42,7 +42,7 @@ export interface ShardRequest {
 
 /**
  * The shard's reply. A GrpcError is returned as data in `failure`, because the router would keep only the message of a
- * thrown one. `user` is the caller's name, and `reason` says why the caller was refused. Release 0.1.0 sends neither.
+ * thrown one. `user` is the caller's name, and `reason` says why the caller was refused. A node of cluster version 1 sends neither.
  */
 export type ShardReply = { readonly user?: string | undefined } & (
   | { readonly header: ResponseHeader }

@@ -22,7 +22,7 @@ export class EventReader {
   readonly #backend: Backend
   readonly #streams = new Set<AuthorizedStream>()
   readonly #unchecked = new Set<AuthorizedStream>()
-  /** The last version of the users and roles that the shard reported. A leader running release 0.1.0 reports none. */
+  /** The last version of the users and roles that the shard reported. A leader of cluster version 1 reports none. */
   #accessVersion: string | undefined
   #checking: Promise<void> | undefined
 

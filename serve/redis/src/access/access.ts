@@ -52,7 +52,7 @@ export interface AccessOptions {
 /** User names and objects in ACL LOG are truncated to this length, because clients choose them. */
 const shownCharsMax = 128
 
-/** The permission to call actors, which is not a Redis command. In release 0.1.0, the `eval` permission covered it. */
+/** The permission to call actors, which is not a Redis command. At cluster version 1, the `eval` permission covered it. */
 const actorRight: CatalogueEntry = {
   name: 'orbit.actor',
   classes: ['scripting', 'slow'],

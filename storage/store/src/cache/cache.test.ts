@@ -44,7 +44,7 @@ for (const policy of policies) {
   })
 }
 
-test('the methods keep the names that they had in release 0.1.0', () => {
+test('the methods keep their released names', () => {
   const totals = { hits: 0, misses: 0, evictions: 0, refusals: 0 }
   const options = { policy: 'none', keys: 'all', keyspaces: [0], randomUint32: () => 1, now: 0, totals } as const
   const cache = new Cache({ ...options, bytesMax: 2 * cachedBytes(1, 0) })

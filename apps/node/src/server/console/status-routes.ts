@@ -17,7 +17,7 @@ interface Report {
   readonly hasFailed: boolean
   /** The shards that the node leads. */
   readonly shards: readonly ShardStatus[]
-  /** The node's own report of its condition. Absent outside a cluster, and for nodes that run release 0.1.0. */
+  /** The node's own report of its condition. Absent outside a cluster, and for nodes of cluster version 1. */
   readonly condition?: NodeCondition | undefined
   /** Those of `condition`, and those that need no cluster. Absent for a node that has not been upgraded yet. */
   readonly problems?: Problem[]
