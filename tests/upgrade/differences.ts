@@ -1,7 +1,26 @@
 /** The accepted differences from the last release. Both lists are emptied when a new release becomes the baseline. */
 
+const zeroAmount = 'ClickHouse 18.16 stored an amount of over 20 digits as 0. The archive now refuses it.'
+const noPriority =
+  'An open order did not show its time priority, so matchers guessed it wrongly. It has one more field.'
+const largerBundle = 'No result changes: the actor client is up to 2 KB larger. The plain client keeps its limit.'
+
 /** Tests of the release that fail now, each with the wrong result that it expected. */
-export const correctedTests: Readonly<Record<string, string>> = {}
+export const correctedTests: Readonly<Record<string, string>> = {
+  "tests/orders/clickhouse.test.ts: Debian's ClickHouse": zeroAmount,
+  'tests/orders/clickhouse.test.ts: a table of version 1 stays readable and takes wide values, but does not sync':
+    zeroAmount,
+  'tests/orders/clickhouse.test.ts: a user who may not create tables is told what an administrator must run':
+    zeroAmount,
+  'tests/orders/clickhouse.test.ts: a replica that is behind is no mismatch': zeroAmount,
+  'tests/orders/format.test.ts: version 1 opens whole': noPriority,
+  'tests/orders/serve.test.ts: gRPC': noPriority,
+  'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server': noPriority,
+  'tests/actors/format.test.ts: a state has the bytes that the format page shows, and a newer format is refused':
+    'No result changes: the test took 3 for an unknown format, and actors-v3 now exists.',
+  'tests/http/browser.test.ts: with actors, the bundle has under 25000 bytes compressed': largerBundle,
+  'tests/http/browser.test.ts: with everything, the bundle has under 25000 bytes compressed': largerBundle,
+}
 
 /** Declarations that changed, by the start of their line in the report, each with the reason why no program breaks. */
 export const changedDeclarations: Readonly<Record<string, string>> = {

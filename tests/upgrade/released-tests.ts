@@ -8,6 +8,7 @@
 import { cpSync, existsSync, globSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join, posix, relative } from 'node:path'
 import { run } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { importsOf, isTest } from '../../tools/tidy/repository.ts'
 import { sourceFlags, testFlags } from '../../tools/toolchain.mjs'
 import { root } from '../support/files.ts'
@@ -33,8 +34,10 @@ export function graftRelease(release: string, folder: string): string[] {
       writeFileSync(join(folder, dirname(path), source), `export * from '${ours}'\n`)
     }
   }
-  rmSync(join(folder, 'apps/node/bin'), { recursive: true })
-  symlinkSync(join(root, 'apps/node/bin'), join(folder, 'apps/node/bin'))
+  for (const command of ['apps/node/bin', 'apps/node/src/main.ts']) {
+    rmSync(join(folder, command), { recursive: true, force: true })
+    symlinkSync(join(root, command), join(folder, command))
+  }
   // These programs were written for earlier releases, whichever release added them.
   cpSync(join(root, 'tests/upgrade/programs'), join(folder, 'tests/upgrade/programs'), { recursive: true })
   return globSync(publicTests, { cwd: folder })
@@ -70,7 +73,7 @@ export async function runReleasedTests(folder: string, files: readonly string[])
   const outcomes: Outcomes = { passed: [], failed: new Map() }
   // node:test refuses to start a run from within another.
   delete process.env.NODE_TEST_CONTEXT
-  const execArgv = [...sourceFlags, ...testFlags, `--import=${join(folder, 'tools/whole-report.mjs')}`]
+  const execArgv = [...sourceFlags, ...testFlags, `--import=${pathToFileURL(join(folder, 'tools/whole-report.mjs'))}`]
   for await (const event of run({ cwd: folder, files, concurrency: 3, forceExit: true, timeout: 600_000, execArgv })) {
     if (event.type !== 'test:pass' && event.type !== 'test:fail') continue
     const name = `${relative(folder, event.data.file ?? folder)}: ${event.data.name}`
