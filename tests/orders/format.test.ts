@@ -17,7 +17,9 @@ test('version 1 opens whole', async (t) => {
   const archive = await parquetArchive(join(path, 'archive'))
   const orders = await openOrders(store, { instruments, archive, archiveIntervalMs: 3_600_000 })
   const { events } = await orders.history({ instrument: 'BTC', after: 0 })
-  assert.deepEqual(events, JSON.parse(readFileSync(join(path, 'events.json'), 'utf8')))
+  // The stored results of version 1 have no priority.
+  const earlier = JSON.stringify(events, (field, value) => (field === 'priority' ? undefined : value))
+  assert.deepEqual(JSON.parse(earlier), JSON.parse(readFileSync(join(path, 'events.json'), 'utf8')))
   // One is archived, one finished and one open.
   for (const [index, clientOrderId] of ['a', 'b', 'c'].entries()) {
     const { id, duplicate } = await orders.place(placement(clientOrderId))
