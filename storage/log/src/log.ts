@@ -231,10 +231,10 @@ export class Log {
    * Completes recovery: makes the batches that it found durable, truncates a torn tail, then continues in the newest segment
    * if it can be appended to, or else in a new one.
    */
-  async start(tornAt: LogAddress | undefined, unsynced: UnsyncedTail): Promise<void> {
+  async start(tornAt: LogAddress | undefined, unsynced?: UnsyncedTail): Promise<void> {
     this.space.reserveFile.take()
     this.#active = this.newestLog
-    rewriteTail(this, unsynced)
+    if (unsynced !== undefined) rewriteTail(this, unsynced)
     if (tornAt !== undefined) await this.cut(tornAt)
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
@@ -272,6 +272,40 @@ export class Log {
     } catch (error) {
       if (!hasCode(error, 'engine.full')) throw error
     }
+  }
+
+  /** @deprecated Use `space.reserveFile`. */
+  get reserveFile(): LogSpace['reserveFile'] {
+    return this.space.reserveFile
+  }
+
+  /** @deprecated Use `space.stateHeadroomBytes`. */
+  get stateHeadroomBytes(): LogSpace['stateHeadroomBytes'] {
+    return this.space.stateHeadroomBytes
+  }
+
+  set stateHeadroomBytes(headroom: LogSpace['stateHeadroomBytes']) {
+    this.space.stateHeadroomBytes = headroom
+  }
+
+  /** @deprecated Use `space.reservedBytes`. */
+  get reservedBytes(): number {
+    return this.space.reservedBytes
+  }
+
+  /** @deprecated Use `space.lacksRoom`. */
+  get lacksRoom(): boolean {
+    return this.space.lacksRoom
+  }
+
+  /** @deprecated Use `space.budget`. */
+  budget(): ReturnType<LogSpace['budget']> {
+    return this.space.budget()
+  }
+
+  /** @deprecated Use `space.allocate`. */
+  withSpace<Result>(deletesOnly: boolean, allocate: () => Result): Result {
+    return this.space.allocate(deletesOnly, allocate)
   }
 
   /** Whether `bytes` more can be appended without allocating. */
