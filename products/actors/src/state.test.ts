@@ -164,6 +164,12 @@ test('a listing of keys without a limit is complete, or fails', async (t) => {
     return ctx.keys.list().length
   })
   await assert.rejects(actor.run(oneMore), { code: 'actors.too_large', message: /without a limit/ })
+  const inPages = script((ctx) => {
+    ctx.keys.set('last', 0)
+    const first = ctx.keys.list({ after: undefined } as object)
+    return [first.length, ctx.keys.list({ after: first.at(-1)!.key }).length]
+  })
+  assert.deepEqual(await actor.run(inPages), [10_000, 1])
 })
 
 test('a large actor is erased in small steps, also after a restart, and its successor sees none of its keys', async (t) => {

@@ -14,7 +14,10 @@ export interface KeyListOptions {
   /** Continues after this key, in the direction of the listing. */
   readonly after?: string
   readonly reverse?: boolean
-  /** The most entries to return. Without it, the listing is complete, or fails if it has more than 10,000. */
+  /**
+   * The most entries to return. Without it, the listing is complete, or fails if it has more than 10,000. With `after`,
+   * the default is a page of 10,000.
+   */
   readonly limit?: number
 }
 

@@ -25,7 +25,9 @@ export class Keys implements KeyReader {
     return decodeStored(this.#changes?.get(key) ?? this.#source.getKey(this.#id, key)) as Value | undefined
   }
 
-  list<Value>({ prefix, after, reverse = false, limit }: KeyListOptions = {}): { key: string; value: Value }[] {
+  list<Value>(options: KeyListOptions = {}): { key: string; value: Value }[] {
+    // A caller that passes `after`, even as undefined, reads page by page and so gets a page instead of an error.
+    const { prefix, after, reverse = false, limit = 'after' in options ? listedMax : undefined } = options
     const range: KeyRange = {
       prefix: checkPrefix(prefix),
       ...(after !== undefined && { after: checkId(after, 'after') }),
