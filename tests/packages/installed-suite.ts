@@ -3,7 +3,17 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -81,6 +91,8 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
   })
 
   test('every entry point can be required and has types', async () => {
+    // React is an optional peer, which only `orbitkv/react` needs.
+    symlinkSync(join(root, 'node_modules/react'), join(folder, 'node_modules/react'))
     const loads = `${JSON.stringify(entryPoints)}.every((name) => Object.keys(require(name)).length > 0)`
     assert.equal(await output(node, ['--input-type=commonjs', '-p', loads], folder, env), 'true\n')
     const program = [...entryPoints.map((name, index) => `export * as entry${index} from '${name}'`), typedProgram]
