@@ -3,9 +3,9 @@
 import { randomBytes } from 'node:crypto'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { open } from 'orbitkv'
 import { TestCluster } from '../../tests/cluster/harness.ts'
 import { orbitOk } from '../../tests/support/orbit.ts'
-import { open } from 'orbitkv'
 import { cpuSeconds } from '../harness/process-stats.ts'
 import type { Part } from './parts.ts'
 

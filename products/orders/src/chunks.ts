@@ -18,13 +18,13 @@ import {
   isFinished,
   lengthOf,
   liveBytes,
-  updatedAtOf,
   priceScaleOf,
   quantityScaleOf,
   readOrder,
   recordBytesMax,
   setWide,
   sideOf,
+  updatedAtOf,
   userOf,
 } from './record.ts'
 import { codeOf, copyWords, equalWords, formatVersion, getU48, padded, readText, setU48 } from './schema.ts'

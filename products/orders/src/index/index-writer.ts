@@ -11,10 +11,10 @@
 
 import { assert, KiB } from '@orbitkv/base'
 import type { Book } from '../book.ts'
+import { isExecution, orderOf, sequenceOf } from '../chunks.ts'
 import type { Instrument } from '../instruments.ts'
 import { deleteRange, keyOf, keyspaces, numberInKey, putValue } from '../schema.ts'
 import type { IndexManifest } from './kept-index.ts'
-import { isExecution, orderOf, sequenceOf } from '../chunks.ts'
 import { executionsKey, userKeyOf } from './keys.ts'
 import { RecentEntries } from './recent.ts'
 import { blockEntriesMax, entryBytes, type Run, RunCursor, RunWriter } from './run.ts'
