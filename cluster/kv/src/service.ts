@@ -64,15 +64,19 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   call(request: KvRequest, call: Call): unknown {
     if (request.kind === 'batch' && request.requests.length > partSize) return this.#batchInSlices(request, call)
     const { store, load } = this.#shard
-    const diskReads: Promise<void>[] = []
+    const waits: Promise<void>[] = []
     for (const { key, keyspace } of keysOf(request)) {
       load.noteKey(key, 0, key.length)
       const read = store.owner.warm?.(keyspaceNumber(store.owner, keyspace), key, 0, key.length)
-      if (read !== undefined) diskReads.push(read)
+      if (read !== undefined) waits.push(read)
     }
-    if (diskReads.length === 0) return this.#admitFetching(request, call)
+    // A new leader may hold a snapshot's revision before it knows that the revision has committed.
+    const { minRevision } = call
+    if (minRevision > store.publishedRevision && readsAt(request, minRevision) && minRevision <= store.owner.revision)
+      waits.push(this.#shard.commit())
+    if (waits.length === 0) return this.#admitFetching(request, call)
     // Cold keys are loaded off the event loop, so the worker's other clients do not wait for the disk.
-    return Promise.all(diskReads).then(() => this.#resume(() => this.#admitFetching(request, call)))
+    return Promise.all(waits).then(() => this.#resume(() => this.#admitFetching(request, call)))
   }
 
   isRead(request: KvRequest): boolean {
@@ -331,4 +335,9 @@ function eventsOf({ kind, keyspace, key, expiresAt }: Change): KeyEvent[] {
   if (keyspace !== dataKeyspace) return []
   const event: KeyEvent = { name: kind === 'put' ? 'set' : 'del', key }
   return expiresAt === 0 ? [event] : [event, { name: 'expire', key }]
+}
+
+function readsAt(request: KvRequest, revision: number): boolean {
+  const first = request.kind === 'batch' ? request.requests[0] : request
+  return first !== undefined && 'at' in first && first.at === revision
 }
