@@ -34,7 +34,8 @@ export function graftRelease(release: string, folder: string): string[] {
       writeFileSync(join(folder, dirname(path), source), `export * from '${ours}'\n`)
     }
   }
-  for (const command of ['apps/node/bin', 'apps/node/src/main.ts']) {
+  // The tests start these by path.
+  for (const command of ['apps/node/bin', 'apps/node/src/main.ts', 'apps/node/src/cli/commands/demo/actors.ts']) {
     rmSync(join(folder, command), { recursive: true, force: true })
     symlinkSync(join(root, command), join(folder, command))
   }
