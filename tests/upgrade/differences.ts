@@ -14,6 +14,7 @@ export const correctedTests: Readonly<Record<string, string>> = {
     zeroAmount,
   'tests/orders/clickhouse.test.ts: a replica that is behind is no mismatch': zeroAmount,
   'tests/orders/format.test.ts: version 1 opens whole': noPriority,
+  'tests/orders/serve.test.ts: a sharded server over HTTP and gRPC': noPriority,
   'tests/orders/serve.test.ts: gRPC': noPriority,
   'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server': noPriority,
   'tests/actors/format.test.ts: a state has the bytes that the format page shows, and a newer format is refused':
