@@ -21,6 +21,7 @@ import { SlotLocks } from './locks.ts'
 import { type Ownership, ownershipChange, readOwnership } from './ownership.ts'
 import { Pacer } from './pacer.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
+import { holdOf, markOf, mayLeave } from './steps.ts'
 
 type CommitLevel = Acknowledgement | 'sync'
 
@@ -136,13 +137,13 @@ export class HostedShard implements Shard {
       this.load.noteSlot(slot)
     }
     owner.beginTurn()
-    const accesses = owner.uncommittedAccesses
+    const mark = markOf(owner)
     let needsCommit = isStrong
     try {
       const result = service.call(call.request, call)
       const value: unknown = result instanceof Promise ? await result : result
-      if (isStrong && call.minRevision <= this.store.publishedRevision && service.isRead?.(call.request))
-        needsCommit = owner.uncommittedAccesses !== accesses || !owner.isCurrent
+      const isRead = call.minRevision <= this.store.publishedRevision && service.isRead?.(call.request) === true
+      needsCommit &&= !mayLeave(owner, holdOf(owner, mark, isRead))
       return { value, revision: needsCommit ? owner.revision : this.store.publishedRevision }
     } finally {
       this.signal.throwIfAborted()
