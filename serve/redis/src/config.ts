@@ -51,7 +51,7 @@ export const redisConfig = config(
       default: 256 * MiB,
       min: 1 * KiB,
       max: 1 * GiB,
-      why: 'pending replies at which a connection is closed',
+      why: 'pending replies at which a connection is closed; also the most input buffered while it reads no replies',
     }),
     messageBytesMax: bytes({
       default: 32 * MiB,

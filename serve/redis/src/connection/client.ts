@@ -1,18 +1,19 @@
 /**
  * A client connection, with its unexecuted input and unsent output.
  *
- * Invariants: replies are sent in command order. While more than `outputPauseBytes` are waiting to be sent, nothing is read
- * and no command runs, so a connection's output is bounded by that limit plus one reply.
+ * Invariants: replies are sent in command order. While more than `outputPauseBytes` are waiting to be sent, no command
+ * runs, so a connection's output is bounded by that limit plus one reply. `#wantsInput` bounds its input.
  */
 
 import type { User } from '@orbitkv/access'
+import { assert } from '@orbitkv/base'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
 import type { SlotLocks } from '@orbitkv/shard'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
 import type { RedisLimits } from '../config.ts'
 import type { Subscriptions } from '../core/channels.ts'
-import type { Command } from '../core/command.ts'
+import type { Call, Command } from '../core/command.ts'
 import type { ReplyMode, Session, TrackingState } from '../core/session.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { Transaction, Watched } from '../core/transaction.ts'
@@ -23,6 +24,7 @@ import type { SliceSource } from '../protocol/output.ts'
 import type { ParserLimits, RequestParser } from '../protocol/parser.ts'
 import type { ProtocolVersion } from '../protocol/reply.ts'
 import { ReplyScanner } from '../protocol/reply-scanner.ts'
+import { type Activity, nextActivities, type Phase, phases } from './client-state.ts'
 import type { GateClient } from './gate.ts'
 import type { ReplyOrder, ReplySlotClient } from './reply-slot.ts'
 import { ReplySlot } from './reply-slot.ts'
@@ -35,6 +37,7 @@ export interface ClientHost {
   /** Whether so much data is in flight to other shards that clients must pause. */
   readonly isCongested: boolean
   readonly isCluster: boolean
+  readonly pool: { readonly takenBytes: number }
   readonly gate: { readonly turn: number }
   /** Runs the client's commands. Called when bytes arrive, and again later if the client had to wait. */
   received(client: Client, bytes: Uint8Array, start: number, end: number): void
@@ -64,6 +67,9 @@ interface Waiting {
   readonly start: number
   readonly end: number
 }
+
+/** A call whose session is a connection, which is true of every call that the command loop makes. */
+export type ClientCall = Call & { session: Client }
 
 export class Client implements Session, GateClient, ReplySlotClient {
   readonly id: number
@@ -104,22 +110,14 @@ export class Client implements Session, GateClient, ReplySlotClient {
   watched: Watched | undefined
   tracking: TrackingState | undefined
   subscriptions: Subscriptions | undefined
-  /** While the client is blocked, its later commands also wait. */
-  isBlocked = false
   isMonitor = false
-  /** Whether commands are left to run, in a later turn or once the pending replies are sent. */
-  isStalled = false
-  /** Whether the client runs no more commands, and closes once its pending replies are sent. */
-  isEnding = false
-  /** Whether the client reads no more input, and closes once the commands already received are answered. */
-  isInputClosed = false
-  /** Whether the stream has been closed by either side. */
-  isClosed = false
   /** Whether this is a lane: an internal connection on which another worker forwards its clients' commands. */
   readonly isLane: boolean
   /** Orders the replies. Created when a command is first forwarded to another shard. */
   order: ReplyOrder | undefined
 
+  #activity: Activity = 'running'
+  #phase: Phase = 'open'
   #user: User
   readonly #connection: Connection
   readonly #host: ClientHost
@@ -158,6 +156,37 @@ export class Client implements Session, GateClient, ReplySlotClient {
     connection.onDrain = () => this.#drained()
     connection.onClose = (error) => this.#closed(error)
     connection.onEnd = () => this.#ended()
+  }
+
+  get activity(): Activity {
+    return this.#activity
+  }
+
+  become(next: Activity): void {
+    assert(nextActivities[this.#activity].includes(next), "a client's activity changes as `nextActivities` allows")
+    this.#activity = next
+  }
+
+  /** Moves to a later phase. Does nothing if the connection has already reached it. */
+  #reach(phase: Phase): void {
+    if (phases.indexOf(phase) > phases.indexOf(this.#phase)) this.#phase = phase
+  }
+
+  get isBlocked(): boolean {
+    return this.#activity !== 'running' && this.#activity !== 'stalled'
+  }
+
+  block(): void {
+    this.become('blocked')
+  }
+
+  /** Whether the client runs no more commands. */
+  get isFinished(): boolean {
+    return this.#phase === 'ending' || this.#phase === 'closed'
+  }
+
+  get isClosed(): boolean {
+    return this.#phase === 'closed'
   }
 
   get user(): User {
@@ -220,9 +249,9 @@ export class Client implements Session, GateClient, ReplySlotClient {
   }
 
   /** Suspends the current command, and keeps a copy of its arguments so that it can be resumed later. */
-  defer(args: Arguments): void {
+  defer(args: Arguments, activity: 'suspended' | 'loading' = 'suspended'): void {
     this.deferred = keepArguments(args)
-    this.isBlocked = true
+    this.become(activity)
   }
 
   deliver(chunk: SliceSource, start: number, end: number, turn: number): void {
@@ -236,7 +265,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
       }
       this.#release(chunk, end - start)
     } else this.#sendInOrder(chunk, start, end)
-    if (this.isStalled || this.isEnding) this.proceed()
+    if (this.#activity === 'stalled' || this.#phase === 'ending') this.proceed()
   }
 
   #sendInOrder(chunk: SliceSource, start: number, end: number): void {
@@ -266,21 +295,21 @@ export class Client implements Session, GateClient, ReplySlotClient {
   }
 
   closeAfterReply(): void {
-    this.isEnding = true
-    this.pauseReading()
+    this.#reach('ending')
+    this.updateReading()
   }
 
   /** At server shutdown: answers the commands already received, then closes. */
   closeGracefully(): void {
-    this.isInputClosed = true
-    this.pauseReading()
-    if (!this.isStalled && this.deferred === undefined) this.closeAfterReply()
+    this.#reach('input-closed')
+    this.updateReading()
+    if (this.#activity !== 'stalled' && this.deferred === undefined) this.closeAfterReply()
     this.endIfAnswered()
   }
 
   /** Called after the client's commands have run. If it reads no more input, closes it once they are answered. */
   closeIfDone(): void {
-    if (!this.isInputClosed || this.isStalled) return
+    if (this.#phase === 'open' || this.#activity === 'stalled') return
     if (!this.#isWaitingRemotely) this.closeAfterReply()
     // Treat a client in a blocking command as gone. A client that waits for any other command, such as WATCH, stays
     // open, because it may have more commands to run.
@@ -289,29 +318,41 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   /** Ends the stream if the client is closing and no replies are outstanding. */
   endIfAnswered(): void {
-    if (!this.isEnding || this.isStalled || this.isClosed || this.outputBytes > 0 || this.isChangingUsers) return
+    if (this.#phase !== 'ending' || this.#activity === 'stalled' || this.outputBytes > 0 || this.isChangingUsers) return
     if (this.order !== undefined && (this.order.open > 0 || this.order.unsent > 0)) return
-    this.isClosed = true
+    this.#reach('closed')
     this.#connection.end()
   }
 
   disconnect(): void {
     if (this.isClosed) return
-    this.isClosed = true
+    this.#reach('closed')
     this.#connection.destroy()
     this.#dropBacklog()
   }
 
-  pauseReading(): void {
-    if (this.#isReadPaused || this.isClosed) return
-    this.#isReadPaused = true
-    this.#connection.pause()
+  /** Pauses or resumes the socket, as the client's state requires. */
+  updateReading(): void {
+    if (this.#isReadPaused !== this.#wantsInput || this.isClosed) return
+    this.#isReadPaused = !this.#isReadPaused
+    if (this.#isReadPaused) this.#connection.pause()
+    else this.#connection.resume()
   }
 
-  resumeReading(): void {
-    if (!this.#isReadPaused || this.isInputClosed || this.isEnding || this.isClosed) return
-    this.#isReadPaused = false
-    this.#connection.resume()
+  get #wantsInput(): boolean {
+    if (this.#phase !== 'open') return false
+    if (this.#activity === 'running') return true
+    const { limits, pool } = this.#host
+    const { heldBytes } = this.parser
+    // A client that does not take its replies may be writing a whole pipeline first, and a pause would deadlock it. A
+    // buffer doubles as it grows, so such clients stop at a quarter of the pool to leave the others theirs.
+    const isWriting = this.#isDraining && !this.isLane && this.#user !== unauthenticatedUser
+    if (isWriting && heldBytes < limits.outputBytesMax && pool.takenBytes <= limits.buffersBytesMax / 4) return true
+    if (this.#activity === 'stalled' || this.#activity === 'suspended') return false
+    // The pause of a lane tells its worker that commands are queued here, so that it runs no later ones ahead of them.
+    if (this.isLane && (this.#activity === 'loading' || this.lastCommand?.spread?.kind === 'all')) return false
+    // Only reading detects that a blocked client has gone, or finds the further keys that a loading one needs.
+    return heldBytes <= limits.outputPauseBytes
   }
 
   /** Whether the client is waiting for another shard, as opposed to a local blocking command or pause. */
@@ -325,8 +366,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
       this.disconnect()
       return
     }
-    this.isInputClosed = true
-    this.pauseReading()
+    this.#reach('input-closed')
+    this.updateReading()
     this.closeIfDone()
     this.endIfAnswered()
   }
@@ -337,6 +378,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     if (isOut) this.#release(chunk, end - start)
     else this.#pinned = { chunk, start, end }
     this.#isDraining = !isOut || this.#connection.pendingBytes > 0
+    if (this.#isDraining) this.updateReading()
   }
 
   #drained(): void {
@@ -356,7 +398,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   /** After output was sent, resumes the client's commands or finishes closing. */
   proceed(): void {
-    if (this.isStalled && this.hasCapacity) this.#host.runLater(this)
+    if (this.#activity === 'stalled' && this.hasCapacity) this.#host.runLater(this)
     this.endIfAnswered()
   }
 
@@ -366,7 +408,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
   }
 
   #closed(error: Error | undefined): void {
-    this.isClosed = true
+    this.#reach('closed')
     this.order?.drop()
     this.#dropBacklog()
     const pinned = this.#pinned

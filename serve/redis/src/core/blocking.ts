@@ -104,7 +104,7 @@ export class Blocking {
       )
     }
     this.#bySession.set(wait.session, waiting)
-    wait.session.isBlocked = true
+    wait.session.block()
     for (const name of names) {
       const others = this.#byName.get(name)
       if (others === undefined) this.#byName.set(name, new Set([waiting]))

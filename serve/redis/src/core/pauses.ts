@@ -89,7 +89,7 @@ export class Pauses {
     if (this.#heldBytes + bytes > this.#options.limits.buffersBytesMax) return false
     this.#heldBytes += bytes
     this.#held.set(session, keepArguments(args))
-    session.isBlocked = true
+    session.block()
     return true
   }
 

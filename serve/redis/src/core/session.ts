@@ -43,8 +43,8 @@ export interface Session extends ReplyOwner {
   watched: Watched | undefined
   /** Whether this is an internal connection from another worker. Its commands are already routed and run locally. */
   readonly isLane: boolean
-  /** Whether the client is blocked, for example waiting for an element (blocking.ts). */
-  isBlocked: boolean
+  /** Whether the client's last command is waiting, for example for an element. Its later commands wait too. */
+  readonly isBlocked: boolean
   /** Whether the client is in MONITOR mode. Set by monitors.ts. */
   isMonitor: boolean
   /** Undefined unless CLIENT TRACKING is on. Set by notifications/tracking.ts. */
@@ -53,6 +53,8 @@ export interface Session extends ReplyOwner {
   subscriptions: Subscriptions | undefined
   /** The buffered bytes of incomplete requests. */
   readonly requestBytes: number
+  /** Runs no further command until the server releases the client. */
+  block(): void
   /** Sends the pending replies, then closes. */
   closeAfterReply(): void
   /** Closes immediately. */

@@ -69,7 +69,7 @@ export class RequestParser {
   #lineEnd = 0
   /**
    * A buffer that the parser owns, with a copy of the unparsed input. After `finish`, that input is
-   * `held[position, end)`.
+   * `held[frameStart, end)`.
    */
   #held: Uint8Array | undefined
 
@@ -128,6 +128,8 @@ export class RequestParser {
       return
     }
     const shift = this.#frameStart
+    // Moving a long backlog to the front after every run would take quadratic time.
+    if (this.#held !== undefined && this.#missing === 0 && shift < this.#end / 2) return
     if (this.#missing > 0) this.#keepArguments(shift)
     if (this.#held === undefined) {
       this.#held = this.#pool.take(this.#end - shift)

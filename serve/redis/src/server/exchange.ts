@@ -75,8 +75,8 @@ export class Exchange implements BlockingHost {
     this.#host.openTurn()
     for (const { session, arguments: args } of held) {
       const client = session as Client
-      if (client.isClosed || client.isEnding) continue
-      client.isBlocked = false
+      if (client.isFinished) continue
+      client.become('running')
       this.#encodeFor(client, () => {
         this.#host.enter(client)
         call.arguments = args
@@ -125,9 +125,8 @@ export class Exchange implements BlockingHost {
 
   release(session: Session): void {
     const client = session as Client
-    client.isBlocked = false
     client.isChangingUsers = false
-    client.isStalled = true
+    client.become('stalled')
     this.#host.runLater(client)
   }
 

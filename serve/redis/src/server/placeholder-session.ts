@@ -32,6 +32,7 @@ export const placeholderSession: Session = {
   tracking: undefined,
   subscriptions: undefined,
   requestBytes: 0,
+  block: () => {},
   closeAfterReply: () => {},
   disconnect: () => {},
 }

@@ -175,6 +175,25 @@ describe(`the server, ORBIT_SEED=${seed}`, () => {
     )
   })
 
+  test('a pipeline is taken whole before any reply is read, up to the limit on buffered input', async () => {
+    const limits = { outputPauseBytes: 5000, outputBytesMax: 300_000 }
+    await withServer({ windowBytes: 2000, limits }, async ({ connect, pass }) => {
+      const client = await connect()
+      const value = 'x'.repeat(1000)
+      const pairs = (encode(['SET', 'a', value]) + encode(['GET', 'a'])).repeat(200)
+      client.connection.pause()
+      client.send(pairs)
+      await pass(5000)
+      assert.equal(client.connection.pendingBytes, 0)
+      client.send(pairs)
+      await pass(5000)
+      assert.ok(client.connection.pendingBytes > 0)
+      client.connection.resume()
+      await pass(20_000)
+      assert.ok(client.received === `+OK\r\n$1000\r\n${value}\r\n`.repeat(400))
+    })
+  })
+
   test('a reply over the output limit closes only that connection', async () => {
     const limits = { outputBytesMax: 200_000, outputPauseBytes: 100_000 }
     await withServer({ limits }, async ({ connect, pass, server, log }) => {

@@ -35,7 +35,7 @@ import { RunHolds } from './run-holds.ts'
 import { Shards } from './shards.ts'
 
 export interface TurnsOptions {
-  readonly server: ServerView & { readonly access: Access }
+  readonly server: { readonly access: Access; readonly sessions: ReadonlyMap<number, Client> } & ServerView
   readonly limits: RedisLimits
   readonly executor: Executor
   readonly placement: Placement | undefined
@@ -153,7 +153,7 @@ export class Turns implements ClientHost, ExchangeHost {
       received: () => inbox.flush(),
       openTurn: () => this.openTurn(),
       drained: () => {
-        for (const client of server.sessions.values()) (client as Client).proceed()
+        for (const client of server.sessions.values()) client.proceed()
       },
     })
   }
@@ -179,7 +179,7 @@ export class Turns implements ClientHost, ExchangeHost {
   }
 
   received(client: Client, bytes: Uint8Array, start: number, end: number): void {
-    if (client.isClosed || client.isEnding) return
+    if (client.isFinished) return
     this.#server.stats.inputBytes += end - start
     if (this.#server.access.users.isCounted) this.#server.access.countBytes(client, end - start)
     this.openTurn()
@@ -258,7 +258,8 @@ export class Turns implements ClientHost, ExchangeHost {
     if (this.#stalled.size > 0) {
       const stalled = [...this.#stalled]
       this.#stalled.clear()
-      for (const client of stalled) if (client.isStalled && !client.isClosed) this.#run(client, noBytes, 0, 0)
+      for (const client of stalled)
+        if (client.activity === 'stalled' && !client.isClosed) this.#run(client, noBytes, 0, 0)
     }
     // Flush while the turn is open, so that commands forwarded within this thread still run in it.
     this.router?.lanes.flush()
@@ -278,32 +279,21 @@ export class Turns implements ClientHost, ExchangeHost {
     const { parser } = client
     const reply = this.reply
     client.lastActiveMs = this.#turnMs
-    client.isStalled = false
+    if (client.activity === 'stalled') client.become('running')
     reply.begin(client)
     try {
       parser.begin(bytes, start, end)
-      if (!client.isBlocked && !client.isEnding) this.#runHeld(client)
+      if (!client.isBlocked && !client.isFinished) this.#runHeld(client)
       reply.end()
-      if (!client.isClosed && !client.isEnding) parser.finish()
+      if (!client.isFinished) parser.finish()
     } catch (error) {
       reply.end()
       this.abort(client, error)
     }
     client.closeIfDone()
-    if (client.isClosed || client.isEnding) parser.release()
-    // Keep reading from a blocked client, up to a limit, because only reading detects a disconnect.
-    else if (client.isBlocked && this.#holdsEnough(client)) client.pauseReading()
-    else if (!client.isStalled) client.resumeReading()
+    if (client.isFinished) parser.release()
+    client.updateReading()
     client.endIfAnswered()
-  }
-
-  /**
-   * Whether to stop reading from a blocked client. On a connection from another worker, the pause also tells that
-   * worker that commands are still queued here, so that it does not run later ones ahead of them.
-   */
-  #holdsEnough({ deferred, isLane, lastCommand, parser }: Client): boolean {
-    const isSharedLane = isLane && lastCommand?.spread?.kind === 'all'
-    return deferred !== undefined || isSharedLane || parser.heldBytes > this.limits.outputPauseBytes
   }
 
   #runHeld(client: Client): void {
@@ -322,7 +312,7 @@ export class Turns implements ClientHost, ExchangeHost {
     this.enter(client)
     // Do not prefetch before the first command: most clients send one command and wait.
     let untilPeek = 1
-    for (let left = this.limits.commandsPerTurnMax; !client.isEnding && !client.isClosed; left--) {
+    for (let left = this.limits.commandsPerTurnMax; !client.isFinished; left--) {
       if (client.isBlocked) return
       if ((left <= 0 && !client.isLane) || !client.hasCapacity) {
         this.#stall(client)
@@ -385,8 +375,7 @@ export class Turns implements ClientHost, ExchangeHost {
 
   /** Defers a client's remaining commands until other clients have run or its replies have been sent. */
   #stall(client: Client): void {
-    client.isStalled = true
-    client.pauseReading()
+    client.become('stalled')
     if (client.hasCapacity) this.#stalled.add(client)
   }
 

@@ -9,9 +9,9 @@ import type { Router } from '@orbitkv/routing'
 import type { Clock } from '@orbitkv/runtime'
 import { timeoutAt } from '../commands/types/blocking.ts'
 import type { RedisLimits } from '../config.ts'
-import type { Client } from '../connection/client.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
 import { tooManyBlocked } from '../core/blocking.ts'
-import type { Call, Command } from '../core/command.ts'
+import type { Command } from '../core/command.ts'
 import { nameOf, type Transaction, type Watched } from '../core/transaction.ts'
 import { lockedText, unavailableReply, uncertainReply } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -80,8 +80,7 @@ export class CrossShardRequests {
   /**
    * Runs MSET or MSETNX across shards. MSETNX runs as an MSET that watches its keys and aborts if any of them exists.
    */
-  mset(command: Command, { arguments: args, session }: Call, slot: number): void {
-    const client = session as Client
+  mset(command: Command, { arguments: args, session: client }: ClientCall, slot: number): void {
     const isConditional = command.name === 'msetnx'
     const work = workOf(client, [['MSET', ...wordsOf(args).slice(1)]])
     for (let index = 1; isConditional && index < args.count; index += 2) {
@@ -98,10 +97,10 @@ export class CrossShardRequests {
    * Runs a blocking pop whose keys span shards. It tries the keys in order, then waits on all their shards and tries
    * again. The wait itself pops nothing, so that no element is popped and then discarded.
    */
-  pop(command: Command, call: Call): void {
+  pop(command: Command, call: ClientCall): void {
     const { clock, limits } = this.#options
     const { arguments: args, server } = call
-    const client = call.session as Client
+    const client = call.session
     const indexes = indexesOfKeys(command, command.keys ?? [], args) as number[]
     const isCounted = command.flags.includes('movablekeys')
     const timeoutMs = timeoutAt(call, isCounted ? 1 : args.count - 1)

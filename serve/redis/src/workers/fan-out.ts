@@ -7,9 +7,9 @@ import { slotOf } from '@orbitkv/routing'
 import { requestedDenialCount } from '../commands/acl.ts'
 import { killClients, noSuchClient } from '../commands/client.ts'
 import { requestedSlowLogCount } from '../commands/slowlog.ts'
-import type { Client } from '../connection/client.ts'
+import type { ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
-import type { Call, Command } from '../core/command.ts'
+import type { Command } from '../core/command.ts'
 import type { MergeKind } from '../core/spread.ts'
 import { isRefusal, uncertainReply } from '../protocol/cluster-errors.ts'
 import type { Forwarder, Request } from './forwarder.ts'
@@ -36,8 +36,8 @@ export class FanOut {
   }
 
   /** Splits a command whose arguments are all keys, and sends each shard its own keys. */
-  split({ isWrite }: Command, call: Call, kind: 'agg_sum' | 'in_key_order', whole: Sink): void {
-    const client = call.session as Client
+  split({ isWrite }: Command, call: ClientCall, kind: 'agg_sum' | 'in_key_order', whole: Sink): void {
+    const client = call.session
     const args = this.#forwarder.retain(call.arguments)
     const sum = mergerOf('agg_sum', call)
     const send = (keyIndexes: readonly number[], sink: Sink): void => {
@@ -65,8 +65,8 @@ export class FanOut {
     )
   }
 
-  toAllShards({ isWrite }: Command, call: Call, kind: MergeKind): void {
-    const client = call.session as Client
+  toAllShards({ isWrite }: Command, call: ClientCall, kind: MergeKind): void {
+    const client = call.session
     const args = this.#forwarder.retain(call.arguments)
     const { shards } = this.#placement.slots
     const gather = gatherShards(shards.length, isWrite, this.#forwarder.reserve(client), mergerOf(kind, call))
@@ -80,8 +80,8 @@ export class FanOut {
    * Sends a command to all servers of this process. The client's later commands may depend on it, so they wait for its
    * reply.
    */
-  toWorkers(call: Call, kind: MergeKind): boolean {
-    const client = call.session as Client
+  toWorkers(call: ClientCall, kind: MergeKind): boolean {
+    const client = call.session
     const { workers, isCluster } = this.#placement
     if (kind === 'kills') return workers.length > 1 && this.#kill(call)
     if (this.#forwarder.defersUntilIdle(client, call.arguments)) return true
@@ -92,8 +92,8 @@ export class FanOut {
   }
 
   /** Sends a command to the servers of all live nodes. Unreachable servers are skipped. */
-  toNodes(call: Call, kind: MergeKind): boolean {
-    const client = call.session as Client
+  toNodes(call: ClientCall, kind: MergeKind): boolean {
+    const client = call.session
     if (!this.#placement.isCluster) return this.toWorkers(call, kind)
     if (this.#forwarder.defersUntilIdle(client, call.arguments)) return true
     const targets = [this.#placement.self, ...this.#placement.peers()]
@@ -110,18 +110,18 @@ export class FanOut {
    * Sends PUBLISH to every server. As in Redis Cluster, the reply counts only this node's subscribers and does not wait
    * for other nodes.
    */
-  publish(call: Call): boolean {
+  publish(call: ClientCall): boolean {
     const { isCluster, workers } = this.#placement
     if (isCluster) {
       const elsewhere = this.#placement.peers().filter((peer) => !workers.includes(peer))
       this.#lanes.broadcast((lane) => lane.send(call.arguments, discardReply), elsewhere)
       if (workers.length === 1) return false
     }
-    this.#toServers(call, workers, this.#forwarder.reserve(call.session as Client), mergerOf('agg_sum', call))
+    this.#toServers(call, workers, this.#forwarder.reserve(call.session), mergerOf('agg_sum', call))
     return true
   }
 
-  #toServers(call: Call, targets: readonly number[], sink: Sink, merge: Merge): void {
+  #toServers(call: ClientCall, targets: readonly number[], sink: Sink, merge: Merge): void {
     const gather = new Gather(targets.length, sink, merge)
     for (const [i, target] of targets.entries())
       this.#lanes.shared(target, call.session).send(call.arguments, gather.part(i))
@@ -131,19 +131,19 @@ export class FanOut {
    * Runs CLIENT KILL on all workers. This worker's part runs directly, because only here is it known which connection
    * sent the command.
    */
-  #kill(call: Call): boolean {
+  #kill(call: ClientCall): boolean {
     const killed = killClients(call)
     const isOldForm = call.arguments.count === 3
     const own = encodeText(`${isOldForm ? (killed > 0 ? '+OK' : `-${noSuchClient}`) : `:${killed}`}\r\n`)
     const merge = mergerOf('kills', call)
-    const sink = this.#forwarder.reserve(call.session as Client)
+    const sink = this.#forwarder.reserve(call.session)
     const others = this.#placement.workers.filter((worker) => worker !== this.#placement.self)
     this.#toServers(call, others, sink, (replies) => merge([own, ...replies]))
     return true
   }
 }
 
-function mergerOf(kind: MergeKind, call: Call): Merge {
+function mergerOf(kind: MergeKind, call: ClientCall): Merge {
   const { random } = call
   const entriesMax =
     kind === 'newest' ? requestedSlowLogCount(call) : kind === 'youngest' ? requestedDenialCount(call) : undefined

@@ -75,7 +75,7 @@ export class Forwarder {
 
   /** Like `reserve`, and the client runs nothing else until the reply has arrived. */
   reserveAndBlock(client: Client): Sink {
-    client.isBlocked = true
+    client.block()
     return this.reserve(client, () => this.#options.release(client))
   }
 

@@ -2,8 +2,8 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { Shard, Unlock } from '@orbitkv/shard'
-import type { Client, LockWait } from '../connection/client.ts'
-import type { Call, Command } from '../core/command.ts'
+import type { ClientCall, LockWait } from '../connection/client.ts'
+import type { Command } from '../core/command.ts'
 import { lockedText } from '../protocol/cluster-errors.ts'
 import { CommandError } from '../protocol/command-error.ts'
 import { slotsOfKeys, slotsOfTransaction } from './routed-keys.ts'
@@ -16,8 +16,13 @@ const turnMsMax = 50
  * is resuming, if any. Its locks have already been released, which is safe because their next holder cannot start until
  * the current command has finished.
  */
-export function waitsForLocks(shard: Shard, command: Command, call: Call, earlier: LockWait | undefined): boolean {
-  const client = call.session as Client
+export function waitsForLocks(
+  shard: Shard,
+  command: Command,
+  call: ClientCall,
+  earlier: LockWait | undefined,
+): boolean {
+  const client = call.session
   if (earlier?.locks === shard.locks && earlier.state !== 'missed') {
     if (earlier.state === 'granted') return false
     if (command.name === 'exec') client.transaction = client.watched = undefined

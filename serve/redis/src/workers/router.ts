@@ -9,10 +9,10 @@
 import { slotCount, slotOf } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import type { AckLevel } from '@orbitkv/store'
-import type { Client } from '../connection/client.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
 import { leaderOf } from '../core/cluster-map.ts'
-import type { Call, Command, CommandRouter } from '../core/command.ts'
+import type { Command, CommandRouter } from '../core/command.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -76,8 +76,8 @@ export class Router implements CommandRouter {
     return this.#crossShard?.blockedClients ?? 0
   }
 
-  tryForward(command: Command, call: Call): boolean {
-    const client = call.session as Client
+  tryForward(command: Command, call: ClientCall): boolean {
+    const client = call.session
     const { lockWait } = client
     if (lockWait !== undefined) {
       client.lockWait = undefined
@@ -90,8 +90,8 @@ export class Router implements CommandRouter {
     return (lockWait !== undefined || !hosted.locks.isEmpty) && waitsForLocks(hosted, command, call, lockWait)
   }
 
-  #tryForwardFromLane(command: Command, call: Call): boolean {
-    const client = call.session as Client
+  #tryForwardFromLane(command: Command, call: ClientCall): boolean {
+    const client = call.session
     // MULTI and the commands that set up a forwarding connection reveal no data, so they wait for no commit. Waiting
     // for a quorum would also delay neighbouring writes that asked for a lower acknowledgement level.
     const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
@@ -104,8 +104,8 @@ export class Router implements CommandRouter {
     return true
   }
 
-  #tryForwardFromClient(command: Command, call: Call): boolean {
-    const client = call.session as Client
+  #tryForwardFromClient(command: Command, call: ClientCall): boolean {
+    const client = call.session
     client.lastCommand = command
     const { version } = this.#placement.slots
     // After a split, this command could overtake an earlier one that is still in flight to the old shard.
@@ -125,7 +125,7 @@ export class Router implements CommandRouter {
     return this.#spread(command, call, spread)
   }
 
-  checkQueued(command: Command, call: Call): void {
+  checkQueued(command: Command, call: ClientCall): void {
     this.#transactions.queue(command, call)
   }
 
@@ -136,7 +136,7 @@ export class Router implements CommandRouter {
     return this.#crossShard?.unblock(client, isError) === true || this.lanes.unblock(client, isError)
   }
 
-  refusal(command: Command, call: Call): string | undefined {
+  refusal(command: Command, call: ClientCall): string | undefined {
     const { kind } = command.spread as Spread
     const isOfKeys = command.isWrite || command.flags.includes('readonly')
     if ((kind === 'all' || kind === 'cursor') && isOfKeys) return allShardsError(command)
@@ -149,8 +149,8 @@ export class Router implements CommandRouter {
       if (!isOwned || !shard.isLeader) return 'ERR Script attempted to access a non local key in a cluster node'
     }
     // A script that declared no keys was not routed to a shard, so make its reply wait for this shard's commit now.
-    if (isOfKeys && !server.isGated) this.#options.use(session as Client, shard, 'quorum')
-    if (command.isWrite) this.#options.use(session as Client, shard, session.acknowledgement)
+    if (isOfKeys && !server.isGated) this.#options.use(session, shard, 'quorum')
+    if (command.isWrite) this.#options.use(session, shard, session.acknowledgement)
     return undefined
   }
 
@@ -160,14 +160,14 @@ export class Router implements CommandRouter {
     this.#crossShard?.unblock(client, true)
   }
 
-  #spread(command: Command, call: Call, spread: Exclude<Spread, { kind: 'key' }>): boolean {
+  #spread(command: Command, call: ClientCall, spread: Exclude<Spread, { kind: 'key' }>): boolean {
     const args = call.arguments
     const { slots } = this.#placement
     switch (spread.kind) {
       case 'here':
         return false
       case 'barrier':
-        return this.#forwarder.defersUntilIdle(call.session as Client, args)
+        return this.#forwarder.defersUntilIdle(call.session, args)
       case 'keys':
         return command.name === 'watch' ? this.#transactions.watch(command, call) : this.#toKeys(command, call)
       case 'split':
@@ -198,10 +198,10 @@ export class Router implements CommandRouter {
     }
   }
 
-  #split(command: Command, call: Call, merge: 'agg_sum' | 'in_key_order'): boolean {
+  #split(command: Command, call: ClientCall, merge: 'agg_sum' | 'in_key_order'): boolean {
     const slots = slotsOfKeys(command, call.arguments)
     if (isOneSlot(slots)) return this.#toSlot(command, call, slots[0])
-    const client = call.session as Client
+    const client = call.session
     const shard = commonShard(this.#placement.slots, slots)
     if (shard !== undefined && this.#useReplica(command, client, shard, slots)) return false
     if (shard !== undefined && this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
@@ -209,7 +209,7 @@ export class Router implements CommandRouter {
     return true
   }
 
-  #toKeys(command: Command, call: Call): boolean {
+  #toKeys(command: Command, call: ClientCall): boolean {
     const { arguments: args } = call
     const slots = slotsOfKeys(command, args)
     if (slots.length === 0) return false
@@ -219,7 +219,7 @@ export class Router implements CommandRouter {
       throw new CommandError(crossSlot)
     // An MSET with a missing value runs locally, so that its handler reports the wrong number of arguments.
     if (isMset && args.count % 2 === 0) return false
-    const client = call.session as Client
+    const client = call.session
     const shard = commonShard(this.#placement.slots, slots)
     if (shard !== undefined) return this.#toLeader(command, call, shard, slots)
     if (this.#forwarder.defersUntilIdle(client, args)) return true
@@ -228,8 +228,8 @@ export class Router implements CommandRouter {
     return true
   }
 
-  #toSlot(command: Command, call: Call, slot: number): boolean {
-    const client = call.session as Client
+  #toSlot(command: Command, call: ClientCall, slot: number): boolean {
+    const client = call.session
     const shard = this.#placement.slots.shardOfSlot(slot)
     if (client.consistency !== 'strong' && this.#useReplica(command, client, shard, [slot])) return false
     if (client.consistency === 'eventual' && this.#toNearbyReplica(command, call, shard, slot)) return true
@@ -237,8 +237,8 @@ export class Router implements CommandRouter {
     return this.#toLeader(command, call, shard, slot)
   }
 
-  #toLeader(command: Command, call: Call, shard: number, slots?: number | readonly number[]): boolean {
-    const client = call.session as Client
+  #toLeader(command: Command, call: ClientCall, shard: number, slots?: number | readonly number[]): boolean {
+    const client = call.session
     if (this.#useLeader(client, shard, command.mayWrite) !== undefined) return false
     const forwarder = this.#forwarder
     const { mayBlock, mayWrite: isWrite } = command
@@ -290,8 +290,8 @@ export class Router implements CommandRouter {
     return true
   }
 
-  #toNearbyReplica(command: Command, call: Call, shard: number, slot: number): boolean {
-    const client = call.session as Client
+  #toNearbyReplica(command: Command, call: ClientCall, shard: number, slot: number): boolean {
+    const client = call.session
     const isAllowed = isReplicaRead(command) && client.watched === undefined && !runsOtherCommands(command)
     if (!isAllowed || this.#placement.nearbyReplica(shard) === undefined) return false
     const args = this.#forwarder.retain(call.arguments)
@@ -306,7 +306,7 @@ export class Router implements CommandRouter {
    * Defers a write while the client may have reads in flight to another worker's replica, and returns true if so. The
    * write travels on a different connection, and could otherwise reach that replica before the earlier reads.
    */
-  #waitsForNearbyReads(client: Client, call: Call): boolean {
+  #waitsForNearbyReads(client: Client, call: ClientCall): boolean {
     return this.#readingNearby.delete(client) && this.#forwarder.defersUntilIdle(client, call.arguments)
   }
 
@@ -343,7 +343,7 @@ function mayWrite(command: Command, { transaction }: Client): boolean {
 }
 
 /** Counts a command in the shard's load statistics, under its first key. */
-function recordLoad({ load }: Shard, { name, keyRange }: Command, { arguments: args, session }: Call): void {
+function recordLoad({ load }: Shard, { name, keyRange }: Command, { arguments: args, session }: ClientCall): void {
   if (name === 'exec') for (const slot of slotsOfTransaction(session, 1)) load.noteSlot(slot)
   const index = keyRange?.first ?? (name.startsWith('eval') ? scriptKeyIndex : args.count)
   if (index >= args.count) return

@@ -6,9 +6,9 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import type { Client } from '../connection/client.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
 import type { Sink } from '../connection/reply-slot.ts'
-import type { Call, Command } from '../core/command.ts'
+import type { Command } from '../core/command.ts'
 import type { LocalShard } from '../core/shard.ts'
 import type { Spread } from '../core/spread.ts'
 import { nameOf, type Transaction } from '../core/transaction.ts'
@@ -44,10 +44,10 @@ export class RoutedTransactions {
     this.#routing = routing
   }
 
-  watch(command: Command, call: Call): boolean {
+  watch(command: Command, call: ClientCall): boolean {
     const { forwarder, fanOut, placement, useLeader } = this.#routing
     const { arguments: args } = call
-    const client = call.session as Client
+    const client = call.session
     // WATCH inside MULTI runs locally, so that its handler reports the error.
     if (client.transaction !== undefined) return false
     if (forwarder.defersUntilIdle(client, args)) return true
@@ -69,7 +69,7 @@ export class RoutedTransactions {
   }
 
   /** Throws if the command cannot be part of the transaction. */
-  queue(command: Command, call: Call): void {
+  queue(command: Command, call: ClientCall): void {
     const spread = command.spread as Spread
     const name = command.fullName.split('|')[0]
     if (notInTransactions.has(name)) {
@@ -79,12 +79,12 @@ export class RoutedTransactions {
     if (spread.kind === 'all' || spread.kind === 'cursor') throw new CommandError(allShardsError(command))
     const slots = slotsOfKeys(command, call.arguments)
     if (!isOneSlot(slots) && argumentsPerKey(command, call.arguments) === 0) throw new CommandError(crossSlot)
-    this.#admit(call.session as Client, slots)
+    this.#admit(call.session, slots)
   }
 
-  exec(call: Call): boolean {
+  exec(call: ClientCall): boolean {
     const { crossShard, forwarder, placement, useLeader } = this.#routing
-    const client = call.session as Client
+    const client = call.session
     const { transaction, watched } = client
     if (transaction === undefined || transaction.isBroken) return false
     const slots = slotsOfTransaction(client)
@@ -125,7 +125,7 @@ export class RoutedTransactions {
 /**
  * Checks the queued commands' permissions again, because they may have changed. Returns the first error reply, if any.
  */
-function denialOf(call: Call, { commands }: Transaction): string | undefined {
+function denialOf(call: ClientCall, { commands }: Transaction): string | undefined {
   if (call.session.user.isFree) return undefined
   for (const { command, arguments: args } of commands) {
     const denial = call.server.access.refusalInTransaction(command, { ...call, arguments: args })
