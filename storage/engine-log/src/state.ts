@@ -9,6 +9,7 @@
 import { assert } from '@orbitkv/base'
 import {
   type At,
+  type Change,
   engineErrors,
   type Fault,
   handOut,
@@ -100,6 +101,14 @@ export abstract class LogState {
     this.assertOpen()
     if (at >= 0) this.assertKept(at)
     return handOut(this.#reader.get(keyspace, key, start, end, at), this.tiering)
+  }
+
+  get mayMiss(): boolean {
+    return false
+  }
+
+  readForWrite({ keyspace, key, keyStart, keyEnd }: Change): void {
+    this.get(keyspace, key, keyStart, keyEnd, latest)
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {

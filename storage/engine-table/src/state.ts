@@ -3,6 +3,7 @@
 import { Random } from '@orbitkv/base'
 import {
   type At,
+  type Change,
   copyKey,
   engineErrors,
   type Fault,
@@ -65,6 +66,14 @@ export class TableState implements Sources {
     }
     version = overlay.afterRanges(id, version, pending, view)
     return version?.kind === 'put' ? handOut(version, this.tiering) : undefined
+  }
+
+  get mayMiss(): boolean {
+    return false
+  }
+
+  readForWrite({ keyspace, key, keyStart, keyEnd }: Change): void {
+    this.get(keyspace, key, keyStart, keyEnd, latest)
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {

@@ -4,7 +4,7 @@
  */
 
 import { copyBytes } from '@orbitkv/bytes'
-import { ColdValues } from './cold-values.ts'
+import { Loads } from './loads.ts'
 import type { RecordView } from './record.ts'
 
 export const coldPointerBytes = 20
@@ -82,7 +82,7 @@ export class ColdRecord implements RecordView {
   }
 
   get valueStart(): number {
-    if (!this.#isLoaded) this.#load(ColdValues.read(this.pointer, this.#reader))
+    if (!this.#isLoaded) this.#load(Loads.read(this.pointer, this.#reader))
     return this.keyBytes
   }
 

@@ -284,7 +284,8 @@ export interface Log {
   truncateAfter(position: number): Promise<void>
   /**
    * Iterates over the published batches after `position`, in order. An exhausted iterator can be called again, and continues
-   * with batches published since. Throws `engine.compacted` if they are no longer retained.
+   * with batches published since. Throws `engine.compacted` if they are no longer retained. Inside an attempt (loads.ts), a
+   * step may throw a miss, and can then be repeated.
    */
   changes(position: number): IterableIterator<CommittedBatch>
   /** The time of the newest batch at or before a revision. A snapshot evaluates expiry at this time. */
@@ -295,8 +296,20 @@ export interface Log {
   readonly replication?: LogReplication | undefined
 }
 
-/** The multi-version ordered map that results from applying a log. */
+/**
+ * The multi-version ordered map that results from applying a log.
+ *
+ * Inside an attempt (loads.ts), `get`, `deletedAt`, `count`, `sample`, `readForWrite` and each step of `range` throw a
+ * miss instead of waiting for the disk. A range that has missed cannot be continued.
+ */
 export interface State {
+  /** False while the engine expects all of its data to be in memory, so that callers can skip loading. */
+  readonly mayMiss: boolean
+  /**
+   * Reads what appending a change would read, and changes nothing. Writes never throw a miss, so a caller that must not
+   * block calls this first.
+   */
+  readForWrite(change: Change): void
   /**
    * The record for `key[start, end)`, or undefined if the key is missing or deleted. Its bytes are not copied, and the view
    * is reused: it is valid until the next call on the engine.

@@ -1,3 +1,5 @@
+import { copyBytes } from '@orbitkv/bytes'
+
 /**
  * A record as engines return it: a view of bytes that the engine owns.
  *
@@ -41,4 +43,30 @@ export function copyKey(record: RecordView): Uint8Array {
 /** Returns a copy of the value. */
 export function copyValue(record: RecordView): Uint8Array {
   return record.bytes.slice(record.valueStart, record.valueStart + record.valueBytes)
+}
+
+/** Returns a copy of a record, which stays valid whatever the engine does next. */
+export function copyRecord(record: RecordView): RecordView {
+  const { keyStart, keyBytes, valueStart, valueBytes, keyspace, kind, revision, createRevision, version } = record
+  const { previousRevision, expiresAt, lease, tag, expired } = record
+  const bytes = new Uint8Array(keyBytes + valueBytes)
+  copyBytes(bytes, 0, record.bytes, keyStart, keyStart + keyBytes)
+  copyBytes(bytes, keyBytes, record.bytes, valueStart, valueStart + valueBytes)
+  return {
+    bytes,
+    keyStart: 0,
+    keyBytes,
+    valueStart: keyBytes,
+    valueBytes,
+    keyspace,
+    kind,
+    revision,
+    createRevision,
+    version,
+    previousRevision,
+    expiresAt,
+    lease,
+    tag,
+    expired,
+  }
 }

@@ -6,7 +6,9 @@ import {
   type CommittedBatch,
   type Engine,
   type Keyspace,
+  Loads,
   latest,
+  load,
   noTiering,
   published,
   type Range,
@@ -14,6 +16,7 @@ import {
 } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
 import type { KeyspaceDirectory } from './keyspaces/keyspaces.ts'
+import { copySpan } from './reader.ts'
 import type { AckLevel } from './replication/types.ts'
 import type { Transaction } from './transactions/types.ts'
 import type { Durability, ShardOwner } from './types.ts'
@@ -53,7 +56,13 @@ export class StoreOwner implements ShardOwner {
 
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at?: At): RecordView | undefined {
     const state = this.#stateOf(at)
-    const record = this.#engine.get(keyspace, key, start, end, state)
+    let record: RecordView | undefined
+    try {
+      record = this.#engine.get(keyspace, key, start, end, state)
+    } catch (error) {
+      if (Loads.isProbing && Loads.gathers(error)) return undefined
+      throw error
+    }
     noteProgress(1 + ((record?.valueBytes ?? 0) >>> 10))
     if (state === latest) {
       if (record === undefined) this.#uncommitted.trackMiss(keyspace, key, start, end)
@@ -74,7 +83,24 @@ export class StoreOwner implements ShardOwner {
   }
 
   warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
-    return this.#engine.warm?.(keyspace, key, start, end)
+    return this.#engine.warm?.(keyspace, key, start, end) ?? this.load(keyspace, key, start, end)
+  }
+
+  get mayMiss(): boolean {
+    return this.#engine.mayMiss
+  }
+
+  load(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
+    return this.mayMiss ? this.loadKeys(keyspace, key, Uint32Array.of(start, end), 1) : undefined
+  }
+
+  loadKeys(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): Promise<void> | undefined {
+    if (!this.mayMiss) return undefined
+    const at = this.#stateOf()
+    const read = (key: Uint8Array): unknown => this.#engine.get(keyspace, key, 0, key.length, at)
+    // The caller may reuse its buffers while the keys load.
+    const keys = Array.from({ length: count }, (_, i) => copySpan(bytes, spans[2 * i], spans[2 * i + 1] - spans[2 * i]))
+    return load(count, (index) => read(keys[index]))
   }
 
   *range(keyspace: Keyspace, range: Range): Iterable<RecordView> {

@@ -372,10 +372,22 @@ export interface CommittedReads {
 }
 
 /**
+ * Loads keys ahead of the requests that name them. A load returns undefined if everything is in memory, and otherwise a
+ * promise that never rejects. The caller may reuse its buffers at once.
+ */
+export interface Loader {
+  /** False while the store expects all of its data to be in memory. Loads then return at once. */
+  readonly mayMiss: boolean
+  load(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
+  /** Loads `count` keys together. `spans` holds the start and end of each in `bytes`. */
+  loadKeys(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): Promise<void> | undefined
+}
+
+/**
  * The full interface behind `Store.owner`. It extends `Owner` with access to history: an `at` argument may be any
  * retained revision, or the current value of `revision`.
  */
-export interface ShardOwner extends Owner, CommittedReads {
+export interface ShardOwner extends Owner, CommittedReads, Loader {
   /**
    * Resets the store's time to the wall clock and drops all history. Expired keys must be deleted first, a limited
    * number per call: if it returns false, some remain and it must be called again.

@@ -7,7 +7,7 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { type Change, type Engine, engineErrors, latest, userKeyBytesMax } from '@orbitkv/engine'
+import { type Change, type Engine, engineErrors, gather, Loads, latest, userKeyBytesMax } from '@orbitkv/engine'
 import type { RandomUint32 } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { Evictor } from './cache/evictor.ts'
@@ -236,6 +236,7 @@ export class WritePath {
     const { engine, committer, history } = this.#options
     this.assertWritable()
     if (committer.failure !== undefined) throw committer.failure
+    Loads.beforeEffect()
     // Delete expired keys first. Otherwise they would reappear when the time goes back.
     const now = this.now()
     if (this.#expire(expiriesPerResetStep) === 'done' && (this.#expiries.next() ?? Infinity) <= now) return false
@@ -254,6 +255,8 @@ export class WritePath {
     const { engine, committer, compactor } = this.#options
     this.gate.assertLeader()
     if (committer.failure !== undefined) throw committer.failure
+    if (Loads.mayMiss && engine.mayMiss) gather(changes.length, (index) => engine.readForWrite(changes[index]))
+    Loads.beforeEffect()
     const hasJoined =
       how === 'join'
         ? engine.join(changes, time)
@@ -409,7 +412,9 @@ export class WritePath {
    */
   #settle(durability: Durability, done: Done, now: boolean, level?: AckLevel): void {
     this.endBatch()
-    this.gate.settle(durability, done, now, level)
+    // A commit runs the callbacks of other requests and of watches, which are no part of the caller's attempt.
+    if (Loads.mayMiss) Loads.outside(() => this.gate.settle(durability, done, now, level))
+    else this.gate.settle(durability, done, now, level)
   }
 
   get #mustWait(): boolean {

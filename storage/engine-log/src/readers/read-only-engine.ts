@@ -301,6 +301,12 @@ export class ReadOnlyEngine implements Engine {
     return this.#current.get(keyspace, key, start, end, at)
   }
 
+  get mayMiss(): boolean {
+    return this.#current.mayMiss
+  }
+
+  readForWrite(): void {}
+
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
     this.#current.prefetch(keyspace, bytes, spans, count)
   }

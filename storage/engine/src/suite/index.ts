@@ -2,6 +2,7 @@
 
 export { engineSuite } from './engine-suite.ts'
 export type { EngineHarness } from './harness.ts'
+export { type InjectedMisses, injectMisses, type MissOptions } from './misses.ts'
 export { compareEngines, type ModelOptions, runModel } from './model.ts'
 export { type ModelRecord, ReferenceModel, Twin, type TwinRecord } from './reference-model.ts'
 export { type ReplicaEngine, type ReplicaHarness, replicaSuite, ship, snapshotOf } from './replica-suite.ts'

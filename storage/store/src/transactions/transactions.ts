@@ -11,7 +11,7 @@
  */
 
 import { assert } from '@orbitkv/base'
-import { type Change, ColdValues, coldFetchOf, coldRetriesMax, latest, noTiering } from '@orbitkv/engine'
+import { type Change, coldFetchOf, coldRetriesMax, Loads, latest, noTiering } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, checkSignal } from '../options.ts'
 import type { Durability } from '../types.ts'
@@ -104,9 +104,13 @@ export class Transactions {
    * anything is written, so this fetches the value and repeats the attempt.
    */
   async #attemptFetching<Result>(run: Run<Result>, options: TransactOptions): Promise<Result> {
-    for (const values = new ColdValues(); ; ) {
+    for (const values = new Loads(); ; ) {
       try {
-        return await values.run(() => this.#attempt(run, options))
+        return await values.run(() => {
+          // The caller's function may have effects, so it runs again only for what no read can wait for.
+          Loads.beforeEffect()
+          return this.#attempt(run, options)
+        })
       } catch (error) {
         const fetched = coldFetchOf(error)
         if (fetched === undefined || values.retries === coldRetriesMax) throw error

@@ -1,0 +1,325 @@
+/**
+ * Loading: how a request reads data that is not in memory, without blocking its thread. Reads are synchronous, so a
+ * request runs as a series of attempts. Inside an attempt, a read that would wait starts its load and throws a miss
+ * (`engine.cold`). The request waits for its loads and runs again. Outside an attempt, a read waits for the disk.
+ *
+ * Invariants:
+ * 1. An attempt that has missed changes nothing: a write throws the miss again, even if the caller caught it.
+ * 2. An attempt that has changed something cannot be repeated, so its later reads wait for the disk.
+ * 3. A request makes progress whatever the caches evict. It keeps its values from the cold tier, for which no read can
+ *    wait, and after `diskRetriesMax` attempts its reads wait for the disk.
+ * 4. Nothing that a probe computes is stored or sent.
+ */
+
+import { assert, formatBytes, GiB, isError, MiB } from '@orbitkv/base'
+import type { ColdPointer, ColdReader } from './cold.ts'
+import { engineErrors } from './errors.ts'
+
+/** How often one operation may be run again for values that were not cached. */
+export const coldRetriesMax = 256
+/** How often one operation may be run again before its reads wait for the disk. */
+export const diskRetriesMax = 32
+/** The most disk misses that one attempt gathers before it stops. */
+export const gatheredMissesMax = 1024
+/** How many records a scan loads at a miss: the first number in its first attempt, doubling up to the second. */
+const readAheadRecords = { first: 32, max: 4096 }
+/** The unit in which cold objects are fetched, and in which object stores verify a range. */
+export const coldChunkBytes = 1 * MiB
+/**
+ * The most chunks that one probe may fetch, indexed by the number of retries so far. The limit starts low, because a
+ * search may stop sooner with the real values than it does with the probe's zeros.
+ */
+const probedChunksMax = [16, 32, 64, 128]
+/** The limit on values held by all waiting requests of a thread. */
+const heldBytesMax = 1 * GiB
+
+/** This thread's counters, for metrics. */
+export const loadCounts: {
+  /** Reads that found their data on disk and started a load. */
+  misses: number
+  /** Reads that found their data on disk and blocked the thread to read it. */
+  blocked: number
+  /** Receives the duration of each wait of a request for its loads. */
+  observeWait: ((ms: number) => void) | undefined
+} = { misses: 0, blocked: 0, observeWait: undefined }
+
+/** Disk misses inherit from one error, because capturing a stack trace would cost more than the rest of a miss. */
+const diskMiss = engineErrors.cold()
+
+let running: Loads | undefined
+let waitingBytes = 0
+
+/** The loads of one request. Until it has waited, an instance may be reused for the next request. */
+export class Loads {
+  /** How many times the request has waited. */
+  retries = 0
+  /** The first miss of the latest attempt. If there is one, discard the attempt's result, `wait`, and run it again. */
+  miss: Error | undefined
+  #outer: Loads | undefined
+  #isBlocking = false
+  #isProbing = false
+  /** The disk loads that the request has started since it last waited. */
+  #started: Promise<void>[] | undefined
+  #tier: TierValues | undefined
+
+  /** Starts an attempt, which `end` must end before the caller returns or awaits. Attempts may nest. */
+  begin(): void {
+    assert(running !== this, 'a request has one attempt at a time')
+    if (this.retries === 0) this.#started = this.#tier = undefined
+    this.miss = undefined
+    this.#isBlocking = false
+    this.#outer = running
+    running = this
+  }
+
+  end(): void {
+    assert(running === this, 'attempts end in the reverse order of their beginning')
+    running = this.#outer
+    this.#outer = undefined
+  }
+
+  /** Runs one attempt of the request. */
+  run<Result>(attempt: () => Result): Result {
+    this.begin()
+    try {
+      return attempt()
+    } finally {
+      this.end()
+    }
+  }
+
+  /** Waits for `fetched` and for all loads that the last attempt started. Never rejects. */
+  async wait(fetched: Promise<void> | undefined = coldFetchOf(this.miss)): Promise<void> {
+    const bytes = this.#tier?.bytes ?? 0
+    const loads = [fetched, ...(this.#started ?? []), ...(this.#tier?.takeFetches() ?? [])]
+    const startedMs = performance.now()
+    this.#started = undefined
+    this.retries++
+    waitingBytes += bytes
+    await Promise.all(loads)
+    waitingBytes -= bytes
+    loadCounts.observeWait?.(performance.now() - startedMs)
+  }
+
+  /** Whether a read that would wait for the disk must throw a miss instead. */
+  static get mayMiss(): boolean {
+    return running !== undefined && !running.#isBlocking && running.retries < diskRetriesMax
+  }
+
+  /** How many records a scan of unknown length should load when it misses. */
+  static get readAhead(): number {
+    return Math.min(readAheadRecords.first * 2 ** (running?.retries ?? 0), readAheadRecords.max)
+  }
+
+  /**
+   * Returns the miss that an engine throws for a read that would wait for the disk. Call it only if `mayMiss` is true.
+   * `loaded` must resolve when the read should be retried, and must never reject.
+   */
+  static missed(loaded: Promise<void>): Error {
+    assert(running !== undefined, 'only an attempt misses')
+    loadCounts.misses++
+    running.#started ??= []
+    running.#started.push(loaded)
+    running.miss ??= Object.create(diskMiss, { fetched: { value: loaded } }) as Error
+    return running.miss
+  }
+
+  /**
+   * Declares that the running attempt cannot be repeated from here on, so that its reads wait for the disk. Call it
+   * before any effect. It throws the attempt's miss instead if there was one, and it ends a probe.
+   */
+  static beforeEffect(): void {
+    for (let loads = running; loads !== undefined; loads = loads.#outer) {
+      if (loads.miss !== undefined) throw loads.miss
+      if (loads.#isProbing) throw coldMiss(Promise.resolve())
+      loads.#isBlocking = true
+    }
+  }
+
+  /** Runs `work` outside any attempt, so that its reads wait for the disk. */
+  static outside<Result>(work: () => Result): Result {
+    const outer = running
+    running = undefined
+    try {
+      return work()
+    } finally {
+      running = outer
+    }
+  }
+
+  /**
+   * Runs `reads` to start all of their loads at once. A key that is on disk reads as absent through `Owner.get`, and an
+   * uncached value of the cold tier as zeros. The caller must discard any effects of `reads`.
+   */
+  static probe(reads: () => unknown): void {
+    const loads = running ?? new Loads()
+    const wasProbing = loads.#isProbing
+    loads.#isProbing = true
+    try {
+      if (loads === running) reads()
+      else loads.run(reads)
+    } catch {
+      // The placeholders may not parse. The next attempt reports any real error.
+    } finally {
+      loads.#isProbing = wasProbing
+    }
+  }
+
+  /** Whether `error` is a miss of the running attempt, which has room to gather more of them. */
+  static gathers(error: unknown): boolean {
+    return running !== undefined && error === running.miss && (running.#started?.length ?? 0) < gatheredMissesMax
+  }
+
+  static get isProbing(): boolean {
+    return running === undefined ? false : running.#isProbing
+  }
+
+  /** Reads a cold value like `reader.read`. If a request is running, it keeps the value for its later attempts. */
+  static read(pointer: ColdPointer, reader: ColdReader): Uint8Array {
+    if (running === undefined) return reader.read(pointer)
+    running.#tier ??= new TierValues()
+    const value = running.#tier.read(pointer, reader)
+    if (!(value instanceof Promise)) return value
+    const miss = coldMiss(value)
+    if (!running.#isBlocking) running.miss ??= miss
+    const chunksMax = probedChunksMax[Math.min(running.retries, probedChunksMax.length - 1)]
+    if (running.#isProbing && running.#tier.chunks.size < chunksMax) return new Uint8Array(pointer.bytes)
+    throw miss
+  }
+}
+
+/** @deprecated Use `Loads`. */
+export { Loads as ColdValues }
+
+/** The values that one request has read from the cold tier, or is fetching. */
+class TierValues {
+  bytes = 0
+  /** The chunks being fetched. */
+  readonly chunks = new Set<string>()
+  readonly #held = new Map<string, Uint8Array | Error>()
+  readonly #fetches = new Map<string, Promise<void>>()
+
+  /** Returns the value, or its fetch if it is not cached. */
+  read(pointer: ColdPointer, reader: ColdReader): Uint8Array | Promise<void> {
+    const id = `${pointer.object}/${pointer.offset}`
+    const held = this.#held.get(id) ?? this.#fetches.get(id)
+    if (isError(held)) throw held
+    if (held !== undefined) return held
+    if (waitingBytes + this.bytes + pointer.bytes > heldBytesMax) {
+      throw engineErrors.cold_failed({
+        reason: `requests need more than ${formatBytes(heldBytesMax)} of values at once`,
+      })
+    }
+    let found: Uint8Array | Promise<void>
+    try {
+      found = this.#hold(id, reader.read(pointer))
+    } catch (error) {
+      if (coldFetchOf(error) === undefined) throw error
+      found = this.#fetch(id, pointer, reader)
+    }
+    this.bytes += pointer.bytes
+    return found
+  }
+
+  takeFetches(): Promise<void>[] {
+    const fetches = [...this.#fetches.values()]
+    this.#fetches.clear()
+    this.chunks.clear()
+    return fetches
+  }
+
+  #fetch(id: string, pointer: ColdPointer, reader: ColdReader): Promise<void> {
+    const fetched = reader.fetch(pointer).then(
+      (value) => void this.#hold(id, value),
+      (error: Error) => void this.#held.set(id, error),
+    )
+    this.#fetches.set(id, fetched)
+    this.chunks.add(`${pointer.object}/${Math.floor(pointer.offset / coldChunkBytes)}`)
+    return fetched
+  }
+
+  /** Keeps a value for this request. The value is copied, because as a view it would keep a whole chunk in memory. */
+  #hold(id: string, value: Uint8Array): Uint8Array {
+    const copy = new Uint8Array(value)
+    this.#held.set(id, copy)
+    return copy
+  }
+}
+
+/**
+ * Creates the `engine.cold` error for data that is being loaded. `fetched` must resolve when the read should be retried,
+ * and must never reject.
+ */
+export function coldMiss(fetched: Promise<void>): Error {
+  return Object.defineProperty(engineErrors.cold(), 'fetched', { value: fetched })
+}
+
+/** For an `engine.cold` error, the promise to await before retrying. Undefined for any other error. */
+export function coldFetchOf(error: unknown): Promise<void> | undefined {
+  return isError(error) ? (error as { fetched?: Promise<void> }).fetched : undefined
+}
+
+/**
+ * Runs a request to its end. After each attempt that misses, it waits for the loads, calls `resume`, and calls `run`
+ * again. `earlier` is what the request's earlier attempts hold, or only their number.
+ */
+export function retryCold<Result>(
+  run: () => Result,
+  resume?: () => void,
+  earlier: Loads | number = 0,
+): Result | Promise<Result> {
+  const loads = typeof earlier === 'number' ? new Loads() : earlier
+  if (typeof earlier === 'number') loads.retries = earlier
+  let miss: unknown
+  try {
+    const result = loads.run(run)
+    if (loads.miss === undefined) return result
+    // An asynchronous function turns the miss into a rejection.
+    if (result instanceof Promise) result.catch(() => {})
+  } catch (error) {
+    miss = error
+  }
+  miss = loads.miss ?? miss
+  const fetched = coldFetchOf(miss)
+  if (fetched === undefined || loads.retries === coldRetriesMax) throw miss
+  return loads.wait(fetched).then(() => {
+    resume?.()
+    return retryCold(run, resume, loads)
+  })
+}
+
+/**
+ * Runs `reads`, which must have no side effects. If one of them misses, this starts the loads of the others too, and then
+ * rethrows.
+ */
+export function readTogether<Result>(reads: () => Result): Result {
+  try {
+    return reads()
+  } catch (error) {
+    if (coldFetchOf(error) !== undefined) Loads.probe(reads)
+    throw error
+  }
+}
+
+/**
+ * Calls `read` with each index below `count`, for the sake of its misses. Inside an attempt, it starts all their loads
+ * and throws the miss. Other errors are left to the read or write that follows.
+ */
+export function gather(count: number, read: (index: number) => unknown): void {
+  for (let index = 0; index < count; index++) {
+    try {
+      read(index)
+    } catch (error) {
+      if (!Loads.gathers(error)) break
+    }
+  }
+  if (running?.miss !== undefined) throw running.miss
+}
+
+/**
+ * Loads what `gather` reads. Returns undefined if all of it is in memory, and otherwise a promise that never rejects.
+ * It does not affect an attempt that is running.
+ */
+export function load(count: number, read: (index: number) => unknown): Promise<void> | undefined {
+  return retryCold(() => gather(count, read)) as Promise<void> | undefined
+}
