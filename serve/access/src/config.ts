@@ -1,4 +1,4 @@
-/** Settings for login throttling, and for rate limits per user and per address. */
+/** Settings for login throttling, and for the limits of each user and address. */
 
 import { config, count, duration, hour, type Values } from '@orbitkv/base'
 
@@ -37,6 +37,12 @@ export const accessConfig = config({
     min: 0,
     max: 100_000,
     why: 'entries kept in ACL LOG',
+  }),
+  userConnectionsMax: count({
+    default: 0,
+    min: 0,
+    max: 1_000_000,
+    why: 'connections of one user to a node, over all protocols; users who may run CLIENT KILL are exempt; 0: no limit',
   }),
   userCommandsPerSecondMax: perSecond('commands per second for one user'),
   userBytesPerSecondMax: perSecond('request and reply bytes per second for one user'),

@@ -23,5 +23,13 @@ export const accessErrors = defineErrors('access', {
   open_parenthesis: { retry: 'no', text: "Unmatched parenthesis in acl selector starting at '{rule}'." },
   bad_rule: { retry: 'no', text: "Error in ACL SETUSER modifier '{rule}': {reason}" },
   contended: { retry: 'later', text: 'users were changed concurrently {attempts} times; this change was not applied' },
+  too_many_connections: {
+    retry: 'later',
+    text: 'user {user} already has {max} connections; close some, or raise access.user_connections_max',
+  },
+  buffers_full: {
+    retry: 'later',
+    text: 'the clients of this worker have more than {max} bytes buffered; see redis.buffers_bytes_max',
+  },
   bad_file: { retry: 'no', text: '{faults}' },
 })

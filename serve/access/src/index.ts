@@ -1,7 +1,15 @@
-/** Access control for every protocol server: users, permissions, login and rate limits. */
+/** Access control for every protocol server: users, permissions, connections, login and rate limits. */
 
 export { type AuditEntry, type AuditEvent, AuditLog, type AuditSubject } from './audit.ts'
 export { Catalogue, type CatalogueEntry, commandClasses } from './catalogue.ts'
+export {
+  type ClientEntry,
+  type ClientProtocol,
+  ClientTable,
+  type ClientTableOptions,
+  clientProtocols,
+  newClientCounters,
+} from './clients.ts'
 export { type AccessLimits, accessConfig } from './config.ts'
 export { type DenialContext, type DenialEntry, DenialLog, type DenialReason } from './denials.ts'
 export { accessErrors } from './errors.ts'

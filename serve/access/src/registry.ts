@@ -1,6 +1,6 @@
 /**
- * A worker's access control state, shared by all its protocol servers: users, login throttling, rate limits, the denial
- * log and the audit log.
+ * A worker's access control state, shared by all its protocol servers: users, connections, login throttling, rate limits,
+ * the denial log and the audit log.
  *
  * With several workers or nodes, the users are stored as one versioned text in ACL file format, and each registry holds
  * a copy. `update` changes that text by compare-and-swap, so all registries see changes in the same order. Login
@@ -10,6 +10,7 @@
 import { Mutex } from '@orbitkv/base'
 import { AuditLog } from './audit.ts'
 import type { Catalogue } from './catalogue.ts'
+import { ClientTable, type ClientTableOptions } from './clients.ts'
 import { type AccessLimits, accessConfig } from './config.ts'
 import { DenialLog } from './denials.ts'
 import { accessErrors } from './errors.ts'
@@ -35,6 +36,7 @@ export interface AccessSettings {
   readonly password?: string
   /** Whether new users start with access to all channels. */
   readonly hasChannelsAtFirst?: boolean
+  readonly clients?: ClientTableOptions
 }
 
 export interface UsersVersion {
@@ -54,6 +56,7 @@ const attemptsMax = 64
 
 export class AccessRegistry {
   readonly users: Users
+  readonly clients: ClientTable
   readonly guard: LoginGuard
   readonly rates: Rates
   readonly denials: DenialLog
@@ -66,9 +69,11 @@ export class AccessRegistry {
   readonly #updates = new Mutex()
 
   /** Throws `config.invalid`, `access.bad_file`, or the error of reading the file. */
-  constructor(catalogue: Catalogue, { limits, file, password = '', hasChannelsAtFirst = false }: AccessSettings = {}) {
+  constructor(catalogue: Catalogue, settings: AccessSettings = {}) {
+    const { limits, file, password = '', hasChannelsAtFirst = false } = settings
     this.limits = accessConfig.parse({ ...limits })
     this.users = new Users({ catalogue, hasChannelsAtFirst })
+    this.clients = new ClientTable(settings.clients, (user) => this.#connectionsMaxOf(user))
     this.guard = new LoginGuard(this.limits)
     this.rates = new Rates(this.limits)
     this.denials = new DenialLog(this.limits.deniedEntriesMax)
@@ -104,6 +109,12 @@ export class AccessRegistry {
     if (version <= this.#version) return
     this.users.load(text)
     this.#version = version
+  }
+
+  /** A user who may close connections has no limit, so that an administrator can always connect to do so. */
+  #connectionsMaxOf(name: string): number {
+    const isAdministrator = this.users.get(name)?.allowsAlways(this.users.catalogue.numberOf('client|kill') ?? -1)
+    return (!isAdministrator && this.limits.userConnectionsMax) || Number.POSITIVE_INFINITY
   }
 
   async #update<Result>(change: (users: Users) => Result): Promise<Result> {

@@ -1,20 +1,26 @@
 /** Builds the access control settings and the user registry from the configuration. */
 
 import { existsSync } from 'node:fs'
-import { type AccessRegistry, accessConfig } from '@orbitkv/access'
+import { type AccessRegistry, accessConfig, type ClientTableOptions } from '@orbitkv/access'
+import { MiB, minute } from '@orbitkv/base'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
+import { memoryBytes } from '@orbitkv/runtime'
 import { accessSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
 import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
 import { usersFile } from './users-file.ts'
 
+/** `redis.buffers_bytes_max` may be set lower, for Redis alone, but the other protocols need room for their largest requests. */
+const buffersBytesMin = 128 * MiB
+
 /**
  * Creates the registry of users and their permissions. Get it with `worker.shared(accessRegistry)`, so that all
  * components of a worker use the same one.
  */
-export function accessRegistry({ config, logger, index }: WorkerContext): AccessRegistry {
-  const registry = createAccessRegistry(accessOf(config, { marks: true }))
+export function accessRegistry(worker: WorkerContext): AccessRegistry {
+  const { config, logger, index } = worker
+  const registry = createAccessRegistry({ ...accessOf(config, { marks: true }), clients: clientTableOptions(worker) })
   const auditPath = config.get('access.audit_file')
   if (auditPath !== '') registry.audit.write = auditFile(auditPath, logger.log)
   const warn = (): void => {
@@ -29,6 +35,24 @@ export function accessRegistry({ config, logger, index }: WorkerContext): Access
     registry.users.subscribe((user) => user === registry.users.default && warn())
   }
   return registry
+}
+
+function clientTableOptions({ config, clock, logger, workerCount, clientCounters }: WorkerContext): ClientTableOptions {
+  const isSet = config.effective('redis.buffers_bytes_max').origin.kind !== 'default'
+  const shareBytes = Math.floor((config.get('store.memory_bytes_max') || memoryBytes()) / 4 / workerCount)
+  const wantedBytes = Math.min(config.get('redis.buffers_bytes_max'), isSet ? Number.POSITIVE_INFINITY : shareBytes)
+  let loggedMs = Number.NEGATIVE_INFINITY
+  return {
+    clock,
+    counters: clientCounters,
+    buffersBytesMax: Math.max(buffersBytesMin, wantedBytes),
+    onEviction({ protocol, user = '', remote, bufferedBytes }, reason) {
+      if (clock.monotonic() < loggedMs + minute) return
+      loggedMs = clock.monotonic()
+      const fields = { protocol, user, address: remote.host, bufferedBytes, code: reason.code }
+      logger.tell('warn', `closing connections: ${reason.message}`, fields)
+    },
+  }
 }
 
 export function passwordWarning(config: Configuration, { isOpenToAll }: AccessRegistry): string | undefined {

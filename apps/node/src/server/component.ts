@@ -58,6 +58,8 @@ export interface WorkerContext extends NodeOptions {
   /** The disk for everything in the data directory. `diskMonitor` measures it, together with the other workers' disks. */
   readonly disk: Disk
   readonly diskMonitor: DiskMonitor
+  /** The memory in which the workers count their connections. */
+  readonly clientCounters: SharedArrayBuffer
   /**
    * Returns this worker's singleton for `create`, creating it on first use. Components share users, TLS and routes this
    * way.

@@ -6,6 +6,7 @@
  * drained.
  */
 
+import { newClientCounters } from '@orbitkv/access'
 import { type Family, type MachineResources, type MetricsPage, mergeFamilies } from '@orbitkv/metrics'
 import { DiskMonitor, diskProblem } from '@orbitkv/runtime'
 import type { ComponentModule, Layout, Listeners, NodeOptions } from './component.ts'
@@ -114,11 +115,12 @@ function createWorkers(
 ): WorkerControl[] {
   const workerCount = layout.shardsByWorker.length
   const sharesByModule = modules.map((module) => module.share?.(workerCount))
+  const clientCounters = newClientCounters()
   const bytesDone: number[] = []
   const bytesTotal: number[] = []
   return layout.shardsByWorker.map((_, index) => {
     const shares = sharesByModule.map((byWorker) => byWorker?.[index])
-    const setup = { index, layout, diskMemory, shares: shares.map((share) => share?.data) }
+    const setup = { index, layout, diskMemory, clientCounters, shares: shares.map((share) => share?.data) }
     if (workerCount === 1) return new LocalWorker(options, setup, modules)
     const recovering = (done: number, total: number): void => {
       bytesDone[index] = done

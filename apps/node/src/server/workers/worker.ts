@@ -21,6 +21,7 @@ export interface WorkerSetup {
   readonly shares: readonly unknown[]
   /** The memory of the node's `DiskMonitor`. */
   readonly diskMemory: SharedArrayBuffer
+  readonly clientCounters: SharedArrayBuffer
 }
 
 export interface WorkerReport {
@@ -52,7 +53,7 @@ export class LocalWorker implements WorkerControl {
   readonly #shared = new Map<unknown, unknown>()
 
   constructor(options: WorkerOptions, setup: WorkerSetup, modules: readonly ComponentModule[]) {
-    const { index, layout, shares, diskMemory } = setup
+    const { index, layout, shares, diskMemory, clientCounters } = setup
     const { clock, config, logger } = options
     this.#modules = modules
     this.#shares = shares
@@ -73,6 +74,7 @@ export class LocalWorker implements WorkerControl {
       router,
       disk: diskMonitor.watch(realDisk(), config.get('persistence.mmap.data_dir')),
       diskMonitor,
+      clientCounters,
       shared: <Value>(create: (worker: WorkerContext) => Value): Value => {
         if (!this.#shared.has(create)) this.#shared.set(create, create(this.context))
         return this.#shared.get(create) as Value
