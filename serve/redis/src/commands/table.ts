@@ -35,6 +35,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     isWrite: spec.flags.includes('write'),
     mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
     mayBlock: spec.flags.includes('blocking'),
+    isStoreRead: isStoreRead(spec),
     isAudited: auditedCommands.has(fullName),
     keyRange: spec.keys?.find((keys) => 'first' in keys),
     spread: undefined,
@@ -46,6 +47,12 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     timedCalls: 0,
     nextTimedCall: 0,
   }
+}
+
+function isStoreRead({ name, flags, group }: CommandSpec): boolean {
+  // The replies of these groups also depend on in-memory state, which may be ahead of the committed state.
+  if (['scripting', 'server', 'cluster', 'orbit'].includes(group) || flags.includes('blocking')) return false
+  return name === 'ping' || (flags.includes('readonly') && !mayChange({ name, isWrite: false }))
 }
 
 /** The hash table's size: a power of two, large enough that most commands have their own bucket. */

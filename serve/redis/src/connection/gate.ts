@@ -3,14 +3,14 @@
  *
  * Commands see uncommitted writes, so that they need not wait for each other. In exchange their replies, those of reads
  * too, wait for a commit of every shard that the connection used in that turn of the event loop. Each shard is asked
- * once per turn and acknowledgement level, and a slow shard delays only the connections that used it. Replies that show
- * only committed state (server/run-holds.ts) are sent at once, provided that the shard is not replicated or its leader
- * holds a read lease.
+ * once per turn and acknowledgement level, and a slow shard delays only the connections that used it. The shard decides
+ * whether a reply has to wait at all (`release` in cluster/shard).
  *
  * Invariants: a connection's replies keep their order. A reply whose commit failed is never sent.
  */
 
-import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
+import { type Committer, type Hold, release } from '@orbitkv/shard'
+import type { Durability } from '@orbitkv/store'
 import type { SliceOwner, SliceSource, Slices } from '../protocol/output.ts'
 
 export interface GateClient extends SliceOwner {
@@ -29,24 +29,16 @@ interface HeldReply {
   readonly turn: number
 }
 
-type Committer = Pick<Owner, 'settle' | 'settled'> & Partial<Pick<CommittedReads, 'isCurrent'>>
-
-/**
- * What a reply waits for. `current` is for replies that show only committed state: it needs no wait if no other replica
- * can be ahead of this one, and is otherwise treated as `quorum`.
- */
-type HoldLevel = AckLevel | 'current'
-
 class Commit {
   readonly owner: Committer
-  readonly level: HoldLevel
+  readonly level: Hold
   readonly turn: number
   readonly clients: GateClient[] = []
   readonly callbacks: (() => void)[] = []
   isDone = false
   error: Error | undefined
 
-  constructor(owner: Committer, level: HoldLevel, turn: number) {
+  constructor(owner: Committer, level: Hold, turn: number) {
     this.owner = owner
     this.level = level
     this.turn = turn
@@ -73,7 +65,7 @@ export class Gate {
   }
 
   /** Holds the client's replies of this turn until the shard has committed. */
-  hold(client: GateClient, owner: Committer, level: HoldLevel): void {
+  hold(client: GateClient, owner: Committer, level: Hold): void {
     const commit = this.#commitOf(owner, level)
     if (commit.clients.at(-1) === client) return
     commit.clients.push(client)
@@ -94,9 +86,8 @@ export class Gate {
       slowest?.callbacks.push(onCommitted)
     }
     for (const commit of commits) {
-      const { owner, level } = commit
-      if (owner.settled || (level === 'current' && owner.isCurrent === true)) this.#finish(commit, undefined)
-      else this.#request(commit, nowMs)
+      release(commit.owner, commit.level, (error) => this.#finish(commit, error), this.durability)
+      if (!commit.isDone) this.#pending.set(commit, nowMs)
     }
   }
 
@@ -121,35 +112,25 @@ export class Gate {
     return isAnyHeld
   }
 
-  #commitOf(owner: Committer, level: HoldLevel): Commit {
+  #commitOf(owner: Committer, level: Hold): Commit {
     for (const commit of this.#open) if (commit.owner === owner && commit.level === level) return commit
     const commit = new Commit(owner, level, this.turn)
     this.#open.push(commit)
     return commit
   }
 
-  #request(commit: Commit, nowMs: number): void {
-    this.#pending.set(commit, nowMs)
-    const done = (error?: Error): void => {
-      if (this.#pending.delete(commit)) this.#finish(commit, error)
-    }
-    try {
-      commit.owner.settle(done, this.durability, commit.level === 'current' ? 'quorum' : commit.level)
-    } catch (error) {
-      done(error instanceof Error ? error : new Error(String(error)))
-    }
-  }
-
   #finish(commit: Commit, error: Error | undefined): void {
+    if (commit.isDone) return
+    this.#pending.delete(commit)
     commit.isDone = true
     commit.error = error
     if (error !== undefined) this.#onFailure(error)
-    for (const client of commit.clients) release(client)
+    for (const client of commit.clients) deliverReleased(client)
     if (error === undefined) for (const callback of commit.callbacks) callback()
   }
 }
 
-function release(client: GateClient): void {
+function deliverReleased(client: GateClient): void {
   const { held } = client
   while (held.length > 0) {
     const next = held[0]!

@@ -154,6 +154,8 @@ export interface Command extends CommandSpec {
   /** True for writes, and for other commands that may have an effect, such as EVAL and PUBLISH (see `mayChange`). */
   readonly mayWrite: boolean
   readonly mayBlock: boolean
+  /** Whether the command changes nothing, and its reply depends on nothing but the store. */
+  readonly isStoreRead: boolean
   readonly isAudited: boolean
   /** The first entry of `keys` whose keys are at fixed argument positions. */
   readonly keyRange: KeyRange | undefined

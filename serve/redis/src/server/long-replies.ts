@@ -10,6 +10,7 @@ import { KiB, minute } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import type { Keyspace, Range, RecordView } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
+import { release } from '@orbitkv/shard'
 import type { Owner, ShardOwner, Snapshot } from '@orbitkv/store'
 import { PastOwner } from '../commands/orbit/past-owner.ts'
 import type { Client } from '../connection/client.ts'
@@ -135,8 +136,7 @@ class LongReply {
     const { owner, isStopped, publishedRevision } = this.#shard
     if (!this.#isGated && this.#state.revision <= publishedRevision) return undefined
     if (isStopped) return new Error("the shard's leader changed")
-    if (owner.settled) return undefined
-    return new Promise((resolve) => owner.settle(resolve, this.#turns.gate.durability, 'quorum'))
+    return new Promise((resolve) => release(owner, 'quorum', resolve, this.#turns.gate.durability))
   }
 
   async #build(): Promise<void> {

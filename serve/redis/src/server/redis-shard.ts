@@ -59,6 +59,8 @@ export class RedisShard implements LocalShard {
   isStopped = false
   /** The last event-loop turn in which the shard was used. */
   turn = 0
+  /** The store's `markOf` from when the current run of commands first used the shard. */
+  runMark = 0
 
   constructor(source: ShardSource, { server, limits, exchange, placement, enter }: ShardEnvironment) {
     const shardCount = (): number => placement?.slots.shards.length ?? 1

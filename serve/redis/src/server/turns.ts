@@ -5,9 +5,10 @@
  * replies go to the reply gate. No connection runs more than `commandsPerTurnMax` commands in a turn.
  */
 
-import { Random } from '@orbitkv/base'
+import { assert, Random } from '@orbitkv/base'
 import { Change } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
+import { holdOf, markOf } from '@orbitkv/shard'
 import type { AckLevel } from '@orbitkv/store'
 import type { Access } from '../access/access.ts'
 import { redisKeyspace } from '../collections/keyspaces.ts'
@@ -31,7 +32,6 @@ import type { Executor } from './executor.ts'
 import { LongReplyQueue } from './long-replies.ts'
 import { placeholderSession } from './placeholder-session.ts'
 import type { RedisShard } from './redis-shard.ts'
-import { RunHolds } from './run-holds.ts'
 import { Shards } from './shards.ts'
 
 export interface TurnsOptions {
@@ -69,7 +69,6 @@ export class Turns implements ClientHost, ExchangeHost {
   isGated = false
   readonly #options: TurnsOptions
   readonly #server: TurnsOptions['server']
-  readonly #holds: RunHolds
   readonly #arguments = new Arguments()
   readonly #keySpans = new Uint32Array(2 * keysAheadMax)
   readonly #elementsAhead = new ElementsAhead(keysAheadMax)
@@ -85,6 +84,11 @@ export class Turns implements ClientHost, ExchangeHost {
    * to a shard in this thread can re-enter `received`.
    */
   #depth = 0
+  /** The client of the current run, which is a sequence of one client's commands. */
+  #running: Client | undefined
+  /** The shards whose state the run's replies may reveal. */
+  readonly #runShards: RedisShard[] = []
+  #isRunReading = true
   #commandsBeforeTurn = 0
   #isTurnOpen = false
   #turnMs = 0
@@ -105,7 +109,6 @@ export class Turns implements ClientHost, ExchangeHost {
     this.gate = new Gate((error) => {
       server.log(this.isCluster ? 'warn' : 'error', 'commit failed; the commands waiting for it have failed', error)
     })
-    this.#holds = new RunHolds(this.gate)
     this.exchange = new Exchange(this)
     this.shards = new Shards({
       server,
@@ -226,8 +229,12 @@ export class Turns implements ClientHost, ExchangeHost {
 
   /** Makes the replies of the client whose command is about to run wait for the current shard's commit. */
   #holdOwn(client: Client, level: AckLevel): void {
-    if (level === 'quorum' && this.#holds.client === client) this.#holds.use(this.shard)
-    else this.gate.hold(client, this.shard.owner, level)
+    const { shard } = this
+    if (level !== 'quorum' || this.#running !== client) this.gate.hold(client, shard.owner, level)
+    else if (!this.#runShards.includes(shard)) {
+      this.#runShards.push(shard)
+      shard.runMark = markOf(shard.owner)
+    }
   }
 
   #select(shard: RedisShard): void {
@@ -296,12 +303,21 @@ export class Turns implements ClientHost, ExchangeHost {
     client.endIfAnswered()
   }
 
+  /** Runs the client's commands, and then holds their replies for whatever they saw on each shard. */
   #runHeld(client: Client): void {
-    this.#holds.begin(client)
+    assert(this.#running === undefined, 'runs do not nest')
+    this.#running = client
+    this.#isRunReading = true
     try {
       this.#runCommands(client)
     } finally {
-      this.#holds.end(client)
+      this.#running = undefined
+      for (let shard = this.#runShards.pop(); shard !== undefined; shard = this.#runShards.pop()) {
+        const { owner, databases, runMark } = shard
+        // Every read depends on the SWAPDB map, which may itself be uncommitted.
+        if (this.#isRunReading && !owner.settled && !shard.isStopped) databases.touchMap()
+        this.gate.hold(client, owner, holdOf(owner, runMark, this.#isRunReading))
+      }
     }
   }
 
@@ -329,7 +345,8 @@ export class Turns implements ClientHost, ExchangeHost {
       if (client.isLane) this.#runForwarded(call)
       else if (client.deferred === undefined) this.executor.run(call)
       else this.executor.resume(call)
-      this.#holds.ran(stats.commandsProcessed > processedAlone ? undefined : client.lastCommand)
+      // After EXEC or a script, `lastCommand` is only the last of several.
+      this.#isRunReading &&= stats.commandsProcessed <= processedAlone && client.lastCommand?.isStoreRead === true
       // Marking adds the bytes encoded so far to the client's output count, which `hasCapacity` checks.
       this.reply.mark()
       if (!this.exchange.isEmpty) this.exchange.run(client)
