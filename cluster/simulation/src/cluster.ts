@@ -24,6 +24,8 @@ export interface SimulationOptions {
   readonly node?: Partial<NodeOptions>
   /** Default: the log engine, with small files. */
   readonly openStore?: OpenStore
+  /** Starts a protocol's server on a worker that has joined, before the worker opens its shards. */
+  readonly onWorker?: World['onWorker']
 }
 
 const stepMs = 100
@@ -39,6 +41,7 @@ export class SimulatedCluster implements World {
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
+  readonly onWorker: World['onWorker']
   readonly machines: Machine[] = []
   /** An administrator's client, which no partition affects. */
   readonly admin: ClusterClient
@@ -61,6 +64,7 @@ export class SimulatedCluster implements World {
     workers = [1],
     node,
     openStore = openLogStore,
+    onWorker,
   }: SimulationOptions) {
     const { clock } = this
     this.random = new Random(seed)
@@ -71,6 +75,7 @@ export class SimulatedCluster implements World {
     this.split = split
     this.workers = workers
     this.openStore = openStore
+    this.onWorker = onWorker
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)
     this.admin = new ClusterClient({

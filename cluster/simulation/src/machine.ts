@@ -50,6 +50,7 @@ export interface World {
   readonly initial: NodeOptions['initial']
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
+  readonly onWorker: ((worker: RunningWorker) => Promise<void>) | undefined
   /** For a process that starts now. */
   workerCount(): number
   packetBytesMaxOf(host: string): number
@@ -163,7 +164,11 @@ export class Machine {
       (hasCode(error, 'disk.full') || this.#isDiskFault(error)) && process.isAlive
         ? this.crash('keep-all')
         : fail(error)
-    node.join().then(() => process.after(0, () => node.serve()), onJoinError)
+    const serve = async (): Promise<void> => {
+      await this.#world.onWorker?.({ process, host, node })
+      process.after(0, () => node.serve())
+    }
+    node.join().then(serve, onJoinError).catch(fail)
     return { process, host, node }
   }
 
