@@ -98,3 +98,73 @@ test('a compaction that only drops a segment may use the reserve for its manifes
     await clock.advanceAwaiting(100)
   }
 })
+
+const shared = { zeroAheadBytes: 1 * MiB, reserveBytes: 1 * MiB, reserveDirectory: '/node' }
+
+async function openMany(t: TestContext, disk: SimulatedDisk, count: number, settings: OpenOptions): Promise<Store[]> {
+  const stores: Store[] = []
+  while (stores.length < count)
+    stores.push(await open(`/node/${stores.length}`, { ...sizes, ...settings, disk, clock: new SimulatedClock() }))
+  t.after(() => Promise.all(stores.map((store) => store.close())))
+  return stores
+}
+
+/** Deletes more bytes of keys than a store has preallocated. */
+async function deleteLongKeys(store: Store, key: string): Promise<void> {
+  for (let index = 0; index < 30; index++) await store.batch().delete(key).delete(`${index}`.padEnd(1000)).commit()
+  assert.equal(store.has(key), false)
+}
+
+test('stores that share a reserve take little space while they are nearly empty', async (t) => {
+  const disk = new SimulatedDisk()
+  const freeBytes = disk.freeBytes('/')
+  for (const store of await openMany(t, disk, 10, shared)) await store.put('key', 'value')
+  const eachBytes = (freeBytes - disk.freeBytes('/') - shared.reserveBytes) / 10
+  assert.ok(eachBytes > 0 && eachBytes < 64 * KiB, `${eachBytes} bytes each`)
+})
+
+for (const backend of ['mmap', 'lsm_tree'] as const) {
+  test(`${backend}: every store that shares a reserve can delete, whoever takes what the others free`, async (t) => {
+    const disk = new SimulatedDisk()
+    const stores = await openMany(t, disk, 8, { ...shared, backend })
+    for (const store of stores) await store.put('key', 'value')
+    await fill(stores[0], 'old', 80)
+    takeRest(disk)
+    await stores[0].compact().catch((error) => assert.equal(error.code, 'engine.full'))
+    for (const store of stores) {
+      takeRest(disk)
+      await deleteLongKeys(store, 'key')
+    }
+    for (const store of stores) assert.deepEqual(await fill(store, 'refused', 100), [])
+    disk.capacityBytes += 64 * MiB
+    for (const store of stores) await store.put('key', value)
+    const file = disk.open('/node/reserve', 'read')
+    assert.equal(file.size(), shared.reserveBytes)
+    file.close()
+  })
+}
+
+test('puts leave alone the space that another store has released from a shared reserve', async (t) => {
+  const disk = new SimulatedDisk()
+  const [compacting, other] = await openMany(t, disk, 2, shared)
+  await fill(compacting, 'old', 80)
+  takeRest(disk)
+  await assert.rejects(compacting.compact(), { code: 'engine.full' })
+  assert.ok(disk.freeBytes('/') > 256 * KiB)
+  assert.deepEqual(await fill(other, 'refused', 100), [])
+})
+
+test('the reserves of existing stores pass to a shared one, on a full disk too', async (t) => {
+  const disk = new SimulatedDisk()
+  for (const store of await openMany(t, disk, 3, { reserveBytes: shared.reserveBytes, zeroAheadBytes: 4 * KiB })) {
+    await store.put('key', 'value')
+    await store.close()
+  }
+  takeRest(disk)
+  const stores = await openMany(t, disk, 3, shared)
+  assert.equal(Math.round(disk.freeBytes('/') / shared.reserveBytes), 2)
+  for (const store of stores) {
+    takeRest(disk)
+    await deleteLongKeys(store, 'key')
+  }
+})

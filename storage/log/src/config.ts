@@ -1,6 +1,6 @@
 /** Settings of the log, which every backend has. */
 
-import { bytes, choice, config, duration, flag, KiB, MiB, type Values } from '@orbitkv/base'
+import { bytes, choice, config, duration, flag, KiB, MiB, text, type Values } from '@orbitkv/base'
 import { defaultLimits, valueBytesMaxMax } from '@orbitkv/engine'
 import { segmentBytesMax } from './segments/format.ts'
 
@@ -27,6 +27,10 @@ export const logSettings = config(
       min: 0,
       max: 1024 * MiB,
       why: 'Disk space held back so that deletes work on a full disk',
+    }),
+    reserveDirectory: text({
+      default: '',
+      why: 'Directory, on the same disk, of one reserve for several stores; if empty, each store or cluster node has its own',
     }),
     sliceMs: duration({
       default: 1,

@@ -9,7 +9,7 @@ import { engineErrors } from '@orbitkv/engine'
 import { type Disk, writeZeros } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { type DiskBudget, diskBudget } from './disk-budget.ts'
-import { ReserveFile } from './reserve-file.ts'
+import { ReserveFile, reservePieceBytes } from './reserve-file.ts'
 import type { Segment } from './segments/segment.ts'
 
 interface LogSpaceOptions {
@@ -36,7 +36,8 @@ export class LogSpace {
   constructor(options: LogSpaceOptions, log: StoredSegments) {
     this.#options = options
     this.#log = log
-    this.reserveFile = new ReserveFile(options.disk, options.directory, options.config.reserveBytes)
+    const { reserveBytes, reserveDirectory } = options.config
+    this.reserveFile = new ReserveFile(options.disk, options.directory, reserveBytes, reserveDirectory)
   }
 
   /** Whether the last disk allocation failed or the reserve file has been released. */
@@ -46,12 +47,14 @@ export class LogSpace {
 
   /** Space that compaction can still gain by releasing the reserve file. The rest of that file is kept for deletes. */
   get reservedBytes(): number {
+    if (this.reserveFile.isShared) return this.reserveFile.spareBytes
     const { reserveBytes, zeroAheadBytes } = this.#options.config
     return this.reserveFile.isHeld ? reserveBytes - Math.min(zeroAheadBytes, reserveBytes >> 1) : 0
   }
 
-  /** How much of the active segment to keep allocated for deletes once the reserve file is gone. */
+  /** How much of the active segment to keep allocated for deletes once the store's own reserve file is gone. */
   bytesForDeletes({ end, zeroedEnd }: Segment): number {
+    if (this.reserveFile.isShared) return 0
     return Math.min(this.#options.config.zeroAheadBytes, zeroedEnd - end + this.#freeBytes) >> 1
   }
 
@@ -89,9 +92,7 @@ export class LogSpace {
     const { zeroAheadBytes: step, zeroAhead } = this.#options.config
     const stepEnd = Math.min(Math.ceil(needed / step) * step, segment.capacity)
     return this.allocate(deletesOnly, () => {
-      // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
-      const aheadBytes = this.reserveFile.isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
-      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + aheadBytes))
+      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + this.#aheadBytesMax))
       const bytes = target - segment.zeroedEnd
       if (bytes <= 0) return 0
       if (zeroAhead) writeZeros(segment.file, segment.zeroedEnd, bytes)
@@ -106,14 +107,26 @@ export class LogSpace {
    * Any other operation throws `engine.full`.
    */
   allocate<Result>(deletesOnly: boolean, run: () => Result): Result {
-    try {
-      return run()
-    } catch (error) {
-      if (!hasCode(error, 'disk.full')) throw error
-      const hasFreed = deletesOnly && this.reserveFile.isHeld && this.reserveFile.release()
-      if (!hasFreed) throw engineErrors.full({ path: this.#options.directory }, error)
-      return this.allocate(false, run)
+    this.reserveFile.check()
+    if (!deletesOnly && !this.reserveFile.take()) throw engineErrors.full({ path: this.#options.directory })
+    for (;;) {
+      try {
+        return run()
+      } catch (error) {
+        if (!hasCode(error, 'disk.full')) throw error
+        const hasFreed = deletesOnly && this.reserveFile.release()
+        if (!hasFreed) throw engineErrors.full({ path: this.#options.directory }, error)
+      }
     }
+  }
+
+  /** The most that one step of preallocation adds, unless a batch needs more. */
+  get #aheadBytesMax(): number {
+    const { isHeld, isShared } = this.reserveFile
+    // Stores that share a reserve are many, so each takes space in proportion to its size.
+    if (isShared) return isHeld ? align8(Math.max(reservePieceBytes, this.#log.storedBytes)) : reservePieceBytes
+    // Without the reserve file a whole step may not fit, and compaction needs its half of what is left.
+    return isHeld ? Number.POSITIVE_INFINITY : Math.floor(this.#freeBytes / 16) * 8
   }
 
   /** Infinite if unknown, in which case the allocation itself will report a full disk. */

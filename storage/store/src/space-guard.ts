@@ -67,11 +67,12 @@ export class SpaceGuard {
     this.#options = options
     this.#writers = new Sleeper(options.clock)
     this.#isOn = config.compaction && engine.capabilities.compaction && engine.space !== undefined
-    if (this.#isOn) this.#schedule()
+    this.#schedule()
   }
 
   recordWrite(bytes: number): void {
     this.#bytesUntilCheck -= bytes
+    this.#schedule()
     if (this.#bytesUntilCheck > 0 || !this.#isOn) return
     const { deadBytes } = this.#check()
     if (this.#hasWritten) return
@@ -92,10 +93,12 @@ export class SpaceGuard {
     this.#timer?.cancel()
   }
 
+  /** Another program may fill the disk at any time, but that matters only to a store with something to reclaim. */
   #schedule(): void {
+    if (this.#timer !== undefined || !this.#isOn) return
     this.#timer = this.#options.clock.after(tickMs, () => {
-      this.#check()
-      this.#schedule()
+      this.#timer = undefined
+      if (this.#check().deadBytes > 0) this.#schedule()
     })
   }
 

@@ -109,11 +109,12 @@ function replicaStorage(
   replicasPerNode: number,
 ): NodeOptions['storage'] {
   const options = shareOfMachine(storeOptions(config), replicasPerNode)
+  const reserveDirectory = options.reserveDirectory || clusterPath(config.get('persistence.mmap.data_dir'))
   const warmDirectory = config.get('data_tiering.warm_directory')
   return {
     disk,
     open(shard, path, createIfMissing) {
-      const own = serviceShards.find(({ id }) => id === shard)?.options
+      const own = { reserveDirectory, ...serviceShards.find(({ id }) => id === shard)?.options }
       return open(path, { ...options, ...own, durability: 'always', replica: true, createIfMissing, clock, disk })
     },
     install: (path, chunks) => installSnapshot(disk, path, chunks),
