@@ -3,14 +3,15 @@
  * Assembles the `orbitkv` package in the root's dist/. Design: docs/decisions/packaging.md
  *
  *   dist/exports/             one entry point for each export of apps/orbitkv
- *   dist/node_modules/        the workspace packages and their dependencies, as the lockfile resolves them
+ *   dist/node_modules/        the workspace packages. Third-party packages are dependencies of the root's manifest.
  *
  * The manifests decide what is included: `dependencies` selects packages, and `files` selects their contents.
  * Without dist/node_modules, the entry points resolve to the workspace.
  */
 
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { dirname, join, posix } from 'node:path'
+import { dirname, join, posix, relative } from 'node:path'
+import { isUpToDate, outputFile, prebuildFile, prebuildTargets } from '../../foundation/native/build.mjs'
 import { filesBelow, libc, platform, readJson, root, ToolError, workspacePackages } from '../toolchain.mjs'
 
 const library = 'apps/orbitkv'
@@ -26,12 +27,7 @@ const developmentOnly = [
   /^foundation\/runtime\/dist\/certificates\./,
   /^apps\/node\/dist\/cli\/commands\/plan\/page\./,
 ]
-/** Files of third-party packages that are never loaded. Licenses and notices are kept. */
-const unused = /^(tests?|docs|examples?|benchmarks?)\/|(^|\/)\.|\.(md|map)$|\.min\.[cm]?js$|(?<!\.d)\.ts$/
-/** Dependencies that only another package's command-line tool uses. */
-const toolDependencies = new Set(['yargs'])
 const declaration = /\.d\.[cm]?ts$/
-const legal = /licen[cs]e|notice|copying/i
 
 export function writeEntryPoints() {
   // Its own package scope makes `orbitkv` below mean apps/orbitkv rather than the root package.
@@ -59,44 +55,38 @@ export async function writeBundle() {
   const typed = new Set(bundledFolders([library, level]))
   const targets = new Map(workspace.flatMap(({ name, folder }) => unconditionalExports(name, folder)))
   for (const folder of bundledFolders()) {
-    const owner = workspace.find((one) => `${folder}/`.startsWith(`${one.folder}/`))
-    const destination = owner ? `${bundle}/${owner.name}${folder.slice(owner.folder.length)}` : `dist/${folder}`
-    const files = owner?.folder === folder ? workspaceFiles(folder) : thirdPartyFiles(folder)
-    const modules = owner?.folder === folder ? files.filter((file) => /\/dist\/.*\.js$/.test(file)) : []
+    const destination = `${bundle}/${manifestOf(folder).name}`
+    const files = workspaceFiles(folder)
+    const modules = files.filter((file) => /\/dist\/.*\.js$/.test(file))
     if (modules.length > 0)
       await mergeModules({ folder, modules, exported: exportedFiles(folder), destination, targets })
     for (const file of files.filter((one) => !modules.includes(one))) {
       if (typed.has(folder) || !declaration.test(file)) copy(file, destination + file.slice(folder.length))
     }
   }
-  // The package has no install script. Other platforms compile the addon when they first load it.
-  const addon = 'foundation/native/build/Release/orbitkv_native.node'
-  const name = ['orbitkv_native', libc(), 'node'].filter(Boolean).join('.')
-  if (existsSync(join(root, addon))) copy(addon, `${bundle}/@orbitkv/native/prebuilds/${platform}/${name}`)
+  copyAddons()
 }
 
-/** These packages and their transitive dependencies, relative to the root. */
+/** Copies the addons that `npm run prebuilds` made from the present sources. Without one for this platform, it copies the local build. */
+function copyAddons() {
+  const own = [platform, libc()].filter(Boolean).join('-')
+  for (const name of new Set([...Object.keys(prebuildTargets), own])) {
+    const addon = [prebuildFile(name), ...(name === own ? [outputFile] : [])].find((file) => isUpToDate(file))
+    if (addon !== undefined) copy(relative(root, addon), `${bundle}/@orbitkv/native/prebuilds/${name}.node`)
+  }
+}
+
+/** These workspace packages and those that they depend on, relative to the root. */
 export function bundledFolders(roots = [library, level, commandLine]) {
   const workspace = new Map(workspacePackages().map(({ name, folder }) => [name, folder]))
   const folders = new Set(roots)
   for (const folder of folders) {
-    const { dependencies = {}, peerDependencies = {}, peerDependenciesMeta = {} } = manifestOf(folder)
-    const requiredPeers = Object.keys(peerDependencies).filter((name) => !peerDependenciesMeta[name]?.optional)
-    for (const name of [...Object.keys(dependencies), ...requiredPeers]) {
-      if (name === '@types/node' || toolDependencies.has(name)) continue
-      folders.add(workspace.get(name) ?? resolvePackage(name, folder))
+    for (const name of Object.keys(manifestOf(folder).dependencies ?? {})) {
+      const dependency = workspace.get(name)
+      if (dependency !== undefined) folders.add(dependency)
     }
   }
   return [...folders]
-}
-
-/** @param {string} name @param {string} from */
-function resolvePackage(name, from) {
-  for (let folder = from; ; folder = posix.dirname(folder)) {
-    const candidate = posix.join(folder, 'node_modules', name)
-    if (existsSync(join(root, candidate, 'package.json'))) return candidate
-    if (folder === '.') throw new ToolError(`${from} depends on ${name}, which is not installed; run npm install`)
-  }
 }
 
 /** @param {string} folder */
@@ -124,15 +114,6 @@ function exportedFiles(folder) {
   /** @param {unknown} target @returns {string[]} */
   const paths = (target) => (typeof target === 'string' ? [target] : Object.values(target ?? {}).flatMap(paths))
   return paths(manifestOf(folder).exports).map((path) => posix.join(folder, path))
-}
-
-/** @param {string} folder */
-function thirdPartyFiles(folder) {
-  const files = filesBelow(folder, new Set(['node_modules']))
-  if (files.some((path) => /\.node$|\/binding\.gyp$/.test(path))) {
-    throw new ToolError(`${folder} has native code and cannot be bundled; make it an optional peer dependency`)
-  }
-  return files.filter((path) => legal.test(posix.basename(path)) || !unused.test(path.slice(folder.length + 1)))
 }
 
 /** @param {string} folder */

@@ -7,6 +7,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { bundledFolders } from '../package/assemble.mjs'
+import { readJson } from '../toolchain.mjs'
 import {
   existsInRepository,
   type Manifest,
@@ -86,6 +88,17 @@ test('the lockfile matches the manifests', () => {
 test('every third-party dependency has a documented reason', () => {
   const page = readFileSync(join(root, reasonsPath), 'utf8')
   assert.deepEqual(checkReasons(page, [...tooling, ...packages]), [])
+})
+
+test('the root manifest declares what the packages that it bundles import from others', () => {
+  const manifests = bundledFolders().map((folder) => readJson(join(root, folder, 'package.json')))
+  const { dependencies, peerDependencies, peerDependenciesMeta } = readJson(join(root, 'package.json'))
+  const needed = manifests.flatMap((one) => Object.entries(one.dependencies ?? {})).filter(([, range]) => range !== '*')
+  assert.deepEqual(Object.keys(dependencies), [...new Set(needed.map(([name]) => name))].sort())
+  for (const [name, version] of needed) assert.equal(dependencies[name], `^${version}`, name)
+  const optional = Object.assign({}, ...manifests.flatMap((one) => [one.peerDependencies, one.optionalDependencies]))
+  assert.deepEqual(peerDependencies, optional)
+  for (const name of Object.keys(optional)) assert.deepEqual(peerDependenciesMeta[name], { optional: true }, name)
 })
 
 test('canary: an incomplete package, a stale lockfile and an undocumented dependency are found', () => {

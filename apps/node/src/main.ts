@@ -6,12 +6,14 @@
 import { realClock } from '@orbitkv/runtime'
 import { Interrupts } from './cli/interrupts.ts'
 import { reportError, runOrbit } from './cli/run.ts'
+import { onStopRequest } from './cli/stop-request.ts'
 import { Notes, Output } from './cli/terminal/output.ts'
 
 const parentCheckMs = 250
 
 const interrupts = new Interrupts()
 interrupts.attach(process, () => process.exit(interrupts.exitCode))
+onStopRequest(() => interrupts.abandon())
 // A signal sent only to npx kills just the intermediate shell, so watch for the parent's exit. bin/orbit.js does the
 // same, but may have been replaced by this process.
 if (process.env.npm_lifecycle_event === 'npx') {

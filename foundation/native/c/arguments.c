@@ -23,7 +23,6 @@ static const char *errno_name(int number) {
     case EACCES: return "EACCES";
     case EAGAIN: return "EAGAIN";
     case EBADF: return "EBADF";
-    case EDQUOT: return "EDQUOT";
     case EFAULT: return "EFAULT";
     case EFBIG: return "EFBIG";
     case EINTR: return "EINTR";
@@ -42,7 +41,10 @@ static const char *errno_name(int number) {
     case EPERM: return "EPERM";
     case EROFS: return "EROFS";
     case ESPIPE: return "ESPIPE";
+#ifndef _WIN32
+    case EDQUOT: return "EDQUOT";
     case ESTALE: return "ESTALE";
+#endif
     default: return "EUNKNOWN";
   }
 }

@@ -1,6 +1,6 @@
 /**
- * CRC-32C using the CPU instruction where available (SSE4.2, detected at run time, or ARMv8 CRC, selected at compile
- * time), and slicing-by-8 tables otherwise.
+ * CRC-32C using the CPU instruction where available (SSE4.2 or ARMv8 CRC, detected at run time), and slicing-by-8
+ * tables otherwise.
  *
  * The instruction has a latency of three cycles and a throughput of one per cycle, so long inputs are processed as three
  * interleaved streams. The streams are combined with the "append n zero bytes" operator, a linear map on the checksum. It
@@ -49,26 +49,42 @@ uint32_t crc32c_by_tables(uint32_t crc, const uint8_t *data, size_t length) {
   return ~state;
 }
 
+/* Inline assembly needs neither compiler flags nor a run-time library, which differ between the platforms. */
 #if defined(__x86_64__)
 
-#include <nmmintrin.h>
-#define HARDWARE __attribute__((target("sse4.2")))
-#define STEP64(state, word) _mm_crc32_u64(state, word)
-#define STEP8(state, byte) _mm_crc32_u8((uint32_t)(state), byte)
+#include <cpuid.h>
 #define HARDWARE_NAME "sse4.2"
+static inline uint64_t step64(uint64_t state, uint64_t word) {
+  __asm__("crc32q %1, %0" : "+r"(state) : "r"(word));
+  return state;
+}
+static inline uint32_t step8(uint32_t state, uint8_t byte) {
+  __asm__("crc32b %1, %0" : "+r"(state) : "r"(byte));
+  return state;
+}
 static bool hardware_present(void) {
-  __builtin_cpu_init();
-  return __builtin_cpu_supports("sse4.2");
+  unsigned unused, features;
+  return __get_cpuid(1, &unused, &unused, &features, &unused) && (features & bit_SSE4_2) != 0;
 }
 
-#elif defined(__aarch64__) && defined(__ARM_FEATURE_CRC32)
+#elif defined(__aarch64__) && (defined(__linux__) || defined(__APPLE__))
 
-#include <arm_acle.h>
-#define HARDWARE
-#define STEP64(state, word) __crc32cd((uint32_t)(state), word)
-#define STEP8(state, byte) __crc32cb((uint32_t)(state), byte)
 #define HARDWARE_NAME "armv8"
+static inline uint64_t step64(uint64_t state, uint64_t word) {
+  __asm__(".arch_extension crc\ncrc32cx %w0, %w0, %x1" : "+r"(state) : "r"(word));
+  return state;
+}
+static inline uint32_t step8(uint32_t state, uint8_t byte) {
+  __asm__(".arch_extension crc\ncrc32cb %w0, %w0, %w1" : "+r"(state) : "r"(byte));
+  return state;
+}
+#ifdef __APPLE__
 static bool hardware_present(void) { return true; }
+#else
+#include <sys/auxv.h>
+enum { capability_crc32 = 1 << 7 };
+static bool hardware_present(void) { return (getauxval(AT_HWCAP) & capability_crc32) != 0; }
+#endif
 
 #endif
 
@@ -78,19 +94,18 @@ static inline uint64_t shift(const shift_tables by, uint64_t state) {
   return by[0][state & 255] ^ by[1][state >> 8 & 255] ^ by[2][state >> 16 & 255] ^ by[3][state >> 24 & 255];
 }
 
-HARDWARE static inline uint64_t three_streams(uint64_t state, const uint8_t *data, size_t stream_bytes,
-                                              const shift_tables by) {
+static inline uint64_t three_streams(uint64_t state, const uint8_t *data, size_t stream_bytes, const shift_tables by) {
   uint64_t second = 0;
   uint64_t third = 0;
   for (size_t i = 0; i < stream_bytes; i += 8) {
-    state = STEP64(state, load64(data + i));
-    second = STEP64(second, load64(data + stream_bytes + i));
-    third = STEP64(third, load64(data + 2 * stream_bytes + i));
+    state = step64(state, load64(data + i));
+    second = step64(second, load64(data + stream_bytes + i));
+    third = step64(third, load64(data + 2 * stream_bytes + i));
   }
   return shift(by, shift(by, state) ^ second) ^ third;
 }
 
-HARDWARE static uint32_t crc32c_by_hardware(uint32_t crc, const uint8_t *data, size_t length) {
+static uint32_t crc32c_by_hardware(uint32_t crc, const uint8_t *data, size_t length) {
   uint64_t state = (uint32_t)~crc;
   for (; length >= 3 * LONG_STREAM_BYTES; data += 3 * LONG_STREAM_BYTES, length -= 3 * LONG_STREAM_BYTES) {
     state = three_streams(state, data, LONG_STREAM_BYTES, long_shift);
@@ -98,8 +113,8 @@ HARDWARE static uint32_t crc32c_by_hardware(uint32_t crc, const uint8_t *data, s
   for (; length >= 3 * SHORT_STREAM_BYTES; data += 3 * SHORT_STREAM_BYTES, length -= 3 * SHORT_STREAM_BYTES) {
     state = three_streams(state, data, SHORT_STREAM_BYTES, short_shift);
   }
-  for (; length >= 8; data += 8, length -= 8) state = STEP64(state, load64(data));
-  for (; length > 0; data++, length--) state = STEP8(state, *data);
+  for (; length >= 8; data += 8, length -= 8) state = step64(state, load64(data));
+  for (; length > 0; data++, length--) state = step8((uint32_t)state, *data);
   return ~(uint32_t)state;
 }
 

@@ -5,21 +5,13 @@
  * reused for another file.
  */
 
-#define _GNU_SOURCE
-#define _FILE_OFFSET_BITS 64
+#include "system.h"
 
 #include "arguments.h"
 #include "functions.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <math.h>
 #include <stdlib.h>
-#include <sys/file.h>
-#include <sys/resource.h>
-#include <sys/types.h>
-#include <sys/uio.h>
-#include <unistd.h>
 
 /** The arguments that reading and writing share: (fd, bytes, start, length, offset). */
 struct transfer {
@@ -73,11 +65,13 @@ napi_value read_file(napi_env env, napi_callback_info info) {
 napi_value read_no_wait(napi_env env, napi_callback_info info) {
   struct transfer transfer;
   if (!read_transfer(env, info, "target", &transfer)) return NULL;
-#ifdef RWF_NOWAIT
+#ifdef __linux__
   size_t done = 0;
   while (done < transfer.length) {
     struct iovec part = {transfer.data + done, transfer.length - done};
-    ssize_t count = preadv2(transfer.fd, &part, 1, transfer.offset + (off_t)done, RWF_NOWAIT);
+    // Older versions of musl have no preadv2. The kernel takes the offset as two words, of which 64-bit systems use one.
+    off_t offset = transfer.offset + (off_t)done;
+    ssize_t count = syscall(SYS_preadv2, transfer.fd, &part, 1, (long)offset, (long)(offset >> 32), RWF_NOWAIT);
     if (count < 0) {
       if (errno == EINTR) continue;
       if (errno == EAGAIN || errno == EOPNOTSUPP || errno == ENOSYS) return number_value(env, -1);
@@ -127,9 +121,9 @@ struct file_work {
 };
 
 static void run_drop(napi_env env, void *data) {
-  (void)env;
-  struct file_work *drop = data;
+  (void)env, (void)data;
 #ifdef POSIX_FADV_DONTNEED
+  struct file_work *drop = data;
   drop->error = posix_fadvise(drop->fd, drop->offset, drop->length, POSIX_FADV_DONTNEED);
 #endif
 }
@@ -170,6 +164,19 @@ static napi_value start_work(napi_env env, struct file_work wanted, napi_async_e
   return promise;
 }
 
+#ifdef __APPLE__
+/** F_PREALLOCATE reserves blocks beyond the end of the file, but leaves its size unchanged. */
+static int fallocate(int fd, int mode, off_t offset, off_t length) {
+  (void)mode;
+  off_t size = file_size(fd);
+  if (size < 0 || size >= offset + length) return size < 0 ? -1 : 0;
+  fstore_t blocks = {.fst_flags = F_ALLOCATEALL, .fst_posmode = F_PEOFPOSMODE, .fst_length = offset + length - size};
+  if (fcntl(fd, F_PREALLOCATE, &blocks) == 0) return ftruncate(fd, offset + length);
+  if (errno == ENOTSUP || errno == EINVAL) errno = EOPNOTSUPP;
+  return -1;
+}
+#endif
+
 /** fallocate(fd, offset, length): allocates disk blocks for the range, so that later writes cannot fail with ENOSPC. */
 napi_value allocate_file(napi_env env, napi_callback_info info) {
   napi_value values[3];
@@ -179,7 +186,7 @@ napi_value allocate_file(napi_env env, napi_callback_info info) {
   if (!read_descriptor(env, values[0], &fd)) return NULL;
   if (!read_integer(env, values[1], "offset", SAFE_INTEGER_MAX, &offset)) return NULL;
   if (!read_integer(env, values[2], "length", SAFE_INTEGER_MAX, &length)) return NULL;
-#if defined(__linux__)
+#if defined(__linux__) || defined(__APPLE__) || defined(_WIN32)
   int result;
   do {
     result = fallocate(fd, 0, (off_t)offset, (off_t)length);
@@ -213,7 +220,7 @@ napi_value drop_cached(napi_env env, napi_callback_info info) {
  * descriptor, however the process exits.
  */
 static int set_lock(int fd, bool take) {
-#ifdef F_OFD_SETLK
+#ifdef __linux__
   struct flock lock = {.l_type = take ? F_WRLCK : F_UNLCK, .l_whence = SEEK_SET, .l_start = 0, .l_len = 0};
   return fcntl(fd, F_OFD_SETLK, &lock);
 #else
@@ -269,7 +276,7 @@ napi_value is_locked(napi_env env, napi_callback_info info) {
   int fd;
   if (!read_descriptor(env, values[0], &fd)) return NULL;
   bool locked = false;
-#ifdef F_OFD_GETLK
+#ifdef __linux__
   struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = 0, .l_len = 0};
   if (fcntl(fd, F_OFD_GETLK, &lock) < 0) {
     throw_system(env, "lock", errno);
@@ -305,7 +312,12 @@ napi_value duplicate_descriptor(napi_env env, napi_callback_info info) {
   if (!read_arguments(env, info, 1, values)) return NULL;
   int fd;
   if (!read_descriptor(env, values[0], &fd)) return NULL;
+#ifdef _WIN32
+  int copy = -1;
+  errno = EOPNOTSUPP;
+#else
   int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+#endif
   if (copy < 0) {
     throw_system(env, "dup", errno);
     return NULL;
@@ -316,10 +328,15 @@ napi_value duplicate_descriptor(napi_env env, napi_callback_info info) {
 /** descriptorsMax(): the process's descriptor limit, or infinity if there is none. */
 napi_value descriptors_max(napi_env env, napi_callback_info info) {
   (void)info;
+#ifdef _WIN32
+  // Node's C library allows this many open files. Sockets do not count towards it.
+  return number_value(env, 8192);
+#else
   struct rlimit limit;
   if (getrlimit(RLIMIT_NOFILE, &limit) < 0) {
     throw_system(env, "getrlimit", errno);
     return NULL;
   }
   return number_value(env, limit.rlim_cur == RLIM_INFINITY ? INFINITY : (double)limit.rlim_cur);
+#endif
 }

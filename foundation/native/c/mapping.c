@@ -20,20 +20,13 @@
  * mapped memory costs one collection instead of one per mapping.
  */
 
-#define _GNU_SOURCE
-#define _DARWIN_C_SOURCE
-#define _FILE_OFFSET_BITS 64
+#include "system.h"
 
 #include "arguments.h"
 #include "functions.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
-#include <sys/stat.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
 /** A credit covers at least this many mappings, so that alternating map and unmap also triggers collections rarely. */
 #define MAPPINGS_A_CREDIT 16
@@ -213,7 +206,7 @@ static napi_value map_as(napi_env env, napi_callback_info info, int flags) {
   if (!read_descriptor(env, values[0], &fd)) return NULL;
   if (!read_integer(env, values[1], "offset", SAFE_INTEGER_MAX, &offset)) return NULL;
   if (!read_integer(env, values[2], "length", SAFE_INTEGER_MAX - (double)offset, &length)) return NULL;
-  if (offset % sysconf(_SC_PAGESIZE) != 0) {
+  if ((uint64_t)offset % page_size() != 0) {
     throw_argument(env, "offset", "a multiple of the page size");
     return NULL;
   }
@@ -221,13 +214,13 @@ static napi_value map_as(napi_env env, napi_callback_info info, int flags) {
     throw_argument(env, "length", "from 1 to the size of the address space");
     return NULL;
   }
-  struct stat status;
-  if (fstat(fd, &status) < 0) {
+  off_t size = file_size(fd);
+  if (size < 0) {
     throw_system(env, "map", errno);
     return NULL;
   }
   // Reading a mapped page beyond the end of the file raises SIGBUS.
-  if (offset + length > status.st_size) {
+  if (offset + length > size) {
     throw_system(env, "map of a range that ends after the file", EINVAL);
     return NULL;
   }
@@ -302,13 +295,13 @@ static const struct advice advices[] = {
     {"will-need", MADV_WILLNEED},
 // Never use MADV_DONTNEED here: it discards private writes to a file mapping, and all contents of anonymous memory.
 // MADV_COLD only makes the pages preferred candidates for reclaim.
-#ifdef MADV_COLD
+#ifdef __linux__
     {"cold", MADV_COLD},
 #else
     {"cold", -1},
 #endif
 // Reclaims pages immediately. Private writes are preserved.
-#ifdef MADV_PAGEOUT
+#ifdef __linux__
     {"page-out", MADV_PAGEOUT},
 #else
     {"page-out", -1},
@@ -346,7 +339,7 @@ napi_value advise(napi_env env, napi_callback_info info) {
   if (!read_span(env, values[1], values[2], &bytes, &start, &length)) return NULL;
   const struct advice *advice = read_advice(env, values[3]);
   if (advice == NULL) return NULL;
-  uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
+  uintptr_t page_bytes = page_size();
   uintptr_t from = (uintptr_t)bytes.data + start;
   uintptr_t to = from + length;
   if (find_mapping(env, bytes.data) != NULL) {
@@ -385,7 +378,7 @@ struct taking {
 static void map_cached_pages(uint8_t *from, size_t length) {
 #ifdef MADV_POPULATE_READ
   unsigned char resident[256];
-  size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+  size_t page_bytes = page_size();
   for (size_t at = 0, step; at < length; at += step) {
     step = length - at < sizeof resident * page_bytes ? length - at : sizeof resident * page_bytes;
     if (mincore(from + at, step, resident) != 0) return;
@@ -432,7 +425,7 @@ napi_value take_pages(napi_env env, napi_callback_info info) {
   size_t start, length;
   if (!read_buffer(env, values[0], &bytes)) return NULL;
   if (!read_span(env, values[1], values[2], &bytes, &start, &length)) return NULL;
-  uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
+  uintptr_t page_bytes = page_size();
   uintptr_t from = ((uintptr_t)bytes.data + start + page_bytes - 1) / page_bytes * page_bytes;
   uintptr_t to = ((uintptr_t)bytes.data + start + length) / page_bytes * page_bytes;
   if (from >= to) return NULL;
@@ -467,7 +460,7 @@ napi_value resident_bytes(napi_env env, napi_callback_info info) {
   if (!read_span(env, values[1], values[2], &bytes, &start, &length)) return NULL;
   struct mapping *mapping = read_mapping(env, values[0]);
   if (mapping == NULL) return NULL;
-  size_t page_bytes = (size_t)sysconf(_SC_PAGESIZE);
+  size_t page_bytes = page_size();
   if (start % page_bytes != 0) {
     throw_argument(env, "start", "a multiple of the page size");
     return NULL;
@@ -497,7 +490,7 @@ enum { policy_preferred = 1, policy_moves = 2, policy_of_address = 3, numa_nodes
 
 /** The range [from, to) of whole pages inside a span. Returns false if it is empty. */
 static bool whole_pages(const struct bytes *bytes, uintptr_t *from, uintptr_t *to) {
-  uintptr_t page_bytes = (uintptr_t)sysconf(_SC_PAGESIZE);
+  uintptr_t page_bytes = page_size();
   *from = ((uintptr_t)bytes->data + page_bytes - 1) / page_bytes * page_bytes;
   *to = ((uintptr_t)bytes->data + bytes->length) / page_bytes * page_bytes;
   return *from < *to;

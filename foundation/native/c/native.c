@@ -20,6 +20,7 @@ static napi_value has_tls(napi_env env, napi_callback_info info) {
 }
 
 NAPI_MODULE_INIT() {
+  if (!bind_imports()) return NULL;
   crc32c_prepare();
   struct sync_pool *syncs = prepare_syncs(env);
   if (syncs == NULL || !prepare_mappings(env)) {

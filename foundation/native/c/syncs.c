@@ -6,18 +6,14 @@
  * keeps the descriptor open until the promise has settled.
  */
 
-#define _GNU_SOURCE
-#define _DARWIN_C_SOURCE
+#include "system.h"
 
 #include "arguments.h"
 #include "functions.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #define THREADS_MAX 32
 #define STACK_BYTES (256 * 1024)
@@ -95,12 +91,16 @@ static void start_thread(struct sync_pool *pool) {
   pthread_attr_t attributes;
   if (pthread_attr_init(&attributes) != 0) return;
   pthread_attr_setstacksize(&attributes, STACK_BYTES);
+#ifndef _WIN32
   // Block all signals in the new thread, so that Node's threads receive them.
   sigset_t all, previous;
   sigfillset(&all);
   pthread_sigmask(SIG_SETMASK, &all, &previous);
+#endif
   if (pthread_create(&pool->threads[pool->thread_count], &attributes, run_thread, pool) == 0) pool->thread_count++;
+#ifndef _WIN32
   pthread_sigmask(SIG_SETMASK, &previous, NULL);
+#endif
   pthread_attr_destroy(&attributes);
 }
 

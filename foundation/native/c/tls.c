@@ -15,7 +15,9 @@
 #include "arguments.h"
 #include "functions.h"
 
+#ifndef _WIN32
 #include <dlfcn.h>
+#endif
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -169,11 +171,17 @@ static long control(BIO *bio, int command, long number, void *pointer) {
   return command == BIO_FLUSH;
 }
 
+#ifdef _WIN32
+/* Windows has no TLS functions: nothing is found. */
+#define dlsym(library, name) NULL
+#define home_of(function) (function)
+#else
 /** The base address of the executable or library that defines a function; NULL if unknown. */
 static const void *home_of(const void *function) {
   Dl_info found;
   return dladdr(function, &found) == 0 ? NULL : found.dli_fbase;
 }
+#endif
 
 static void find_openssl(void) {
 #define FIND(result, name, parameters)                        \

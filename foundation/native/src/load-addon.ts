@@ -1,10 +1,9 @@
 /**
- * Loads the addon. The published package has no install script, so if no binary matches this platform, the addon is
- * compiled on first use.
+ * Loads the addon: one built on this machine, or else the prebuilt one for this platform. The published package has no
+ * install script, so if neither loads, the addon is compiled on first use.
  */
 
 import { existsSync, readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -12,22 +11,38 @@ const compileMsMax = 180_000
 
 /** Loads the addon, compiling it if necessary. On failure, throws an error that says what is missing. */
 export function loadAddon(): unknown {
-  const require = createRequire(import.meta.url)
   const directory = fileURLToPath(new URL('..', import.meta.url))
-  const findAndLoad = require('node-gyp-build') as (directory: string) => unknown
-  try {
-    return findAndLoad(directory)
-  } catch (error) {
-    if (!isOwnDirectory(directory)) throw error
+  const built = join(directory, 'build', 'Release', 'orbitkv_native.node')
+  const platform = platformName()
+  let problem: unknown = new Error(`${directory} has no addon for ${platform}`)
+  for (const file of [built, join(directory, 'prebuilds', `${platform}.node`)]) {
+    try {
+      if (existsSync(file)) return open(file)
+    } catch (error) {
+      problem = error
+    }
   }
-  const { spawnSync } = require('node:child_process') as typeof import('node:child_process')
-  const { status, stderr, error } = spawnSync(process.execPath, [join(directory, 'build.mjs')], {
+  if (!isOwnDirectory(directory)) throw problem
+  const { spawnSync } = process.getBuiltinModule('node:child_process')
+  const { status, stderr, error } = spawnSync(process.execPath, [join(directory, 'build.mjs'), '--force'], {
     encoding: 'utf8',
     env: { ...process.env, NODE_OPTIONS: '', ELECTRON_RUN_AS_NODE: '1' },
     timeout: compileMsMax,
   })
   if (status !== 0) throw error ?? new Error(stderr)
-  return findAndLoad(directory)
+  return open(built)
+}
+
+function open(file: string): unknown {
+  return process.getBuiltinModule('node:module').createRequire(file)(file)
+}
+
+/** The name of this platform's file in prebuilds/. */
+function platformName(): string {
+  const name = `${process.platform}-${process.arch}`
+  if (process.platform !== 'linux') return name
+  const maps = '/proc/self/maps'
+  return `${name}-${existsSync(maps) && readFileSync(maps, 'latin1').includes('/ld-musl-') ? 'musl' : 'glibc'}`
 }
 
 /**

@@ -31,8 +31,13 @@ export function bootClock({ monotonicMs, wallMs, uptimeMs }: TimeSources): () =>
   }
 }
 
-export const sinceBoot: () => number = bootClock({
-  monotonicMs: () => performance.now(),
-  wallMs: () => Date.now(),
-  uptimeMs: () => 1000 * uptime(),
-})
+const monotonicMs = (): number => performance.now()
+const uptimeMs = (): number => 1000 * uptime()
+
+/**
+ * On macOS (`mach_continuous_time`) and Windows (the performance counter), Node's monotonic clock already counts sleep. The
+ * uptime must not correct it there: on macOS it has steps of a second and follows the wall clock.
+ */
+export const sinceBoot: () => number = ['darwin', 'win32'].includes(process.platform)
+  ? monotonicMs
+  : bootClock({ monotonicMs, wallMs: () => Date.now(), uptimeMs })

@@ -38,8 +38,11 @@ export interface Disk {
   rename(from: string, to: string): void
   /** Like `rename`, but off the event loop. Use it to replace a large file, whose blocks are slow to free. */
   replace(from: string, to: string): Promise<void>
-  /** Makes a symbolic link at `path`. Absent on a disk without links. */
-  link?(target: string, path: string): void
+  /**
+   * Makes a symbolic link at `path`. Absent on a disk without links. On Windows only a `Disk` follows the link, and only
+   * under its target's file name, unless `reader` is `library`.
+   */
+  link?(target: string, path: string, reader?: 'disk' | 'library'): void
   /** The target of a symbolic link; undefined for anything else. */
   readLink?(path: string): string | undefined
   /** Makes the creations, renames and removals in a directory durable. */

@@ -301,8 +301,7 @@ describe('choice of the real disk', () => {
       env: { ...inherited, ...env },
     })
   }
-  // Points node-gyp-build at another directory, which has no addon.
-  const noAddon = { '@ORBITKV/NATIVE_PREBUILD': join(tmpdir(), 'orbit-no-such-folder') }
+  const noAddon = { NODE_OPTIONS: '--no-addons', CC: 'no-such-compiler' }
 
   test('native if the addon loads, without a warning', { skip: !hasNative }, () => {
     const { stdout, stderr } = run({})

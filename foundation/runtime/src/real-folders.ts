@@ -1,8 +1,7 @@
 /**
  * The directory operations shared by both real disks, over node:fs. Subclasses implement files and locking.
  *
- * Directory entries are made durable by fsync on the directory. Windows neither has nor needs that, because NTFS journals
- * them.
+ * Directory entries are made durable by fsync on the directory. On Windows, names go through windows-files.ts.
  */
 
 import fs from 'node:fs'
@@ -12,6 +11,10 @@ import type { Disk, DiskFile, DiskLock, OpenMode } from './disk.ts'
 import { diskFailure, isErrno } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { openBriefly, openFilesLeft, reserveDescriptor } from './open-files.ts'
+import * as windows from './windows-files.ts'
+
+const isWindows = process.platform === 'win32'
+const locate = isWindows ? windows.locate : (path: string): string => path
 
 /** Only the owner may read data files. */
 const fileMode = 0o600
@@ -35,15 +38,15 @@ export abstract class RealFolders implements Disk {
   }
 
   exists(path: string): boolean {
-    return attempt('look-up', path, () => fs.statSync(path, { throwIfNoEntry: false }) !== undefined)
+    return attempt('look-up', path, () => fs.statSync(locate(path), { throwIfNoEntry: false }) !== undefined)
   }
 
   modifiedAt(path: string): number {
-    return attempt('look-up', path, () => fs.statSync(path).mtimeMs)
+    return attempt('look-up', path, () => fs.statSync(locate(path)).mtimeMs)
   }
 
   list(directory: string): string[] {
-    return attempt('listing', directory, () => fs.readdirSync(directory).sort())
+    return attempt('listing', directory, () => (isWindows ? windows.list(directory) : fs.readdirSync(directory)).sort())
   }
 
   // Does not use mkdir's `recursive` option, which reports ENOENT instead of EROFS on a read-only file system.
@@ -64,10 +67,11 @@ export abstract class RealFolders implements Disk {
   }
 
   remove(path: string): void {
-    attempt('removal', path, () => fs.unlinkSync(path))
+    attempt('removal', path, () => (isWindows ? windows.remove(path) : fs.unlinkSync(path)))
   }
 
   async discard(path: string): Promise<void> {
+    if (isWindows) return this.remove(path)
     try {
       await fs.promises.unlink(path)
     } catch (error) {
@@ -76,10 +80,11 @@ export abstract class RealFolders implements Disk {
   }
 
   rename(from: string, to: string): void {
-    attempt('renaming', from, () => fs.renameSync(from, to))
+    attempt('renaming', from, () => (isWindows ? windows.rename(from, to) : fs.renameSync(from, to)))
   }
 
   async replace(from: string, to: string): Promise<void> {
+    if (isWindows) return this.rename(from, to)
     try {
       await fs.promises.rename(from, to)
     } catch (error) {
@@ -87,20 +92,21 @@ export abstract class RealFolders implements Disk {
     }
   }
 
-  link(target: string, path: string): void {
-    attempt('linking', path, () => fs.symlinkSync(target, path))
+  link(target: string, path: string, reader: 'disk' | 'library' = 'disk'): void {
+    const make = !isWindows ? fs.symlinkSync : reader === 'disk' ? windows.link : fs.linkSync
+    attempt('linking', path, () => make(target, path))
   }
 
   readLink(path: string): string | undefined {
+    if (isWindows) return attempt('look-up', path, () => windows.readLink(path))
     return attempt('look-up', path, () =>
       fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() ? fs.readlinkSync(path) : undefined,
     )
   }
 
   async syncDirectory(path: string): Promise<void> {
-    const directoryFlag = fs.constants.O_DIRECTORY as number | undefined
-    if (directoryFlag === undefined) return
-    const fd = attempt('opening', path, () => openBriefly(path, fs.constants.O_RDONLY | directoryFlag))
+    if (isWindows) return await syncWindowsDirectory(path)
+    const fd = attempt('opening', path, () => openBriefly(path, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY))
     try {
       await fsync(fd)
     } catch (error) {
@@ -123,11 +129,22 @@ export abstract class RealFolders implements Disk {
   }
 }
 
+/** Windows flushes only a directory that is open for writing. NTFS allows that; file systems that refuse have no journal to flush. */
+async function syncWindowsDirectory(path: string): Promise<void> {
+  try {
+    const directory = await fs.promises.open(path, 'r+')
+    await directory.sync().finally(() => directory.close())
+  } catch (error) {
+    const isRefused = ['EPERM', 'EISDIR', 'EINVAL', 'ENOTSUP'].some((code) => isErrno(error, code))
+    if (!isRefused) throw diskFailure(error, 'sync', path)
+  }
+}
+
 /** Opens a regular file. A directory is rejected here, since reading it would only fail later. */
 export function openDescriptor(path: string, mode: OpenMode): number {
   return attempt('opening', path, () => {
-    const fd = fs.openSync(path, openFlags[mode], fileMode)
-    if (mode === 'read' && fs.fstatSync(fd).isDirectory()) {
+    const fd = fs.openSync(locate(path), openFlags[mode], fileMode)
+    if ((mode === 'read' || isWindows) && fs.fstatSync(fd).isDirectory()) {
       fs.closeSync(fd)
       throw diskErrors.failed({ operation: 'opening', path, reason: 'it is a folder' })
     }

@@ -64,7 +64,7 @@ async function openRebuilt(
   for (const name of disk.list(directory)) {
     const [, number, kind] = /^(\d+)\.(sst|blob)$/.exec(name) ?? []
     if (kind !== 'sst' && kind !== 'blob') continue
-    disk.link?.(resolve(directory, name), `${scratch}/${name}`)
+    disk.link?.(resolve(directory, name), `${scratch}/${name}`, 'library')
     files.set(name, { kind, number: Number(number), bytes: sizeOf(disk, `${directory}/${name}`) })
   }
   const manifest = `${scratch}/${disk.list(scratch).findLast((name) => name.startsWith('MANIFEST-'))}`

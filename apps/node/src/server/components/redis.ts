@@ -14,6 +14,7 @@ import {
   type Topology,
 } from '@orbitkv/redis'
 import { supportsSharedPorts } from '@orbitkv/runtime'
+import { requestStop } from '../../cli/stop-request.ts'
 import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
@@ -129,8 +130,7 @@ function redisOptions(worker: WorkerContext): HostedRedisOptions {
       ...(config.get('actors.module') !== '' ? ['actors'] : []),
       ...(config.get('orders.file') !== '' ? ['orders'] : []),
     ],
-    // Shut down with a signal, because that also works from a worker thread.
-    shutdown: () => void process.kill(process.pid, 'SIGTERM'),
+    shutdown: requestStop,
   }
 }
 

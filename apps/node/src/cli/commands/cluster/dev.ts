@@ -148,6 +148,7 @@ class Child {
       env: { ...env, ...Object.fromEntries(variables) },
       silent: true,
       detached: true,
+      windowsHide: true,
     })
     this.#process = child
     this.#exited = once(child, 'close')
@@ -167,7 +168,9 @@ class Child {
 
   async stop(): Promise<void> {
     this.#isStopping = true
-    this.#process?.kill('SIGTERM')
+    // On Windows a signal would end the child at once. A message from its parent counts as one (interrupts.ts).
+    if (process.platform === 'win32') this.#process?.send({ signal: 'SIGTERM' }, () => {})
+    else this.#process?.kill('SIGTERM')
     await this.#exited
   }
 

@@ -1,0 +1,22 @@
+/** Asks this process to stop gracefully, from any of its threads. Windows cannot send SIGTERM: `process.kill` ends a process at once. */
+
+const channelName = 'orbitkv: stop'
+
+export function requestStop(): void {
+  if (process.platform !== 'win32') {
+    process.kill(process.pid, 'SIGTERM')
+    return
+  }
+  const channel = new BroadcastChannel(channelName)
+  channel.postMessage(undefined)
+  channel.close()
+}
+
+/** On Windows, calls `stop` for a request, for Ctrl-Break and when the console is closed. Elsewhere a request is SIGTERM. */
+export function onStopRequest(stop: () => void): void {
+  if (process.platform !== 'win32') return
+  const channel = new BroadcastChannel(channelName)
+  channel.onmessage = stop
+  channel.unref()
+  for (const signal of ['SIGBREAK', 'SIGHUP']) process.on(signal, stop)
+}
