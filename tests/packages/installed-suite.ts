@@ -104,7 +104,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
 
   const hasAddon = existsSync(join(root, 'foundation/native/build'))
   test('the addon loads', { skip: !hasAddon && 'needs a C compiler' }, async () => {
-    const loaded = `process.report.getReport().sharedObjects.some((path) => path.includes('orbitkv_native'))`
+    const loaded = `process.report.getReport().sharedObjects.some((path) => path.includes('@orbitkv/native/prebuilds/'))`
     assert.equal(await evaluate(`import 'orbitkv'; console.log(${loaded})`), 'true\n')
   })
 
