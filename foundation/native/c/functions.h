@@ -43,6 +43,13 @@ napi_value sync_data(napi_env env, napi_callback_info info);
 /** Finds the functions of Node in the host program. Nothing else may be called if it returns false. */
 bool bind_imports(void);
 
+/* reads.c */
+/** Creates this event loop's thread pool for `read_async`, which receives it as callback data. NULL if there is none. */
+struct read_pool *prepare_reads(napi_env env);
+napi_value read_async(napi_env env, napi_callback_info info);
+napi_value thread_disk_reads(napi_env env, napi_callback_info info);
+napi_value is_resident(napi_env env, napi_callback_info info);
+
 /* checksum.c */
 napi_value checksum(napi_env env, napi_callback_info info);
 napi_value checksum_by_tables(napi_env env, napi_callback_info info);

@@ -57,6 +57,15 @@ export interface NativeBinding {
   read(fd: number, target: Uint8Array, start: number, length: number, offset: number): number
   /** Like `read`, but returns -1 if it would block on the disk or the system cannot tell (preadv2, RWF_NOWAIT). */
   readNoWait(fd: number, target: Uint8Array, start: number, length: number, offset: number): number
+  /**
+   * Like `read`, on a thread outside libuv's pool. The descriptor must stay open until the promise settles. Returns
+   * undefined if there is no such thread (it needs Linux).
+   */
+  readAsync(fd: number, target: Uint8Array, start: number, length: number, offset: number): Promise<number> | undefined
+  /** Stores the calling thread's major page faults, and the 512-byte blocks that it has read from disk. It needs Linux. */
+  threadDiskReads(counts: Float64Array): void
+  /** Whether all pages of a span are in memory (mincore). Returns undefined if unsupported (it needs Linux). */
+  isResident(bytes: Uint8Array, start: number, length: number): boolean | undefined
   /** Repeats pwrite until everything is written. A partial write is not undone on error. */
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
@@ -166,6 +175,9 @@ const functionNames = [
   'nodeOf',
   'read',
   'readNoWait',
+  'readAsync',
+  'threadDiskReads',
+  'isResident',
   'write',
   'fdatasync',
   'fallocate',

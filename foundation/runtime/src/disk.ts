@@ -123,6 +123,8 @@ export interface Mapping {
    * MiB.
    */
   residentBytes(start?: number, length?: number): number
+  /** Whether a part of the mapping can be read without waiting for the disk. Absent if the mapping is a copy in memory. */
+  isResident?(start: number, length: number): boolean
   /** An access hint for the whole mapping or a part of it. The data is unchanged. */
   advise(advice: MapAdvice, start?: number, length?: number): void
   release(): void

@@ -3,7 +3,7 @@
 import fs from 'node:fs'
 import { dirname } from 'node:path'
 import type { NativeBinding } from '@orbitkv/native'
-import type { DiskFile, DiskLock, MapAdvice, Mapping, OpenMode } from './disk.ts'
+import { type DiskFile, type DiskLock, type MapAdvice, type Mapping, mapAlignmentBytes, type OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { hasHolder, lockedDirectory, refuseIfHeld } from './lock-entries.ts'
@@ -101,6 +101,19 @@ class NativeFile extends RealFile {
     return this.#native.read(fd, target, start, length, offset)
   }
 
+  protected override readAsyncFrom(
+    fd: number,
+    target: Uint8Array,
+    start: number,
+    length: number,
+    offset: number,
+  ): Promise<number> {
+    return (
+      this.#native.readAsync(fd, target, start, length, offset) ??
+      super.readAsyncFrom(fd, target, start, length, offset)
+    )
+  }
+
   protected override readResidentFrom(
     fd: number,
     target: Uint8Array,
@@ -160,6 +173,14 @@ class NativeMapping implements Mapping {
     } catch (error) {
       throw diskFailure(error, 'look-up', this.#path)
     }
+  }
+
+  isResident(start: number, length: number): boolean {
+    this.#check()
+    const isResident = this.#native.isResident(this.bytes, start, length)
+    if (isResident !== undefined) return isResident
+    const lead = start % mapAlignmentBytes
+    return this.residentBytes(start - lead, lead + length) - this.residentBytes(start - lead, lead) === length
   }
 
   advise(advice: MapAdvice, start = 0, length: number = this.bytes.length - start): void {

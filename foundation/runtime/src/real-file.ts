@@ -85,16 +85,25 @@ export abstract class RealFile implements DiskFile {
   async readAsync(target: Uint8Array, start: number, length: number, offset: number): Promise<number> {
     const fd = this.#descriptor()
     checkSpan(target, start, length, offset)
-    return await this.#whilePending('read', async () => {
-      let done = 0
-      // Stops at `length`, or at the end of the file, where a read returns 0.
-      while (done < length) {
-        const count = await readSome(fd, target, start + done, length - done, offset + done)
-        if (count === 0) break
-        done += count
-      }
-      return done
-    })
+    return await this.#whilePending('read', () => this.readAsyncFrom(fd, target, start, length, offset))
+  }
+
+  /** Reads on libuv's threads. */
+  protected async readAsyncFrom(
+    fd: number,
+    target: Uint8Array,
+    start: number,
+    length: number,
+    offset: number,
+  ): Promise<number> {
+    let done = 0
+    // Stops at `length`, or at the end of the file, where a read returns 0.
+    while (done < length) {
+      const count = await readSome(fd, target, start + done, length - done, offset + done)
+      if (count === 0) break
+      done += count
+    }
+    return done
   }
 
   allocate(offset: number, length: number): void {
