@@ -14,14 +14,19 @@ export function memoryBytes(): number {
 }
 
 /** The limit of a container can change, but reading it takes several system calls, and caches ask for it often. */
-const comfortRefreshMs = 1000
-let comfort = { bytes: 0, readMs: Number.NEGATIVE_INFINITY }
+const refreshMs = 1000
+let recent = { bytes: 0, readMs: Number.NEGATIVE_INFINITY }
+
+/** `memoryBytes`, at most a second old. */
+export function recentMemoryBytes(): number {
+  const nowMs = performance.now()
+  if (nowMs >= recent.readMs + refreshMs) recent = { bytes: memoryBytes(), readMs: nowMs }
+  return recent.bytes
+}
 
 /** The default memory limit for caching data that could be read again from disk: an eighth of the available memory. */
 export function comfortBytes(): number {
-  const nowMs = performance.now()
-  if (nowMs >= comfort.readMs + comfortRefreshMs) comfort = { bytes: Math.floor(memoryBytes() / 8), readMs: nowMs }
-  return comfort.bytes
+  return Math.floor(recentMemoryBytes() / 8)
 }
 
 /** The process's resident anonymous memory, which excludes file pages. */

@@ -6,6 +6,7 @@
  */
 
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
+import { recentMemoryBytes } from './memory-info.ts'
 
 const storesFraction = 1 / 2
 const counterKey = 'orbitkv.openStores'
@@ -17,6 +18,11 @@ setEnvironmentData(counterKey, openStores)
 /** The share of each of this many stores in a budget. */
 export function shareOfBudget(budgetBytes: number, stores: number): number {
   return Math.floor((budgetBytes * storesFraction) / stores)
+}
+
+/** The memory of the machine or container, divided among the stores that have a share. */
+export function memoryBytesPerStore(): number {
+  return recentMemoryBytes() / Math.max(1, Atomics.load(openStores, 0))
 }
 
 export class MemoryShare {

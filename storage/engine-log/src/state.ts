@@ -15,13 +15,16 @@ import {
   handOut,
   handOutAll,
   type Keyspace,
+  Loads,
   latest,
+  MissGate,
   noTiering,
   published,
   type Range,
   type RecordView,
+  readAsync,
+  scanAsync,
   type Tiering,
-  withFetchedValue,
 } from '@orbitkv/engine'
 import {
   type BatchDirectory,
@@ -34,25 +37,20 @@ import {
   walkBatches,
 } from '@orbitkv/log'
 import { type Clock, type Disk, noteProgress } from '@orbitkv/runtime'
-import { isCold, rangeCold, readCold } from './cold-reads.ts'
 import type { LogConfig } from './config.ts'
 import { RangeCount } from './ordered/range-count.ts'
 import { RangeCursor } from './ordered/range-cursor.ts'
+import { RecordGuard } from './record-guard.ts'
 import { LostKeys } from './recovery/lost-keys.ts'
 import { checkIndexes } from './versions/check-indexes.ts'
-import type { VersionIndex } from './versions/version-index.ts'
+import type { KeyspaceIndex, VersionIndex } from './versions/version-index.ts'
 import type { VersionReader } from './versions/version-reader.ts'
+import { deadBit } from './versions/versions.ts'
 
 /** Versions dropped per call of `retain`, about a quarter of a millisecond of work. */
 const retiredPerCall = 1024
 /** Prefetching fewer keys than this gains nothing. */
 export const prefetchKeysMin = 8
-/**
- * `warm` loads a key's page from disk before it is read, but asking whether the page is in memory costs a system call.
- * After `probedInFull` calls in a row that found it there, `warm` asks only once per `probeInterval` calls.
- */
-const probedInFull = 4096
-const probeInterval = 61
 
 export interface LogStateOptions {
   readonly disk: Disk
@@ -81,8 +79,8 @@ export abstract class LogState {
   readonly #rangeCount: RangeCount
   #hasGaps = false
   #lostKeys: LostKeys | undefined
-  /** Calls of `warm` since it last found a page that was not in memory. */
-  #warmStreak = 0
+  readonly #gate: MissGate
+  readonly #guard: RecordGuard
   readonly #record = new LogRecord()
 
   constructor(options: LogStateOptions) {
@@ -91,6 +89,9 @@ export abstract class LogState {
     this.index = options.index
     this.#reader = options.index.reader
     this.#rangeCount = new RangeCount(this.index, (at) => (this.#isLatest(at) ? undefined : this.#unseenBatches(at)))
+    const budgetBytes = options.config.residentBytesMax || Number.POSITIVE_INFINITY
+    this.#gate = new MissGate(options.disk, (cacheBytes) => this.#log.storedBytes > Math.min(cacheBytes, budgetBytes))
+    this.#guard = new RecordGuard(this.#log, this.index.records)
     if (options.config.checksums === 'always') this.#reader.checkEveryRead()
   }
 
@@ -100,43 +101,60 @@ export abstract class LogState {
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
     this.assertOpen()
     if (at >= 0) this.assertKept(at)
-    return handOut(this.#reader.get(keyspace, key, start, end, at), this.tiering)
+    const record = this.#isGuarded
+      ? this.#getGuarded(keyspace, key, start, end, at)
+      : this.#reader.get(keyspace, key, start, end, at)
+    return handOut(record, this.tiering)
+  }
+
+  /** Apart from `get`, because a closure would make every call of it allocate. */
+  #getGuarded(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At): LogRecord | undefined {
+    return this.#guard.run('records', () => this.#reader.get(keyspace, key, start, end, at))
   }
 
   get mayMiss(): boolean {
-    return false
+    return this.#gate.isOpen
   }
 
-  readForWrite({ keyspace, key, keyStart, keyEnd }: Change): void {
-    this.get(keyspace, key, keyStart, keyEnd, latest)
+  /** Whether a read must miss instead of faulting. */
+  get #isGuarded(): boolean {
+    return Loads.mayMiss && this.#gate.isOpen
+  }
+
+  #guarded<Result>(read: () => Result): Result {
+    return this.#isGuarded ? this.#guard.run('records', read) : read()
+  }
+
+  readForWrite({ kind, keyspace, key, keyStart, keyEnd, value, valueStart, valueEnd }: Change): void {
+    this.assertOpen()
+    const space = this.index.existing(keyspace)
+    if (space === undefined || !Loads.mayMiss) return
+    if (kind === 'delete-range') {
+      const end = valueEnd === valueStart ? {} : { lt: value.subarray(valueStart, valueEnd) }
+      const cursor = new RangeCursor(this.index, space, { gte: key.subarray(keyStart, keyEnd), ...end, at: latest })
+      for (const _ of this.#guard.steps(cursor));
+      return
+    }
+    this.#guard.run('keys', () => {
+      const { point } = this.index.parts
+      const isLive = point.find(keyspace, key, keyStart, keyEnd) && point.segment < deadBit
+      // Only creating or deleting a key changes the ordered index.
+      if (isLive !== (kind === 'put')) space.index.find(key, keyStart, keyEnd)
+    })
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
     this.assertOpen()
-    return this.#reader.deletedAt(keyspace, key)
+    return this.#guarded(() => this.#reader.deletedAt(keyspace, key))
   }
 
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void {
-    this.index.prefetch.keys(keyspace, bytes, spans, count)
+    // Prefetching touches records, which may be on disk.
+    if (!this.#gate.isOpen) this.index.prefetch.keys(keyspace, bytes, spans, count)
   }
 
-  async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
-    this.assertOpen()
-    if (at >= 0) this.assertKept(at)
-    return withFetchedValue(handOut(await readCold(this.#log, this.index, keyspace, key, at), this.tiering))
-  }
-
-  warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
-    const streak = this.#warmStreak++
-    if (streak >= probedInFull && streak % probeInterval !== 0) return undefined
-    if (!isCold(this.#log, this.index, keyspace, key, start, end)) return undefined
-    this.#warmStreak = 0
-    // The read that follows reports any error.
-    const ignore = (): void => {}
-    return readCold(this.#log, this.index, keyspace, Uint8Array.from(key.subarray(start, end)), latest).then(
-      ignore,
-      ignore,
-    )
+  getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
+    return readAsync(this, keyspace, key, at)
   }
 
   range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
@@ -152,23 +170,22 @@ export abstract class LogState {
     this.#assertReadable(keyspace, range)
     const space = this.index.existing(keyspace)
     if (space === undefined) return []
-    return new RangeCursor(this.index, space, range.offset ? this.#rangeCount.skipOffset(space, range) : range)
+    const cursor = new RangeCursor(this.index, space, range.offset ? this.#skipOffset(space, range) : range)
+    return this.#isGuarded ? this.#guard.steps(cursor) : cursor
+  }
+
+  #skipOffset(space: KeyspaceIndex, range: Range): Range {
+    return this.#guarded(() => this.#rangeCount.skipOffset(space, range))
   }
 
   rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
-    const engine = { range: this.#storedRange.bind(this) }
-    const records = rangeCold({ ...this.#options, index: this.index, engine }, () => this.assertOpen(), keyspace, range)
-    return this.#mayMeetColdValues ? this.#fetchValues(records) : records
-  }
-
-  async *#fetchValues(records: AsyncIterable<LogRecord>): AsyncIterable<RecordView> {
-    for await (const record of records) yield (await withFetchedValue(handOut(record, this.tiering))) as RecordView
+    return scanAsync(this, this.#options.clock, keyspace, range)
   }
 
   count(keyspace: Keyspace, range: Range): number {
     this.#assertReadable(keyspace, range)
     const space = this.index.existing(keyspace)
-    return space === undefined ? 0 : this.#rangeCount.count(space, range)
+    return space === undefined ? 0 : this.#guarded(() => this.#rangeCount.count(space, range))
   }
 
   #assertReadable(keyspace: Keyspace, range: Range): void {
@@ -195,9 +212,11 @@ export abstract class LogState {
     this.#assertReadable(keyspace, { at: latest })
     const space = this.index.existing(keyspace)
     if (space === undefined || !space.index.sample(fraction)) return undefined
-    this.#reader.newest(space, space.index.placeLeaf, space.index.placeSlot)
-    const { newestSegment, newestOffset8 } = this.#reader
-    return handOut(this.#reader.resolve(newestSegment, newestOffset8, latest, this.#record), this.tiering)
+    const record = this.#guarded(() => {
+      this.#reader.newest(space, space.index.placeLeaf, space.index.placeSlot)
+      return this.#reader.resolve(this.#reader.newestSegment, this.#reader.newestOffset8, latest, this.#record)
+    })
+    return handOut(record, this.tiering)
   }
 
   keyspaces(): Keyspace[] {

@@ -59,7 +59,7 @@ function readPage(found: Iterable<RecordView>, limit: number): { records: Record
       if (bytes >= pageBytesMax) return { records, isLast: false }
     }
   } catch (error) {
-    if (records.length === 0 || Loads.gathers(error)) throw error
+    if (records.length === 0 || Loads.isMiss(error)) throw error
     return { records, isLast: false }
   }
   return { records, isLast: records.length < limit }

@@ -37,7 +37,7 @@ const heldBytesMax = 1 * GiB
 export const loadCounts: {
   /** Reads that found their data on disk and started a load. */
   misses: number
-  /** Reads that found their data on disk and blocked the thread to read it. */
+  /** Reads that found their data on disk and blocked the thread, except page faults. See `blockedReads`. */
   blocked: number
   /** Receives the duration of each wait of a request for its loads. */
   observeWait: ((ms: number) => void) | undefined
@@ -51,6 +51,8 @@ let waitingBytes = 0
 
 /** The loads of one request. Until it has waited, an instance may be reused for the next request. */
 export class Loads {
+  /** How many attempts this thread has begun. */
+  static attempts = 0
   /** How many times the request has waited. */
   retries = 0
   /** The first miss of the latest attempt. If there is one, discard the attempt's result, `wait`, and run it again. */
@@ -66,6 +68,7 @@ export class Loads {
   begin(): void {
     assert(running !== this, 'a request has one attempt at a time')
     if (this.retries === 0) this.#started = this.#tier = undefined
+    Loads.attempts++
     this.miss = undefined
     this.#isBlocking = false
     this.#outer = running
@@ -117,9 +120,11 @@ export class Loads {
    */
   static missed(loaded: Promise<void>): Error {
     assert(running !== undefined, 'only an attempt misses')
-    loadCounts.misses++
     running.#started ??= []
-    running.#started.push(loaded)
+    if (running.#started.at(-1) !== loaded) {
+      running.#started.push(loaded)
+      loadCounts.misses++
+    }
     running.miss ??= Object.create(diskMiss, { fetched: { value: loaded } }) as Error
     return running.miss
   }
@@ -165,7 +170,17 @@ export class Loads {
     }
   }
 
-  /** Whether `error` is a miss of the running attempt, which has room to gather more of them. */
+  /** Whether the running attempt is a repeat, which may read what has just come from the disk. */
+  static get isRepeat(): boolean {
+    return running !== undefined && running.retries > 0
+  }
+
+  /** Whether `error` is the miss of the running attempt. */
+  static isMiss(error: unknown): boolean {
+    return running !== undefined && error === running.miss
+  }
+
+  /** Whether `error` is the miss of the running attempt, which has room to gather more of them. */
   static gathers(error: unknown): boolean {
     return running !== undefined && error === running.miss && (running.#started?.length ?? 0) < gatheredMissesMax
   }
@@ -305,7 +320,7 @@ export function readTogether<Result>(reads: () => Result): Result {
  * Calls `read` with each index below `count`, for the sake of its misses. Inside an attempt, it starts all their loads
  * and throws the miss. Other errors are left to the read or write that follows.
  */
-export function gather(count: number, read: (index: number) => unknown): void {
+export function gather(count: number, read: (index: number) => unknown): undefined {
   for (let index = 0; index < count; index++) {
     try {
       read(index)
@@ -321,5 +336,12 @@ export function gather(count: number, read: (index: number) => unknown): void {
  * It does not affect an attempt that is running.
  */
 export function load(count: number, read: (index: number) => unknown): Promise<void> | undefined {
-  return retryCold(() => gather(count, read)) as Promise<void> | undefined
+  const isDone = new Uint8Array(count)
+  const readOnce = (index: number): void => {
+    if (isDone[index] === 1) return
+    read(index)
+    isDone[index] = 1
+  }
+  const loaded = retryCold(() => gather(count, readOnce))
+  return loaded?.catch(() => {})
 }

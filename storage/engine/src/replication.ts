@@ -1,5 +1,7 @@
 /** The part of a log that replication uses: shipping batches, epochs and snapshots. */
 
+import type { Change } from './contract.ts'
+
 /**
  * The keyspace that records where each epoch (leader term) starts. As ordinary records, these entries are truncated,
  * compacted and copied along with the data. Spec: docs/formats/replica-v1.md
@@ -59,6 +61,8 @@ export interface LogReplication {
    * Throws `engine.bad_batch`, `engine.stale_epoch`, `engine.full`.
    */
   append(bytes: Uint8Array): number
+  /** The changes that `append` would make, as views of `bytes`. It stops at a damaged batch, which `append` reports. */
+  changesIn(bytes: Uint8Array): Change[]
   /**
    * Records the commit position on disk now. `publish` does so only periodically, so the recorded position of an idle
    * log can be out of date.

@@ -64,6 +64,7 @@ export {
   sortedFooterBytes,
 } from './segments/format.ts'
 export { Images } from './segments/images.ts'
+export { requireBytes } from './segments/pages.ts'
 export { encodeRecord, inheritFrom, type Lineage, LogRecord, recordBytesAt } from './segments/record.ts'
 export { type BatchHead, findBatch, forEachRecord, newBatchHead, readBatchHead, skipZeros } from './segments/scan.ts'
 export { decodeHeader, encodeHeader, Segment, type SegmentHeader } from './segments/segment.ts'

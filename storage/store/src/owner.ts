@@ -83,7 +83,7 @@ export class StoreOwner implements ShardOwner {
   }
 
   warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
-    return this.#engine.warm?.(keyspace, key, start, end) ?? this.load(keyspace, key, start, end)
+    return this.load(keyspace, key, start, end)
   }
 
   get mayMiss(): boolean {
@@ -108,7 +108,7 @@ export class StoreOwner implements ShardOwner {
     if (left <= 0) return
     // Expired records do not count towards the limit, so the engine gets the limit only as a hint.
     const { limit, ...bounds } = range
-    const hint = limit !== undefined && this.scansToCount ? { expected: limit } : undefined
+    const hint = limit !== undefined && (this.scansToCount || this.mayMiss) ? { expected: limit } : undefined
     let now: number | undefined
     const at = this.#stateOf(range.at)
     if (at === latest && range.offset) this.#uncommitted.trackKeyspace(keyspace)
@@ -131,12 +131,12 @@ export class StoreOwner implements ShardOwner {
     return this.#engine.count(keyspace, { ...range, at })
   }
 
-  random(keyspace: Keyspace): RecordView | undefined {
+  random(keyspace: Keyspace, source?: { uint32(): number }): RecordView | undefined {
     // Samples come from the latest state, but a follower must not return uncommitted records.
     const revisionMax = this.#newestRevision
     this.#uncommitted.trackKeyspace(keyspace)
     for (let tries = 0; tries < randomTriesMax; tries++) {
-      const record = this.#engine.sample(keyspace, this.#writes.randomUint32() / 2 ** 32)
+      const record = this.#engine.sample(keyspace, (source?.uint32() ?? this.#writes.randomUint32()) / 2 ** 32)
       if (record !== undefined && record.revision <= revisionMax && !this.#isExpired(record)) return record
     }
     for (const record of this.range(keyspace, { limit: 1 })) return record

@@ -290,7 +290,12 @@ export class EngineStore extends StoreReader implements Store {
     this.assertReadable()
     checkOptions(options)
     const pin = this.#history.pin(this.#revisionOf(options), 'snapshot', options.name)
-    return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable())
+    try {
+      return new StoreSnapshot(this.engine, pin, this.meter, () => this.assertReadable())
+    } catch (error) {
+      pin.release()
+      throw error
+    }
   }
 
   /** Resolves the `revision` and `at` options to a revision. */

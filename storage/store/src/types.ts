@@ -313,8 +313,11 @@ export interface Owner {
    * `Owner` may omit this.
    */
   readonly scansToCount?: boolean
-  /** A random live key's record; undefined in an empty keyspace. */
-  random(keyspace: Keyspace): RecordView | undefined
+  /**
+   * A random live key's record; undefined in an empty keyspace. A request that may run again passes a `source` that repeats
+   * its numbers, so that it finds the key that it has loaded.
+   */
+  random(keyspace: Keyspace, source?: { uint32(): number }): RecordView | undefined
   /**
    * Appends changes as one atomic batch. They are visible through this interface immediately, and to other readers once
    * they commit (see `settle`). If it throws, nothing has changed.

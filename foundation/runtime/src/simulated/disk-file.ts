@@ -13,6 +13,8 @@ import { writeZeros } from '../zeros.ts'
 import type { DiskOperation } from './disk-faults.ts'
 import type { FileImage } from './disk-image.ts'
 
+const pageBytes = 4096
+
 /** The disk operations available to an open file. */
 export interface FileContext {
   /** Throws if the disk has crashed since the file was opened. */
@@ -22,6 +24,7 @@ export interface FileContext {
   isDead(): boolean
   read(target: Uint8Array, start: number, length: number, offset: number): number
   readsAreResident(): boolean
+  readonly loadedPages: Set<string>
   write(source: Uint8Array, start: number, length: number, offset: number): void
   resize(size: number): void
   sync(): Promise<void>
@@ -67,7 +70,10 @@ export class SimulatedFile implements DiskFile {
     this.#check('read')
     checkSpan(target, start, length, offset)
     return await this.#context.later('read', () => {
+      const { loadedPages } = this.#context
       this.#context.step('read')
+      if (!this.#context.readsAreResident())
+        for (const page of pagesOf(this.path, offset, length)) loadedPages.add(page)
       return this.#context.read(target, start, length, offset)
     })
   }
@@ -127,8 +133,14 @@ export class SimulatedFile implements DiskFile {
   }
 }
 
+function* pagesOf(path: string, offset: number, length: number): Generator<string> {
+  for (let page = Math.floor(offset / pageBytes); page * pageBytes < offset + length; page++) yield `${path}:${page}`
+}
+
 class SimulatedMapping extends HeapMapping {
   readonly #context: FileContext
+  readonly #path: string
+  readonly #offset: number
 
   constructor(path: string, image: FileImage, offset: number, length: number, context: FileContext) {
     const view = image.addView(offset, length)
@@ -137,6 +149,16 @@ class SimulatedMapping extends HeapMapping {
       detach(view.bytes.buffer)
     })
     this.#context = context
+    this.#path = path
+    this.#offset = offset
+  }
+
+  isResident(start: number, length: number): boolean {
+    const { readsAreResident, loadedPages } = this.#context
+    return (
+      readsAreResident() ||
+      [...pagesOf(this.#path, this.#offset + start, length)].every((page) => loadedPages.has(page))
+    )
   }
 
   protected override check(): void {

@@ -61,8 +61,10 @@ export class SimulatedDisk implements Disk {
   syncLies = false
   /** If true, the blocking `trySync` is supported, except while `holdSyncs` is in effect. */
   syncsInline = false
-  /** If false, `readResident` always returns -1, as if nothing were cached. */
+  /** If false, `readResident` always returns -1, and a mapped page is resident only once `readAsync` has read it. */
   readsAreResident = true
+  /** The pages that `readAsync` has read while `readsAreResident` was false. Clearing it evicts them. */
+  readonly loadedPages: Set<string> = new Set()
   /** The limit on simultaneously open files. */
   openFilesMax = Number.POSITIVE_INFINITY
   /** Lowering the capacity simulates another program filling the disk. */
@@ -305,6 +307,7 @@ export class SimulatedDisk implements Disk {
       isDead: () => this.#life !== life,
       read: (target, start, length, offset) => this.#read(image, target, start, length, offset),
       readsAreResident: () => this.readsAreResident,
+      loadedPages: this.loadedPages,
       write: (source, start, length, offset) => this.#write(path, image, source, start, length, offset),
       resize: (size) => this.#resize(path, image, size),
       sync: () => this.#sync(path, image),

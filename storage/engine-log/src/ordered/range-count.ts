@@ -39,7 +39,7 @@ export class RangeCount {
     const growth = this.#growthSince(space, range, at, Math.min(live, offset + limit))
     if (growth !== undefined) return Math.min(Math.max(0, live - growth - offset), limit)
     let count = 0
-    for (const _ of new RangeCursor(this.#index, space, range)) count++
+    for (const cursor = new RangeCursor(this.#index, space, range); cursor.nextOrLoad().done !== true; ) count++
     return count
   }
 

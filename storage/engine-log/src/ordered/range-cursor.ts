@@ -9,7 +9,7 @@
  * looks that key up, and seeks again.
  */
 
-import { type At, published, type Range } from '@orbitkv/engine'
+import { type At, Loads, published, type Range } from '@orbitkv/engine'
 import { LogRecord } from '@orbitkv/log'
 import type { Superseded } from '../versions/superseded.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
@@ -22,6 +22,9 @@ import type { LeafEntries, LearnedIndex } from './learned-index.ts'
  */
 const firstEntries = 8
 const entriesMax = 24
+/** The most records that a miss loads ahead on the word of a range's size hint alone, and the most in any case. */
+const hintedAheadMax = 256
+const stepsAheadMax = 4096
 /** Entry buffers of closed cursors, kept for reuse. */
 const spares: LeafEntries[] = []
 const sparesMax = 8
@@ -38,6 +41,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   readonly #record = new LogRecord()
   readonly #result: { value: LogRecord; done: boolean }
   #left: number
+  #visited = 0
   #toSkip: number
   #changes = -1
   /** The next entry to visit is at this slot (forward), or before it (backward). */
@@ -117,6 +121,36 @@ export class RangeCursor implements IterableIterator<LogRecord> {
     return this.return()
   }
 
+  /** Like `next`, inside an attempt. A step that misses also starts loading the records after it, and ends the cursor. */
+  nextOrLoad(): IteratorResult<LogRecord> {
+    try {
+      return this.next()
+    } catch (error) {
+      if (Loads.isMiss(error)) this.#loadAhead()
+      this.return()
+      throw error
+    }
+  }
+
+  /** Steps on for the sake of the misses. A step has passed its entry by the time that it misses. */
+  #loadAhead(): void {
+    const { limit, expected = limit } = this.#range
+    const expectedLeft = (expected ?? 0) - this.#visited
+    const ahead = expectedLeft > 0 ? Math.min(expectedLeft, Math.max(Loads.readAhead, hintedAheadMax)) : Loads.readAhead
+    // The cursor has no position while a seek misses.
+    for (
+      let steps = 1;
+      steps < ahead + this.#toSkip && steps < stepsAheadMax && this.#changes === this.#index.changeCount;
+      steps++
+    ) {
+      try {
+        if (this.next().done === true) return
+      } catch (error) {
+        if (!Loads.gathers(error)) return
+      }
+    }
+  }
+
   /** Counts a visible record against the range's offset or limit. Returns false if the offset skips it. */
   #accept(): boolean {
     if (this.#toSkip > 0) {
@@ -124,6 +158,7 @@ export class RangeCursor implements IterableIterator<LogRecord> {
       return false
     }
     this.#left--
+    this.#visited++
     return true
   }
 
@@ -213,9 +248,9 @@ export class RangeCursor implements IterableIterator<LogRecord> {
   /** Prefetches the group's records together, so that their cache misses overlap. */
   #prefetch(locations: Uint32Array, count: number): void {
     const versions = this.#versions
-    const isRun = !this.#isReverse && versions.accesses.readAhead.observe(locations, count)
-    // An asynchronous read must not touch a non-resident page, which would block on the disk (cold-reads.ts).
+    // An attempt must not touch a page that may be on disk, and `nextOrLoad` reads ahead for it.
     if (versions.records.guard !== undefined) return
+    const isRun = !this.#isReverse && versions.accesses.readAhead.observe(locations, count)
     if (!isRun) versions.prefetch.records(locations, count)
     let stale = 0
     for (let i = 0; i < 2 * count; i += 2) {

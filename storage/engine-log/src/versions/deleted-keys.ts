@@ -9,7 +9,7 @@
  */
 
 import { compareBytes } from '@orbitkv/bytes'
-import type { Keyspace } from '@orbitkv/engine'
+import { gather, type Keyspace } from '@orbitkv/engine'
 import type { LogRecord } from '@orbitkv/log'
 import type { KeySource } from '../ordered/key-source.ts'
 import { LearnedIndex } from '../ordered/learned-index.ts'
@@ -97,8 +97,14 @@ export class DeletedKeySet implements KeySource {
   catchUp(): void {
     const records = this.#records
     const link = this.#link
-    // Allows blocking page faults: an insert must not be aborted halfway by a non-resident page.
     const { guard } = records
+    if (guard !== undefined) {
+      gather(this.#versions.nextNumber - this.to, (index) => {
+        this.#versions.load(this.to + index, link)
+        if (link.keyspace === this.keyspace && endsLiveKey(link)) records.readDeleted(link)
+      })
+    }
+    // Allows blocking page faults: an insert must not be aborted halfway by a non-resident page.
     records.guard = undefined
     try {
       for (; this.to < this.#versions.nextNumber; this.to++) {

@@ -11,7 +11,7 @@
  */
 
 import { compareBytes, crc32c } from '@orbitkv/bytes'
-import type { Keyspace } from '@orbitkv/engine'
+import { gather, type Keyspace } from '@orbitkv/engine'
 import { LogRecord } from '@orbitkv/log'
 import type { Records } from './records.ts'
 import { deadBit, newLink, type Versions } from './versions.ts'
@@ -88,16 +88,11 @@ export class LinkSamples {
   }
 
   #catchUp(): void {
-    const records = this.#records
-    // Allows blocking page faults: an asynchronous read restarts at each non-resident page, and would reach its retry
-    // limit here.
-    const { guard } = records
-    records.guard = undefined
-    try {
-      while (this.#next < this.#versions.nextNumber) this.#consider(this.#next++)
-    } finally {
-      records.guard = guard
+    const from = this.#next
+    if (this.#records.guard !== undefined) {
+      gather(this.#versions.nextNumber - from, (index) => isSampled(from + index) && this.#keyOf(from + index))
     }
+    for (; this.#next < this.#versions.nextNumber; this.#next++) this.#consider(this.#next)
   }
 
   #consider(number: number): void {

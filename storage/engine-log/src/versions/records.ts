@@ -25,7 +25,7 @@ export class Records implements KeySource, PointKeys {
   #expectedOffset8 = 0
 
   /**
-   * Called before a record is read. It may throw to avoid a page fault that would block the event loop (cold-reads.ts).
+   * Called before a record is read. It may throw to avoid a page fault that would block the event loop (record-guard.ts).
    */
   guard: ((segment: number, offset8: number) => void) | undefined
   /** Whether key comparisons verify the record. */

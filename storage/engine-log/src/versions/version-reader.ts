@@ -6,7 +6,7 @@
  * which each entry, called a link, points from a record to the one that it replaced.
  */
 
-import { type At, type Keyspace, latest, published } from '@orbitkv/engine'
+import { type At, type Keyspace, Loads, latest, published } from '@orbitkv/engine'
 import { checkRecord, type Log, LogRecord, throwMissingVersion } from '@orbitkv/log'
 import type { Accesses } from '../memory/accesses.ts'
 import type { PointIndex } from '../point/point-index.ts'
@@ -48,8 +48,6 @@ export class VersionReader {
   /** Whether a record is verified on every read instead of the first. */
   checksReads = false
 
-  /** The segment of the record that `resolve` last returned. */
-  foundSegment = 0
   /** The location that the last call of `newest` found. */
   newestSegment = 0
   newestOffset8 = 0
@@ -180,7 +178,8 @@ export class VersionReader {
     }
     if (segment & deadBit) return undefined
     this.#records.read(segment, offset8, into)
-    this.foundSegment = segment
+    // The disk may have damaged a record since it was verified and evicted.
+    if (this.#records.guard !== undefined && Loads.isRepeat) this.#checkLoaded(segment, offset8, into)
     this.#accesses.read(segment)
     if (this.#hasSlowPath) this.#finishRead(segment, offset8, at, into)
     return into
@@ -201,12 +200,15 @@ export class VersionReader {
     return number !== -1
   }
 
+  #checkLoaded(number: number, offset8: number, record: LogRecord): void {
+    const segment = this.#log.segment(number)
+    if (segment.mapping !== undefined) checkRecord(this.#log, segment, offset8 << 3, record)
+  }
+
   #finishRead(number: number, offset8: number, at: At, record: LogRecord): void {
     const segment = this.#log.segment(number)
-    const { guard } = this.#records
-    if (record.isPacked) this.#log.blocks.unpack(record, segment, guard)
-    // An asynchronous read verifies its copy of the record instead (cold-reads.ts).
-    if (this.checksReads && guard === undefined) checkRecord(this.#log, segment, offset8 << 3, record)
+    if (record.isPacked) this.#log.blocks.unpack(record, segment, this.#records.guard)
+    if (this.checksReads) checkRecord(this.#log, segment, offset8 << 3, record)
     if (this.#lostKeys === undefined) return
     const key = record.bytes.subarray(record.keyStart, record.valueStart)
     this.#lostKeys.assertNotLost(record.keyspace, key, { at, foundRevision: record.revision })

@@ -6,6 +6,7 @@
 
 import { assert, messageOf } from '@orbitkv/base'
 import {
+  Change,
   type EncodedBatches,
   type Engine,
   type EpochStart,
@@ -113,6 +114,27 @@ export class Shipping implements LogReplication {
     }
     onSealed(bytes.length - shippedPrefixBytes)
     return recordCount
+  }
+
+  changesIn(received: Uint8Array): Change[] {
+    const bytes = received.byteOffset % 4 === 0 ? received : new Uint8Array(received)
+    const words = new Uint32Array(bytes.buffer, bytes.byteOffset, bytes.length >>> 2)
+    const changes: Change[] = []
+    const head = newBatchHead()
+    for (let offset = shippedPrefixBytes; offset < bytes.length; offset += head.batchBytes) {
+      if (!readBatchHead(bytes, words, words[1], offset, bytes.length, head)) break
+      forEachRecord(bytes, words, head, this.#record, ({ kind, keyspace, keyStart, valueStart, valueBytes }) => {
+        const change = new Change()
+        change.kind = kind
+        change.keyspace = keyspace
+        change.key = change.value = bytes
+        change.keyStart = keyStart
+        change.keyEnd = change.valueStart = valueStart
+        change.valueEnd = valueStart + valueBytes
+        changes.push(change)
+      })
+    }
+    return changes
   }
 
   markCommitted(): void {

@@ -5,6 +5,7 @@ import type { Log } from '../log.ts'
 import type { BatchDirectory } from './batch-directory.ts'
 import { verifyBatch } from './check-record.ts'
 import { batchHeaderBytes, batchMagic, segmentHeaderBytes } from './format.ts'
+import { requireBatch } from './pages.ts'
 import { type BatchHead, findBatch, loadBatchHead, newBatchHead } from './scan.ts'
 import type { Segment } from './segment.ts'
 
@@ -45,6 +46,7 @@ export function* walkBatches(
  * checkpoint covers it. Throws `engine.corrupt` in that case, so that a scan never follows a bad length.
  */
 export function loadKnownHead(segment: Segment, offset: number, into: BatchHead): void {
+  requireBatch(segment, offset)
   verifyBatch(segment, offset)
   loadBatchHead(segment.words, offset, into)
   const { batchBytes } = into

@@ -1,7 +1,15 @@
 /** `store.log`: the engine's replicated log, kept in step with the store's watches, history and compaction. */
 
 import { assert, hasCode } from '@orbitkv/base'
-import type { EncodedBatches, EpochStart, Log, LogReplication, LogSnapshot } from '@orbitkv/engine'
+import {
+  type Change,
+  type EncodedBatches,
+  type Engine,
+  type EpochStart,
+  type LogReplication,
+  type LogSnapshot,
+  load,
+} from '@orbitkv/engine'
 import type { CommitGate } from '../commit-gate.ts'
 import type { Committer } from '../committer.ts'
 import type { Compactor } from '../compactor.ts'
@@ -11,7 +19,7 @@ import type { SpaceGuard } from '../space-guard.ts'
 import type { ReplicaLog } from './types.ts'
 
 export interface ReplicaLogOptions {
-  readonly engine: Log
+  readonly engine: Engine
   readonly gate: CommitGate
   readonly committer: Committer
   readonly compactor: Compactor
@@ -73,6 +81,19 @@ export class StoreReplicaLog implements ReplicaLog {
       if (hasCode(error, 'engine.full') || hasCode(error, 'engine.store_full')) compactor.markFull()
       throw error
     }
+  }
+
+  load(bytes: Uint8Array): Promise<void> | undefined {
+    const { engine } = this.#options
+    if (!engine.mayMiss) return undefined
+    let changes: Change[]
+    try {
+      changes = this.#replication.changesIn(bytes)
+    } catch {
+      // `append` reports the malformed batch.
+      return undefined
+    }
+    return load(changes.length, (index) => engine.readForWrite(changes[index]))
   }
 
   sync(): Promise<number> {

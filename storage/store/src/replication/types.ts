@@ -55,6 +55,11 @@ export interface ReplicaLog {
    */
   append(bytes: Uint8Array): void
   /**
+   * Loads the records that `append` would read for these bytes, which must not change meanwhile. Returns undefined if they
+   * are in memory, and otherwise a promise that never rejects. Later messages may be loaded before earlier ones are appended.
+   */
+  load?(bytes: Uint8Array): Promise<void> | undefined
+  /**
    * Resolves to the durable position, which covers everything appended before the call. It syncs off the event loop, and
    * the callers that arrive meanwhile share the next sync.
    */

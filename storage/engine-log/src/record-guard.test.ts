@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os'
 import { mock, test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import { copyKey, copyValue, type Engine, latest, putChange, type RecordView } from '@orbitkv/engine'
+import { copyKey, copyValue, type Engine, latest, load, putChange, type RecordView } from '@orbitkv/engine'
 import { Segment } from '@orbitkv/log'
 import { realDisk } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
@@ -64,6 +64,7 @@ test('rangeAsync scans non-resident records, also at old revisions, without bloc
       const range = { at, reverse, gt: keys[3], lte: keys[100] }
       const expected = Array.from(engine.range(0, range), (record) => [copyKey(record), copyValue(record)])
       disk.readsAreResident = false
+      disk.loadedPages.clear()
       disk.counts.reads = 0
       const found: Uint8Array[][] = []
       for await (const record of engine.rangeAsync(0, range)) found.push([copyKey(record), copyValue(record)])
@@ -180,8 +181,8 @@ test('a verified read completes while compaction removes its segment', async () 
   await engine.close()
 })
 
-test('warm reads a record that was paged out, and returns nothing for one in memory', async (t) => {
-  const path = mkdtempSync(`${tmpdir()}/orbit-warm-`)
+test('load reads a record that was paged out, and returns nothing for one in memory', async (t) => {
+  const path = mkdtempSync(`${tmpdir()}/orbit-load-`)
   const mapFile = t.mock.method(Segment.prototype, 'mapFile')
   const engine = (await openLogEngine(path, { disk: realDisk(), config })) as LogEngine
   t.after(() => engine.close().then(() => rmSync(path, { recursive: true })))
@@ -191,13 +192,19 @@ test('warm reads a record that was paged out, and returns nothing for one in mem
   engine.publish(await engine.sync())
   const key = Uint8Array.of(1)
   copyValue(engine.get(0, key, 0, 1) as RecordView)
-  assert.equal(engine.warm(0, key, 0, 1), undefined)
+  assert.equal(
+    load(1, () => engine.get(0, key, 0, 1)),
+    undefined,
+  )
 
   const mapping = (mapFile.mock.calls[0]?.this as Segment | undefined)?.mapping
   mapping?.advise('page-out')
   if (mapping?.residentBytes() !== 0) return t.skip('this disk does not page out')
-  const warming = engine.warm(0, key, 0, 1)
-  assert.ok(warming instanceof Promise)
-  await warming
-  assert.equal(engine.warm(0, key, 0, 1), undefined)
+  const loading = load(1, () => engine.get(0, key, 0, 1))
+  assert.ok(loading instanceof Promise)
+  await loading
+  assert.equal(
+    load(1, () => engine.get(0, key, 0, 1)),
+    undefined,
+  )
 })
