@@ -121,7 +121,7 @@ export class Leader implements CommitPolicy, Source {
     for (const { reply, level } of this.progress.tick()) {
       reply(replicationErrors.not_acknowledged({ shard, level, timeoutMs: replyTicksMax * tickMs }))
     }
-    this.#startRound()
+    this.#startRound({ isTick: true })
     for (const sender of this.senders.values()) sender.tick()
   }
 
@@ -144,7 +144,7 @@ export class Leader implements CommitPolicy, Source {
     })
   }
 
-  #startRound(): void {
+  #startRound({ isTick = false } = {}): void {
     if (this.#isStopped) return
     const { progress } = this
     progress.startRound()
@@ -155,7 +155,7 @@ export class Leader implements CommitPolicy, Source {
     this.#lease?.confirm(progress.confirmed)
     this.roundHead = this.log.head
     this.#roundRead = {}
-    for (const sender of this.senders.values()) sender.send()
+    for (const sender of this.senders.values()) sender.send(isTick)
     this.#roundRead = undefined
     this.#syncAndReply()
   }

@@ -112,6 +112,16 @@ export type CallReplica = <Method extends keyof ReplicaProtocol>(
   ...parameters: Parameters<ReplicaProtocol[Method]>
 ) => Promise<Awaited<ReturnType<ReplicaProtocol[Method]>>>
 
+/** One shard's part of a merged heartbeat (heartbeats.ts) to one follower, for a round that has started. */
+export interface Beat {
+  readonly shard: number
+  readonly election: string
+  /** False once the leader has stepped down, which may happen within the tick. */
+  isWanted(): boolean
+  onAnswer(isConfirmed: boolean): void
+  onError(error: unknown): void
+}
+
 export interface SalvageReport {
   readonly lost: readonly { readonly file: string; readonly offset: number; readonly bytes: number }[]
   readonly isWritten: boolean
@@ -141,6 +151,8 @@ export interface ReplicaContext {
   readonly tickMs: number
   readonly throttle: Throttle
   readonly call: CallReplica
+  /** Merges the heartbeats of the worker's shards. Without it, each shard sends its own. */
+  readonly heartbeats?: { add(node: string, beat: Beat): void } | undefined
   /** Runs a function at the end of this turn of the event loop, before the turn's calls go out. */
   readonly beforeSend: (run: () => void) => void
   readonly newId: () => string

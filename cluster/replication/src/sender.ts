@@ -7,6 +7,7 @@
 
 import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
 import type { EncodedBatches, LogSnapshot } from '@orbitkv/engine'
+import { clusterVersions } from '@orbitkv/routing'
 import type { ReplicaLog } from '@orbitkv/store'
 import { markSelfChecked } from '@orbitkv/transport'
 import type { Fence } from './core/epochs.ts'
@@ -39,6 +40,8 @@ interface Session {
   readonly throttledUntil: number
   sent: number
   round: number
+  /** The commit position that the follower is known to have applied. */
+  committed: number
   bytesInFlight: number
   messagesInFlight: number
   isInstalling: boolean
@@ -97,21 +100,25 @@ export class Sender {
     if (this.#pausedTicks > 0) this.#pausedTicks--
     const session = this.#session
     if (session === undefined) return void this.#attach()
+    const { round, committed } = this.#source.progress
+    // A session with nothing to tell but the round leaves that to the merged heartbeat.
+    const isLevel = session.committed === committed && this.#acknowledged?.position === this.#source.log.head
+    if (this.#addBeat(session) && isLevel) session.round = round
     // A follower whose disk holds up the window must still hear from its leader.
-    if (session.round < this.#source.progress.round) this.#append(session)
+    if (session.round < round) this.#append(session)
     // A busy follower confirms nothing, but it is no reason to step down.
     if (this.#context.isBusy?.(this.#node)) this.#source.acknowledge(session.replica, 0, 0)
   }
 
-  /** Sends new batches and the current round, as far as the window allows. */
-  send(): void {
+  /** Sends new batches and the current round, as far as the window allows. At a tick, `tick` sends an empty round. */
+  send(isTick = false): void {
     const { log, progress } = this.#source
     const session = this.#session
     this.#sample ??= { position: log.head, atMs: this.#context.clock.monotonic() }
     if (session === undefined || session.isInstalling) return
     try {
       if (this.#pausedTicks === 0) this.#sendBatches(session)
-      if (session.round < progress.round && session.messagesInFlight < windowMessages) this.#append(session)
+      if (!isTick && session.round < progress.round && session.messagesInFlight < windowMessages) this.#append(session)
     } catch (error) {
       if (!hasCode(error, 'engine.compacted')) this.#fail(session, error)
       else this.#sendSnapshot(session).catch((failure: unknown) => this.#fail(session, failure))
@@ -151,6 +158,7 @@ export class Sender {
         throttledUntil: votersOf(fence).includes(replica) ? 0 : log.head,
         sent: position,
         round: 0,
+        committed: 0,
         bytesInFlight: 0,
         messagesInFlight: 0,
         isInstalling: false,
@@ -190,9 +198,30 @@ export class Sender {
       .then((durable) => {
         session.bytesInFlight -= bytes
         session.messagesInFlight--
+        session.committed = Math.max(session.committed, Math.min(committed, durable))
         this.#onReply(session, durable, round)
       })
       .catch((error: unknown) => this.#fail(session, error))
+  }
+
+  /** Busy sessions take part too, so that the roster does not change with the load. False if heartbeats are not merged. */
+  #addBeat(session: Session): boolean {
+    const { heartbeats, host, shard } = this.#context
+    if (heartbeats === undefined || host.router.clusterVersion < clusterVersions.third) return false
+    const { round } = this.#source.progress
+    const isWanted = (): boolean => session === this.#session
+    const onError = (error: unknown): void => this.#fail(session, error)
+    const onAnswer = (isConfirmed: boolean): void => {
+      try {
+        if (isConfirmed) this.#onReply(session, this.#acknowledged!.position, round)
+        // An append reaches the replica in any worker, or fails with the reason.
+        else if (isWanted()) this.#append(session)
+      } catch (error) {
+        onError(error)
+      }
+    }
+    heartbeats.add(this.#node, { shard, election: this.#source.fence.election, isWanted, onAnswer, onError })
+    return true
   }
 
   async #sendSnapshot(session: Session): Promise<void> {

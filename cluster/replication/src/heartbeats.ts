@@ -1,0 +1,112 @@
+/**
+ * One heartbeat between two workers, for all the shards that one leads and the other follows. Cluster version 3.
+ * Spec: docs/formats/peer-v1.md
+ *
+ * A heartbeat names a roster: a list of shards, each with its election. The roster itself is sent only when it has
+ * changed or the follower lacks it, so an idle shard adds no bytes.
+ *
+ * Read leases (rule 11) stay safe, because a heartbeat is an empty `append` to each shard of its roster:
+ * 1. Each leader has started its round, and so read the lease's clock, before the heartbeat is sent.
+ * 2. The follower confirms each shard on its own, only in the roster's election, and renews that shard's vote hold
+ *    before it answers.
+ * 3. A roster has a random id and never changes, so both sides mean the same elections by it, whichever restarts.
+ * 4. An answer counts only for the rounds that went with that heartbeat, and only for the shards that it confirms.
+ */
+
+import { assert } from '@orbitkv/base'
+import { electionTicks } from './core/progress.ts'
+import type { Beat, ReplicaProtocol } from './protocol.ts'
+
+export const heartbeatMethod = 'heartbeat'
+
+type Roster = readonly (readonly [shard: number, election: string])[]
+export type HeartbeatRequest = readonly [rosterId: string, roster?: Roster]
+/** The shards that the follower does not confirm. Undefined if it does not know the roster. */
+export type HeartbeatReply = readonly number[] | undefined
+
+export interface HeartbeatOptions {
+  /** The worker of a node that has its replica of a shard. */
+  readonly workerOf: (node: string, shard: number) => number
+  /** Calls that worker, on the connection that the shard's appends use. */
+  readonly call: (node: string, shard: number, request: HeartbeatRequest) => Promise<HeartbeatReply>
+  /** This worker's replica of a shard. Throws if it has none. */
+  readonly replica: (shard: number) => Pick<ReplicaProtocol, 'append'>
+  readonly newId: () => string
+}
+
+interface SentRoster {
+  readonly id: string
+  readonly roster: Roster
+  isKnown: boolean
+}
+
+export class Heartbeats {
+  readonly #options: HeartbeatOptions
+  /** The beats of this tick, and the rosters of the last, by follower as `NODE/WORKER`. */
+  readonly #due = new Map<string, { readonly node: string; readonly beats: Beat[] }>()
+  #sent = new Map<string, SentRoster>()
+  /** By id. One that no heartbeat has named for an election timeout is dropped. */
+  readonly #received = new Map<string, { readonly roster: Roster; tick: number }>()
+  #ticks = 0
+
+  constructor(options: HeartbeatOptions) {
+    this.#options = options
+  }
+
+  add(node: string, beat: Beat): void {
+    const follower = `${node}/${this.#options.workerOf(node, beat.shard)}`
+    if (!this.#due.has(follower)) this.#due.set(follower, { node, beats: [] })
+    this.#due.get(follower)!.beats.push(beat)
+  }
+
+  /** Sends the beats that were added. Call after the tick of every replica. */
+  tick(): void {
+    this.#ticks++
+    for (const [id, { tick }] of this.#received) if (this.#ticks - tick > electionTicks) this.#received.delete(id)
+    const before = this.#sent
+    this.#sent = new Map()
+    for (const [follower, { node, beats: added }] of this.#due) {
+      const beats = added.filter((beat) => beat.isWanted())
+      if (beats.length === 0) continue
+      const sent = this.#rosterOf(beats, before.get(follower))
+      this.#sent.set(follower, sent)
+      this.#send(node, sent, beats)
+    }
+    this.#due.clear()
+  }
+
+  /** The follower's side. An empty append waits for no disk, so one shard cannot delay the others. */
+  async receive([id, sent]: HeartbeatRequest): Promise<HeartbeatReply> {
+    const roster = sent ?? this.#received.get(id)?.roster
+    if (roster === undefined) return undefined
+    this.#received.set(id, { roster, tick: this.#ticks })
+    const answers = await Promise.allSettled(
+      roster.map(async ([shard, election]) => this.#options.replica(shard).append(election, 0)),
+    )
+    return roster.filter((_, index) => answers[index].status === 'rejected').map(([shard]) => shard)
+  }
+
+  #rosterOf(beats: readonly Beat[], last: SentRoster | undefined): SentRoster {
+    if (last !== undefined && isRosterOf(last.roster, beats)) return last
+    return { id: this.#options.newId(), roster: beats.map(({ shard, election }) => [shard, election]), isKnown: false }
+  }
+
+  #send(node: string, sent: SentRoster, beats: readonly Beat[]): void {
+    assert(isRosterOf(sent.roster, beats), 'a heartbeat confirms only the elections of its roster')
+    this.#options.call(node, beats[0].shard, sent.isKnown ? [sent.id] : [sent.id, sent.roster]).then(
+      (refused) => {
+        sent.isKnown = refused !== undefined
+        for (const beat of beats) beat.onAnswer(refused !== undefined && !refused.includes(beat.shard))
+      },
+      (error: unknown) => {
+        for (const beat of beats) beat.onError(error)
+      },
+    )
+  }
+}
+
+function isRosterOf(roster: Roster, beats: readonly Beat[]): boolean {
+  const isListed = ({ shard, election }: Beat, index: number): boolean =>
+    roster[index][0] === shard && roster[index][1] === election
+  return roster.length === beats.length && beats.every(isListed)
+}
