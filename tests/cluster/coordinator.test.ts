@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { MiB, Random } from '@orbitkv/base'
-import { type Coordinator, connectEtcd, type Entry } from '@orbitkv/coordination'
+import { type Coordinator, connectEtcd, type Entry, Metadata } from '@orbitkv/coordination'
 import { realClock } from '@orbitkv/runtime'
 import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { SimulatedCoordinator } from '@orbitkv/simulation'
@@ -40,6 +40,10 @@ async function checkContract(coordinator: Coordinator): Promise<void> {
   assert.deepEqual(seen.map(text), ['1 a=2', '2 b=leased', '3 b=undefined'])
   const { entries, revision } = await coordinator.list()
   assert.deepEqual([entries.map(text), revision], [['1 a=2'], created + 3])
+
+  await coordinator.swap({ key: 'c', expected: undefined, value: '3' })
+  const changes = await coordinator.list(created + 1)
+  assert.deepEqual([changes.entries.map(text), changes.revision, changes.count], [['4 c=3'], created + 4, 2])
 }
 
 test('the model of etcd', async () => {
@@ -112,6 +116,47 @@ test('a read of a sole etcd member is repeated after a timeout', { skip: missing
   t.after(() => coordinator.close())
   assert.deepEqual((await coordinator.list()).entries, [])
   assert.equal(timers, 2)
+})
+
+test('a copy of the records recovers from a compaction and from a restart of etcd', {
+  skip: missingEtcd,
+}, async (t) => {
+  const { members, urls } = await startEtcd(temporaryFolder(t).path)
+  t.after(() => members[0].kill())
+  const connect = async (): Promise<Coordinator> => {
+    const coordinator = await connectEtcd({ endpoints: urls, name: 'test', clock: realClock })
+    t.after(() => coordinator.close())
+    return coordinator
+  }
+  const [writer, watched] = [new Metadata(await connect()), await connect()]
+  const write = (text: string) => eventually(() => writer.update('shared', 'a', () => ({ text, sequence: 1 })))
+  const copy = new Metadata(watched)
+  const follows = async (text: string): Promise<void> => {
+    await eventually(() => copy.watch().then(() => true))
+    await write(text)
+    await eventually(() => copy.get('shared', 'a')?.text === text)
+  }
+  await follows('first')
+  await follows('second')
+  assert.equal(copy.generation, 1, 'a watch is restarted without reading all records')
+
+  const list = watched.list.bind(watched)
+  const overtaken = t.mock.method(watched, 'list', async (after?: number) => {
+    const listing = await list(after)
+    for (const text of ['missed', 'missed too']) await write(text)
+    execFileSync('etcdctl', [`--endpoints=${urls[0]}`, '--command-timeout=60s', 'compact', `${listing.revision + 2}`])
+    return listing
+  })
+  copy.unwatch()
+  await copy.watch()
+  overtaken.mock.restore()
+  await eventually(() => !copy.isWatching)
+  await follows('compacted')
+
+  await members[0].kill()
+  await eventually(() => !copy.isWatching)
+  await members[0].start()
+  await follows('restarted')
 })
 
 test('a full etcd refuses even a swap that cannot match, until the steps of the manual free it', {

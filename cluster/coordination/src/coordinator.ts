@@ -15,9 +15,16 @@ export interface Swap {
   readonly lease?: string | undefined
 }
 
+export interface Listing {
+  readonly entries: readonly Entry[]
+  readonly revision: number
+  /** Present if `entries` has only the changes, which may omit deletions: the number of all keys. */
+  readonly count?: number | undefined
+}
+
 export interface Coordinator {
-  /** A linearizable read of every key. */
-  list(): Promise<{ readonly entries: readonly Entry[]; readonly revision: number }>
+  /** A linearizable read of every key. With `after`, it may leave out those that have not changed since that revision. */
+  list(after?: number): Promise<Listing>
   /** Compare-and-swap: the new revision, or undefined on a mismatch. After an error it may still take effect. */
   swap(swap: Swap): Promise<number | undefined>
   /** Reports changes after a revision until it breaks or the returned function is called. */

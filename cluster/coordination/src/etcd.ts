@@ -7,7 +7,7 @@
 
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Etcd3, IKeyValue, IOptions } from 'etcd3'
-import type { Coordinator, Entry, Swap } from './coordinator.ts'
+import type { Coordinator, Entry, Listing, Swap } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
 
 export interface EtcdOptions {
@@ -64,9 +64,12 @@ class EtcdCoordinator implements Coordinator {
     this.#range = { key: Buffer.from(this.#prefix), range_end: Buffer.from(`/orbit/${options.name}0`) }
   }
 
-  async list(): ReturnType<Coordinator['list']> {
-    const { kvs, header } = await this.#call((client) => client.kv.range(this.#range), readAttemptsMin)
-    return { entries: kvs.map((kv) => this.#entry(kv, true)), revision: Number(header.revision) }
+  async list(after?: number): Promise<Listing> {
+    const range = after === undefined ? this.#range : { ...this.#range, min_mod_revision: after + 1 }
+    const { kvs, header, count } = await this.#call((client) => client.kv.range(range), readAttemptsMin)
+    const listing = { entries: kvs.map((kv) => this.#entry(kv, true)), revision: Number(header.revision) }
+    // etcd counts the keys of the range before it filters them.
+    return after === undefined ? listing : { ...listing, count: Number(count) }
   }
 
   async swap({ key: name, expected, value, lease }: Swap): Promise<number | undefined> {

@@ -3,18 +3,24 @@
  *
  * The copy may be stale at any time: safety comes from `swap`. While the coordinator is down, empty, holds another
  * cluster or was restored to older records, the last good copy stays in use.
+ *
+ * A watch keeps the copy current. While it lasts, the coordinator's history has not been replaced, so a refresh reads only
+ * the changes. Once it breaks, as after a restart, a restore or a compaction that overtakes it, all records are read again.
  */
 
 import { Mutex } from '@orbitkv/base'
-import type { Coordinator, Entry } from './coordinator.ts'
+import type { Coordinator, Entry, Listing } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
 import { isOlder } from './record-order.ts'
 import { type ClusterRecord, decodeRecord, encodeRecord, type Kind, type Records } from './records.ts'
 
-interface Cached {
+interface Cached extends Entry {
+  /** Undefined for a deletion, and for a kind that this release does not know. */
   readonly record: Records[Kind] | undefined
-  readonly revision: number
 }
+
+/** `keys` are those that have changed: none if only `completeRevision` has risen. Without them, any may have. */
+type Listener = (keys?: readonly string[]) => void
 
 const updateAttemptsMax = 20
 const clusterKey = 'cluster/config'
@@ -24,18 +30,21 @@ export class Metadata {
   clusterId: string | undefined
   /** Why the coordinator's records were refused at the last refresh. Nothing is written to it meanwhile. */
   refusal: Error | undefined
+  /** Counts the reads of all records, after each of which earlier deletions are forgotten. */
+  generation = 0
+  /** The copy has every change up to this revision. */
+  completeRevision = 0
   readonly #coordinator: Coordinator
-  readonly #listeners = new Set<() => void>()
+  readonly #listeners = new Set<Listener>()
   /** The exact text that each record was read from. */
   readonly #texts = new WeakMap<object, string>()
   /** The results of `all`, until a record of their kind changes. */
   readonly #byKind = new Map<string, ReadonlyMap<string, Records[Kind]>>()
   #cache = new Map<string, Cached>()
   /** Set by `neverGoBack`: what was known before the first refresh. */
-  #remembered: Map<string, Cached> | undefined
-  /** The highest revision seen, and that of the last full read. */
+  #remembered: Map<string, Pick<Cached, 'record'>> | undefined
+  /** The highest revision seen. */
   #revision = 0
-  #listedRevision = 0
   readonly #refreshes = new Mutex()
   #nextRefresh: Promise<void> | undefined
   #cancelWatch: (() => void) | undefined
@@ -72,12 +81,23 @@ export class Metadata {
 
   /** From now on, `refresh` refuses records that are older than these, by key, or than any it has seen since. */
   neverGoBack(known: Iterable<readonly [key: string, record: Records[Kind]]>): void {
-    this.#remembered = new Map(Array.from(known, ([key, record]) => [key, { record, revision: 0 }]))
+    this.#remembered = new Map(Array.from(known, ([key, record]) => [key, { record }]))
   }
 
-  onChange(listener: () => void): () => void {
+  onChange(listener: Listener): () => void {
     this.#listeners.add(listener)
     return () => void this.#listeners.delete(listener)
+  }
+
+  /** The copy as a coordinator would list it. The changes after a revision of this generation include the deletions. */
+  listing(after?: number): Listing {
+    const entries: Entry[] = []
+    let count = 0
+    for (const { key, value, revision } of this.#cache.values()) {
+      if (value !== undefined) count++
+      if (after === undefined ? value !== undefined : revision > after) entries.push({ key, value, revision })
+    }
+    return { entries, revision: this.completeRevision, count: after === undefined ? undefined : count }
   }
 
   /** Resolves once the copy includes every change made before this call. */
@@ -91,20 +111,23 @@ export class Metadata {
 
   /** Refreshes, then follows changes until the watch breaks. */
   async watch(): Promise<void> {
-    this.unwatch()
-    await this.refresh()
-    this.unwatch()
+    try {
+      await this.refresh()
+    } finally {
+      this.unwatch()
+    }
     const onEntries = (entries: readonly Entry[]): void => {
       try {
         // Only leased keys are ever deleted. Anything else means that the coordinator is being wiped.
         if (entries.some(({ key, value }) => value === undefined && !key.startsWith('live/'))) this.unwatch()
         else this.#apply(entries)
+        if (this.isWatching) this.#completeTo(entries.reduce((last, { revision }) => Math.max(last, revision), 0))
       } catch {
         // The next refresh reports the invalid record.
         this.unwatch()
       }
     }
-    this.#cancelWatch = this.#coordinator.watch(this.#listedRevision, onEntries, () => this.unwatch())
+    this.#cancelWatch = this.#coordinator.watch(this.completeRevision, onEntries, () => this.unwatch())
   }
 
   unwatch(): void {
@@ -154,7 +177,35 @@ export class Metadata {
 
   async #load(): Promise<void> {
     const revisionBefore = this.#revision
-    const { entries, revision } = await this.#coordinator.list()
+    const watch = this.#cancelWatch
+    const existing = new Set<string>()
+    for (const { key, value } of this.#cache.values()) if (value !== undefined) existing.add(key)
+    let listing = await this.#coordinator.list(watch && this.completeRevision)
+    if (listing.count !== undefined) {
+      if (watch === this.#cancelWatch && listing.revision >= revisionBefore && this.#merge(listing, existing)) return
+      listing = await this.#coordinator.list()
+    }
+    this.#replace(listing, revisionBefore)
+  }
+
+  /** Applies a listing of changes, given the keys that existed when it was requested. False if it takes a full one. */
+  #merge({ entries, revision, count }: Listing, existing: Set<string>): boolean {
+    for (const { key, value } of entries) {
+      // The cluster record decides whether the others are accepted.
+      if (key === clusterKey && value !== this.#cache.get(key)?.value) return false
+      if (value === undefined) existing.delete(key)
+      else existing.add(key)
+    }
+    // A deletion that the watch has yet to report shows only as a missing key.
+    if (existing.size !== count) return false
+    for (const cached of this.#cache.values())
+      if (cached.value !== undefined && cached.revision <= revision && !existing.has(cached.key)) return false
+    this.#apply(entries)
+    if (this.isWatching) this.#completeTo(revision)
+    return this.isWatching
+  }
+
+  #replace({ entries, revision }: Listing, revisionBefore: number): void {
     const cache = new Map(entries.map((entry) => [entry.key, this.#decode(entry)]))
     const wasRestored = revision < revisionBefore
     if (!wasRestored) for (const [key, cached] of this.#cache) if (cached.revision > revision) cache.set(key, cached)
@@ -171,8 +222,16 @@ export class Metadata {
     } else this.#revision = Math.max(this.#revision, revision)
     this.#cache = cache
     this.#byKind.clear()
-    this.#listedRevision = revision
+    this.generation++
+    this.completeRevision = revision
     for (const listener of this.#listeners) listener()
+  }
+
+  #completeTo(revision: number): void {
+    if (revision <= this.completeRevision) return
+    this.completeRevision = revision
+    this.#revision = Math.max(this.#revision, revision)
+    for (const listener of this.#listeners) listener([])
   }
 
   #refuse(listed: ReadonlyMap<string, Cached>): Error | undefined {
@@ -191,13 +250,13 @@ export class Metadata {
     return undefined
   }
 
-  #goesBack(key: string, found: Cached | undefined, known: Cached | undefined): boolean {
+  #goesBack(key: string, found: Cached | undefined, known: Pick<Cached, 'record'> | undefined): boolean {
     return this.#remembered !== undefined && isOlder(key.split('/', 1)[0] as Kind, found?.record, known?.record)
   }
 
   #apply(entries: readonly Entry[]): void {
     const fresh = entries.filter(
-      ({ key, revision }) => revision > Math.max(this.#listedRevision, this.#cache.get(key)?.revision ?? 0),
+      ({ key, revision }) => revision > Math.max(this.completeRevision, this.#cache.get(key)?.revision ?? 0),
     )
     for (const entry of fresh) {
       const decoded = this.#decode(entry)
@@ -210,13 +269,14 @@ export class Metadata {
       this.#byKind.delete(entry.key.split('/', 1)[0])
       this.#revision = Math.max(this.#revision, entry.revision)
     }
-    if (fresh.length > 0) for (const listener of this.#listeners) listener()
+    const keys = fresh.map(({ key }) => key)
+    if (keys.length > 0) for (const listener of this.#listeners) listener(keys)
   }
 
   #decode({ key, value, revision }: Entry): Cached {
-    if (value === undefined) return { record: undefined, revision }
+    if (value === undefined) return { key, value, revision, record: undefined }
     const record = decodeRecord(key, value)
     if (record !== undefined) this.#texts.set(record, value)
-    return { record, revision }
+    return { key, value, revision, record }
   }
 }

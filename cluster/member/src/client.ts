@@ -25,8 +25,10 @@ export class ClusterClient {
     this.clock = options.clock
     this.metadata = new Metadata(options.coordinator)
     this.peers = new Peers({ ...options, timeoutMs: options.electionTimeoutMs })
-    this.metadata.onChange(() => {
-      this.#isPlanChecked = false
+    this.metadata.onChange((keys) => {
+      // Most changes are to the records of shards that are in the plan already, which they do not affect.
+      const isPlanned = (key: string): boolean => this.#plan.has(shardOfKey(key) ?? -1)
+      if (!keys?.every(isPlanned)) this.#isPlanChecked = false
     })
   }
 
@@ -107,6 +109,11 @@ export class ClusterClient {
     this.#options.coordinator.close()
     return this.peers.close()
   }
+}
+
+/** The shard whose record has this key, if any. */
+export function shardOfKey(key: string): number | undefined {
+  return key.startsWith('shards/') ? Number(key.slice('shards/'.length)) : undefined
 }
 
 export function isNamedIn(record: ShardRecord, node: string): boolean {

@@ -27,6 +27,7 @@ import type { Peer } from '@orbitkv/transport'
 import type { ClusterClient } from './client.ts'
 import { clusterErrors } from './errors.ts'
 import { nextRun } from './health/crashes.ts'
+import { NodeView } from './node-view.ts'
 import type { NodeOptions } from './options.ts'
 import { raiseVersion } from './version.ts'
 import type { Workers } from './workers.ts'
@@ -40,7 +41,7 @@ export interface NodeState {
 }
 
 const renewalsPerLease = 5
-/** A watch can stall without breaking, so it is restarted now and then. */
+/** A watch can stall without breaking, so it is restarted now and then, after a listing of what it has missed. */
 const renewalsPerWatch = 10
 
 export class Membership {
@@ -171,10 +172,12 @@ export class Membership {
   /** Call every `renewalMs`, one at a time. */
   async renew(): Promise<void> {
     const { metadata, peers } = this.#client
-    for (const { lease } of peers.busyPeers) if (lease) this.#options.coordinator.renew(lease).catch(this.#onError)
+    const { coordinator } = this.#options
+    for (const { lease } of peers.busyPeers) if (lease) coordinator.renew(lease).catch(this.#onError)
     try {
-      if (this.#lease !== undefined && !(await this.#options.coordinator.renew(this.#lease))) this.#lease = undefined
-      const isWatchDue = ++this.#renewals % renewalsPerWatch === 0
+      if (this.#lease !== undefined && !(await coordinator.renew(this.#lease))) this.#lease = undefined
+      const isShared = coordinator instanceof NodeView && coordinator.isShared
+      const isWatchDue = ++this.#renewals % renewalsPerWatch === 0 && !isShared
       const hasLostLease = this.#isRegistrar && this.#lease === undefined
       if (!metadata.isWatching || isWatchDue || hasLostLease) await metadata.watch()
       if (this.#isLeaving) return
@@ -343,7 +346,7 @@ export class Membership {
     return this.#workers.index === 0
   }
 
-  /** One node makes the changes that any could: every failed swap by the others would reread all records. */
+  /** One node makes the changes that any could: every failed swap by the others would cost the coordinator a listing. */
   get #isWriter(): boolean {
     const [first] = this.#client.metadata.all('live').keys()
     return first === this.state.node

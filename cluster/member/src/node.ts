@@ -7,6 +7,9 @@ import { AssertionError, assert, hasCode } from '@orbitkv/base'
 import type { NodeEndpoint, NodeRecord } from '@orbitkv/coordination'
 import {
   electionTicks,
+  type HeartbeatRequest,
+  Heartbeats,
+  heartbeatMethod,
   nodeOf,
   type Replica,
   type ReplicaContext,
@@ -27,7 +30,7 @@ import { readOwnership } from '@orbitkv/shard'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
-import { ClusterClient, isNamedIn, voterNodes } from './client.ts'
+import { ClusterClient, isNamedIn, shardOfKey, voterNodes } from './client.ts'
 import { conditionMethod, mergeConditions, type NodeCondition, replicaConditions } from './condition.ts'
 import { mergeDescriptions, type NodeDescription } from './description.ts'
 import { waitFor } from './election.ts'
@@ -37,6 +40,7 @@ import { PeerWatch } from './health/peer-watch.ts'
 import type { NodeProblem } from './health/problems.ts'
 import { LeaderBalancer } from './leader-balance.ts'
 import { Membership } from './membership.ts'
+import { NodeView, type NodeViewOptions, serveNodeView } from './node-view.ts'
 import type { NodeOptions } from './options.ts'
 import { Reach } from './reach.ts'
 import { RelayedCoordinator } from './relay.ts'
@@ -84,6 +88,7 @@ export class ClusterNode implements Locator {
   readonly #options: NodeOptions
   readonly #coordinator: RelayedCoordinator
   readonly #busy: BusySignal
+  readonly #heartbeats: Heartbeats
   readonly #watch: PeerWatch
   readonly #membership: Membership
   readonly #balancer: LeaderBalancer
@@ -91,15 +96,21 @@ export class ClusterNode implements Locator {
   readonly #tickMs: number
   readonly #supervisors = new Map<number, Supervisor>()
   readonly #warnings = new Set<string>()
+  /** The shards whose records have changed since the last tick. */
+  readonly #changedShards = new Set<number>()
+  /** The plan as of the last tick. Undefined if any record may have changed since. */
+  #supervisedPlan: ClusterClient['plan'] | undefined
   #slots: SlotMap | undefined
   #ticks = 0
   #rotation = 0
   #timer: Timer | undefined
-  #hasNewRecords = true
+  /** As of this tick and the current records. Lanes ask for it often, and it lists every shard. */
+  #topology: Topology | undefined
   #isRenewing = false
   #isStopped = false
 
   constructor(given: NodeOptions) {
+    const patienceMs = given.electionTimeoutMs / 2
     this.#coordinator = new RelayedCoordinator({
       direct: given.coordinator,
       clock: given.clock,
@@ -108,10 +119,16 @@ export class ClusterNode implements Locator {
         given.host.router.clusterVersion < clusterVersions.second
           ? []
           : this.#membership.neighbours().filter(({ node }) => this.#watch.answers(node!)),
-      patienceMs: given.electionTimeoutMs / 2,
+      patienceMs,
       report: given.report,
     })
-    const options = { ...given, coordinator: this.#coordinator }
+    const view: NodeViewOptions = {
+      direct: this.#coordinator,
+      clock: given.clock,
+      callFirstWorker: (method, body) => this.client.peers.call(this.workers.peer(0), method, body),
+      patienceMs,
+    }
+    const options = { ...given, coordinator: given.worker?.index ? new NodeView(view) : this.#coordinator }
     this.nodeId = options.nodeId
     this.advertisedHost = options.advertisedHost
     this.client = new ClusterClient(options)
@@ -130,6 +147,12 @@ export class ClusterNode implements Locator {
       lease: () => this.#membership.lease,
     })
     options.host.onBusy = (remainingMs) => this.#busy.report(remainingMs)
+    this.#heartbeats = new Heartbeats({
+      workerOf: (node, shard) => this.client.workerOf(node, shard),
+      call: (node, shard, request) => this.client.callShard(node, shard, heartbeatMethod, request),
+      replica: (shard) => this.replica(shard),
+      newId: () => this.client.newId().slice(0, 16),
+    })
     this.#watch = new PeerWatch({
       peers: this.client.peers,
       clock: options.clock,
@@ -165,6 +188,7 @@ export class ClusterNode implements Locator {
     )
     this.describeNode = () => descriptions().then(mergeDescriptions)
     this.nodeCondition = () => conditions().then(mergeConditions)
+    serveNodeView(this.client.metadata, this.client.peers, view)
     this.#serveMethods()
   }
 
@@ -175,6 +199,7 @@ export class ClusterNode implements Locator {
     this.#coordinator.serve()
     this.handle('describe', this.describeNode)
     this.handle(conditionMethod, this.nodeCondition)
+    this.handle(heartbeatMethod, (request: HeartbeatRequest) => this.#heartbeats.receive(request))
     for (const method of replicaMethods.filter((name) => name !== 'lead' && name !== 'salvage')) {
       workers.handleShard(method, shardOf, ([shard, ...parameters]) => {
         const replica = this.replica(shard)
@@ -245,9 +270,11 @@ export class ClusterNode implements Locator {
     const shards = names.filter((name) => /^\d+$/.test(name)).map(Number)
     for (const shard of shards) if (this.workers.owns(shard)) await this.#supervisor(shard).open()
     await this.#membership.join(await this.workers.listen(signal), signal)
-    this.onChange(() => {
+    this.client.metadata.onChange((keys) => {
       this.#membership.noteChange()
-      this.#hasNewRecords = true
+      this.#topology = undefined
+      if (keys === undefined) this.#supervisedPlan = undefined
+      for (const shard of keys?.map(shardOfKey) ?? []) if (shard !== undefined) this.#changedShards.add(shard)
     })
     host.router.locator = this
   }
@@ -294,6 +321,7 @@ export class ClusterNode implements Locator {
   }
 
   topology(): Topology {
+    if (this.#topology !== undefined) return this.#topology
     const { metadata, config, plan } = this.client
     const nodes = [...metadata.all('nodes').values()]
       .filter(({ state }) => state !== 'removed')
@@ -302,7 +330,8 @@ export class ClusterNode implements Locator {
       const record = metadata.get('shards', id)
       return { id, epoch: record?.epoch ?? 0, leader: this.#leaderOf(id), replicas: record ? voterNodes(record) : [] }
     })
-    return { id: config.id, self: this.nodeId, slots: config.slots, nodes, shards }
+    this.#topology = { id: config.id, self: this.nodeId, slots: config.slots, nodes, shards }
+    return this.#topology
   }
 
   /** Shards that have no known leader, or whose leader this node does not hear. */
@@ -414,7 +443,8 @@ export class ClusterNode implements Locator {
     if (++this.#ticks % warningTicks === 0) this.#warnings.clear()
     if (this.#ticks % (electionTicks / 2) === 0) void this.#renew()
     this.#balancer.tick().catch((error: unknown) => this.#warn(error))
-    if (this.#hasNewRecords) this.#addSupervisors()
+    this.#topology = undefined
+    this.#addSupervisors()
     this.#membership.followVersion()
     this.#throttle.charge(0)
     this.health.tick(wasBusy)
@@ -423,6 +453,7 @@ export class ClusterNode implements Locator {
       supervisor.tick()
       this.workers.state.setReplica(shard, this.replicaState(shard))
     }
+    this.#heartbeats.tick()
     this.#watch.tick()
     this.reach.tick()
   }
@@ -438,13 +469,14 @@ export class ClusterNode implements Locator {
   #addSupervisors(): void {
     const { plan, config, metadata } = this.client
     const { seed } = this.#options
-    this.#hasNewRecords = false
-    for (const [shard, planned] of plan) {
+    for (const shard of plan === this.#supervisedPlan ? this.#changedShards : plan.keys()) {
       if (!this.workers.owns(shard)) continue
       const record = metadata.get('shards', shard)
       const isNamed = record === undefined ? seed !== undefined : isNamedIn(record, this.nodeId)
-      if (isNamed || planned.includes(this.nodeId)) this.#supervisor(shard)
+      if (isNamed || plan.get(shard)?.includes(this.nodeId)) this.#supervisor(shard)
     }
+    this.#changedShards.clear()
+    this.#supervisedPlan = plan
     if (config.split !== undefined && this.workers.owns(config.split.child)) this.#supervisor(config.split.child)
   }
 
@@ -477,6 +509,7 @@ export class ClusterNode implements Locator {
       tickMs: this.#tickMs,
       throttle: this.#throttle,
       call: this.client.replicasOf(shard),
+      heartbeats: this.#heartbeats,
       beforeSend: (run) => this.client.peers.beforeSend(run),
       newId: () => this.client.newId().slice(0, 16),
       report: (level, event, fields) => report(level, event, { shard, ...fields }),

@@ -7,7 +7,7 @@
  */
 
 import { hasCode, messageOf } from '@orbitkv/base'
-import { type Coordinator, coordinatorErrors, type Entry, type Swap } from '@orbitkv/coordination'
+import { type Coordinator, coordinatorErrors, type Entry, type Listing, type Swap } from '@orbitkv/coordination'
 import type { Report } from '@orbitkv/replication'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Peer, Peers } from '@orbitkv/transport'
@@ -16,7 +16,7 @@ import { waitFor } from './election.ts'
 const method = 'coordinator'
 
 type Request =
-  | readonly ['list']
+  | readonly ['list', after?: number | undefined]
   | readonly ['swap', Swap]
   | readonly ['grant', ttlMs: number]
   | readonly ['renew' | 'revoke', lease: string]
@@ -54,8 +54,8 @@ export class RelayedCoordinator implements Coordinator {
     this.#options.peers().handle(method, (request: Request) => this.#callDirect(request))
   }
 
-  list(): ReturnType<Coordinator['list']> {
-    return this.#callEither(['list'])
+  list(after?: number): Promise<Listing> {
+    return this.#callEither(['list', after])
   }
 
   renew(lease: string): Promise<boolean> {
@@ -160,7 +160,7 @@ export class RelayedCoordinator implements Coordinator {
     const { direct } = this.#options
     switch (request[0]) {
       case 'list':
-        return direct.list()
+        return direct.list(request[1])
       case 'swap':
         return direct.swap(request[1])
       case 'grant':

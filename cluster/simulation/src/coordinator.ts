@@ -1,10 +1,12 @@
 /** A model of etcd on simulated time. tests/cluster/coordinator.test.ts holds it to the same contract as the real one. */
 
 import type { Random } from '@orbitkv/base'
-import { type Coordinator, coordinatorErrors, type Entry, type Swap } from '@orbitkv/coordination'
+import { type Coordinator, coordinatorErrors, type Entry, type Listing, type Swap } from '@orbitkv/coordination'
 import type { Clock, Timer } from '@orbitkv/runtime'
 
 const timeoutMs = 2000
+
+type Change = Entry & Pick<Swap, 'lease'>
 
 export class SimulatedCoordinator {
   isDown = false
@@ -17,7 +19,9 @@ export class SimulatedCoordinator {
   readonly #leases = new Map<string, { ttlMs: number; timer?: Timer }>()
   readonly #watchers = new Set<() => void>()
   /** Every change; the revision is its length. */
-  #history: (Entry & Pick<Swap, 'lease'>)[] = []
+  #history: Change[] = []
+  /** The last change of each key. */
+  #latest = new Map<string, Change>()
 
   constructor(clock: Clock, random: Random) {
     this.#clock = clock
@@ -31,6 +35,7 @@ export class SimulatedCoordinator {
   /** Goes back to a revision, as a restore from a backup does. 0 loses everything. */
   restore(revision: number): void {
     this.#history = this.#history.slice(0, revision)
+    this.#latest = new Map(this.#history.map((entry) => [entry.key, entry]))
     const restored = this.#current().flatMap(({ lease }) => lease ?? [])
     for (const lease of [...this.#leases.keys(), ...restored]) this.#expire(lease)
     for (const notify of this.#watchers) notify()
@@ -65,7 +70,7 @@ export class SimulatedCoordinator {
       throw coordinatorErrors.unavailable({ endpoints: 'simulation', reason: 'database space exceeded' })
     }
     return {
-      list: () => call(() => ({ entries: this.#current(), revision: this.revision })),
+      list: (after) => call(() => this.#list(after)),
       swap: (swap) => write(() => this.#swap(swap)),
       grant: (ttlMs) => write(() => this.#grant(ttlMs)),
       renew: (lease) => call(() => this.#renew(lease)),
@@ -89,20 +94,31 @@ export class SimulatedCoordinator {
     }
   }
 
-  #current(): (Entry & Pick<Swap, 'lease'>)[] {
-    const latest = new Map(this.#history.map((entry) => [entry.key, entry]))
-    return [...latest.values()].filter(({ value }) => value !== undefined)
+  #current(): Change[] {
+    return [...this.#latest.values()].filter(({ value }) => value !== undefined)
+  }
+
+  #list(after: number | undefined): Listing {
+    const entries = this.#current()
+    if (after === undefined) return { entries, revision: this.revision }
+    return {
+      entries: entries.filter(({ revision }) => revision > after),
+      revision: this.revision,
+      count: entries.length,
+    }
   }
 
   #swap({ key, expected, value, lease }: Swap): number | undefined {
     if (lease !== undefined && !this.#leases.has(lease)) return undefined
-    if (this.#history.findLast((entry) => entry.key === key)?.value !== expected) return undefined
+    if (this.#latest.get(key)?.value !== expected) return undefined
     this.#write(key, value, lease)
     return this.revision
   }
 
   #write(key: string, value?: string, lease?: string): void {
-    this.#history.push({ key, value, lease, revision: this.revision + 1 })
+    const change = { key, value, lease, revision: this.revision + 1 }
+    this.#history.push(change)
+    this.#latest.set(key, change)
     for (const notify of this.#watchers) notify()
   }
 

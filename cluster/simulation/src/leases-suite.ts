@@ -122,6 +122,22 @@ scenario('a leader is cut off in the middle of a handover', async (cluster, lead
   await assertNotStale(cluster, leader)
 })
 
+scenario(
+  'a merged heartbeat goes on after one of its shards has another leader',
+  async (cluster, leader, ...others) => {
+    const leaders = () => [...leader.running!.node.replicas.values()].flatMap((replica) => replica.leader ?? [])
+    await until(cluster, () => leaders().length === 2 && leaderOn(leader)?.hasLease())
+    const deposed = leaderOn(leader)!
+    const kept = leaders().find((one) => one !== deposed)!
+    // The old leader still calls its followers, but the new one cannot tell it of the election.
+    for (const other of others) cluster.firewall(other, leader)
+    await electAmong(cluster, 0, others)
+    await cluster.clock.sleep(holdMs / 2)
+    assert.deepEqual([deposed.hasLease(), kept.hasLease()], [false, true])
+  },
+  { shards: 6 },
+)
+
 scenario('a handover and a replica change end the lease, and do not wait it out', async (cluster, leader, a) => {
   const longestGapMs = async (isDone: () => boolean): Promise<number> => {
     let gapMs = 0

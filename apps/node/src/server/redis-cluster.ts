@@ -1,7 +1,7 @@
 /** Connects the Redis server and the user registry to a cluster node. */
 
 import type { AccessRegistry, SharedUsers } from '@orbitkv/access'
-import type { ClusterNode } from '@orbitkv/cluster'
+import type { ClusterNode, Topology } from '@orbitkv/cluster'
 import type { ClientCount, ClusterMap, RedisCluster } from '@orbitkv/redis'
 import { endpointName, workerCountOf, workerOfShard } from '@orbitkv/routing'
 import type { WorkerContext } from './component.ts'
@@ -13,12 +13,17 @@ export function redisCluster(node: ClusterNode, clientCount?: ClientCount): Redi
   const { index, count } = node.workers
   const ids = serverIds(node.nodeId, count)
   const hasReplica = (shard: number): boolean => node.replicaState(shard).isHosted
+  const maps = new WeakMap<Topology, ClusterMap>()
   return {
     ...(count > 1 && clientCount && { workers: { index, ids, clientCount, hasReplica } }),
     get slots() {
       return node.slots
     },
-    map: () => mapOf(node),
+    map() {
+      const topology = node.topology()
+      if (!maps.has(topology)) maps.set(topology, mapOf(node))
+      return maps.get(topology)!
+    },
     isCutOff: () => node.reach.isCutOff,
     onCutOff: (listener) => node.reach.onCutOff(listener),
     openStream(id) {
@@ -42,6 +47,7 @@ function mapOf(node: ClusterNode): ClusterMap {
   const { self, nodes, shards } = node.topology()
   const ids = new Map(nodes.map(({ id, endpoints }) => [id, serverIds(id, workerCountOf(endpoints))]))
   ids.set(self, serverIds(self, node.workers.count))
+  const withSlots = new Set(node.slots.shards)
   const serverOf = (id: string, shard: number): string => {
     const workers = ids.get(id) ?? [id]
     return workers[workerOfShard(shard, workers.length)]
@@ -58,7 +64,7 @@ function mapOf(node: ClusterNode): ClusterMap {
       }),
     ),
     shards: shards
-      .filter(({ id }) => node.slots.shards.includes(id))
+      .filter(({ id }) => withSlots.has(id))
       .map(({ id, epoch, leader, replicas }) => ({
         id,
         epoch,
