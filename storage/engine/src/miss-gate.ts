@@ -16,13 +16,19 @@ const cacheShare = 3 / 4
 
 export class MissGate {
   readonly #isLarge: (cacheBytes: number) => boolean
+  readonly #misses: () => number
   #isOpen: boolean
   #usesLeft: number
   #quietReviews = 0
   #diskUse = 0
 
-  /** `isLarge` tells whether the store exceeds the given size of page cache. */
-  constructor({ kind }: Pick<Disk, 'kind'>, isLarge: (cacheBytes: number) => boolean) {
+  /** `isLarge` tells whether the store exceeds the given size of page cache. `misses` counts loads that read the disk. */
+  constructor(
+    { kind }: Pick<Disk, 'kind'>,
+    isLarge: (cacheBytes: number) => boolean,
+    misses: () => number = () => loadCounts.misses,
+  ) {
+    this.#misses = misses
     this.#isLarge = isLarge
     this.#isOpen = kind === 'native' || kind === 'simulated'
     // The other disks keep their mappings in memory, and a simulation must not depend on the machine.
@@ -37,7 +43,7 @@ export class MissGate {
 
   #review(): void {
     const { faults, bytes } = threadDiskReads()
-    const diskUse = loadCounts.misses + faults + bytes
+    const diskUse = this.#misses() + faults + bytes
     this.#quietReviews = diskUse === this.#diskUse ? this.#quietReviews + 1 : 0
     this.#diskUse = diskUse
     this.#usesLeft = usesPerReview
