@@ -14,6 +14,11 @@ export class Random {
     this.#state = this.seed
   }
 
+  /** The seed of a generator that continues as this one will. */
+  get state(): number {
+    return this.#state
+  }
+
   /** An integer in [0, 2^32). */
   uint32(): number {
     this.#state = (this.#state + 0x9e3779b9) | 0

@@ -9,7 +9,7 @@
  * with any `Owner`, a returned record is valid until the next call.
  */
 
-import { assert } from '@orbitkv/base'
+import { assert, type Random } from '@orbitkv/base'
 import { compareBytes, copyBytes } from '@orbitkv/bytes'
 import { Change, deleteRangeChange, type Keyspace, type Range, type RecordView } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
@@ -152,10 +152,10 @@ export class PendingChanges implements Owner {
     return index
   }
 
-  random(keyspace: Keyspace): RecordView | undefined {
-    if (this.size === 0) return this.base.random(keyspace)
+  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
+    if (this.size === 0) return this.base.random(keyspace, source)
     for (let tries = 0; tries < randomTriesMax && !this.#emptied.has(keyspace); tries++) {
-      const record = this.base.random(keyspace)
+      const record = this.base.random(keyspace, source)
       if (record === undefined) break
       const { bytes, keyStart, keyBytes } = record
       const change = this.#find(keyspace, bytes, keyStart, keyStart + keyBytes)

@@ -3,7 +3,8 @@
  * estimates.
  */
 
-import { MiB, second } from '@orbitkv/base'
+import { MiB, Random, second } from '@orbitkv/base'
+import { load } from '@orbitkv/engine'
 import type { Owner } from '@orbitkv/store'
 import { redisKeyspace } from '../collections/keyspaces.ts'
 import type { Databases } from '../core/databases.ts'
@@ -11,15 +12,15 @@ import type { Databases } from '../core/databases.ts'
 const samplesMax = 100
 const countedKeysMax = 1000
 /**
- * The limits for backends that keep their keys on disk. These read values along with keys, and each sample costs
- * several seeks, so samples are cached between calls.
+ * The limits for a store whose keys may be on disk. Each sample costs a read or several, so samples are kept between
+ * calls. INFO does not wait for a sample that has to be loaded, which counts from the next call on.
  */
 const table = { countedKeysMax: 128, countedBytesMax: 1 * MiB, newSamples: 8, resampleMs: 1 * second }
 
 interface Samples {
-  readonly takenMs: number
+  takenMs: number
   /** The time to live of each key when it was sampled, or 0 if it had none. The oldest sample is first. */
-  readonly ttlsMs: readonly number[]
+  readonly ttlsMs: number[]
 }
 
 const keptSamples = new WeakMap<object, Samples>()
@@ -28,27 +29,38 @@ export function expiriesOf(
   databases: Databases,
   database: number,
   keys: number,
+  random: Random,
 ): { expires: number; meanTtlMs: number } {
-  const ttlsMs = ttlsOf(databases, database, keys)
+  const ttlsMs = ttlsOf(databases, database, keys, random)
   const expiring = ttlsMs.filter((ttlMs) => ttlMs > 0)
   if (expiring.length === 0) return { expires: 0, meanTtlMs: 0 }
   const meanTtlMs = Math.round(expiring.reduce((sum, ttlMs) => sum + ttlMs) / expiring.length)
   return { expires: Math.round((expiring.length / ttlsMs.length) * keys), meanTtlMs }
 }
 
-function ttlsOf(databases: Databases, database: number, keys: number): readonly number[] {
+function ttlsOf(databases: Databases, database: number, keys: number, random: Random): readonly number[] {
   const owner = databases.ownerOf(database)
-  if (!databases.scansToCount) return keys <= countedKeysMax ? ttlsOfAll(owner) : sampleTtls(owner, samplesMax)
+  if (!databases.scansToCount && !databases.mayMiss) {
+    return keys <= countedKeysMax
+      ? ttlsOfAll(owner)
+      : Array.from({ length: samplesMax }, () => sampleTtl(owner, random))
+  }
   const identity = databases.collectionsOf(database)
   if (keys <= table.countedKeysMax) {
     keptSamples.delete(identity)
     return ttlsOfAll(owner, table.countedBytesMax)
   }
-  const kept = keptSamples.get(identity)
-  if (kept !== undefined && owner.now() < kept.takenMs + table.resampleMs) return kept.ttlsMs
-  const ttlsMs = [...(kept?.ttlsMs ?? []), ...sampleTtls(owner, table.newSamples)].slice(-samplesMax)
-  keptSamples.set(identity, { takenMs: owner.now(), ttlsMs })
-  return ttlsMs
+  const kept = keptSamples.get(identity) ?? { takenMs: 0, ttlsMs: [] }
+  keptSamples.set(identity, kept)
+  if (owner.now() < kept.takenMs + table.resampleMs) return kept.ttlsMs
+  kept.takenMs = owner.now()
+  for (let i = 0; i < table.newSamples; i++) {
+    const seed = random.uint32()
+    void load(1, () => {
+      if (kept.ttlsMs.push(sampleTtl(databases.ownerOf(database), new Random(seed))) > samplesMax) kept.ttlsMs.shift()
+    })
+  }
+  return kept.ttlsMs
 }
 
 function ttlsOfAll(owner: Owner, bytesMax = Number.POSITIVE_INFINITY): number[] {
@@ -62,6 +74,6 @@ function ttlsOfAll(owner: Owner, bytesMax = Number.POSITIVE_INFINITY): number[] 
   return ttlsMs
 }
 
-function sampleTtls(owner: Owner, count: number): number[] {
-  return Array.from({ length: count }, () => Math.max(0, (owner.random(redisKeyspace)?.expiresAt ?? 0) - owner.now()))
+function sampleTtl(owner: Owner, random: Random): number {
+  return Math.max(0, (owner.random(redisKeyspace, random)?.expiresAt ?? 0) - owner.now())
 }

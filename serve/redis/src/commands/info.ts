@@ -21,7 +21,7 @@ export const infoCommands: readonly CommandSpec[] = [
     summary: 'Returns server information and statistics.',
     syntax: '[section [section ...]]',
     difference:
-      'AOF fields describe the log. Above 1,000 keys, `expires` and `avg_ttl` are estimated from 100. Fast commands are timed 1 in 64.',
+      'AOF fields describe the log. Above 1,000 keys (128 if they may be on disk), `expires` and `avg_ttl` are estimated from up to 100. Fast commands are timed 1 in 64.',
     run: info,
   },
 ]
@@ -294,7 +294,7 @@ function cpu(): Lines {
   }
 }
 
-function keyspace({ server }: Call): Lines {
+function keyspace({ random, server }: Call): Lines {
   const lines: Lines = {}
   for (let database = 0; database < databaseCount; database++) {
     let keys = 0
@@ -305,7 +305,7 @@ function keyspace({ server }: Call): Lines {
       const count = owner.count(redisKeyspace)
       if (count === 0) continue
       if (databases !== server.shard.databases) owner.beginTurn()
-      const expiries = expiriesOf(databases, database, count)
+      const expiries = expiriesOf(databases, database, count, random)
       keys += count
       expires += expiries.expires
       ttlMs += expiries.expires * expiries.meanTtlMs

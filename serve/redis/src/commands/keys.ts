@@ -141,9 +141,9 @@ export const keyCommands: readonly CommandSpec[] = [
   },
 ]
 
-function randomKey({ owner, reply, server }: Call): void {
+function randomKey({ owner, random, reply, server }: Call): void {
   for (let tries = 0; tries < randomTriesMax; tries++) {
-    const record = owner.random(redisKeyspace)
+    const record = owner.random(redisKeyspace, random)
     if (record === undefined) break
     const { bytes, keyStart, keyBytes } = record
     if (isLeftOver(server.shard, bytes, keyStart, keyStart + keyBytes)) continue

@@ -24,6 +24,12 @@ const oneShape: object = Object.fromEntries(
     .map((field) => [field, undefined]),
 )
 
+/** Besides reads and writes of keys, the commands whose effects a miss can take back. */
+const otherRepeatable = new Set(
+  `ping echo time select watch unwatch exec eval evalsha publish spublish info memory|stats
+   cluster|countkeysinslot cluster|getkeysinslot`.split(/\s+/),
+)
+
 function commandOf(spec: CommandSpec, fullName: string): Command {
   const byName = spec.subcommands?.map((sub) => [sub.name, commandOf(sub, `${fullName}|${sub.name}`)] as const)
   assert(spec.run !== undefined || byName !== undefined, `the command ${fullName} has a handler or subcommands`)
@@ -36,6 +42,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     mayWrite: mayChange({ name: spec.name, isWrite: spec.flags.includes('write') }),
     mayBlock: spec.flags.includes('blocking'),
     isStoreRead: isStoreRead(spec),
+    isRepeatable: isRepeatable(spec, fullName),
     isAudited: auditedCommands.has(fullName),
     keyRange: spec.keys?.find((keys) => 'first' in keys),
     spread: undefined,
@@ -47,6 +54,11 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     timedCalls: 0,
     nextTimedCall: 0,
   }
+}
+
+function isRepeatable({ flags }: CommandSpec, fullName: string): boolean {
+  if (fullName === 'orbit.watch' || fullName === 'orbit.unwatch') return false
+  return flags.includes('write') || flags.includes('readonly') || otherRepeatable.has(fullName)
 }
 
 function isStoreRead({ name, flags, group }: CommandSpec): boolean {

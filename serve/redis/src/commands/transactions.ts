@@ -1,6 +1,6 @@
 /** MULTI, EXEC, DISCARD, WATCH and UNWATCH. */
 
-import type { Call, CommandSpec } from '../core/command.ts'
+import { type Call, type CommandSpec, lookUp } from '../core/command.ts'
 import { hasChanged, runAtomically, Transaction, watchKey } from '../core/transaction.ts'
 import { CommandError } from '../protocol/command-error.ts'
 
@@ -66,6 +66,7 @@ export const transactionCommands: readonly CommandSpec[] = [
     difference: 'A key that is created and deleted again counts as unchanged.',
     run: (call) => {
       if (call.session.transaction !== undefined) throw new CommandError('ERR WATCH inside MULTI is not allowed')
+      if (call.session.isLane) return replyRevisions(call)
       for (let index = 1; index < call.arguments.count; index++) watchKey(call, index)
       call.reply.ok()
     },
@@ -85,6 +86,14 @@ export const transactionCommands: readonly CommandSpec[] = [
     },
   },
 ]
+
+/** A forwarded WATCH stores nothing here. It replies with the keys' revisions, which the client's worker keeps. */
+function replyRevisions(call: Call): void {
+  const { arguments: args, owner, reply } = call
+  reply.array(args.count - 1)
+  for (let index = 1; index < args.count; index++) reply.integer(lookUp(call, index)?.revision ?? 0)
+  owner.endBatch()
+}
 
 /** Rechecks server-wide conditions, which may have changed since queuing. If any command is rejected, none runs. */
 function checkConditions({ server }: Call, { commands }: Transaction): void {

@@ -94,6 +94,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   revisions: Map<number, number> | undefined
   isChangingUsers = false
   deferred: Arguments | undefined
+  retry: Session['retry']
+  reportsLoads = false
   lockWait: LockWait | undefined
   /** The version of the hash slot map that was used to route the commands now in flight. */
   slotMapVersion = 0

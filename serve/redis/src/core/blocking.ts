@@ -10,6 +10,7 @@
  * - Serving one client is atomic and writes one batch, like any other command.
  */
 
+import { Loads } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { Arguments } from '../protocol/arguments.ts'
 import { CommandError } from '../protocol/command-error.ts'
@@ -49,8 +50,8 @@ export interface BlockingHost {
   readonly clock: Clock
   readonly blockedClientsMax: number
   /**
-   * Tries to serve the wait from one key. Returns false if there is nothing to pop, or a promise while an element is fetched
-   * from the cold tier.
+   * Tries to serve the wait from one key. Returns false if there is nothing to pop, or a promise while an element is
+   * loaded.
    */
   serve(wait: Wait, name: string): boolean | Promise<void>
   /** Replies and resumes the client. */
@@ -68,7 +69,7 @@ export class Blocking {
   /** Waiters by database and key, in arrival order. */
   readonly #byName = new Map<string, Set<Waiting>>()
   #ready = new Set<string>()
-  /** Keys to serve again once a cold value has been fetched. */
+  /** Keys to serve again once an element has been loaded. */
   readonly #fetching = new Set<string>()
 
   /** `inTurn` runs a callback in the context of this shard, for work that no command triggered. */
@@ -91,6 +92,7 @@ export class Blocking {
    * the same client. Throws if too many clients are already blocked.
    */
   add(wait: Wait): () => void {
+    Loads.beforeEffect()
     if (this.#bySession.size >= this.#host.blockedClientsMax) throw new CommandError(tooManyBlocked)
     const args = wait.arguments
     const { database } = wait.session

@@ -156,6 +156,8 @@ export interface Command extends CommandSpec {
   readonly mayBlock: boolean
   /** Whether the command changes nothing, and its reply depends on nothing but the store. */
   readonly isStoreRead: boolean
+  /** Whether an attempt of the command that misses can be undone (server/attempts.ts). If not, it waits for the disk. */
+  readonly isRepeatable: boolean
   readonly isAudited: boolean
   /** The first entry of `keys` whose keys are at fixed argument positions. */
   readonly keyRange: KeyRange | undefined
@@ -187,7 +189,7 @@ export interface Call {
   /** The collections of the session's database. */
   collections: Collections
   databases: Databases
-  readonly random: Random
+  random: Random
   readonly executor: CommandRunner
   readonly longReplies: LongReplies
   /** True for the commands run by EXEC, a script or another enclosing command. They must not block. */
@@ -206,17 +208,18 @@ export interface CommandRouter {
 
 /** Runs nested commands on behalf of EXEC and EVAL. */
 export interface CommandRunner {
-  /**
-   * `miss` is set once the running command needs a value from the cold tier (object storage). The command must then
-   * commit nothing, and is run again after the value has been fetched.
-   */
-  readonly cold: { readonly miss: unknown }
+  /** `miss` is set once the running command needs data that is not in memory. It must then commit nothing. */
+  readonly attempts: { readonly miss: unknown }
   /** Runs a command whose arity has been checked. A thrown error becomes its reply. */
   runQueued(command: Command, call: Call): void
   /** Validates and runs a command issued by a script. Any error becomes its reply. */
   runScripted(call: Call, mayWrite: boolean, mayGrow: boolean): void
   /** Replies 1 if the user may run a command, 0 if not. */
   replyWhetherAllowed(call: Call): void
+}
+
+export function hasArity({ arity }: Command, count: number): boolean {
+  return arity > 0 ? count === arity : count >= -arity
 }
 
 /** Indexed by record tag. */

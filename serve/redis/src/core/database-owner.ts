@@ -7,6 +7,7 @@
  * passed to it.
  */
 
+import type { Random } from '@orbitkv/base'
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Durability, Owner } from '@orbitkv/store'
 import { keyspaceAt } from '../collections/keyspaces.ts'
@@ -44,8 +45,8 @@ export class DatabaseOwner implements Owner {
     return this.base.count(keyspaceAt(this.#storageIndex, keyspace), range)
   }
 
-  random(keyspace: Keyspace): RecordView | undefined {
-    return this.base.random(keyspaceAt(this.#storageIndex, keyspace))
+  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
+    return this.base.random(keyspaceAt(this.#storageIndex, keyspace), source)
   }
 
   write(changes: readonly Change[], mayJoin?: boolean): void {

@@ -9,9 +9,9 @@
  * Invariant: whenever a command runs, `call.owner` and `call.collections` belong to the database of `call.session`.
  */
 
-import { type Change, copyValue, deleteRangeChange, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, deleteRangeChange, Loads, putChange } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
-import type { Owner } from '@orbitkv/store'
+import type { Loader, Owner } from '@orbitkv/store'
 import { Collections } from '../collections/collections.ts'
 import type { CompactLimits } from '../collections/compact-limits.ts'
 import { GarbageCollector } from '../collections/garbage-collector.ts'
@@ -42,13 +42,13 @@ export class Databases {
   onReady: (database: number, key: Uint8Array, start: number, end: number) => void = () => {}
   /** Called outside any command with the key of an expired collection. */
   onExpired: (database: number, key: Uint8Array) => void = () => {}
+  /** The storage index of each database. A transaction that fails puts back the earlier array. */
+  storageIndexes: readonly number[]
   readonly #compactLimits: CompactLimits
   readonly #isLeader: boolean
-  readonly #store: Owner
+  readonly #store: Owner & Partial<Loader>
   readonly #clock: Clock
   readonly #states: (DatabaseState | undefined)[] = []
-  /** The storage index of each database. */
-  #storageIndexes: number[]
   /** The store, or the running transaction. */
   #base: Owner
   /**
@@ -65,7 +65,7 @@ export class Databases {
     this.#base = owner
     this.#top = owner
     this.#clock = clock
-    this.#storageIndexes = readSwapMap(owner)
+    this.storageIndexes = readSwapMap(owner)
     // Resume garbage collection that a shutdown interrupted, even if no client selects the database.
     for (let storageIndex = 0; storageIndex < databaseCount; storageIndex++) {
       if (storageIndex === 0 || owner.count(keyspaceAt(storageIndex, markerKeyspace)) > 0) this.#at(storageIndex)
@@ -74,7 +74,7 @@ export class Databases {
 
   /** Binds a call to a session and to that session's database. */
   enter(call: Call, session: Session): void {
-    const state = this.#at(this.#storageIndexes[session.database])
+    const state = this.#at(this.storageIndexes[session.database])
     call.session = session
     call.owner = state.mapped ?? this.#top
     call.collections = state.collections
@@ -82,11 +82,11 @@ export class Databases {
 
   /** Returns the collections of a database. The caller must commit their pending changes. */
   collectionsOf(database: number): Collections {
-    return this.#at(this.#storageIndexes[database]).collections
+    return this.#at(this.storageIndexes[database]).collections
   }
 
   ownerOf(database: number): Owner {
-    return this.#at(this.#storageIndexes[database]).mapped ?? this.#top
+    return this.#at(this.storageIndexes[database]).mapped ?? this.#top
   }
 
   /** The store or the running transaction, with unmapped keyspace numbers. */
@@ -116,31 +116,32 @@ export class Databases {
     return this.#store.scansToCount === true
   }
 
+  get mayMiss(): boolean {
+    return this.#store.mayMiss === true
+  }
+
   /** Returns the number of the database that is currently stored at `storageIndex`. */
   databaseAt(storageIndex: number): number {
-    return this.#storageIndexes.indexOf(storageIndex)
+    return this.storageIndexes.indexOf(storageIndex)
   }
 
   /** Returns the keyspace that holds a database's keys. */
   keyspaceOf(database: number): number {
-    return keyspaceAt(this.#storageIndexes[database], 0)
+    return keyspaceAt(this.storageIndexes[database], 0)
   }
 
   /** Swaps the contents of two databases, atomically for all clients. */
   swap(one: number, other: number): void {
-    const storageIndexes = this.#storageIndexes.slice()
-    storageIndexes[one] = this.#storageIndexes[other]
-    storageIndexes[other] = this.#storageIndexes[one]
+    const storageIndexes = this.storageIndexes.slice()
+    storageIndexes[one] = this.storageIndexes[other]
+    storageIndexes[other] = this.storageIndexes[one]
     this.#base.write([putChange(databasesKeyspace, swapMapKey, Uint8Array.from(storageIndexes))])
-    this.#storageIndexes = storageIndexes
+    this.storageIndexes = storageIndexes
   }
 
-  /**
-   * Reloads the mapping from databases to storage indexes. It can be stale after a transaction fails, and on a
-   * follower.
-   */
+  /** Reloads the mapping from databases to storage indexes, which can be stale on a follower. */
   reread(): void {
-    this.#storageIndexes = readSwapMap(this.#base)
+    this.storageIndexes = readSwapMap(this.#base)
   }
 
   /** Reads the stored SWAPDB map, so that the store notices if a reply depends on an uncommitted swap. */
@@ -152,7 +153,7 @@ export class Databases {
   empty(databases: readonly number[]): void {
     const changes: Change[] = []
     const sizes = databases.map((database) => {
-      const storageIndex = this.#storageIndexes[database]
+      const storageIndex = this.storageIndexes[database]
       return { storageIndex, keys: this.#base.count(keyspaceAt(storageIndex, 0)) }
     })
     // Delete the largest database last. In cache mode the store then has no other keys left, so it can reset its
@@ -183,8 +184,11 @@ export class Databases {
   }
 
   #at(storageIndex: number): DatabaseState {
-    const known = this.#states[storageIndex]
-    if (known !== undefined) return known
+    // `enter` must never throw a miss, because it also cleans up after one. These few reads happen once.
+    return this.#states[storageIndex] ?? Loads.outside(() => this.#open(storageIndex))
+  }
+
+  #open(storageIndex: number): DatabaseState {
     // These two use the store directly, because they reserve generation numbers and delete garbage outside any
     // transaction.
     const owner = storageIndex === 0 ? this.#store : new DatabaseOwner(this.#store, storageIndex)

@@ -28,7 +28,7 @@ const entryOverheadBytes = 128
  * issued them faster than this.
  */
 const cursorsPerMs = 1000
-/** Each epoch shifts the start time by this much, which is 2^28 cursors in a cluster. The shift repeats after `epochsMax`. */
+/** Each epoch shifts the start time by this much, which is 2^26 cursors in a cluster. The shift repeats after `epochsMax`. */
 const msPerEpoch = 2 ** 28
 const epochsMax = 4096
 /** The most that a leader sends when it hands over: about 6,000 cursors with typical keys. */

@@ -1,6 +1,7 @@
 /** The per-connection state that commands can access. */
 
 import type { User } from '@orbitkv/access'
+import type { Loads } from '@orbitkv/engine'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import type { Arguments } from '../protocol/arguments.ts'
@@ -37,6 +38,8 @@ export interface Session extends ReplyOwner {
   isChangingUsers: boolean
   /** Set while `lastCommand` has passed its checks but is suspended. It holds a copy of that command's arguments. */
   deferred: Arguments | undefined
+  /** What the next attempt of a command that missed takes over from the earlier ones. */
+  retry: { readonly loads: Loads; readonly randomState: number } | undefined
   lastCommand: Command | undefined
   /** Set from MULTI until EXEC or DISCARD. */
   transaction: Transaction | undefined
@@ -53,6 +56,8 @@ export interface Session extends ReplyOwner {
   subscriptions: Subscriptions | undefined
   /** The buffered bytes of incomplete requests. */
   readonly requestBytes: number
+  /** On a lane, whether its worker wants to hear when a command waits for the disk. */
+  reportsLoads: boolean
   /** Runs no further command until the server releases the client. */
   block(): void
   /** Sends the pending replies, then closes. */

@@ -81,19 +81,19 @@ function revisionOf(owner: Owner, key: Uint8Array, start: number, end: number): 
 /** Runs commands against an overlay of pending changes that spans all databases, then writes the changes as one batch. */
 export function runAtomically(call: Call, run: () => void, changes = new PendingChanges(call.databases.base)): void {
   const { databases } = call
-  const { base } = databases
+  const { base, storageIndexes } = databases
   databases.base = changes
   databases.enter(call, call.session)
   let isDone = false
   try {
     run()
-    if (call.executor.cold.miss !== undefined) throw call.executor.cold.miss
+    if (call.executor.attempts.miss !== undefined) throw call.executor.attempts.miss
     databases.base = base
     changes.commit(false)
     isDone = true
   } finally {
     databases.base = base
-    if (!isDone) databases.reread()
+    if (!isDone) databases.storageIndexes = storageIndexes
     databases.enter(call, call.session)
   }
 }

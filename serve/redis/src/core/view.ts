@@ -125,9 +125,11 @@ export interface ServerView {
   /** Unblocks the client with this ID, with an error or as if it had timed out. Returns false if it is not blocked. */
   unblock(id: number, isError: boolean): boolean
   /** Suspends the command, and its connection, until the promise resolves. */
-  defer(command: Command, call: Call, until: Promise<unknown>): void
+  defer(command: Command, call: Call, until: Promise<unknown>, activity?: 'suspended' | 'loading'): void
   /** Runs a function after the current command's reply is encoded and before the next command. */
   later(run: () => void): void
+  /** The number of functions that `later` has queued. Lowering it drops the newest. */
+  laterCount: number
   /** Encodes a push message after a client's pending replies. Disconnects the client if it exceeds its output limit. */
   message(session: Session, encode: (reply: Reply) => void): void
 }

@@ -5,6 +5,7 @@
  * A change is recorded only after the write succeeds. Keys are copied, because arguments do not outlive their command.
  */
 
+import type { Random } from '@orbitkv/base'
 import type { Change, Keyspace, Range, RecordView } from '@orbitkv/engine'
 import type { Durability, Owner } from '@orbitkv/store'
 import { storageIndexOfKeys } from '../collections/keyspaces.ts'
@@ -52,8 +53,8 @@ export class RecordingOwner implements Owner {
     return this.base.count(keyspace, range)
   }
 
-  random(keyspace: Keyspace): RecordView | undefined {
-    return this.base.random(keyspace)
+  random(keyspace: Keyspace, source?: Pick<Random, 'uint32'>): RecordView | undefined {
+    return this.base.random(keyspace, source)
   }
 
   write(changes: readonly Change[], mayJoin?: boolean): void {

@@ -168,13 +168,15 @@ export class Tracking {
   replaced(): void {
     if (this.#clients.size === 0) return
     const { clock, inTurn, owner, server } = this.#options
-    this.#watches.close()
     const proceed = (): void => {
       if (this.#clients.size === 0) return
       this.#watches.restart()
       this.#invalidateAll()
     }
-    server.later(() => owner.settle(() => clock.after(0, () => inTurn(proceed))))
+    server.later(() => {
+      this.#watches.close()
+      owner.settle(() => clock.after(0, () => inTurn(proceed)))
+    })
   }
 
   /**

@@ -6,6 +6,8 @@
  * commands. The scan stops at anything but a complete, ordinary frame, and leaves errors to the parser.
  */
 
+import type { Arguments } from './arguments.ts'
+
 const star = 0x2a
 const dollar = 0x24
 const carriageReturn = 0x0d
@@ -41,6 +43,21 @@ export function findSpans(bytes: Uint8Array, start: number, end: number, index: 
     }
   }
   return count
+}
+
+/** Fills `args` with the frame at `start` and returns the offset after it, or -1 if it is not complete and ordinary. */
+export function readFrame(bytes: Uint8Array, start: number, end: number, args: Arguments): number {
+  const count = start < end && bytes[start] === star ? readNumber(bytes, start + 1, end) : -1
+  let position = lineEnd
+  args.bytes = bytes
+  args.count = 0
+  while (args.count < count) {
+    const length = position < end && bytes[position] === dollar ? readNumber(bytes, position + 1, end) : -1
+    if (length < 0 || lineEnd + length + 2 > end) return -1
+    args.add(lineEnd, lineEnd + length)
+    position = lineEnd + length + 2
+  }
+  return count > 0 ? position : -1
 }
 
 /** Reads a number of up to nine digits followed by a line ending. Returns -1 for anything else. */

@@ -15,7 +15,7 @@ import { assert } from '@orbitkv/base'
 import { Arguments } from './arguments.ts'
 import type { BufferPool } from './buffers.ts'
 import { splitWords } from './inline.ts'
-import { findSpans } from './key-spans.ts'
+import { findSpans, readFrame } from './key-spans.ts'
 
 export interface ParserLimits {
   /** The maximum size of one argument. */
@@ -67,6 +67,9 @@ export class RequestParser {
   #bulkBytes = -1
   /** The offset after the last line read. */
   #lineEnd = 0
+  /** The number of commands that `lookAhead` has returned and `next` has not, and the offset after them. */
+  #aheadCount = 0
+  #aheadEnd = 0
   /**
    * A buffer that the parser owns, with a copy of the unparsed input. After `finish`, that input is
    * `held[frameStart, end)`.
@@ -106,6 +109,19 @@ export class RequestParser {
     return this.#missing > 0 ? 0 : findSpans(this.#bytes, this.#position, this.#end, index, spans)
   }
 
+  /**
+   * Fills `args` with the next command that neither this nor `next` has returned, without consuming it. Returns false if
+   * there is none, or if `countMax` commands are already ahead.
+   */
+  lookAhead(args: Arguments, countMax: number): boolean {
+    if (this.#missing > 0 || this.#aheadCount >= countMax) return false
+    const end = readFrame(this.#bytes, this.#aheadCount > 0 ? this.#aheadEnd : this.#position, this.#end, args)
+    if (end < 0) return false
+    this.#aheadEnd = end
+    this.#aheadCount++
+    return true
+  }
+
   /** The bytes that are being parsed. */
   get bytes(): Uint8Array {
     return this.#bytes
@@ -140,6 +156,7 @@ export class RequestParser {
     this.#bytes = this.#held
     this.#position -= shift
     this.#end -= shift
+    this.#aheadEnd -= shift
     this.#frameStart = 0
   }
 
@@ -150,6 +167,7 @@ export class RequestParser {
     this.#position = 0
     this.#end = 0
     this.#frameStart = 0
+    this.#aheadCount = 0
     this.#missing = 0
     this.#bulkBytes = -1
     this.arguments = this.#shared
@@ -203,6 +221,7 @@ export class RequestParser {
       this.#missing--
     }
     args.bytes = bytes
+    if (this.#aheadCount > 0) this.#aheadCount--
     return 'command'
   }
 

@@ -6,6 +6,7 @@
  * commands run like any others, with the permissions of its user.
  */
 
+import { Loads } from '@orbitkv/engine'
 import type { Log } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Call } from '../core/command.ts'
@@ -45,6 +46,8 @@ class ScriptStopped extends Error {
  */
 const compileTicksMax = 20_000
 const reportMs = 5
+/** A script that has run for longer is too costly to repeat after a miss, so its further reads wait for the disk. */
+const repeatedMsMax = 10
 const compileMode = Buffer.from('compile')
 const runMode = Buffer.from('run')
 const logLevels = ['debug', 'debug', 'info', 'warn'] as const
@@ -199,7 +202,8 @@ export class Scripts implements LuaHost {
   }
 
   log(level: number, text: string): void {
-    this.#log(logLevels[level] ?? 'info', `script log: ${text}`)
+    // An attempt that misses takes back what it has queued.
+    this.#run?.call.server.later(() => this.#log(logLevels[level] ?? 'info', `script log: ${text}`))
   }
 
   useProtocol(version: 2 | 3): void {
@@ -218,6 +222,7 @@ export class Scripts implements LuaHost {
     }
     const nowMs = run.call.server.clock.monotonic()
     if (--run.ticksLeft <= 0 || nowMs > run.endsAtMs) throw new ScriptStopped()
+    if (nowMs > run.endsAtMs - this.#limits.scriptMs + repeatedMsMax) Loads.beforeEffect()
     if (nowMs - this.#reportedAtMs < reportMs) return
     this.#reportedAtMs = nowMs
     this.onBusy(run.endsAtMs - nowMs)

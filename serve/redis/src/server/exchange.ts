@@ -39,7 +39,7 @@ export interface ExchangeHost {
 export class Exchange implements BlockingHost {
   readonly clock: Clock
   readonly #host: ExchangeHost
-  readonly #later: (() => void)[] = []
+  readonly later: (() => void)[] = []
 
   constructor(host: ExchangeHost) {
     this.#host = host
@@ -51,11 +51,11 @@ export class Exchange implements BlockingHost {
   }
 
   get isEmpty(): boolean {
-    return this.#later.length === 0
+    return this.later.length === 0
   }
 
   add(run: () => void): void {
-    this.#later.push(run)
+    this.later.push(run)
   }
 
   /** Runs the queued work between two commands of a client. */
@@ -120,6 +120,7 @@ export class Exchange implements BlockingHost {
         reply.error("UNBLOCKED force unblock from blocking operation, the shard's leader changed")
       else reply.error('UNBLOCKED client unblocked via CLIENT UNBLOCK')
     })
+    wait.session.retry = undefined
     this.release(wait.session)
   }
 
@@ -132,7 +133,7 @@ export class Exchange implements BlockingHost {
 
   /** Runs the queued work when no client's commands are running. */
   runAdded(): void {
-    while (this.#later.length > 0) for (const run of this.#later.splice(0)) run()
+    while (this.later.length > 0) for (const run of this.later.splice(0)) run()
   }
 
   #encodeFor(client: Client, encode: () => void): void {

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { Random } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import type { LogLevel } from '@orbitkv/runtime'
 import { allCommands } from '../commands/index.ts'
@@ -56,6 +57,7 @@ function run(error: unknown): { reply: string; logged: [LogLevel, unknown][] } {
     session,
     server: { stats, timings, notifications, pauses, conditions: { isOn: false }, monitors: { isOn: false } },
     databases: { drop() {} },
+    random: new Random(1),
   }
   // The cast is safe because `call` has all the fields that the executor uses.
   executor.run(call as unknown as Call)

@@ -5,11 +5,18 @@
  * nothing.
  */
 
-import type { ColdValues } from '@orbitkv/engine'
+import { Loads } from '@orbitkv/engine'
 import type { Log } from '@orbitkv/runtime'
 import { CommandIndex, type CommandTable } from '../commands/table.ts'
 import type { Wait } from '../core/blocking.ts'
-import { type Call, type Command, type CommandRouter, type CommandRunner, mayChange } from '../core/command.ts'
+import {
+  type Call,
+  type Command,
+  type CommandRouter,
+  type CommandRunner,
+  hasArity,
+  mayChange,
+} from '../core/command.ts'
 import { noReplicas, outOfMemory } from '../core/conditions.ts'
 import type { Session } from '../core/session.ts'
 import { argumentsUntimedMax } from '../core/timings.ts'
@@ -19,8 +26,7 @@ import { BuffersExhausted } from '../protocol/buffers.ts'
 import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
-import { warmKeys } from './cold-keys.ts'
-import { ColdRetries } from './cold-retries.ts'
+import { Attempts } from './attempts.ts'
 
 /** Commands that run immediately inside MULTI instead of being queued. */
 const unqueuedCommands = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
@@ -38,13 +44,15 @@ const subscriberCommands = new Set([
 ])
 /** Commands that answer with push messages, which CLIENT REPLY does not suppress. */
 const pushes = new Set(['subscribe', 'psubscribe', 'ssubscribe', 'unsubscribe', 'punsubscribe', 'sunsubscribe'])
+/** What a command inside a transaction or script replies after a miss. The reply is discarded with the attempt. */
+const missText = 'ERR the data is being loaded'
 /** Names and arguments in error messages are truncated to this length, as in Redis. */
 const shownCharsMax = 128
 
 export class Executor implements CommandRunner {
   /** Forwards commands to other shards. Undefined if there is only one shard. */
   router: CommandRouter | undefined
-  readonly cold = new ColdRetries()
+  readonly attempts = new Attempts()
   readonly #index: CommandIndex
   readonly #log: Log
 
@@ -82,9 +90,9 @@ export class Executor implements CommandRunner {
     } else if (session.transaction !== undefined && !unqueuedCommands.has(command.name)) {
       this.#queue(command, call)
     } else {
-      if (server.monitors.isOn) server.monitors.report(command, call)
       if (command.isAudited) server.access.audit(command, call, 'allowed')
-      this.#dispatch(command, call, true)
+      if (server.monitors.isOn) this.#dispatchMonitored(command, call)
+      else this.#dispatch(command, call)
     }
     this.#finish(command, call)
   }
@@ -95,33 +103,34 @@ export class Executor implements CommandRunner {
     const command = session.lastCommand as Command
     call.arguments = session.deferred as Arguments
     session.deferred = undefined
-    this.#dispatch(command, call, false)
+    // A pause that began during the load must hold the command too, or it could write after CLIENT PAUSE has replied.
+    if (session.retry !== undefined && call.server.pauses.isOn && this.#isHeld(command, call)) {
+      session.retry = undefined
+      return
+    }
+    if (session.retry !== undefined && call.server.monitors.isOn) this.#dispatchMonitored(command, call)
+    else this.#dispatch(command, call)
+    if (session.deferred === undefined) session.retry = undefined
     this.#finish(command, call)
   }
 
-  #dispatch(command: Command, call: Call, mayWarm: boolean): void {
+  /** Monitors see a command when it runs, which is its last attempt. */
+  #dispatchMonitored(command: Command, call: Call): void {
+    const { server, session } = call
+    const { laterCount } = server
+    server.monitors.report(command, call)
+    this.#dispatch(command, call)
+    if (session.retry !== undefined && session.deferred !== undefined) server.laterCount = laterCount
+  }
+
+  #dispatch(command: Command, call: Call): void {
     if (this.router !== undefined && this.#route(this.router, command, call)) return
-    const warming = mayWarm ? warmKeys(command, call) : undefined
-    if (warming !== undefined) call.server.defer(command, call, warming)
-    else if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
-    else this.#callFetching(command, call, !mayWarm)
+    if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
+    else {
+      const loaded = this.attempts.run(command, call, this.#call)
+      if (loaded !== undefined) call.server.defer(command, call, loaded, 'loading')
+    }
     if (call.session.revisions !== undefined) recordRevision(call)
-  }
-
-  #callFetching(command: Command, call: Call, isResumed: boolean): void {
-    const { session } = call
-    const { transaction, watched, database } = session
-    const values = isResumed ? this.cold.valuesOf(session) : undefined
-    this.cold.begin(values?.retries)
-    if (values === undefined) this.#call(command, call)
-    else this.#callWith(values, command, call)
-    if (!this.cold.end(command, call, isResumed)) return
-    Object.assign(session, { transaction, watched, database })
-    call.databases.enter(call, session)
-  }
-
-  #callWith(values: ColdValues, command: Command, call: Call): void {
-    values.run(() => this.#call(command, call))
   }
 
   #finish(command: Command | undefined, call: Call): void {
@@ -176,13 +185,14 @@ export class Executor implements CommandRunner {
   }
 
   runQueued(command: Command, call: Call): void {
+    if (!this.attempts.admits(command, call)) return
     call.server.stats.commandsProcessed++
     const { server, session } = call
     // Permissions may have changed since the command was queued.
     const denial = session.user.isFree ? undefined : server.access.refusalInTransaction(command, call)
     const problem = denial ?? this.router?.refusal(command, call)
     if (server.monitors.isOn) server.monitors.report(command, call)
-    if (problem === undefined) this.#callInner(command, call)
+    if (problem === undefined) this.#call(command, call)
     else {
       command.rejections++
       call.reply.error(problem)
@@ -192,8 +202,10 @@ export class Executor implements CommandRunner {
   runScripted(call: Call, mayWrite: boolean, mayGrow: boolean): void {
     const { arguments: args, reply, session, server } = call
     const command = this.find(args)
+    const isSkipped = this.attempts.miss !== undefined || !this.attempts.admits(command, call)
     server.stats.commandsProcessed++
-    if (command === undefined) reply.error('ERR Unknown Redis command called from script')
+    if (isSkipped) reply.error(missText)
+    else if (command === undefined) reply.error('ERR Unknown Redis command called from script')
     else if (!hasArity(command, args.count) || command.run === undefined) {
       reply.error('ERR Wrong number of args calling Redis command from script')
     } else if (command.flags.includes('noscript') && !server.scripts.mayRunAll) {
@@ -208,10 +220,12 @@ export class Executor implements CommandRunner {
       reply.error(noReplicas)
     } else {
       const denial = session.user.isFree ? undefined : server.access.refusalInScript(command, call)
+      // The ACL log has recorded the denial.
+      if (denial !== undefined) Loads.beforeEffect()
       const problem = denial ?? this.router?.refusal(command, call)
       if (server.monitors.isOn) server.monitors.report(command, call, 'lua')
       if (command.isAudited && problem === undefined) server.access.audit(command, call, 'allowed')
-      if (problem === undefined) this.#callInner(command, call)
+      if (problem === undefined) this.#call(command, call)
       else {
         command.rejections++
         reply.error(problem)
@@ -231,7 +245,7 @@ export class Executor implements CommandRunner {
     return named?.byName === undefined || args.count < 2 ? named : this.#subcommand(args, named)
   }
 
-  /** Tries to serve a blocked client. Returns whether it has a reply, which may be an error, or a promise for a cold fetch. */
+  /** Tries to serve a blocked client. Returns whether it has a reply, which may be an error, or a promise for a load. */
   runServed(wait: Wait, call: Call, name: string): boolean | Promise<void> {
     const { command, take } = wait
     const { server, session } = call
@@ -242,19 +256,20 @@ export class Executor implements CommandRunner {
       call.reply.error(problem)
       return true
     }
-    try {
-      const values = this.cold.valuesOf(wait)
-      const isServed = values === undefined ? take(call, name) : values.run(() => take(call, name))
-      call.collections.pending.commit(true)
-      if (call.server.notifications.isOn) call.server.notifications.ended(command, call)
-      recordRevision(call)
-      return isServed
-    } catch (error) {
-      const fetched = this.cold.fetchFor(wait, error)
-      if (fetched === undefined) this.#replyError(error, command, call)
-      else this.#undo(call)
-      return fetched ?? true
+    let isServed = true
+    const attempt = (): void => {
+      try {
+        const isTaken = take(call, name)
+        call.collections.pending.commit(true)
+        if (server.notifications.isOn) server.notifications.ended(command, call)
+        recordRevision(call)
+        isServed = isTaken
+      } catch (error) {
+        if (this.attempts.recordMiss(error)) this.#undo(call)
+        else this.#replyError(error, command, call)
+      }
     }
+    return this.attempts.run(command, call, attempt) ?? isServed
   }
 
   /** Replies with an error. A rejected command aborts the open transaction at EXEC; a rejected EXEC discards it now. */
@@ -295,12 +310,7 @@ export class Executor implements CommandRunner {
     if (transaction.isBroken) transaction.commands.length = 0
   }
 
-  #callInner(command: Command, call: Call): void {
-    if (this.cold.skips(command)) call.reply.error('ERR waiting for cold storage')
-    else this.#call(command, call)
-  }
-
-  #call(command: Command, call: Call): void {
+  readonly #call = (command: Command, call: Call): void => {
     const { server, session } = call
     session.lastCommand = command
     if (command.isWrite) server.stats.writes++
@@ -316,6 +326,10 @@ export class Executor implements CommandRunner {
       if (notifications.isOn) notifications.ended(command, call)
     } catch (error) {
       this.#replyError(error, command, call)
+      if (this.attempts.miss !== undefined) {
+        command.calls--
+        return
+      }
     }
     if (isTimed) server.timings.ended(command, call, startedMs)
   }
@@ -325,11 +339,14 @@ export class Executor implements CommandRunner {
     this.#undo(call)
     // Buffer limit errors are handled by the caller, which closes the connection.
     if (error instanceof OutputLimitReached || error instanceof BuffersExhausted) throw error
-    if (this.cold.recordMiss(error)) {
-      this.cold.probe(command, call)
+    if (this.attempts.recordMiss(error)) {
+      this.attempts.probe(command, call)
       this.#undo(call)
-    } else command.failures++
-    call.reply.error(this.#textOf(error, command))
+      if (call.isInTransaction) call.reply.error(missText)
+    } else {
+      command.failures++
+      call.reply.error(this.#textOf(error, command))
+    }
   }
 
   /** Discards the partial reply and pending changes of a failed command. */
@@ -372,10 +389,6 @@ function endCaching({ tracking, transaction }: Session, command: Command | undef
 
 function isHttp(args: Arguments): boolean {
   return args.is(0, 'POST') || args.is(0, 'HOST:')
-}
-
-function hasArity({ arity }: Command, count: number): boolean {
-  return arity > 0 ? count === arity : count >= -arity
 }
 
 function subscriberError({ fullName }: Command): string {

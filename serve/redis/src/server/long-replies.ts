@@ -6,12 +6,12 @@
  * messages queue behind it.
  */
 
-import { KiB, minute } from '@orbitkv/base'
+import { KiB, MiB, minute } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
-import type { Keyspace, Range, RecordView } from '@orbitkv/engine'
+import { copyKey, type Keyspace, load, type Range, type RecordView } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
 import { release } from '@orbitkv/shard'
-import type { Owner, ShardOwner, Snapshot } from '@orbitkv/store'
+import type { ShardOwner, Snapshot } from '@orbitkv/store'
 import { PastOwner } from '../commands/orbit/past-owner.ts'
 import type { Client } from '../connection/client.ts'
 import { ReplyOrder, type ReplySlot } from '../connection/reply-slot.ts'
@@ -30,6 +30,8 @@ import type { RedisShard } from './redis-shard.ts'
 import type { Turns } from './turns.ts'
 
 const sliceBytesMax = 512 * KiB
+/** A slice cannot be repeated after a miss, so up to this much is loaded before the slices that read it. */
+const loadedAhead = { records: 1024, bytes: 4 * MiB }
 /**
  * A client that reads nothing for this long is disconnected, because its reply keeps an old revision from being
  * compacted.
@@ -58,6 +60,8 @@ export class LongReplyQueue implements LongReplies {
     // A value that must be fetched from the cold tier restarts the command, which is impossible once part of the reply
     // has been sent.
     if (shard.source.snapshot === undefined || shard.owner.hasColdTier === true) return false
+    // This is the dry run after a miss.
+    if (call.executor.attempts.miss !== undefined) throw call.executor.attempts.miss
     const reply = new LongReply(turns, command, shard.source.snapshot)
     this.#last.set(client, reply.send(this.#last.get(client)))
     return true
@@ -71,11 +75,16 @@ class LongReply {
   readonly #client: Client
   readonly #shard: RedisShard
   readonly #isGated: boolean
-  readonly #state: Owner
+  readonly #state: FrozenOwner
   readonly #writer: ReplyWriter<Session>
   readonly #call: Call
   readonly #slice: TimeSlice
   readonly #steps: Steps
+  /** Whether the steps are the arguments, as in MGET, rather than the records of a range. */
+  readonly #readsKeys: boolean
+  #stepCount = 0
+  /** The step up to which data is in memory. The command has read the first ones before it became a long reply. */
+  #loadedStepCount = 1
 
   /**
    * Takes over the running command: discards its partial reply, reserves a reply slot, and holds the current state for
@@ -95,8 +104,11 @@ class LongReply {
     const own = { session, reply: this.#writer, arguments: keepArguments(call.arguments), scratch: new Scratch() }
     this.#call = { ...call, ...own }
     this.#slice = new TimeSlice(turns.clock, this.#client)
+    this.#readsKeys = call.session.lastCommand?.keyRange?.last === -1
     const isOver = (bytes: number): boolean =>
-      this.#slice.isOver(bytes) || (!this.#client.isLane && session.outputBytes >= sliceBytesMax)
+      ++this.#stepCount >= this.#loadedStepCount ||
+      this.#slice.isOver(bytes) ||
+      (!this.#client.isLane && session.outputBytes >= sliceBytesMax)
     this.#steps = lazily(() => command(this.#call, { isOver }))
     // The snapshot keeps the state from being compacted. The command may have seen uncommitted writes, which no
     // snapshot can show yet, but a snapshot of the newest committed state also retains every later one.
@@ -142,6 +154,7 @@ class LongReply {
   async #build(): Promise<void> {
     const client = this.#client
     for (let isDone = false; !isDone && !client.isClosed; ) {
+      if (this.#stepCount >= this.#loadedStepCount) await this.#loadAhead()
       await this.#slice.next()
       isDone = this.#runSlice()
       // A connection from another worker also carries other clients' commands, so a partial reply must never be sent on
@@ -149,6 +162,20 @@ class LongReply {
       if (isDone || !client.isLane) await this.#flush()
     }
     this.#end(new Uint8Array(0))
+  }
+
+  async #loadAhead(): Promise<void> {
+    const { arguments: args, databases, session } = this.#call
+    const first = 1 + this.#stepCount
+    let count = loadedAhead.records
+    if (this.#shard.owner.mayMiss === true) {
+      const keyspace = databases.keyspaceOf(session.database)
+      const readKey = (i: number): unknown =>
+        this.#state.get(keyspace, args.bytes, args.start(first + i), args.end(first + i))
+      if (this.#readsKeys) await load(Math.min(count, args.count - first), readKey)
+      else await load(1, () => (count = this.#state.readAhead() || count))
+    } else count = Number.POSITIVE_INFINITY
+    this.#loadedStepCount = this.#stepCount + count
   }
 
   /** Runs the command for one time slice. Returns true if the command has finished. */
@@ -220,6 +247,8 @@ function errorReplyOf(error: unknown): Uint8Array | undefined {
  */
 class FrozenOwner extends PastOwner {
   readonly #base: ShardOwner
+  /** The range that the command is reading, and the last key of it that was read. */
+  #open: { readonly keyspace: Keyspace; readonly range: Range; lastKey: Uint8Array } | undefined
 
   constructor(base: ShardOwner) {
     super(base, { revision: base.revision, time: base.now() })
@@ -232,7 +261,29 @@ class FrozenOwner extends PastOwner {
   }
 
   override *range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
-    for (const record of super.range(keyspace, range)) if (this.#isLive(record)) yield record
+    const open = this.#base.mayMiss ? { keyspace, range, lastKey: new Uint8Array(0) as Uint8Array } : undefined
+    this.#open = open
+    for (const record of super.range(keyspace, range)) {
+      if (open !== undefined) open.lastKey = copyKey(record)
+      if (this.#isLive(record)) yield record
+    }
+    this.#open = undefined
+  }
+
+  /** Reads the next records of the open range, for the sake of their misses. Returns their number. */
+  readAhead(): number {
+    if (this.#open === undefined) return 0
+    const { keyspace, range, lastKey } = this.#open
+    const { gt, gte, lt, lte, reverse } = range
+    const rest = reverse ? { gt, gte, lt: lastKey, reverse } : { gt: lastKey, lt, lte }
+    let count = 0
+    let bytes = 0
+    for (const { valueBytes } of super.range(keyspace, { ...rest, limit: loadedAhead.records } as Range)) {
+      count++
+      bytes += valueBytes
+      if (bytes >= loadedAhead.bytes) break
+    }
+    return count
   }
 
   #isLive({ expiresAt }: RecordView): boolean {

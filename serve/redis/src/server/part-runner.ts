@@ -7,7 +7,7 @@
  */
 
 import { encodeText } from '@orbitkv/bytes'
-import type { Change } from '@orbitkv/engine'
+import { type Change, Loads } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { checkSize } from '@orbitkv/transactions'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
@@ -41,8 +41,8 @@ export class PartRunner {
   readonly find = (args: Arguments): Command => this.#turns.executor.find(args) as Command
 
   /**
-   * Writes the commands' changes and `records` as one batch. If a value must be fetched from the cold tier, it writes
-   * nothing and throws. A part must always finish, so after `coldRetriesMax` attempts, such reads become error replies.
+   * Writes the commands' changes and `records` as one batch. It runs inside the caller's attempt, and after a miss
+   * it writes nothing and throws. A part must always finish, so after `coldRetriesMax` attempts, misses become error replies.
    */
   run(shard: RedisShard, hosted: Shard, work: Work, records: readonly Change[]): Uint8Array[] {
     const { call, exchange, executor } = this.#turns
@@ -54,7 +54,7 @@ export class PartRunner {
     call.session = sessionOf(work)
     call.isInTransaction = true
     const attempts = this.#attempts.get(work) ?? 0
-    executor.cold.begin(attempts)
+    executor.attempts.begin(call, attempts)
     owner.endBatch()
     try {
       const runAll = (): void => {
@@ -66,13 +66,14 @@ export class PartRunner {
     } catch (error) {
       call.isInTransaction = false
       notifications.failed(call)
+      executor.attempts.recordMiss(error)
       this.#attempts.set(work, attempts + 1)
       throw error
     } finally {
-      executor.cold.cancel()
+      executor.attempts.end(call)
       owner.endBatch()
       call.reply = reply
-      exchange.runAdded()
+      Loads.outside(() => exchange.runAdded())
     }
     return replies
   }

@@ -23,6 +23,8 @@ export const placeholderSession: Session = {
   revisions: undefined,
   isChangingUsers: false,
   deferred: undefined,
+  retry: undefined,
+  reportsLoads: false,
   lastCommand: undefined,
   transaction: undefined,
   watched: undefined,

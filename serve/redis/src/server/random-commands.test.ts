@@ -17,6 +17,7 @@ import { RandomCommands } from './random-commands-suite.ts'
 import { encode, startTestServer, type TestClient } from './server-suite.ts'
 
 const fresh = Number(process.env.ORBIT_FUZZ_SEEDS ?? 1)
+const missShare = 0.2
 const clientsMax = 4
 const rounds = 200
 const commandsPerRound = 20
@@ -44,13 +45,13 @@ interface Subject {
 }
 
 async function oneServer(seed: number): Promise<Subject> {
-  const setup = await startTestServer({ seed, durability: 'none' })
+  const setup = await startTestServer({ seed, durability: 'none', missShare })
   const { close, connect, log, pass, store } = setup
   return { stores: [store], connect, pass, close, faults: () => log.filter(({ level }) => level === 'error') }
 }
 
 async function threeWorkers(seed: number): Promise<Subject> {
-  const workers = await startTestWorkers({ seed, workers: 3, shards: 4, durability: 'none' })
+  const workers = await startTestWorkers({ seed, workers: 3, shards: 4, durability: 'none', missShare })
   const { close, connect, log, pass, stores } = workers
   const random = new Random(seed)
   return {

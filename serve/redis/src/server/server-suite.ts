@@ -7,6 +7,7 @@
 
 import assert from 'node:assert/strict'
 import type { AccessSettings } from '@orbitkv/access'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { openLogEngine } from '@orbitkv/engine-log'
 import type { Connection, LogLevel } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk, SimulatedNetwork } from '@orbitkv/runtime/simulated'
@@ -29,6 +30,8 @@ export interface TestOptions {
   readonly historyMs?: number
   /** Disk space that is released when the disk fills up, so that deletes still work. Default: none. */
   readonly reserveBytes?: number
+  /** The share of reads that miss, as if their data were on a slow disk. Default: `ORBIT_MISSES`, or none. */
+  readonly missShare?: number
   /** The disk capacity. */
   readonly capacityBytes?: number
   /** An existing disk that already holds a store, for example after a crash. */
@@ -116,6 +119,7 @@ export async function startTestServer(options: TestOptions = {}): Promise<TestSe
   }
   const engine = await openLogEngine('/data', { disk, clock, config })
   const store = new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({ durability, ...history }) })
+  makeCold(store, clock, seed, options.missShare)
   const log: LogLine[] = []
   const shards = hostStore(store, clock, (error) => log.push({ level: 'error', message: 'shard host', error }))
   const server = await hostRedis(shards, {
@@ -155,6 +159,16 @@ export async function startTestServer(options: TestOptions = {}): Promise<TestSe
       assert.equal(server.connections, 0)
     },
   }
+}
+
+/** Makes a share of the store's reads miss, each for up to 50 microseconds. */
+export function makeCold(
+  store: EngineStore,
+  clock: SimulatedClock,
+  seed: number,
+  share = Number(process.env.ORBIT_MISSES ?? 0),
+): void {
+  if (share > 0) injectMisses(store, { seed, share, clock, delayMsMax: 0.05 })
 }
 
 /** Encodes a command as a RESP array in a latin1 string. */

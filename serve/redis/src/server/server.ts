@@ -18,7 +18,7 @@ import { allCommands } from '../commands/index.ts'
 import type { CommandTable } from '../commands/table.ts'
 import { commandsOf } from '../commands/table.ts'
 import { redisConfig } from '../config.ts'
-import type { Client } from '../connection/client.ts'
+import type { Client, ClientCall } from '../connection/client.ts'
 import { ClientCount } from '../connection/client-count.ts'
 import { Connections } from '../connection/connections.ts'
 import type { Gate } from '../connection/gate.ts'
@@ -26,7 +26,7 @@ import { Listeners } from '../connection/listeners.ts'
 import type { Blocking } from '../core/blocking.ts'
 import { Channels } from '../core/channels.ts'
 import type { ClusterMap } from '../core/cluster-map.ts'
-import type { Call, Command } from '../core/command.ts'
+import type { Command } from '../core/command.ts'
 import type { Conditions } from '../core/conditions.ts'
 import type { MemoryLimit } from '../core/memory-limit.ts'
 import type { Message } from '../core/messages.ts'
@@ -48,7 +48,7 @@ import type { Reply } from '../protocol/reply.ts'
 import { latin1 } from '../protocol/text.ts'
 import { Scripts } from '../scripts/scripts.ts'
 import type { WasmModule } from '../scripts/wasm.ts'
-import { discardReply, steppedDownByte } from '../workers/lane.ts'
+import { discardReply, loadingByte, steppedDownByte } from '../workers/lane.ts'
 import { sendScans } from '../workers/lane-command.ts'
 import { mapOf, type Placement } from '../workers/placement.ts'
 import { Executor } from './executor.ts'
@@ -347,11 +347,24 @@ export class Server implements RedisServer, ServerView {
     return redisFamilies(this, machine)
   }
 
-  defer(command: Command, call: Call, until: Promise<unknown>): void {
-    const client = call.session as Client
+  defer(command: Command, call: ClientCall, until: Promise<unknown>, activity?: 'suspended' | 'loading'): void {
+    const client = call.session
     client.lastCommand = command
-    client.defer(call.arguments)
+    client.defer(call.arguments, activity)
+    if (activity === 'loading') {
+      if (client.reportsLoads) call.reply.raw(Uint8Array.of(loadingByte))
+      // Waiting for the commands behind too lets them all run in one turn, without a miss each.
+      until = Promise.all([until, ...this.#turns.loadAhead(client)])
+    }
     void until.then(() => this.#turns.exchange.release(client))
+  }
+
+  get laterCount(): number {
+    return this.#turns.exchange.later.length
+  }
+
+  set laterCount(count: number) {
+    this.#turns.exchange.later.length = count
   }
 
   later(run: () => void): void {

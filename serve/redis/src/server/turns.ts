@@ -29,6 +29,7 @@ import type { Placement } from '../workers/placement.ts'
 import { Router } from '../workers/router.ts'
 import { Exchange, type ExchangeHost } from './exchange.ts'
 import type { Executor } from './executor.ts'
+import { loadAhead } from './load-ahead.ts'
 import { LongReplyQueue } from './long-replies.ts'
 import { placeholderSession } from './placeholder-session.ts'
 import type { RedisShard } from './redis-shard.ts'
@@ -290,7 +291,8 @@ export class Turns implements ClientHost, ExchangeHost {
     reply.begin(client)
     try {
       parser.begin(bytes, start, end)
-      if (!client.isBlocked && !client.isFinished) this.#runHeld(client)
+      if (client.activity === 'loading') void this.loadAhead(client)
+      else if (!client.isBlocked && !client.isFinished) this.#runHeld(client)
       reply.end()
       if (!client.isFinished) parser.finish()
     } catch (error) {
@@ -351,6 +353,10 @@ export class Turns implements ClientHost, ExchangeHost {
       this.reply.mark()
       if (!this.exchange.isEmpty) this.exchange.run(client)
     }
+  }
+
+  loadAhead(client: Client): (Promise<void> | undefined)[] {
+    return loadAhead(client, this.executor, this.shards, this.#options.placement)
   }
 
   #rejectStream(client: Client): void {

@@ -15,7 +15,7 @@ import { type AckLevel, EngineStore, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
 import { ClientCount } from '../connection/client-count.ts'
 import type { RedisServer } from '../server/options.ts'
-import { TestClient } from '../server/server-suite.ts'
+import { makeCold, TestClient } from '../server/server-suite.ts'
 import { hostRedis } from '../server/start.ts'
 
 const replicas = ['a', 'b']
@@ -136,6 +136,7 @@ export class TestCluster {
     const config = { segmentBytes: 4 * MiB, zeroAheadBytes: 64 * KiB, reserveBytes: 0 }
     const engine = await openLogEngine(path, { disk, clock, config, replica: true })
     stores[id] = new EngineStore(engine, { path, clock, config: storeConfig.parse({}) })
+    makeCold(stores[id], clock, id)
     host.attach(id, stores[id], { role: 'follower', epoch: 0 })
   }
 

@@ -100,7 +100,7 @@ export class Forwarder {
     const map = placement.slots
     const attempt = (to: Sink, shard: number): void => {
       const target = (request.isReplicaRead ? placement.nearbyReplica(shard) : undefined) ?? shard
-      const lane = request.lane ?? this.#lanes.shared(target, mode)
+      const lane = request.lane ?? this.#lanes.shared(target, mode, client)
       const isRestricted = request.needsUser && !user.allowsAll
       if (isRestricted) lane.sendWords([laneCommand, 'USER', user.name], discardReply)
       if (revisions === undefined) request.write(lane, to)

@@ -5,24 +5,13 @@
 
 import { textOf } from '@orbitkv/access'
 import { systemUser, unauthenticatedUser } from '../access/built-in-users.ts'
-import { type Call, lookUp } from '../core/command.ts'
+import type { Call } from '../core/command.ts'
 import type { ScanPosition } from '../core/scan-positions.ts'
 import { latin1 } from '../protocol/text.ts'
 import type { Lanes } from './lanes.ts'
 import { wordsOf } from './shard-messages.ts'
 
 export const laneCommand = 'ORBIT.LANE'
-
-/**
- * Handles a forwarded WATCH. It stores no state here and replies with the keys' revisions, which the client's worker
- * keeps.
- */
-export function replyRevisions(call: Call): void {
-  const { arguments: args, owner, reply } = call
-  reply.array(args.count - 1)
-  for (let index = 1; index < args.count; index++) reply.integer(lookUp(call, index)?.revision ?? 0)
-  owner.endBatch()
-}
 
 /** Sends SCAN cursors to the other servers. Resolves once each has replied or failed. */
 export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]): Promise<void> {
@@ -38,7 +27,10 @@ export async function sendScans(lanes: Lanes, positions: readonly ScanPosition[]
 
 export function runLaneCommand({ arguments: args, owner, reply, server, session }: Call): void {
   if (args.count === 2 && args.is(1, 'REVISION')) reply.integer(owner.revision)
-  else if (args.count >= 2 && args.is(1, 'USER')) {
+  else if (args.count === 2 && args.is(1, 'LOADS')) {
+    session.reportsLoads = true
+    reply.ok()
+  } else if (args.count >= 2 && args.is(1, 'USER')) {
     session.user =
       args.count === 2 ? systemUser : (server.access.users.get(textOf(args.copy(2))) ?? unauthenticatedUser)
     reply.ok()

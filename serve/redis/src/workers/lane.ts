@@ -29,12 +29,16 @@ export class NotRun extends Error {
 
 /** A leader that has stepped down sends this byte instead of a reply. It runs no further commands from the lane. */
 export const steppedDownByte = 0
+/** Sent before a reply that waits for the disk, if the opener has asked for it. */
+export const loadingByte = 1
 
 export interface LaneHost {
   /** Called after replies have been passed to their sinks. */
   received(): void
   /** Called when a lane has commands to send at the end of the current or next event-loop turn. */
   hasCommands(lane: Lane): void
+  /** Called when a lane's oldest command waits for the disk, and so do all behind it. */
+  loading(lane: Lane): void
   /** Called when a lane is no longer full. */
   drained(): void
 }
@@ -52,6 +56,8 @@ export class Lane {
   readonly #scanner = new ReplyScanner()
   readonly #copier = new Copier()
   #sinks: Sink[] = []
+  /** The `sender` of each sink's command. */
+  #senders: unknown[] = []
   /** The index of the oldest waiting sink. */
   #first = 0
   #buffer = new Uint8Array(initialBufferBytes)
@@ -62,6 +68,8 @@ export class Lane {
   isClosed = false
   /** How long the lane has been waiting for a reply. Maintained by lanes.ts. */
   silentMs = 0
+  /** Whose commands are being queued. Set by lanes.ts. */
+  sender: unknown
   #isInReply = false
 
   constructor(connection: LaneConnection, host: LaneHost) {
@@ -75,6 +83,14 @@ export class Lane {
   /** Whether any command is unanswered. */
   get isBusy(): boolean {
     return this.#first < this.#sinks.length
+  }
+
+  get unansweredCount(): number {
+    return this.#sinks.length - this.#first
+  }
+
+  hasCommandOf(sender: unknown): boolean {
+    return this.#senders.includes(sender, this.#first)
   }
 
   /**
@@ -158,6 +174,7 @@ export class Lane {
   #end(sink: Sink): void {
     assert(!this.isClosed, 'no command is queued on a closed lane')
     this.#sinks.push(sink)
+    this.#senders.push(this.sender)
     if (this.#hasAnnounced) return
     this.#hasAnnounced = true
     this.#host.hasCommands(this)
@@ -183,6 +200,11 @@ export class Lane {
         this.close(new NotRun())
         break
       }
+      if (!this.#isInReply && bytes[at] === loadingByte) {
+        this.#host.loading(this)
+        at++
+        continue
+      }
       const until = this.#scanner.scan(bytes, at, end)
       const { isDone } = this.#scanner
       const sink = this.#sinks[this.#first]
@@ -201,6 +223,7 @@ export class Lane {
     if (this.#first < 1024 && this.#first < this.#sinks.length) return
     if (this.#first * 2 < this.#sinks.length) return
     this.#sinks = this.#sinks.slice(this.#first)
+    this.#senders = this.#senders.slice(this.#first)
     this.#first = 0
   }
 
@@ -216,6 +239,7 @@ export class Lane {
     const wasFull = this.isFull
     this.isClosed = true
     this.#sinks = []
+    this.#senders = []
     this.#first = 0
     // Drop the unsent commands: a full lane would block clients of other shards forever.
     this.#buffer = noBuffer

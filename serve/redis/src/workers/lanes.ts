@@ -2,6 +2,11 @@
  * One server's pool of lanes, the internal connections that forward commands (lane.ts). Clients with the same protocol
  * version, database and acknowledgement level share one lane to each target. A blocking command would hold up a shared
  * lane, so it uses a private one.
+ *
+ * A command that waits for the disk holds up its lane too. While a target reports such waits, each client that has commands
+ * in flight to it gets a lane to itself, up to a limit.
+ *
+ * Invariant: the unanswered commands of a client for one target and mode are all on one lane, which keeps them in order.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -10,6 +15,7 @@ import type { Client } from '../connection/client.ts'
 import { type LaneMode, laneModeCount, laneModeOf } from '../connection/reply-slot.ts'
 import { Gather } from './gather.ts'
 import { discardReply, Lane, type LaneHost } from './lane.ts'
+import { laneCommand } from './lane-command.ts'
 import { integerOf } from './merge.ts'
 import type { Placement } from './placement.ts'
 
@@ -25,6 +31,13 @@ export interface LanesOptions {
   readonly drained: () => void
 }
 
+/** The shared lanes to one target in one mode. */
+interface Pool {
+  lanes: Lane[]
+  /** While set, clients do not share a lane if they can avoid it. */
+  separateUntilMs: number | undefined
+}
+
 interface PrivateLane {
   readonly lane: Lane
   /** The lane's client ID on the remote server, which CLIENT UNBLOCK needs. */
@@ -35,12 +48,17 @@ const defaultMode: LaneMode = { protocol: 2, database: 0, acknowledgement: 'quor
 /** The timeout for opening a shared lane to a shard or another node. Commands for a shard then retry on a new one. */
 const openMsMax = 1000
 const stallCheckMs = 1000
+/** How long clients stay on separate lanes after a target has last waited for its disk. */
+const separateMs = 60_000
+/** A target gets an equal share of `total` lanes, but at least `min` and at most `max`. Each is a socket in a cluster. */
+const separateLanes = { total: 512, min: 8, max: 128 }
 
 export class Lanes implements LaneHost {
   /** Whether clients must stop submitting commands. */
   isFull = false
   readonly #options: LanesOptions
-  readonly #shared = new Map<number, Lane>()
+  readonly #shared = new Map<number, Pool>()
+  readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
   readonly #withCommands = new Set<Lane>()
   #stallCheck: Timer | undefined
@@ -55,19 +73,50 @@ export class Lanes implements LaneHost {
     return this.#isClosed
   }
 
-  find(target: number, mode: LaneMode): Lane | undefined {
-    return this.#shared.get(target * laneModeCount + laneModeOf(mode))
+  /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
+  mayOvertake(shard: number, client: Client): boolean {
+    const lanes = this.#shared.get(shard * laneModeCount + laneModeOf(client))?.lanes
+    return lanes?.some((lane) => lane.mayBeOvertaken && lane.hasCommandOf(client)) === true
   }
 
-  shared(target: number, mode: LaneMode = defaultMode): Lane {
-    const known = this.find(target, mode)
-    if (known !== undefined && !known.isClosed) return known
+  /** Returns the lane for the next commands of `sender`, and opens it if necessary. */
+  shared(target: number, mode: LaneMode = defaultMode, sender: object = mode): Lane {
+    const key = target * laneModeCount + laneModeOf(mode)
+    let pool = this.#shared.get(key)
+    if (pool === undefined) {
+      pool = { lanes: [], separateUntilMs: undefined }
+      this.#shared.set(key, pool)
+    }
+    const isPlain = pool.separateUntilMs === undefined && pool.lanes.length === 1 && !pool.lanes[0].isClosed
+    const lane = isPlain ? pool.lanes[0] : (this.#choose(pool, sender) ?? this.#open(pool, target, mode))
+    lane.sender = sender
+    return lane
+  }
+
+  /** Returns undefined if the sender should get a new lane. */
+  #choose(pool: Pool, sender: object): Lane | undefined {
+    const { clock, placement } = this.#options
+    if (pool.separateUntilMs !== undefined && clock.monotonic() > pool.separateUntilMs) pool.separateUntilMs = undefined
+    const isSeparate = pool.separateUntilMs !== undefined
+    if (!isSeparate) for (const lane of pool.lanes.slice(1)) if (!lane.isBusy) lane.close()
+    if (pool.lanes.some(({ isClosed }) => isClosed)) pool.lanes = pool.lanes.filter(({ isClosed }) => !isClosed)
+    const { lanes } = pool
+    const lane = lanes.find((one) => one.hasCommandOf(sender)) ?? lanes.find(({ isBusy }) => !isBusy || !isSeparate)
+    const { total, min, max } = separateLanes
+    if (lane !== undefined || lanes.length < Math.min(Math.max(total / placement.slots.shards.length, min), max))
+      return lane
+    return lanes.reduce((best, one) => (one.unansweredCount < best.unansweredCount ? one : best))
+  }
+
+  #open(pool: Pool, target: number, mode: LaneMode): Lane {
     const { placement, limits } = this.#options
     // Commands for all workers of this node are not retried, and their failure closes the client's connection.
     const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
     const lane = new Lane(placement.connect(target, waitMs), this)
     switchMode(lane, defaultMode, mode)
-    this.#shared.set(target * laneModeCount + laneModeOf(mode), lane)
+    if (target >= 0) lane.sendWords([laneCommand, 'LOADS'], discardReply)
+    pool.lanes.push(lane)
+    this.#pools.set(lane, pool)
     return lane
   }
 
@@ -141,7 +190,7 @@ export class Lanes implements LaneHost {
   close(): void {
     this.#isClosed = true
     this.#stallCheck?.cancel()
-    for (const lane of this.#shared.values()) lane.close()
+    for (const lane of this.#allShared()) lane.close()
   }
 
   hasCommands(lane: Lane): void {
@@ -151,6 +200,15 @@ export class Lanes implements LaneHost {
 
   received(): void {
     this.#options.received()
+  }
+
+  loading(lane: Lane): void {
+    const pool = this.#pools.get(lane)
+    if (pool !== undefined) pool.separateUntilMs = this.#options.clock.monotonic() + separateMs
+  }
+
+  #allShared(): Lane[] {
+    return [...this.#shared.values()].flatMap(({ lanes }) => lanes)
   }
 
   drained(): void {
@@ -163,7 +221,7 @@ export class Lanes implements LaneHost {
    * `broadcast` limits the lanes to whole servers, which have negative keys.
    */
   #isAnyFull(): boolean {
-    for (const [key, lane] of this.#shared) if (key >= 0 && lane.isFull) return true
+    for (const [key, { lanes }] of this.#shared) if (key >= 0 && lanes.some(({ isFull }) => isFull)) return true
     return false
   }
 
@@ -174,7 +232,7 @@ export class Lanes implements LaneHost {
   #closeStalled(): void {
     const { clock, limits } = this.#options
     this.#stallCheck = clock.after(stallCheckMs, () => this.#closeStalled())
-    for (const lane of [...this.#shared.values()]) {
+    for (const lane of this.#allShared()) {
       lane.silentMs = lane.isBusy ? lane.silentMs + stallCheckMs : 0
       if (lane.silentMs > limits.clusterTimeoutMs + stallCheckMs)
         lane.close(new Error('the leader did not reply in time'))

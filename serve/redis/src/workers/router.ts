@@ -20,7 +20,6 @@ import { CrossShardRequests } from './cross-shard.ts'
 import { FanOut } from './fan-out.ts'
 import { Forwarder, type ForwarderOptions } from './forwarder.ts'
 import type { Lane } from './lane.ts'
-import { replyRevisions } from './lane-command.ts'
 import { Lanes, type LanesOptions } from './lanes.ts'
 import { waitsForLocks } from './lock-waits.ts'
 import { cursorStepOf, type Placement } from './placement.ts'
@@ -83,15 +82,16 @@ export class Router implements CommandRouter {
       client.lockWait = undefined
       lockWait.release()
     }
-    if (client.isLane ? this.#tryForwardFromLane(command, call) : this.#tryForwardFromClient(command, call)) return true
+    if (client.isLane) this.#useShardOfLane(command, client)
+    else if (this.#tryForwardFromClient(command, call)) return true
     const { hosted } = call.server.shard
-    if (hosted === undefined) return false
-    if (this.#placement.isCluster && lockWait === undefined) recordLoad(hosted, command, call)
+    if (hosted === undefined || (client.isLane && command.name === 'watch')) return false
+    if (this.#placement.isCluster && lockWait === undefined && client.retry === undefined)
+      recordLoad(hosted, command, call)
     return (lockWait !== undefined || !hosted.locks.isEmpty) && waitsForLocks(hosted, command, call, lockWait)
   }
 
-  #tryForwardFromLane(command: Command, call: ClientCall): boolean {
-    const client = call.session
+  #useShardOfLane(command: Command, client: Client): void {
     // MULTI and the commands that set up a forwarding connection reveal no data, so they wait for no commit. Waiting
     // for a quorum would also delay neighbouring writes that asked for a lower acknowledgement level.
     const isSetup = (command.spread as Spread).kind === 'here' || command.name === 'orbit.consistency'
@@ -99,9 +99,6 @@ export class Router implements CommandRouter {
       const isGated = client.shard.isLeader && !isSetup
       this.#options.use(client, client.shard, isGated ? levelOf(client, mayWrite(command, client)) : undefined)
     }
-    if (command.name !== 'watch') return false
-    replyRevisions(call)
-    return true
   }
 
   #tryForwardFromClient(command: Command, call: ClientCall): boolean {
@@ -266,7 +263,7 @@ export class Router implements CommandRouter {
     // If the shard has split but this node's slot map does not show it yet, the key may have moved, so do not run
     // locally.
     if (ownership !== undefined && this.#placement.slots.shardOfSlot(ownership.last + 1) === id) return undefined
-    if (client.hasForwarded && this.lanes.find(id, client)?.mayBeOvertaken === true) return undefined
+    if (client.hasForwarded && this.lanes.mayOvertake(id, client)) return undefined
     this.#options.use(client, shard, levelOf(client, isWrite))
     return shard
   }
@@ -353,5 +350,8 @@ function recordLoad({ load }: Shard, { name, keyRange }: Command, { arguments: a
 
 function cursorShard(text: string, placement: Placement): number {
   if (!/^\d{1,20}$/.test(text)) return 0
-  return Number(BigInt(text) % BigInt(cursorStepOf(placement))) % placement.slots.shards.length
+  const { length } = placement.slots.shards
+  // Nodes before cluster version 3 issue cursors in steps of 1,024, which divides the step of later ones.
+  const step = placement.isCluster && length <= 1024 ? 1024 : cursorStepOf(placement)
+  return Number(BigInt(text) % BigInt(step)) % length
 }

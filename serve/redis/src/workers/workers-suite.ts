@@ -16,7 +16,7 @@ import { transactionService } from '@orbitkv/transactions'
 import type { RedisLimits } from '../config.ts'
 import { ClientCount } from '../connection/client-count.ts'
 import type { RedisServer, ServerOptions } from '../server/options.ts'
-import { TestClient } from '../server/server-suite.ts'
+import { makeCold, TestClient } from '../server/server-suite.ts'
 import { hostRedis, startRedis } from '../server/start.ts'
 
 export interface TestWorkersOptions {
@@ -26,6 +26,7 @@ export interface TestWorkersOptions {
   readonly limits?: Partial<RedisLimits>
   readonly durability?: Durability
   readonly ringBytes?: number
+  readonly missShare?: number
   /** Uses `startRedis` for each shard instead of `hostRedis` for each worker. */
   readonly isServerPerShard?: boolean
   /** The disks to use, one for each shard. */
@@ -113,6 +114,7 @@ export async function startTestWorkers(options: TestWorkersOptions = {}): Promis
         config: { segmentBytes: 4 * 1024 * 1024, zeroAheadBytes: 64 * 1024, reserveBytes: 0 },
       })
       const store = new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({ durability }) })
+      makeCold(store, clock, seed + shard, options.missShare)
       stores.push(store)
       host.attach(shard, store)
       if (options.isServerPerShard !== true) continue

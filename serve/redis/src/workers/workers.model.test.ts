@@ -92,6 +92,7 @@ for (const seed of seedsFor('workers', { kept: [1, 2, 5, 10, 17], fresh: 5 })) {
       workers: 1 + random.below(shards),
       ringBytes: (4 * KiB) << random.below(4),
       durability: random.chance(2) ? 'none' : 'always',
+      missShare: seed % 2 === 0 ? 0 : 0.3,
       limits: { outputPauseBytes: KiB << random.below(8), outputBytesMax: MiB },
     })
     const models: ClientModel[] = []

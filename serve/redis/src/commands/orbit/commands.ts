@@ -266,7 +266,7 @@ function readAt(call: Call, find: (name: string) => Command | undefined): void {
   }
   if (server.snapshot === undefined || isInTransaction)
     throw new CommandError('ERR ORBIT.AT needs snapshots, and cannot run in a transaction or script')
-  const { base } = databases
+  const { base, storageIndexes } = databases
   const snapshot = server.snapshot(at)
   databases.base = new PastOwner(base, snapshot)
   call.isInTransaction = true
@@ -276,10 +276,11 @@ function readAt(call: Call, find: (name: string) => Command | undefined): void {
     databases.reread()
     databases.enter(call, session)
     executor.runQueued(command, call)
+    if (executor.attempts.miss !== undefined) throw executor.attempts.miss
   } finally {
     snapshot.close()
     databases.base = base
-    databases.reread()
+    databases.storageIndexes = storageIndexes
     databases.enter(call, session)
     call.isInTransaction = isInTransaction
     call.arguments = outer
