@@ -122,6 +122,10 @@ export const cliErrors = defineErrors('cli', {
     retry: 'later',
     text: 'worker {worker} exited ({reason}); acknowledged writes are on disk, so restart the server',
   },
+  nodes_silent: {
+    retry: 'later',
+    text: 'the result leaves out {nodes}, which did not answer; check that they are up and upgraded, and try again',
+  },
   worker_stuck: {
     retry: 'later',
     text: 'worker {worker} has not responded for {time} (cluster.stuck_timeout); other nodes lead its shards, so restart this one',

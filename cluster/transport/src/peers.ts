@@ -81,7 +81,9 @@ export class Peers {
   }
 
   async listen(address: Address): Promise<Address> {
-    this.#listener = await this.#options.network.listen(address, (connection) => this.#accept(connection))
+    this.#listener = await this.#options.network.listen(address, (connection) => this.#accept(connection), {
+      isInternal: true,
+    })
     return this.#listener.address
   }
 

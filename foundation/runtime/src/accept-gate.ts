@@ -4,18 +4,19 @@
  *
  * Node cannot stop accepting and keep listening, so the gate holds a duplicate of the listening socket. To pause, the
  * server closes its own descriptor and new connections wait in the kernel's backlog. To resume, it gets a new duplicate.
- * The kernel always assigns the lowest free number, so a new descriptor's number indicates how many are in use.
  *
- * Internal to this package. Without the native addon there is no duplicate, and excess connections are dropped.
+ * The budget is the process's own table of descriptors, so it covers every worker and protocol. Listeners for clients leave
+ * a reserve for the store, peers and probes. Internal listeners leave half of it, for the store.
+ *
+ * Without the native addon there is no duplicate, and excess connections are dropped.
  */
 
 import fs from 'node:fs'
 import type net from 'node:net'
 import { native } from '@orbitkv/native'
+import type { ListenOptions } from './network.ts'
+import { descriptorsInUse } from './open-files.ts'
 
-/** Descriptors reserved for files: 1 / `reservedShare` of the limit, up to `reservedMax`. */
-const reservedMax = 64
-const reservedShare = 8
 const pollMs = 50
 
 /** Pauses can recur many times a second, so the warning is rate-limited. */
@@ -31,20 +32,25 @@ function warn(): void {
   })
 }
 
+/** An eighth of a small limit, 64 of a usual one, and a 64th of a large one. */
+function reserveOf(descriptorsMax: number): number {
+  return Math.floor(Math.max(Math.min(64, descriptorsMax / 8), descriptorsMax / 64))
+}
+
 export class AcceptGate {
   readonly #server: net.Server
   readonly #resumed: () => void
-  readonly #numberMax: number
+  readonly #inUseMax: number
   /** The duplicate of the listening socket; -1 if there is none. */
   #reserved = -1
   #timer: NodeJS.Timeout | undefined
 
   /** `server` must be listening. `resumed` is called each time it resumes with a new handle. */
-  constructor(server: net.Server, resumed: () => void = () => {}) {
+  constructor(server: net.Server, { isInternal = false }: ListenOptions = {}, resumed: () => void = () => {}) {
     this.#server = server
     this.#resumed = resumed
-    const descriptors = native?.descriptorsMax() ?? Number.POSITIVE_INFINITY
-    this.#numberMax = descriptors - Math.min(reservedMax, Math.floor(descriptors / reservedShare))
+    const descriptors = native?.descriptorsMax() ?? 0
+    this.#inUseMax = descriptors - reserveOf(descriptors) / (isInternal ? 2 : 1)
     const listening = descriptorOf((server as unknown as { _handle?: object })._handle)
     if (native !== undefined && listening >= 0) this.#reserved = native.duplicate(listening)
   }
@@ -53,7 +59,7 @@ export class AcceptGate {
    * Pauses the listener if descriptors are running out. Call it after each accept, with the connection's Node handle.
    */
   accepted(handle: object | null | undefined): void {
-    if (this.#reserved < 0 || this.#timer !== undefined || descriptorOf(handle) < this.#numberMax) return
+    if (this.#reserved < 0 || this.#timer !== undefined || this.#hasRoom(descriptorOf(handle))) return
     this.#server.close()
     this.#timer = setInterval(() => this.#poll(), pollMs)
     warn()
@@ -66,6 +72,10 @@ export class AcceptGate {
     this.#reserved = -1
   }
 
+  #hasRoom(newest: number): boolean {
+    return descriptorsInUse(newest) <= this.#inUseMax
+  }
+
   #poll(): void {
     let next: number
     try {
@@ -73,7 +83,7 @@ export class AcceptGate {
     } catch {
       return
     }
-    if (next >= this.#numberMax) {
+    if (!this.#hasRoom(next)) {
       fs.closeSync(next)
       return
     }

@@ -1,5 +1,6 @@
 /** Clock, randomness, disk and network: the interfaces and their real implementations. */
 
+export { AcceptGate } from './accept-gate.ts'
 export { noteLoadedStore } from './addon-warning.ts'
 export { awaited, type Clock, realClock, type Timer, type TimerOptions } from './clock.ts'
 export {

@@ -24,6 +24,8 @@ export interface Network {
 export interface ListenOptions {
   /** Lets several listeners bind the same address and split its connections. Needs `supportsSharedPorts`. */
   readonly isShared?: boolean
+  /** For peers and probes: it keeps accepting when clients have used up their share of the file descriptors. */
+  readonly isInternal?: boolean
 }
 
 export interface Listener {

@@ -11,16 +11,25 @@ import { isErrno } from './disk-failure.ts'
 let kept = -1
 
 /**
- * Estimates how many more files can be opened. The kernel assigns the lowest free number, so a new descriptor's number
- * approximates how many are in use.
+ * The descriptors that the process has open, given the one that it opened last. Linux 6.2 and later report the count.
+ * Elsewhere it is an estimate, which is too low by those above a gap: the kernel assigns the lowest free number.
  */
+export function descriptorsInUse(newest: number): number {
+  try {
+    return Math.max(newest + 1, fs.statSync('/proc/self/fd', { throwIfNoEntry: false })?.size ?? 0)
+  } catch {
+    return newest + 1
+  }
+}
+
+/** Estimates how many more files can be opened. */
 export function openFilesLeft(): number {
   const max = openFilesMax()
   if (max === Number.POSITIVE_INFINITY) return max
   try {
     const fd = fs.openSync(devNull, 'r')
     fs.closeSync(fd)
-    return Math.max(0, max - fd)
+    return Math.max(0, max - descriptorsInUse(fd - 1))
   } catch {
     return 0
   }

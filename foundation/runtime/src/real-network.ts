@@ -22,7 +22,7 @@ import { native } from '@orbitkv/native'
 import { AcceptGate } from './accept-gate.ts'
 import { networkErrors } from './errors.ts'
 import { afterDelivery, lingerMs, NativeConnection, openNativeSockets } from './native-connections.ts'
-import type { Address, Connection, Listener, Network } from './network.ts'
+import type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 
 export type NetworkPath = 'automatic' | 'native' | 'tuned' | 'public'
 
@@ -59,7 +59,7 @@ export function createRealNetwork(options: RealNetworkOptions = {}): Network {
       const isTuned = path === 'tuned' || (path !== 'public' && (await tunedPathWorks()))
       const isNative = isTuned && path !== 'tuned' && openNativeSockets()
       const make = isNative ? nativeConnection : tunedConnection
-      return listen(address, isTuned ? make : undefined, onConnection, listenOptions.isShared === true)
+      return listen(address, isTuned ? make : undefined, onConnection, listenOptions)
     },
     afterDelivery,
     connect: (address) => connect(address, path !== 'public'),
@@ -73,18 +73,19 @@ function listen(
   address: Address,
   make: MakeConnection | undefined,
   onConnection: (connection: Connection) => void,
-  isShared: boolean,
+  options: ListenOptions,
 ): Promise<Listener> {
   return new Promise((resolve, reject) => {
     const server = net.createServer(acceptOptions)
     server.on('error', (error) => reject(listenError(error, address)))
     const { host, port } = address
-    server.listen({ host, port, backlog: backlogConnections, reusePort: isShared && supportsSharedPorts }, () => {
+    const reusePort = options.isShared === true && supportsSharedPorts
+    server.listen({ host, port, backlog: backlogConnections, reusePort }, () => {
       server.removeAllListeners('error')
       server.on('error', (error) => process.emitWarning(`a connection was not accepted: ${error.message}`))
       const accepted = (handle: object | null | undefined) => gate.accepted(handle)
       const adopt = (): boolean => make !== undefined && adoptHandles(server, make, onConnection, accepted)
-      const gate = new AcceptGate(server, adopt)
+      const gate = new AcceptGate(server, options, adopt)
       if (!adopt()) {
         server.on('connection', (socket) => {
           accepted((socket as unknown as { _handle?: object })._handle)

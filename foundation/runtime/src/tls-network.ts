@@ -11,7 +11,7 @@ import type tls from 'node:tls'
 import { isError } from '@orbitkv/base'
 import { AcceptGate } from './accept-gate.ts'
 import { networkErrors } from './errors.ts'
-import type { Address, Connection, Listener, Network } from './network.ts'
+import type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 import {
   acceptOptions,
   backlogConnections,
@@ -67,7 +67,7 @@ export function createTlsNetwork(
     async listen(address, onConnection, listenOptions = {}) {
       const listener = new TlsListener(onConnection, onFailure)
       listener.use(used)
-      await listener.listen(address, listenOptions.isShared === true)
+      await listener.listen(address, listenOptions)
       listeners.add(listener)
       return {
         address: listener.address,
@@ -136,16 +136,16 @@ class TlsListener implements Listener {
     this.#tls = server
   }
 
-  listen(address: Address, isShared: boolean): Promise<void> {
+  listen(address: Address, options: ListenOptions): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#server.once('error', (error) => reject(listenError(error, address)))
       const { host, port } = address
       this.#server.listen(
-        { host, port, backlog: backlogConnections, reusePort: isShared && supportsSharedPorts },
+        { host, port, backlog: backlogConnections, reusePort: options.isShared === true && supportsSharedPorts },
         () => {
           this.#server.removeAllListeners('error')
           this.#server.on('error', (error) => process.emitWarning(`a connection was not accepted: ${error.message}`))
-          this.#gate = new AcceptGate(this.#server)
+          this.#gate = new AcceptGate(this.#server, options)
           const bound = this.#server.address() as net.AddressInfo
           this.address = { host: bound.address, port: bound.port }
           resolve()

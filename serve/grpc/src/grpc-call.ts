@@ -4,8 +4,8 @@ import { constants, type IncomingHttpHeaders, type OutgoingHttpHeaders, type Ser
 import type { Clock } from '@orbitkv/runtime'
 import { FrameReader, frame, frameParts } from './framing.ts'
 import type { Message } from './message.ts'
-import type { Peer, Route } from './route.ts'
-import { ServerCall } from './server-call.ts'
+import type { Route } from './route.ts'
+import { type Origin, ServerCall } from './server-call.ts'
 import { GrpcError, status, toGrpcError } from './status.ts'
 
 const responseHeaders = { ':status': 200, 'content-type': 'application/grpc' }
@@ -23,8 +23,8 @@ export class GrpcCall extends ServerCall {
   #batchBytes = 0
   #isInMessage = false
 
-  constructor(peer: Peer, headers: IncomingHttpHeaders, stream: ServerHttp2Stream, clock: Clock) {
-    super(peer, headers, stream, clock)
+  constructor(origin: Origin, headers: IncomingHttpHeaders, stream: ServerHttp2Stream, clock: Clock) {
+    super(origin, headers, stream, clock)
     this.#stream = stream
   }
 
@@ -117,7 +117,7 @@ export class GrpcCall extends ServerCall {
     this.#batchBytes = 0
     if (!this.#isOpen) return
     if (!this.#stream.headersSent) this.#stream.respond(responseHeaders, withTrailers)
-    this.#stream.write(batch.length === 1 ? batch[0] : Buffer.concat(batch))
+    this.write(batch.length === 1 ? batch[0] : Buffer.concat(batch))
   }
 
   fail(error: unknown, metadata?: OutgoingHttpHeaders): void {
@@ -145,6 +145,7 @@ export class GrpcCall extends ServerCall {
         this.#stopRequest()
       })
       stream.end(last)
+      this.holdOutput()
     }
   }
 

@@ -8,8 +8,8 @@ import { Readable } from 'node:stream'
 import { exceededJsonLimit } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { Message } from './message.ts'
-import type { Peer, Route } from './route.ts'
-import { ServerCall } from './server-call.ts'
+import type { Route } from './route.ts'
+import { type Origin, ServerCall } from './server-call.ts'
 import { GrpcError, status, toGrpcError } from './status.ts'
 
 // An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
@@ -27,8 +27,8 @@ export class JsonCall extends ServerCall {
   #responseType: Message<unknown> | undefined
   #isStream = false
 
-  constructor(peer: Peer, request: IncomingMessage, response: ServerResponse, clock: Clock) {
-    super(peer, request.headers, response, clock)
+  constructor(origin: Origin, request: IncomingMessage, response: ServerResponse, clock: Clock) {
+    super(origin, request.headers, response, clock)
     this.#request = request
     this.#response = response
   }
@@ -122,8 +122,9 @@ export class JsonCall extends ServerCall {
   #write(httpStatus: number, body: unknown): void {
     if (this.phase === 'ended') return
     const line = `${JSON.stringify(body)}\n`
+    if (this.client.isRefused) this.#response.shouldKeepAlive = false
     if (!this.#response.headersSent) this.#response.writeHead(httpStatus, headers)
-    this.#response.write(line)
+    this.write(line)
     this.observer?.sent(line.length)
   }
 }

@@ -1,5 +1,6 @@
 /** Methods and their handlers. A handler does not know whether its call arrived as gRPC or as JSON. */
 
+import type { ClientEntry } from '@orbitkv/access'
 import type { Encoded, Init, Message } from './message.ts'
 import type { PagedResponse } from './paged.ts'
 import { GrpcError, status } from './status.ts'
@@ -24,6 +25,8 @@ export interface Peer {
 
 export interface Call {
   readonly peer: Peer
+  /** The entry of the call's connection in the table of clients. The server always sets it. */
+  readonly client?: ClientEntry
   /** Aborted when the call ends, for whatever reason. */
   readonly signal: AbortSignal
   /** Until the client's deadline, at which the call ends. Undefined if it set none. */

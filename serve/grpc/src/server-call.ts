@@ -3,17 +3,18 @@
 import { once } from 'node:events'
 import type { IncomingHttpHeaders } from 'node:http'
 import type { Writable } from 'node:stream'
+import type { ClientEntry } from '@orbitkv/access'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import type { Message } from './message.ts'
 import { PagedResponse } from './paged.ts'
 import type { CallObserver, Peer, StreamCall } from './route.ts'
 import { GrpcError, status } from './status.ts'
 
-/** Unsent bytes at which a stream reports that it is full. */
-const queuedBytesMax = 4 * 1024 * 1024
-/** Of the incomplete requests of all calls in this thread. They arrive before their sender is authenticated. */
-const inputBytesMax = 256 * 1024 * 1024
-let inputBytes = 0
+/** A connection: who is at its other end, and its entry in the table of clients. */
+export interface Origin {
+  readonly peer: Peer
+  readonly client: ClientEntry
+}
 
 const timeoutUnitsMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 /** Of a timer, about 25 days. A longer timeout counts as none. */
@@ -21,6 +22,7 @@ const timeoutMsMax = 2 ** 31 - 1
 
 export abstract class ServerCall implements StreamCall<unknown> {
   readonly peer: Peer
+  readonly client: ClientEntry
   observer: CallObserver | undefined
   protected readonly clock: Clock
   protected phase: 'receiving' | 'running' | 'ended' = 'receiving'
@@ -31,11 +33,14 @@ export abstract class ServerCall implements StreamCall<unknown> {
   #draining: Promise<void> | undefined
   #wasWaiting = false
   #inputBytes = 0
+  #outputBytes = 0
+  #isClosed = false
   #deadlineMs: number | undefined
   #deadlineTimer: Timer | undefined
 
-  constructor(peer: Peer, headers: IncomingHttpHeaders, output: Writable, clock: Clock) {
+  constructor({ peer, client }: Origin, headers: IncomingHttpHeaders, output: Writable, clock: Clock) {
     this.peer = peer
+    this.client = client
     this.#headers = headers
     this.#output = output
     this.clock = clock
@@ -60,7 +65,7 @@ export abstract class ServerCall implements StreamCall<unknown> {
   }
 
   get isFull(): boolean {
-    return this.#output.writableLength >= queuedBytesMax
+    return this.#output.writableLength >= this.client.backlogBytesMax
   }
 
   async drained(): Promise<void> {
@@ -98,7 +103,7 @@ export abstract class ServerCall implements StreamCall<unknown> {
     await slice.next()
     for (const part of parts) {
       this.signal.throwIfAborted()
-      if (part.length > 0) this.#output.write(part)
+      if (part.length > 0) this.write(part)
       this.observer?.sent(part.length)
       if (!slice.isOver(part.length) && !this.isFull) continue
       await this.drained()
@@ -106,14 +111,32 @@ export abstract class ServerCall implements StreamCall<unknown> {
     }
   }
 
+  protected write(chunk: Uint8Array | string): void {
+    this.#output.write(chunk, this.holdOutput)
+    this.holdOutput()
+  }
+
+  /** Accounts for the output that the client has not taken yet. */
+  protected readonly holdOutput = (): void => {
+    const change = (this.#isClosed ? 0 : this.#output.writableLength) - this.#outputBytes
+    this.#outputBytes += change
+    this.client.hold(change)
+  }
+
   /** Accounts for the bytes of an incomplete request. Throws a GrpcError if there is no memory for them. */
   protected holdInput(bytes: number): void {
     const held = this.phase === 'ended' ? 0 : bytes
-    if (inputBytes + held - this.#inputBytes > inputBytesMax) {
+    if (!this.client.holdInput(held - this.#inputBytes)) {
       throw new GrpcError(status.resourceExhausted, 'too many large requests are being received')
     }
-    inputBytes += held - this.#inputBytes
     this.#inputBytes = held
+  }
+
+  /** Called when the stream or response has closed, and its output is gone. */
+  markClosed(): void {
+    this.#isClosed = true
+    this.holdOutput()
+    this.markEnded()
   }
 
   markEnded(code: number = status.cancelled): void {

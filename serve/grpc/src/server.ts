@@ -5,11 +5,12 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import http2, { type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import net, { type AddressInfo, type Socket } from 'node:net'
 import tls from 'node:tls'
-import { type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
+import { type ClientProtocol, ClientTable } from '@orbitkv/access'
+import { AcceptGate, type Clock, networkErrors, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { GrpcCall } from './grpc-call.ts'
 import { JsonCall } from './json-call.ts'
 import type { Call, CallObserver, Peer, Route } from './route.ts'
-import type { ServerCall } from './server-call.ts'
+import type { Origin, ServerCall } from './server-call.ts'
 import { GrpcError, status } from './status.ts'
 import { repairUrlAuthority } from './url-authority.ts'
 
@@ -25,6 +26,10 @@ export interface GrpcServerOptions {
   readonly port: number
   readonly clock: Clock
   readonly routes: readonly Route[]
+  /** The table that lists the connections and limits their buffers. Default: one of the server's own. */
+  readonly clients?: ClientTable | undefined
+  /** The protocol under which the table lists them. Default: `etcd`. */
+  readonly protocol?: ClientProtocol
   /** Documents served to GET without authentication, by path. */
   readonly probes?: ReadonlyMap<string, Probe>
   /** Called at the start of each call of a route. */
@@ -61,13 +66,19 @@ export class GrpcServer {
   readonly #routes = new Map<string, Route>()
   readonly #jsonRoutes = new Map<string, Route>()
   readonly #listener: net.Server
-  readonly #http1 = http.createServer((request, response) => this.#serveJson(peerOf(request.socket), request, response))
+  readonly #http1 = http.createServer((request, response) =>
+    this.#serveJson(this.#origins.get(request.socket)!, request, response),
+  )
+  readonly #clients: ClientTable
+  readonly #origins = new WeakMap<Socket, Origin>()
   readonly #sockets = new Set<Socket>()
   /** Each closes an HTTP/2 session gracefully. */
   readonly #sessions = new Set<() => void>()
   readonly #calls = new Set<ServerCall>()
   readonly #closing = new AbortController()
   #stallTimer: Timer | undefined
+  #gate: AcceptGate | undefined
+  #port = 0
 
   /** Errors: `network.address_in_use`, `network.address_refused`, `network.tls_unusable`. */
   static async listen(options: GrpcServerOptions): Promise<GrpcServer> {
@@ -79,6 +90,8 @@ export class GrpcServer {
       throw networkErrors.address_refused({ host, port, reason: error.code }, error)
     })
     server.#listener.on('error', ignore)
+    server.#port = (server.#listener.address() as AddressInfo).port
+    server.#gate = new AcceptGate(server.#listener)
     // Starts Node's header and request timeouts, which a server that is handed its connections would not have.
     server.#http1.emit('listening')
     server.#checkStalls()
@@ -87,6 +100,7 @@ export class GrpcServer {
 
   private constructor(options: GrpcServerOptions) {
     this.#options = options
+    this.#clients = options.clients ?? new ClientTable({ clock: options.clock })
     this.#messageBytesMax = options.messageBytesMax ?? 4 * MiB
     for (const route of options.routes) {
       this.#routes.set(route.method.path, route)
@@ -101,13 +115,14 @@ export class GrpcServer {
       socket.destroy()
     })
     this.#listener.on('connection', (socket: Socket) => {
+      this.#gate?.accepted((socket as unknown as { _handle?: object })._handle)
       this.#sockets.add(socket.setNoDelay(true).setKeepAlive(true, 30_000))
       socket.on('close', () => this.#sockets.delete(socket))
     })
   }
 
   get port(): number {
-    return (this.#listener.address() as AddressInfo).port
+    return this.#port
   }
 
   /** Aborted by `close`. */
@@ -134,6 +149,7 @@ export class GrpcServer {
   async close(): Promise<void> {
     this.#closing.abort()
     this.#stallTimer?.cancel()
+    this.#gate?.close()
     const closed = new Promise((resolve) => this.#listener.close(resolve))
     this.#http1.close()
     for (const close of this.#sessions) close()
@@ -147,6 +163,10 @@ export class GrpcServer {
 
   /** The HTTP/2 preface starts with PRI, which is not an HTTP/1 method. */
   #detectProtocol(socket: Socket): void {
+    const remote = { host: socket.remoteAddress ?? '', port: socket.remotePort ?? 0 }
+    const client = this.#clients.open(this.#options.protocol ?? 'etcd', remote, () => socket.destroy())
+    this.#origins.set(socket, { peer: peerOf(socket), client })
+    socket.on('close', () => client.close())
     const timer = this.#options.clock.after(handshakeMs, () => socket.destroy())
     const peek = (): void => {
       const start: Buffer | null = socket.read(3)
@@ -165,7 +185,7 @@ export class GrpcServer {
   }
 
   #serveHttp2(socket: Socket): void {
-    const peer = peerOf(socket)
+    const origin = this.#origins.get(socket)!
     const session = http2.performServerHandshake(socket, http2Options)
     const close = session.close.bind(session)
     // node:http2 calls this when the client sends GOAWAY, and then refuses the requests that arrive with that frame.
@@ -173,19 +193,22 @@ export class GrpcServer {
     session.close = () => void this.#options.clock.turn().then(() => close())
     this.#sessions.add(close)
     session.on('error', ignore).on('close', () => this.#sessions.delete(close))
-    session.on('stream', (stream, headers) => this.#serveStream(peer, stream, headers))
+    session.on('stream', (stream, headers) => {
+      this.#serveStream(origin, stream, headers)
+      stream.on('close', () => origin.client.isRefused && close())
+    })
     session.setLocalWindowSize(16 * MiB)
   }
 
-  #serveStream(peer: Peer, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
+  #serveStream(origin: Origin, stream: ServerHttp2Stream, headers: IncomingHttpHeaders): void {
     stream.on('error', ignore)
     if (!headers['content-type']?.startsWith('application/grpc')) {
       const request: unknown = new http2.Http2ServerRequest(stream, headers, {}, [])
       const response: unknown = new http2.Http2ServerResponse(stream)
-      this.#serveJson(peer, request as IncomingMessage, response as ServerResponse)
+      this.#serveJson(origin, request as IncomingMessage, response as ServerResponse)
       return
     }
-    const call = new GrpcCall(peer, headers, stream, this.#options.clock)
+    const call = new GrpcCall(origin, headers, stream, this.#options.clock)
     this.#track(call, stream)
     const route = this.#routes.get(headers[':path'] ?? '')
     try {
@@ -197,8 +220,8 @@ export class GrpcServer {
     }
   }
 
-  #serveJson(peer: Peer, request: IncomingMessage, response: ServerResponse): void {
-    const call = new JsonCall(peer, request, response, this.#options.clock)
+  #serveJson(origin: Origin, request: IncomingMessage, response: ServerResponse): void {
+    const call = new JsonCall(origin, request, response, this.#options.clock)
     this.#track(call, response)
     const path = request.url?.split('?', 1)[0] ?? ''
     const probe = this.#options.probes?.get(path)
@@ -220,7 +243,7 @@ export class GrpcServer {
     this.#calls.add(call)
     output.on('close', () => {
       this.#calls.delete(call)
-      call.markEnded()
+      call.markClosed()
     })
   }
 

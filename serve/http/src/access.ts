@@ -5,6 +5,7 @@ import {
   type AccessRegistry,
   type AuditEvent,
   bytesOf,
+  type ClientEntry,
   type DenialReason,
   defaultUserName,
   textOf,
@@ -15,7 +16,7 @@ import { httpErrors } from './errors.ts'
 
 /** The state that all protocols of a worker share. */
 export type SharedAccess = Pick<AccessRegistry, 'users' | 'guard' | 'rates' | 'denials'> &
-  Partial<Pick<AccessRegistry, 'audit'>>
+  Partial<Pick<AccessRegistry, 'audit' | 'clients'>>
 
 const loggedCharsMax = 128
 
@@ -26,7 +27,7 @@ export function isLoopback(host: string): boolean {
 /** What a request says about its sender. */
 export interface Sender {
   readonly headers: IncomingMessage['headers']
-  readonly socket: Partial<IncomingMessage['socket']>
+  readonly socket: Partial<IncomingMessage['socket']> & { readonly client?: ClientEntry | undefined }
   /** For the audit log; `http` by default. */
   readonly protocol?: string
 }
@@ -40,6 +41,8 @@ export interface Grant {
 /** The authenticated sender of a request. Checks use the user's current rules, so a stream can repeat them. */
 export class Caller {
   readonly user: User
+  /** The entry of the sender's connection in the table of clients. */
+  readonly client: ClientEntry | undefined
   /** The user and, with a token, its scope. Each must allow what the caller does. */
   readonly #rights: readonly User[]
   readonly #access: SharedAccess
@@ -50,7 +53,7 @@ export class Caller {
   /** For a stream: the checks that it has passed, collected until `onRevoked` is called. */
   #passed: (() => void)[] | undefined
 
-  /** Throws `http.unauthorized`, or `http.rate_limited` after too many wrong passwords. */
+  /** Throws `http.unauthorized`, `access.too_many_connections`, or `http.rate_limited` after too many wrong passwords. */
   constructor(
     access: SharedAccess,
     clock: Clock,
@@ -61,6 +64,7 @@ export class Caller {
     this.#clock = clock
     this.#address = socket.remoteAddress ?? ''
     this.#protocol = protocol
+    this.client = socket.client
     if (grant instanceof Caller) {
       this.user = grant.user
       this.#rights = grant.#rights
@@ -76,11 +80,17 @@ export class Caller {
       this.#rights = [this.user]
       this.#hasValidPassword = this.user.passwordCheck(credentials?.password)
     }
+    const refusal = this.client?.logIn(this.user.name)
+    if (refusal !== undefined) throw refusal
   }
 
   /** A copy for one stream. It remembers what it authorizes, for `onRevoked`. */
   forStream(): Caller {
-    const sender = { headers: {}, socket: { remoteAddress: this.#address }, protocol: this.#protocol }
+    const sender = {
+      headers: {},
+      socket: { remoteAddress: this.#address, client: this.client },
+      protocol: this.#protocol,
+    }
     const copy = new Caller(this.#access, this.#clock, sender, this)
     copy.#passed = []
     return copy
@@ -119,6 +129,12 @@ export class Caller {
 
   get hasToken(): boolean {
     return this.#rights.length > 1
+  }
+
+  /** Whether the caller may run a command with any arguments. Unlike `authorize`, it records no denial. */
+  mayRun(name: string): boolean {
+    const command = this.#access.users.catalogue.numberOf(name) ?? -1
+    return this.#rights.every((rights) => rights.allowsAlways(command))
   }
 
   get mayDoAll(): boolean {

@@ -9,10 +9,11 @@ import type { Address } from '@orbitkv/runtime'
 import { headBytesMax, socketPath } from '@orbitkv/wire'
 import { isLoopback, type SharedAccess } from './access.ts'
 import { type HttpLimits, httpConfig } from './config.ts'
+import type { ConnectionSocket } from './connection-socket.ts'
 import { Dispatcher, type DispatcherOptions, type Outgoing, pathOf, refusal } from './dispatcher.ts'
 import { errorBody, httpErrors } from './errors.ts'
 import type { EncodedEvent } from './event-streams.ts'
-import { BodyReader } from './input.ts'
+import { readBody } from './input.ts'
 import { type HttpListener, type ListenerOptions, listenHttp } from './listener.ts'
 import { Login, type LoginRules } from './login.ts'
 import { corsHeaders, preflightHeaders } from './origins.ts'
@@ -39,7 +40,6 @@ export class HttpApi {
   readonly #options: HttpApiOptions
   readonly #limits: HttpLimits
   readonly #routes: Route[] = []
-  readonly #bodies: BodyReader
   #node: { readonly tokens: Tokens; readonly info: ServerInfo } | undefined
   #serving: Serving | undefined
   #listener: HttpListener | undefined
@@ -47,7 +47,6 @@ export class HttpApi {
   constructor(options: HttpApiOptions) {
     this.#options = options
     this.#limits = httpConfig.parse({ ...options.limits })
-    this.#bodies = new BodyReader(this.#limits.bodyBytesMax)
   }
 
   get routes(): readonly Route[] {
@@ -96,7 +95,8 @@ export class HttpApi {
       errorHandler: () =>
         toResponse(refusal(errorBody(httpErrors.bad_request({ problem: 'malformed URL or Host header' })))),
     })
-    this.#listener = await listenHttp({ ...where, ...this.#limits, clock, headerBytesMax: headBytesMax }, handle)
+    const limits = { ...this.#limits, headerBytesMax: headBytesMax }
+    this.#listener = await listenHttp({ ...where, ...limits, clock, clients: access.clients }, handle)
     return this.#listener.address
   }
 
@@ -109,6 +109,7 @@ export class HttpApi {
 
   async #respond(serving: Serving, { incoming, outgoing: response }: HttpBindings): Promise<Response> {
     const { method = '', url = '', headers } = incoming
+    const { client } = incoming.socket as unknown as ConnectionSocket
     const { origin = '' } = headers
     const cors = serving.rules.allowedOrigins.has(origin) ? corsHeaders(origin) : undefined
     if (cors !== undefined && method === 'OPTIONS') {
@@ -122,10 +123,11 @@ export class HttpApi {
           url,
           headers,
           login: new Login(serving.rules, incoming),
-          readBody: () => this.#bodies.read(incoming),
+          readBody: () => readBody(incoming, client, this.#limits.bodyBytesMax),
           onClose: (end) => (response.destroyed ? end() : void response.once('close', end)),
         })
     if (outgoing === undefined) return RESPONSE_ALREADY_SENT
+    if (client.isRefused) outgoing.headers.connection = 'close'
     // A Basic challenge to a script's request would open the browser's own login dialog.
     const scheme = isUpgrade || headers['sec-fetch-dest'] === 'empty' ? 'Bearer' : 'Basic'
     if (outgoing.status === 401) outgoing.headers['www-authenticate'] = `${scheme} realm="OrbitKV"`

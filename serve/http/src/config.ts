@@ -30,7 +30,7 @@ export const httpConfig = config({
     max: hour,
     why: 'longest wait for the headers of a request, for its body, or for a client to read more of a reply',
   }),
-  connectionsMax: count({ default: 10_000, min: 1, max: 1_000_000, why: 'open HTTP connections per worker' }),
+  connectionsMax: count({ default: 20_000, min: 1, max: 1_000_000, why: 'open HTTP connections per worker' }),
   allowedOrigins: origins,
 })
 

@@ -1,24 +1,30 @@
 /** A runtime connection as the duplex stream that node:http or ws parses. Made by listener.ts only. */
 
 import { Duplex } from 'node:stream'
+import type { ClientEntry } from '@orbitkv/access'
 import { KiB } from '@orbitkv/base'
 import type { Connection } from '@orbitkv/runtime'
 
 type Done = (error?: Error | null) => void
 
+/** A TLS connection copies all that it is given, so a write waits for it to drain once it holds this much. */
+const copiedBytesMax = 64 * KiB
 const scratchBytes = 320 * KiB
 /** A reused buffer that joins the chunks of a write. Allocating one for each write costs more than sending it. */
 let scratch: Buffer | undefined
 
 export class ConnectionSocket extends Duplex {
   readonly remoteAddress: string
+  readonly client: ClientEntry
   readonly #connection: Connection
+  #heldBytes = 0
   #onDrain: Done | undefined
   #isPaused = false
   #isReplaced = false
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, client: ClientEntry) {
     super()
+    this.client = client
     this.#connection = connection
     this.remoteAddress = connection.remote.host
     connection.onData = (bytes, start, end) => {
@@ -31,6 +37,7 @@ export class ConnectionSocket extends Duplex {
       const done = this.#onDrain
       this.#onDrain = undefined
       done?.()
+      this.#account()
     }
     connection.onEnd = () => this.push(null)
     connection.onClose = () => this.destroy()
@@ -43,7 +50,8 @@ export class ConnectionSocket extends Duplex {
 
   /** Moves the connection to a new stream. To its reader, this one looks as if the peer had gone. */
   replace(): ConnectionSocket {
-    const next = new ConnectionSocket(this.#connection)
+    const next = new ConnectionSocket(this.#connection, this.client)
+    this.client.hold(-this.#heldBytes)
     this._read()
     this.#isReplaced = true
     this.destroy()
@@ -56,9 +64,14 @@ export class ConnectionSocket extends Duplex {
     this.#connection.resume()
   }
 
+  override write(chunk: unknown, encoding?: unknown, done?: unknown): boolean {
+    const hasRoom = super.write(chunk, encoding as BufferEncoding, done as Done)
+    this.#account()
+    return hasRoom
+  }
+
   override _write(chunk: Buffer, _encoding: string, done: Done): void {
-    if (chunk.length === 0 || this.#connection.send(chunk, 0, chunk.length)) done()
-    else this.#onDrain = done
+    this.#finishWrite(chunk.length === 0 || this.#connection.send(chunk, 0, chunk.length), done)
   }
 
   override _writev(chunks: { chunk: Buffer }[], done: Done): void {
@@ -72,8 +85,21 @@ export class ConnectionSocket extends Duplex {
     const isOut = bytes === 0 || this.#connection.send(joined, 0, bytes)
     // The connection keeps a buffer that it could not send whole, so that buffer cannot be reused.
     if (bytes <= scratchBytes) scratch = isOut ? joined : undefined
-    if (isOut) done()
+    this.#finishWrite(isOut, done)
+  }
+
+  #finishWrite(isOut: boolean, done: Done): void {
+    if (isOut && this.pendingBytes < copiedBytesMax) done()
     else this.#onDrain = done
+    this.#account()
+  }
+
+  /** Counts the writes that wait for the peer towards the budget of buffers. */
+  #account(): void {
+    const change = (this.#onDrain === undefined ? 0 : this.writableLength) - this.#heldBytes
+    if (change === 0 || this.destroyed) return
+    this.#heldBytes += change
+    this.client.hold(change)
   }
 
   override _final(done: Done): void {
@@ -82,7 +108,10 @@ export class ConnectionSocket extends Duplex {
   }
 
   override _destroy(error: Error | null, done: Done): void {
-    if (!this.#isReplaced) this.#connection.destroy()
+    if (!this.#isReplaced) {
+      this.#connection.destroy()
+      this.client.close()
+    }
     done(error)
   }
 }

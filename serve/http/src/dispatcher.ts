@@ -121,7 +121,7 @@ export class Dispatcher {
     this.assertOpen()
     const found = route.isPublic === true ? undefined : incoming.login.caller()
     const caller = found === undefined || found instanceof Caller ? found : await found
-    caller?.admit()
+    if (route.exemptRight === undefined || !caller?.mayRun(route.exemptRight)) caller?.admit()
     // Keys are in the URL, so it counts against the byte limit.
     caller?.countBytes(incoming.url.length)
     request.authenticated = route.reply === 'events' ? caller?.forStream() : caller

@@ -66,7 +66,7 @@ const commonStatuses: Statuses = {
   413: ['http.body_too_large', 'engine.key_too_large', 'engine.value_too_large', 'engine.batch_too_large'],
   415: ['http.unsupported_encoding'],
   422: ['kv.idempotency_mismatch'],
-  429: ['http.rate_limited'],
+  429: ['http.rate_limited', 'access.too_many_connections'],
   431: ['http.headers_too_large'],
   503: ['store.closed', 'store.not_leader'],
   504: [

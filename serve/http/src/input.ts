@@ -2,12 +2,11 @@
 
 import { isUtf8 } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
-import { exceededJsonLimit, MiB } from '@orbitkv/base'
+import type { ClientEntry } from '@orbitkv/access'
+import { exceededJsonLimit } from '@orbitkv/base'
 import * as v from 'valibot'
 import { httpErrors } from './errors.ts'
 
-/** The total size of the bodies that a worker is receiving at once. WebSocket messages have a separate limit of this size. */
-export const receivingBytesMax: number = 256 * MiB
 const jsonLimits = { depthMax: 64, valuesMax: 200_000 }
 const jsonUnits = { depthMax: 'levels of nesting', valuesMax: 'JSON values' }
 const problemCharsMax = 300
@@ -62,37 +61,24 @@ export function parseJson(body: Buffer): unknown {
   return value
 }
 
-export class BodyReader {
-  readonly #bodyBytesMax: number
-  #receivingBytes = 0
-
-  constructor(bodyBytesMax: number) {
-    this.#bodyBytesMax = bodyBytesMax
-  }
-
-  async read(request: IncomingMessage): Promise<Buffer> {
-    const { 'content-encoding': encoding = 'identity', 'content-length': length = 0 } = request.headers
-    if (encoding !== 'identity') throw httpErrors.unsupported_encoding()
-    this.#checkSize(Number(length))
-    const chunks: Buffer[] = []
-    let bytes = 0
-    try {
-      for await (const chunk of request.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
-        bytes += chunk.length
-        this.#receivingBytes += chunk.length
-        this.#checkSize(bytes)
-        chunks.push(chunk)
-      }
-      return Buffer.concat(chunks, bytes)
-    } catch (error) {
-      throw request.destroyed ? httpErrors.bad_request({ problem: 'the body is incomplete' }, error) : error
-    } finally {
-      this.#receivingBytes -= bytes
+/** Reads a body, which counts towards the budget of buffers until it is complete. */
+export async function readBody(request: IncomingMessage, client: ClientEntry, bytesMax: number): Promise<Buffer> {
+  const { 'content-encoding': encoding = 'identity', 'content-length': length = 0 } = request.headers
+  if (encoding !== 'identity') throw httpErrors.unsupported_encoding()
+  if (Number(length) > bytesMax) throw httpErrors.body_too_large({ max: bytesMax, unit: 'bytes' })
+  const chunks: Buffer[] = []
+  let bytes = 0
+  try {
+    for await (const chunk of request.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
+      if (bytes + chunk.length > bytesMax) throw httpErrors.body_too_large({ max: bytesMax, unit: 'bytes' })
+      if (!client.holdInput(chunk.length)) throw httpErrors.unavailable({ reason: 'too many large uploads' })
+      bytes += chunk.length
+      chunks.push(chunk)
     }
-  }
-
-  #checkSize(bytes: number): void {
-    if (bytes > this.#bodyBytesMax) throw httpErrors.body_too_large({ max: this.#bodyBytesMax, unit: 'bytes' })
-    if (this.#receivingBytes > receivingBytesMax) throw httpErrors.unavailable({ reason: 'too many large uploads' })
+    return Buffer.concat(chunks, bytes)
+  } catch (error) {
+    throw request.destroyed ? httpErrors.bad_request({ problem: 'the body is incomplete' }, error) : error
+  } finally {
+    client.holdInput(-bytes)
   }
 }

@@ -7,20 +7,21 @@
 
 import type { RequestListener, ServerResponse } from 'node:http'
 import type { Duplex } from 'node:stream'
+import { ClientTable } from '@orbitkv/access'
 import { hasCode, type OrbitError, second } from '@orbitkv/base'
-import type { Address, Clock, Connection, Network } from '@orbitkv/runtime'
+import type { Address, Clock, Connection, ListenOptions, Network } from '@orbitkv/runtime'
 import { ConnectionSocket } from './connection-socket.ts'
 import { errorBody, httpErrors } from './errors.ts'
 
 // An `import` of node:http also loads Node's WebSocket client, which adds a tenth to the start of a server.
 const { createServer, STATUS_CODES } = process.getBuiltinModule('node:http')
 
-export interface ListenerOptions {
+export interface ListenerOptions extends ListenOptions {
   readonly network: Network
   readonly clock: Clock
   readonly address: Address
-  /** Whether other workers listen on the same port. */
-  readonly isShared?: boolean
+  /** The table that lists the connections and limits their buffers. Default: one of the listener's own. */
+  readonly clients?: ClientTable | undefined
   readonly connectionsMax: number
   readonly headerBytesMax: number
   /** The longest wait for a request's headers, for its body, or for the peer to read more of a reply. */
@@ -34,7 +35,7 @@ export interface HttpListener {
    * Takes the connection of a request away from HTTP; the caller then limits its waits. Undefined if it has closed. Node's own
    * `upgrade` event would also take the requests that merely offer another protocol, as `curl --http2` does.
    */
-  detach(socket: Duplex): Duplex | undefined
+  detach(socket: Duplex): ConnectionSocket | undefined
   /** Stops accepting, and gives the requests in progress this long to finish. */
   close(graceMs?: number): Promise<void>
 }
@@ -44,7 +45,8 @@ const pipelinedMax = 1024
 
 /** Fails with `network.address_in_use` or `network.address_refused`. */
 export async function listenHttp(options: ListenerOptions, handle: RequestListener): Promise<HttpListener> {
-  const { network, clock, headerBytesMax, requestMsMax, isShared = false } = options
+  const { network, clock, headerBytesMax, requestMsMax, isShared = false, isInternal = false } = options
+  const clients = options.clients ?? new ClientTable({ clock })
   const peers = new Map<Duplex, Peer>()
   const detached = new Set<Duplex>()
   const count = (): number => peers.size + detached.size
@@ -70,12 +72,15 @@ export async function listenHttp(options: ListenerOptions, handle: RequestListen
       connection.destroy()
       return
     }
-    const socket = new ConnectionSocket(connection)
+    const socket = new ConnectionSocket(
+      connection,
+      clients.open('http', connection.remote, () => connection.destroy()),
+    )
     peers.set(socket, new Peer(socket))
     socket.on('close', () => peers.delete(socket))
     server.emit('connection', socket)
   }
-  const listener = await network.listen(options.address, accept, { isShared })
+  const listener = await network.listen(options.address, accept, { isShared, isInternal })
 
   const sweepMs = Math.min(second, requestMsMax / 4)
   const sweep = (): void => {

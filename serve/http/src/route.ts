@@ -50,6 +50,8 @@ export interface Route<Query = unknown, Body = unknown, Json = unknown> {
   readonly isPublic?: boolean
   /** Requests go to the audit log, with their path and outcome. */
   readonly isAudited?: boolean
+  /** Callers who may run this command skip the rate limits here, so that an administrator can act under overload. */
+  readonly exemptRight?: string
   readonly query?: v.GenericSchema<unknown, Query>
   /** A JSON schema, or `rawBody`. */
   readonly body?: v.GenericSchema<unknown, Body>

@@ -5,6 +5,7 @@
  * sends only while it has credit; and `drainedCode` is sent only after the reply of every request that was run.
  */
 
+import type { ClientEntry } from '@orbitkv/access'
 import { KiB, MiB, type OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import {
@@ -30,8 +31,6 @@ import type { Login } from './login.ts'
 export const exchangesMax = 10_000
 /** The total size of the bodies of the requests in progress. */
 const requestBytesMax = 64 * MiB
-/** Past this backlog, no request starts and no event is sent. */
-const pauseBytes = 4 * MiB
 /** Past this backlog, the large replies of requests that had started are dropped. */
 const backlogBytesMax = 64 * MiB
 const smallReplyBytesMax = 4 * KiB
@@ -66,6 +65,7 @@ interface Exchange {
 export class SocketSession {
   readonly #socket: WebSocket
   readonly #login: Login
+  readonly #client: ClientEntry
   readonly #options: SessionOptions
   readonly #exchanges = new Map<number, Exchange>()
   /** Messages whose frames have not all been handled. The socket is paused while there are any. */
@@ -79,9 +79,10 @@ export class SocketSession {
   #receivingSinceMs: number | undefined
   #isDraining = false
 
-  constructor(socket: WebSocket, login: Login, options: SessionOptions) {
+  constructor(socket: WebSocket, login: Login, client: ClientEntry, options: SessionOptions) {
     this.#socket = socket
     this.#login = login
+    this.#client = client
     this.#options = options
     socket.on('message', (message: Buffer, isBinary) => {
       this.#silentSweeps = 0
@@ -89,7 +90,7 @@ export class SocketSession {
       if (!isBinary) this.#fail(wireErrors.malformed({ problem: 'it is text' }))
       else if (this.#messages.push(new ByteReader(message)) === 1) void this.#handleMessages()
     })
-    socket.on('ping', (data) => this.#backlogBytes < pauseBytes && socket.pong(data))
+    socket.on('ping', (data) => !this.#isBackedUp && socket.pong(data))
     socket.on('pong', () => {
       this.#silentSweeps = 0
     })
@@ -124,7 +125,7 @@ export class SocketSession {
   noteReceiving(): void {
     const nowMs = this.#options.clock.monotonic()
     this.#receivingSinceMs ??= nowMs
-    if (nowMs - this.#receivingSinceMs < receivingPongMs || this.#backlogBytes >= pauseBytes) return
+    if (nowMs - this.#receivingSinceMs < receivingPongMs || this.#isBackedUp) return
     this.#receivingSinceMs = nowMs
     this.#send(frameTypes.pong, 0, this.#options.isReady())
   }
@@ -145,16 +146,20 @@ export class SocketSession {
     return this.#socket.bufferedAmount
   }
 
+  /** While this holds, no request starts and no event is sent. */
+  get #isBackedUp(): boolean {
+    return this.#backlogBytes >= this.#client.backlogBytesMax
+  }
+
   async #handleMessages(): Promise<void> {
     const messages = this.#messages
     try {
       for (let frames = 0; messages.length > 0 && this.#isOpen; ) {
         if (messages[0]!.isAtEnd) messages.shift()
-        else if (frames++ < framesPerTurnMax && this.#backlogBytes < pauseBytes)
-          this.#handle(readFrame(messages[0]!, headBytesMax))
+        else if (frames++ < framesPerTurnMax && !this.#isBackedUp) this.#handle(readFrame(messages[0]!, headBytesMax))
         else {
           this.#socket.pause()
-          await (this.#backlogBytes < pauseBytes ? this.#options.clock.turn() : this.#sent())
+          await (this.#isBackedUp ? this.#sent() : this.#options.clock.turn())
           frames = 0
         }
       }
@@ -225,7 +230,7 @@ export class SocketSession {
           exchange.onCredit = resolve
         })
       }
-      while (!exchange.isCancelled && this.#backlogBytes >= pauseBytes) await this.#sent()
+      while (!exchange.isCancelled && this.#isBackedUp) await this.#sent()
     }
   }
 

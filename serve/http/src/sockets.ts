@@ -5,13 +5,12 @@
  */
 
 import type { IncomingMessage } from 'node:http'
-import type { Duplex } from 'node:stream'
 import type { Timer } from '@orbitkv/runtime'
 import { authorizationPrefix, messageBytesMax, subprotocol } from '@orbitkv/wire'
 import { WebSocketServer } from 'ws'
 import type { Sender } from './access.ts'
+import type { ConnectionSocket } from './connection-socket.ts'
 import { httpErrors } from './errors.ts'
-import { receivingBytesMax } from './input.ts'
 import type { Login } from './login.ts'
 import { type SessionOptions, SocketSession } from './socket-session.ts'
 
@@ -40,8 +39,6 @@ export class Sockets {
     handleProtocols: () => subprotocol,
   })
   readonly #sessions = new Set<SocketSession>()
-  /** The total size of the messages that have not fully arrived. */
-  #receivingBytes = 0
   #sweeper: Timer | undefined
 
   constructor(options: SessionOptions & { readonly requestMsMax: number }) {
@@ -53,28 +50,30 @@ export class Sockets {
   }
 
   /** Completes the handshake of an authenticated request. */
-  accept(request: IncomingMessage, socket: Duplex, login: Login): void {
+  accept(request: IncomingMessage, socket: ConnectionSocket, login: Login): void {
     this.#server.handleUpgrade(request, socket, Buffer.alloc(0), (webSocket) => {
-      const session = new SocketSession(webSocket, login, this.#options)
+      const { client } = socket
+      client.upgrade('websocket')
+      const session = new SocketSession(webSocket, login, client, this.#options)
+      /** The bytes of a message that has not fully arrived. Its first chunk is not held, since it is usually all of it. */
       let partialBytes = 0
+      let heldBytes = 0
       const forget = (bytes: number): void => {
-        this.#receivingBytes -= Math.min(bytes, partialBytes)
         partialBytes -= Math.min(bytes, partialBytes)
+        if (heldBytes > partialBytes) client.holdInput(partialBytes - heldBytes)
+        heldBytes = Math.min(heldBytes, partialBytes)
       }
       const forgetControlFrame = ({ length }: Buffer): void => forget(controlHeaderBytes + length)
       socket.prependListener('data', ({ length }: Buffer) => {
         partialBytes += length
-        this.#receivingBytes += length
         if (partialBytes === length) return
-        if (this.#receivingBytes > receivingBytesMax) webSocket.terminate()
-        else session.noteReceiving()
+        if (!client.holdInput(partialBytes - heldBytes)) return webSocket.terminate()
+        heldBytes = partialBytes
+        session.noteReceiving()
       })
       webSocket.on('ping', forgetControlFrame).on('pong', forgetControlFrame)
       webSocket.on('message', () => forget(partialBytes))
-      webSocket.on('close', () => {
-        forget(partialBytes)
-        this.#sessions.delete(session)
-      })
+      webSocket.on('close', () => this.#sessions.delete(session))
       this.#sessions.add(session)
       this.#scheduleSweep()
     })

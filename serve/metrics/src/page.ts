@@ -33,16 +33,19 @@ export interface MetricsPage {
 /** Fails with `network.address_in_use`, `network.address_refused`. */
 export function startMetrics(options: MetricsOptions): Promise<MetricsPage> {
   const { network, clock, host, port } = options
-  return listenHttp({ network, clock, address: { host, port }, ...limits }, async (request, response) => {
-    const [status, body] = await answer(request, options)
-    response.writeHead(status, {
-      'content-type': status === 200 ? 'text/plain; version=0.0.4; charset=utf-8' : 'text/plain; charset=utf-8',
-      'content-length': Buffer.byteLength(body),
-      allow: 'GET, HEAD',
-      connection: 'close',
-    })
-    response.end(body)
-  })
+  return listenHttp(
+    { network, clock, address: { host, port }, isInternal: true, ...limits },
+    async (request, response) => {
+      const [status, body] = await answer(request, options)
+      response.writeHead(status, {
+        'content-type': status === 200 ? 'text/plain; version=0.0.4; charset=utf-8' : 'text/plain; charset=utf-8',
+        'content-length': Buffer.byteLength(body),
+        allow: 'GET, HEAD',
+        connection: 'close',
+      })
+      response.end(body)
+    },
+  )
 }
 
 async function answer(request: IncomingMessage, options: MetricsOptions): Promise<[status: number, body: string]> {

@@ -38,7 +38,11 @@ export class OrdersCall {
     const authorization = call.header('authorization')
     const { address } = call.peer
     if (authorization === undefined && options.isProtected && !isLoopback(address)) throw httpErrors.not_local()
-    const sender = { headers: { authorization }, socket: { remoteAddress: address }, protocol: 'orders' }
+    const sender = {
+      headers: { authorization },
+      socket: { remoteAddress: address, client: call.client },
+      protocol: 'orders',
+    }
     this.#options = options
     this.#caller = new Caller(options.access, options.clock, sender).forStream()
     this.session = new Session(options, this.#caller)

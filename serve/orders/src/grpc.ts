@@ -24,8 +24,16 @@ export interface OrdersListenerOptions extends CallOptions {
 }
 
 export function listenOrders(options: OrdersListenerOptions): Promise<GrpcServer> {
-  const { host, port, tls, clock } = options
-  return GrpcServer.listen({ host, port, tls, clock, routes: routesOf(options) })
+  const { host, port, tls, clock, access } = options
+  return GrpcServer.listen({
+    host,
+    port,
+    tls,
+    clock,
+    clients: access.clients,
+    protocol: 'orders',
+    routes: routesOf(options),
+  })
 }
 
 function routesOf(options: CallOptions): Route[] {

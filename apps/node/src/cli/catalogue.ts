@@ -6,6 +6,7 @@
 import type { Command } from './args/command.ts'
 import { actorsCommand } from './commands/actors/command.ts'
 import { backupCommand, restoreCommand } from './commands/backup/command.ts'
+import { clientsCommand } from './commands/clients/command.ts'
 import { clusterCommand } from './commands/cluster/command.ts'
 import { convertCommand } from './commands/convert/command.ts'
 import { demoCommand } from './commands/demo/command.ts'
@@ -337,6 +338,7 @@ export const commands: readonly Command[] = [
   demoCommand,
   clusterCommand,
   regionCommand,
+  clientsCommand,
   actorsCommand,
   ordersCommand,
   get,

@@ -118,6 +118,7 @@ export const exitCodes = {
     means: 'The server cannot be reached, or the port cannot be listened on.',
     errors: [
       'etcd.source_failed',
+      'cli.nodes_silent',
       'network',
       'routing',
       'client',

@@ -5,6 +5,7 @@
 
 import { assert } from '@orbitkv/base'
 import { actorSchemas } from './commands/actors/schemas.ts'
+import { clientSchemas } from './commands/clients/command.ts'
 import { clusterSchemas } from './commands/cluster/schemas.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
@@ -113,6 +114,7 @@ export const schemas = {
     },
   },
   ...clusterSchemas,
+  ...clientSchemas,
   ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,

@@ -1,11 +1,19 @@
 /**
- * The part of access control that runs in the etcd listener: rate limits, the audit log, and a server log line for each
+ * The part of access control that runs in the etcd listener: the limits of users, the audit log, and a server log line for each
  * refused request. Permissions are checked by the shard that holds the data, and its reply names the user.
  */
 
-import { type AccessRegistry, type AuditEvent, AuditLog, defaultUserName, textOf } from '@orbitkv/access'
-import { type Call, status } from '@orbitkv/grpc'
+import {
+  type AccessRegistry,
+  type AuditEvent,
+  AuditLog,
+  type ClientEntry,
+  defaultUserName,
+  textOf,
+} from '@orbitkv/access'
+import { type Call, type Peer, status, toGrpcError } from '@orbitkv/grpc'
 import type { Clock, Log } from '@orbitkv/runtime'
+import { root } from '../auth/accounts.ts'
 import { type Caller, isLoopback } from '../auth/authenticator.ts'
 import type { ShardReply, ShardRequest } from '../shard/service.ts'
 import { failures } from '../wire/failures.ts'
@@ -52,10 +60,13 @@ export class Access {
   readonly #registry: AccessRegistry | undefined
   readonly #clock: Clock
   /**
-   * Maps tokens to user names for rate limiting. Only tokens that the shard has accepted are added, because otherwise
+   * Maps tokens to user names for the limits. Only tokens that the shard has accepted are added, because otherwise
    * anyone could use up another user's rate limit.
    */
   readonly #usersByToken = new Map<string, string>()
+  readonly #clients = new WeakMap<Peer, ClientEntry>()
+  /** The bytes of each call's next request. They are charged once it is admitted, or a large one could never be. */
+  readonly #requestBytes = new WeakMap<Call, number>()
   /** Logs identical refusals at most once a minute. */
   readonly #refusals = new AuditLog()
 
@@ -68,17 +79,24 @@ export class Access {
     }
   }
 
-  /** Counts one request. Throws if its user or address is over a rate limit. */
+  /** Counts one request. Throws if its user or address is over a limit. */
   admit(call: Call): void {
+    const user = this.#userOf(call)
+    if (call.client !== undefined) this.#clients.set(call.peer, call.client)
+    const refusal = user === undefined ? undefined : call.client?.logIn(user, user === root)
+    if (refusal !== undefined) throw toGrpcError(refusal, status.resourceExhausted)
     const rates = this.#registry?.rates
-    if (rates?.isOn && rates.admit(this.#userOf(call), call.peer.address, this.#clock.now())) {
-      throw failures.tooManyRequests()
-    }
+    if (!rates?.isOn) return
+    if (rates.admit(user, call.peer.address, this.#clock.now())) throw failures.tooManyRequests()
+    this.countBytes(call, this.#requestBytes.get(call) ?? 0, false)
+    this.#requestBytes.delete(call)
   }
 
-  countBytes(call: Call, bytes: number): void {
+  countBytes(call: Call, bytes: number, isRequest: boolean): void {
     const rates = this.#registry?.rates
-    if (rates?.isOn) rates.count(this.#userOf(call), call.peer.address, bytes, this.#clock.now())
+    if (!rates?.isOn) return
+    if (isRequest) this.#requestBytes.set(call, (this.#requestBytes.get(call) ?? 0) + bytes)
+    else rates.count(this.#userOf(call), call.peer.address, bytes, this.#clock.now())
   }
 
   /** Inspects the shard's reply to a request: remembers an accepted token, and logs refusals and audited operations. */
@@ -89,7 +107,7 @@ export class Access {
     const user = isLogin ? (request as Described).name! : (reply.user ?? '')
     const reason = 'failure' in reply ? reply.reason : undefined
     const accepted = isLogin ? (reply as { token?: string }).token : reason === undefined && user !== '' && token
-    if (accepted && this.#registry?.rates.isOn) this.#remember(accepted, user)
+    if (accepted) this.#remember(accepted, user, peer)
     if (reason !== undefined && 'failure' in reply) {
       const outcome = !isLogin ? 'denied' : reply.failure[0] === status.resourceExhausted ? 'locked' : 'failed'
       this.#refused({ ...describe(operation, request), user, address: peer.address, outcome, detail: reason })
@@ -122,9 +140,12 @@ export class Access {
     })
   }
 
-  #remember(token: string, user: string): void {
+  #remember(token: string, user: string, peer: Peer): void {
+    const name = this.#usersByToken.get(token) ?? textOf(Buffer.from(user))
     if (this.#usersByToken.size >= tokensMax) this.#usersByToken.clear()
-    this.#usersByToken.set(token, textOf(Buffer.from(user)))
+    this.#usersByToken.set(token, name)
+    // This request has already run, so a refusal only closes the connection after its reply.
+    this.#clients.get(peer)?.logIn(name, name === root)
   }
 
   #refused(event: AuditEvent): void {

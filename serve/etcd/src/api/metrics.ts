@@ -36,18 +36,18 @@ export class EtcdMetrics {
   }
 
   /** Starts measuring a call. `onTraffic` is called with the size of the data received and sent. */
-  observe(route: Route, onTraffic: (bytes: number) => void): CallObserver {
+  observe(route: Route, onTraffic: (bytes: number, isRequest: boolean) => void): CallObserver {
     const totals = this.#byPath.get(route.method.path) ?? this.#add(route)
     const startedMs = this.#clock.monotonic()
     totals.started++
     return {
       received: (bytes) => {
         this.#receivedBytes += bytes
-        onTraffic(bytes)
+        onTraffic(bytes, true)
       },
       sent: (bytes) => {
         this.#sentBytes += bytes
-        onTraffic(bytes)
+        onTraffic(bytes, false)
       },
       ended: (code) => {
         totals.endedByStatus.set(code, (totals.endedByStatus.get(code) ?? 0) + 1)

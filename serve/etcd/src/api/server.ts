@@ -23,7 +23,7 @@ export interface EtcdServerOptions extends Pick<GrpcServerOptions, 'host' | 'por
   /** The URLs that MemberList reports if `cluster` is absent. Clients that sync their endpoints will connect to them. */
   readonly clientUrls: (peer: Peer) => string[]
   readonly cluster?: EtcdCluster | undefined
-  /** Supplies the rate limits and the audit log. */
+  /** Supplies the table of clients, the rate limits and the audit log. */
   readonly registry?: AccessRegistry
   readonly metrics?: EtcdMetrics
   /** The server's log. Refused requests are written to it with the reason. */
@@ -43,6 +43,7 @@ export async function listenEtcd(options: EtcdServerOptions): Promise<GrpcServer
   const feed = new Feed(events, clock)
   const server = await GrpcServer.listen({
     ...options,
+    clients: options.registry?.clients,
     acceptsUrlAuthority: true,
     messageBytesMax: limits.requestBytesMax + messageOverheadBytes,
     routes: [
@@ -54,7 +55,7 @@ export async function listenEtcd(options: EtcdServerOptions): Promise<GrpcServer
       ['/metrics', async () => ({ status: 200, text: writeMetrics(await metrics.etcdFamilies(backend)) })],
       ['/version', async () => ({ status: 200, body: { etcdserver: apiVersion, etcdcluster: '3.5.0' } })],
     ]),
-    observe: (route, call) => metrics.observe(route, (bytes) => access.countBytes(call, bytes)),
+    observe: (route, call) => metrics.observe(route, (bytes, isRequest) => access.countBytes(call, bytes, isRequest)),
     onTlsRefusal: (address, reason) => access.refusedHandshake(address, reason),
   })
   members.poll(server.closed)

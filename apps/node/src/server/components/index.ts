@@ -14,6 +14,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     (config.get('data_tiering.cold_bucket') || config.get('data_tiering.warm_directory')) !== '' &&
       import('./tiering.ts'),
     import('./transactions.ts'),
+    import('./clients.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.get('actors.module') !== '' && import('./actors.ts'),

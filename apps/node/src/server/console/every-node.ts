@@ -15,8 +15,7 @@ export function onEveryNode<Request, Result>(
   answer: (request: Request) => Promise<Result>,
 ): (request: Request) => Promise<Map<string, Result>> {
   const node = clusterOf(worker)
-  if (node === undefined)
-    return async (request) => new Map([[worker.config.get('node.id') || hostname(), await answer(request)]])
+  if (node === undefined) return async (request) => new Map([[ownNodeId(worker), await answer(request)]])
   node.handle(method, answer)
   const ask = (id: string, request: Request): Promise<[string, Result][]> =>
     new Promise((resolve) => {
@@ -30,6 +29,10 @@ export function onEveryNode<Request, Result>(
         .finally(() => timer.cancel())
     })
   return async (request) => new Map((await Promise.all(sortedNodes(node).map(({ id }) => ask(id, request)))).flat())
+}
+
+export function ownNodeId(worker: WorkerContext): string {
+  return clusterOf(worker)?.topology().self ?? (worker.config.get('node.id') || hostname())
 }
 
 export function sortedNodes(node: ClusterNode): ReturnType<ClusterNode['topology']>['nodes'] {

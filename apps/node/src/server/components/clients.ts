@@ -1,0 +1,136 @@
+/** Lists and closes the client connections of every protocol, worker and node, and reports the metrics of their table. */
+
+import { bytesOf, type ClientEntry, type ClientProtocol, type ClientTable, clientProtocols } from '@orbitkv/access'
+import type { Family } from '@orbitkv/metrics'
+import { accessRegistry } from '../access.ts'
+import { clusterOf } from '../cluster/handle.ts'
+import type { Component, WorkerContext, WorkerShare } from '../component.ts'
+import { onEveryNode, ownNodeId, sortedNodes } from '../console/every-node.ts'
+import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
+
+/** A connection must match every field that is given. */
+export interface ClientFilter {
+  readonly node?: string | undefined
+  readonly id?: number | undefined
+  readonly user?: string | undefined
+  readonly protocol?: ClientProtocol | undefined
+  /** A host, or a host and port. */
+  readonly address?: string | undefined
+}
+
+export interface ClientQuery extends ClientFilter {
+  readonly limit: number
+  /** Closes the matching connections, except the one that asks. */
+  readonly kill?: { readonly byNode: string; readonly byId: number | undefined }
+}
+
+export interface ClientRow {
+  readonly node: string
+  readonly id: number
+  readonly protocol: ClientProtocol
+  readonly user: string | undefined
+  readonly address: string
+  readonly ageMs: number
+  readonly bufferedBytes: number
+}
+
+interface Matches {
+  readonly count: number
+  /** At most `limit` of them: those that buffer most, and then the oldest. */
+  readonly clients: ClientRow[]
+}
+
+export interface NodeClients {
+  /** `unreachableNodes` did not answer within a second, or run a release without the table. */
+  find(query: ClientQuery): Promise<Matches & { readonly unreachableNodes: string[] }>
+}
+
+/** Holds the worker's access to the clients of all nodes once it has started. Get it with `worker.shared(clientsHandle)`. */
+export function clientsHandle(): Partial<NodeClients> {
+  return {}
+}
+
+export function share(workerCount: number): WorkerShare<PeerPorts>[] {
+  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
+}
+
+export function start(worker: WorkerContext, ports: PeerPorts): Component {
+  const table = worker.shared(accessRegistry).clients
+  const node = clusterOf(worker)
+  const inWorker = (query: ClientQuery): Matches => findIn(table, ownNodeId(worker), query)
+  const workers = ports.filter((port) => port !== undefined).map((port) => channelOver(port, inWorker))
+  const inNode = async (query: ClientQuery): Promise<Matches> =>
+    merge([inWorker(query), ...(await Promise.all(workers.map((other) => other.call(query))))], query.limit)
+  const inCluster = onEveryNode(worker, 'clients', inNode)
+  worker.shared(clientsHandle).find = async (query) => {
+    const byNode = await inCluster(query)
+    const asked = (node === undefined ? [] : sortedNodes(node)).map(({ id }) => id)
+    const unreachableNodes = asked.filter((id) => !byNode.has(id) && id === (query.node ?? id))
+    return { ...merge([...byNode.values()], query.limit), unreachableNodes }
+  }
+  return { metrics: () => familiesOf(table) }
+}
+
+function findIn(table: ClientTable, node: string, query: ClientQuery): Matches {
+  const { kill } = query
+  const isAsker = ({ id }: ClientEntry): boolean => kill?.byNode === node && kill.byId === id
+  const found = [...table.entries].filter((client) => matches(client, node, query) && !isAsker(client))
+  const nowMs = table.clock.now()
+  const listed = found.sort((a, b) => b.bufferedBytes - a.bufferedBytes || a.id - b.id).slice(0, query.limit)
+  const clients = listed.map((client) => {
+    const { id, protocol, openedMs, bufferedBytes } = client
+    const ageMs = Math.max(0, Math.round(nowMs - openedMs))
+    return { node, id, protocol, user: userOf(client), address: addressOf(client), ageMs, bufferedBytes }
+  })
+  if (kill !== undefined) for (const client of found) client.kill()
+  return { count: found.length, clients }
+}
+
+function matches(client: ClientEntry, ownNode: string, { node, id, user, protocol, address }: ClientFilter): boolean {
+  if (ownNode !== (node ?? ownNode) || client.id !== (id ?? client.id)) return false
+  if (client.protocol !== (protocol ?? client.protocol) || (user !== undefined && user !== userOf(client))) return false
+  return address === undefined || address === hostOf(client) || address === addressOf(client)
+}
+
+function userOf({ user }: ClientEntry): string | undefined {
+  return user === undefined ? undefined : Buffer.from(bytesOf(user)).toString()
+}
+
+function hostOf({ remote }: ClientEntry): string {
+  return remote.host.replace(/^::ffff:(?=\d+\.)/, '')
+}
+
+function addressOf(client: ClientEntry): string {
+  const host = hostOf(client)
+  return `${host.includes(':') ? `[${host}]` : host}:${client.remote.port}`
+}
+
+function merge(parts: readonly Matches[], limit: number): Matches {
+  const all = parts.flatMap(({ clients }) => clients)
+  const clients = all.sort((a, b) => b.bufferedBytes - a.bufferedBytes || b.ageMs - a.ageMs).slice(0, limit)
+  return { count: parts.reduce((sum, { count }) => sum + count, 0), clients }
+}
+
+function familiesOf(table: ClientTable): Family[] {
+  return [
+    {
+      name: 'orbit_client_connections',
+      type: 'gauge',
+      help: 'Open client connections, by protocol.',
+      isOfAll: true,
+      samples: clientProtocols.map((protocol) => ({ labels: { protocol }, value: table.count(protocol) })),
+    },
+    {
+      name: 'orbit_client_buffer_bytes',
+      type: 'gauge',
+      help: 'Bytes of unsent replies and incomplete requests, of all protocols.',
+      samples: [{ value: table.bufferedBytes }],
+    },
+    {
+      name: 'orbit_clients_dropped_total',
+      type: 'counter',
+      help: 'Connections closed for the budget of buffers, and logins refused by the limit for a user.',
+      samples: Object.entries(table.dropped).map(([reason, value]) => ({ labels: { reason }, value })),
+    },
+  ]
+}
