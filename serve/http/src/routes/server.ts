@@ -77,6 +77,8 @@ function clusterRoute(router: Router, info: ServerInfo): Route {
     path: '/v1/cluster',
     name: 'cluster',
     summary: 'List the nodes, the slot map and the leaders',
+    // Every client starts here, including that of an administrator.
+    exemptRight: 'client|list',
     reply: v.object({
       version: v.string(),
       nodes: v.array(v.object({ id: v.string(), url: v.string() })),
