@@ -178,7 +178,7 @@ export class GrpcServer {
         if (isHttp2) this.#serveHttp2(socket)
         else this.#http1.emit('connection', socket)
       }
-      if (isHttp2 && this.#options.acceptsUrlAuthority) repairUrlAuthority(socket, this.#options.clock, serve)
+      if (isHttp2 && this.#options.acceptsUrlAuthority) repairUrlAuthority(socket, this.#options.clock, timer, serve)
       else serve()
     }
     socket.on('error', ignore).on('readable', peek)
