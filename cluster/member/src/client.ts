@@ -24,7 +24,11 @@ export class ClusterClient {
     this.#options = options
     this.clock = options.clock
     this.metadata = new Metadata(options.coordinator)
-    this.peers = new Peers({ ...options, timeoutMs: options.electionTimeoutMs })
+    this.peers = new Peers({
+      ...options,
+      timeoutMs: options.electionTimeoutMs,
+      clusterVersion: () => versionOfCluster(this.metadata.cluster),
+    })
     this.metadata.onChange((keys) => {
       // Most changes are to the records of shards that are in the plan already, which they do not affect.
       const isPlanned = (key: string): boolean => this.#plan.has(shardOfKey(key) ?? -1)

@@ -5,11 +5,14 @@
  *
  * In version 2 a payload starts with a u32 that says how much of it the checksum covers. Self-checked bytes follow that.
  *
+ * From cluster version 3, replies that would make a long backlog are queued, and sent in parts as the peer reads them. A reply
+ * can thus exceed a frame, and other messages pass it.
+ *
  * A link that hears nothing for its timeout closes, so a dead or partitioned peer never holds a call for long.
  */
 
 import { crc32 } from 'node:zlib'
-import { KiB, MiB } from '@orbitkv/base'
+import { GiB, KiB, MiB } from '@orbitkv/base'
 import type { Clock, Connection, Timer } from '@orbitkv/runtime'
 import { decode, encodeInto } from './codec.ts'
 import { peerErrors } from './errors.ts'
@@ -20,6 +23,12 @@ const handshakeBytesMax = 4 * KiB
 /** Twice the largest batch of a store. */
 const frameBytesMax = 128 * MiB
 const backlogBytesMax = 2 * frameBytesMax
+/** A message that may be queued is sent at once only if the backlog stays within this. */
+const directBytesMax = 16 * MiB
+const partBytesMax = MiB
+/** Twice what an etcd request may read, which is the largest reply. */
+const messageBytesMax = GiB
+const queuedBytesMax = 2 * messageBytesMax
 const ticksPerTimeout = 4
 const noHandshake = 'no handshake; the peer is stalled, requires TLS, or this is not its peer port'
 const keepAlive = new Uint8Array(headerBytes)
@@ -30,6 +39,12 @@ const noBytes = Buffer.alloc(0)
 
 /** Frames are built here, unless they are larger. It is given up to a connection that cannot send at once. */
 let spare = Buffer.allocUnsafeSlow(spareBytes)
+
+/** A piece of a payload of `total` bytes. The parts of one payload come in order, and before those of the next. */
+interface Part {
+  readonly part: Uint8Array
+  readonly total: number
+}
 
 export class Link {
   /** Self-checked bytes in the message are valid only during the call. */
@@ -51,6 +66,13 @@ export class Link {
   #filledBytes = 0
   /** Dropped at each tick, so that an idle link holds no memory. */
   #receiveBuffer: Buffer = noBytes
+  /** The payloads that are sent in parts. `#sentBytes` of the first have been sent. */
+  readonly #queue: Buffer[] = []
+  #queuedBytes = 0
+  #sentBytes = 0
+  /** The payload that is arriving in parts. */
+  #joined: Buffer = noBytes
+  #joinedBytes = 0
   /** Silence is counted in ticks, so that a pause of this process is not blamed on the peer. */
   #silentTicks = 0
   #timer: Timer
@@ -66,6 +88,7 @@ export class Link {
     this.#tickMs = timeoutMs / ticksPerTimeout
     this.#timer = clock.after(this.#tickMs, () => this.#tick())
     connection.onClose = (error) => this.close(error ?? new Error('closed by the peer'))
+    connection.onDrain = () => this.#sendParts()
     connection.onData = (bytes, start, end) => {
       try {
         this.#receive(bytes, start, end)
@@ -87,8 +110,16 @@ export class Link {
     return this.#connection.pendingBytes
   }
 
-  /** Throws `peer.bad_message` and sends nothing if the message cannot be encoded. */
-  send(message: unknown): void {
+  /**
+   * Throws `peer.bad_message` and sends nothing if the message cannot be encoded. `mayQueue` is for a message that later ones may
+   * overtake, to a peer that understands parts.
+   */
+  send(message: unknown, mayQueue = false): void {
+    this.#send(message, mayQueue)
+    this.#sendParts()
+  }
+
+  #send(message: unknown, mayQueue: boolean): void {
     if (this.#isClosed) return
     const isPrefixed = this.version > 1
     const { bytes: frame, valueEnd } = encodeInto(
@@ -97,8 +128,15 @@ export class Link {
       message,
       isPrefixed,
     )
-    checkSize(frame.length - headerBytes, frameBytesMax)
     if (isPrefixed) frame.writeUInt32LE(valueEnd - headerBytes, headerBytes)
+    if (mayQueue && this.backlogBytes + frame.length > directBytesMax) {
+      const payload = frame.subarray(headerBytes)
+      checkSize(payload.length, Math.min(messageBytesMax, queuedBytesMax - this.#queuedBytes))
+      this.#queue.push(frame.buffer === spare.buffer ? Buffer.from(payload) : payload)
+      this.#queuedBytes += payload.length
+      return
+    }
+    checkSize(frame.length - headerBytes, frameBytesMax)
     frame.writeUInt32LE(frame.length - headerBytes, 0)
     frame.writeUInt32LE(crc32(frame.subarray(headerBytes, valueEnd)), 4)
     // Behind a backlog, a small frame would keep all of the spare buffer alive.
@@ -106,6 +144,16 @@ export class Link {
     const isOut = this.#connection.send(bytes, 0, bytes.length)
     if (!isOut && bytes.buffer === spare.buffer) spare = Buffer.allocUnsafeSlow(spareBytes)
     if (this.backlogBytes > backlogBytesMax) this.close(new Error('the peer is not reading'))
+  }
+
+  #sendParts(): void {
+    while (this.#queue.length > 0 && this.backlogBytes < partBytesMax && !this.#isClosed) {
+      const payload = this.#queue[0]!
+      const part = payload.subarray(this.#sentBytes, this.#sentBytes + partBytesMax)
+      this.#sentBytes = (this.#sentBytes + part.length) % payload.length
+      if (this.#sentBytes === 0) this.#queuedBytes -= this.#queue.shift()!.length
+      this.#send({ part, total: payload.length } satisfies Part, false)
+    }
   }
 
   /** From now on the link sends no keep-alives, and stays open however long it is silent. */
@@ -124,6 +172,8 @@ export class Link {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#timer.cancel()
+    this.#queue.length = 0
+    this.#joined = noBytes
     this.#connection.destroy()
     this.#onClose(error)
   }
@@ -161,7 +211,25 @@ export class Link {
     const value = payload.subarray(0, end)
     if (end > payload.length || crc32(value) !== this.#header.readUInt32LE(4))
       throw peerErrors.bad_message({ problem: 'checksum mismatch' })
-    this.onMessage(decode(payload.length > sharedPayloadBytesMax ? value : Buffer.from(value), start, payload))
+    const message = decode(payload.length > sharedPayloadBytesMax ? value : Buffer.from(value), start, payload)
+    if (this.isAuthenticated && isPart(message)) this.#join(message)
+    else this.onMessage(message)
+  }
+
+  #join({ part, total }: Part): void {
+    checkSize(total, messageBytesMax)
+    if (this.#joinedBytes === 0) this.#joined = Buffer.allocUnsafe(total)
+    const payload = this.#joined
+    if (total !== payload.length || this.#joinedBytes + part.length > total) {
+      throw peerErrors.bad_message({ problem: 'a part does not fit its message' })
+    }
+    payload.set(part, this.#joinedBytes)
+    this.#joinedBytes += part.length
+    if (this.#joinedBytes < total) return
+    this.#joined = noBytes
+    this.#joinedBytes = 0
+    const value = this.version > 1 ? payload.subarray(0, payload.readUInt32LE(0)) : payload
+    this.onMessage(decode(value, this.version > 1 ? prefixBytes : 0, payload))
   }
 
   #tick(): void {
@@ -172,6 +240,11 @@ export class Link {
     if (this.hasTimedOut) this.close(new Error(this.isAuthenticated ? 'the peer is not responding' : noHandshake))
     else if (this.isAuthenticated) this.#connection.send(keepAlive, 0, headerBytes)
   }
+}
+
+function isPart(message: unknown): message is Part {
+  const { part, total } = Object(message) as Partial<Part>
+  return Buffer.isBuffer(part) && Number.isSafeInteger(total)
 }
 
 function checkSize(bytes: number, max: number): void {

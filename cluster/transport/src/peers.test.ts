@@ -93,3 +93,37 @@ test('during a rotation, nodes of neighbouring steps reach each other, and after
     }
   }
 })
+
+test('from cluster version 3 a reply may exceed a frame, and later replies pass it', async (t) => {
+  let version = 2
+  const world = { secret: '', clock: realClock, network: realNetwork, randomUint32: realRandomUint32 }
+  const [server, node, tool] = [0, 1, 2].map(
+    () => new Peers({ ...world, timeoutMs: 600_000, clusterVersion: () => version }),
+  )
+  t.after(() => Promise.all([server, node, tool].map((peers) => peers.close())))
+  node.name = { node: 'n' }
+  // The pattern's length is prime, so that a misplaced part changes the result.
+  const large = Buffer.alloc(129 * 2 ** 20, 'seven 7')
+  let onRead = (): void => {}
+  server.handle('read', (bytes: number) => {
+    onRead()
+    return large.subarray(0, bytes)
+  })
+  const address = await server.listen({ host: '127.0.0.1', port: 0 })
+  await assert.rejects(node.call(address, 'read', large.length), { code: 'peer.bad_message' })
+  version = 3
+  const order: number[] = []
+  const read = async (bytes: number): Promise<void> => {
+    assert.ok((await node.call<Buffer>(address, 'read', bytes)).equals(large.subarray(0, bytes)))
+    order.push(bytes)
+  }
+  const first = read(large.length)
+  await new Promise<void>((resolve) => {
+    onRead = resolve
+  })
+  await realClock.turn()
+  await Promise.all([first, read(5)])
+  assert.deepEqual(order, [5, large.length])
+  await Promise.all([17, 18].map((size) => read(size * 2 ** 20)))
+  await assert.rejects(tool.call(address, 'read', large.length), { code: 'peer.bad_message' })
+})

@@ -7,7 +7,7 @@
  */
 
 import { MiB } from '@orbitkv/base'
-import { Channel, type ChannelMessage, routingErrors } from '@orbitkv/routing'
+import { Channel, type ChannelMessage, clusterVersions, routingErrors } from '@orbitkv/routing'
 import { type Address, awaited, type Clock, type Connection, type Listener, type Network } from '@orbitkv/runtime'
 import { type BusyNotice, BusyNotices, type BusyPeer, busyStream } from './busy.ts'
 import { peerErrors } from './errors.ts'
@@ -19,6 +19,8 @@ export interface PeersOptions extends Credentials {
   readonly clock: Clock
   /** How long a connection attempt or a silent connection may last. */
   readonly timeoutMs: number
+  /** The version that every node knows. Default: the first. */
+  readonly clusterVersion?: () => number
 }
 
 export interface Peer extends PeerName, Address {
@@ -139,7 +141,7 @@ export class Peers {
     const link = this.#link(connection)
     accept(link, this.name, this.#options, ({ stream, from }) => {
       link.isPeerBusy = () => this.busyPeers.some(({ node }) => node === from)
-      if (stream === undefined) return void this.#openChannel(link)
+      if (stream === undefined) return void this.#openChannel(link, from !== undefined)
       if (stream === busyStream) return this.#notices.addSubscriber(link)
       const handler = this.#streamHandlers.get(stream)
       if (handler === undefined) throw peerErrors.no_such_method({ node: this.name.node, method: stream })
@@ -245,10 +247,15 @@ export class Peers {
     return link.release()
   }
 
-  #openChannel(link: Link): Session['channel'] {
+  /** `isFromNode`: the peer is a node, so the cluster version says what it understands. A command-line tool may be older. */
+  #openChannel(link: Link, isFromNode = false): Session['channel'] {
+    const mayQueue = (batch: readonly ChannelMessage[]): boolean =>
+      isFromNode &&
+      (this.#options.clusterVersion?.() ?? clusterVersions.initial) >= clusterVersions.third &&
+      batch.every(([kind]) => kind !== 'request')
     const channel = new Channel<Request, unknown>({
       clock: { turn: () => this.#sendPoint ?? this.#options.clock.turn() },
-      send: (batch) => link.send(batch),
+      send: (batch) => link.send(batch, mayQueue(batch)),
       serve: (request) => this.#serve(request),
     })
     link.onMessage = (batch) => channel.receive(batch as ChannelMessage[])
