@@ -1,16 +1,17 @@
 /** The open watches of one shard, read by long polling. A watch that nobody polls is closed. */
 
-import { second } from '@orbitkv/base'
-import type { Shard } from '@orbitkv/shard'
+import { KiB, second } from '@orbitkv/base'
+import { LongPolls, longPollsMax, type Shard } from '@orbitkv/shard'
 import type { WatchChange, Watcher } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
 import { emptyKeyspace, keyspaceNumber, keyspaceToRead } from './keyspaces.ts'
-import { type Change, type ChangePage, type KeyRange, type NamedKeyspace, replyBytesMax } from './messages.ts'
+import type { Change, ChangePage, KeyRange, NamedKeyspace } from './messages.ts'
 import { ownsKey } from './ranges.ts'
 import { noBytes, typeOfTag } from './reads.ts'
 
-const watchesMax = 10_000
 const pageChangesMax = 1000
+/** The size of a page, and of what a watch buffers for the next. A watch that is further behind reads the log instead. */
+const pageBytesMax = 256 * KiB
 /** An idle poll returns after this long, which advances the cursor and shows that the leader is alive. */
 const progressMs = 3 * second
 const idleMsMax = 60 * second
@@ -20,15 +21,17 @@ interface OpenWatch {
   /** Set while the watched keyspace does not exist on this shard, and so has no number. */
   readonly awaited: { readonly keyspace: NamedKeyspace; readonly range: KeyRange } | undefined
   polledAtMs: number
-  wake?: () => void
 }
 
 export class WatchTable {
   readonly #shard: Shard
   readonly #watches = new Map<string, OpenWatch>()
+  /** By watch id. A watcher's progress events end its poll, so a poll that times out waits again. */
+  readonly #polls: LongPolls<string>
 
   constructor(shard: Shard) {
     this.#shard = shard
+    this.#polls = new LongPolls(shard.clock, { waitMs: idleMsMax / 2 })
   }
 
   /** Returns the revision after which changes are delivered. */
@@ -40,13 +43,13 @@ export class WatchTable {
   ): number {
     const { store, clock } = this.#shard
     this.close(id)
-    if (this.#watches.size >= watchesMax) throw kvErrors.too_many_watches({ max: watchesMax })
+    if (this.#watches.size >= longPollsMax) throw kvErrors.too_many_watches({ max: longPollsMax })
     // A cursor from another store would silently skip changes.
     if (after > store.owner.revision) throw kvErrors.bad_token({ name: 'cursor' })
-    const wake = (): void => this.#watches.get(id)?.wake?.()
     const number = keyspaceToRead(store.owner, keyspace)
     const awaited = keyspace !== undefined && number === emptyKeyspace ? { keyspace, range } : undefined
-    const watcher = store.watcher(number, { range, from: after + 1, progress: progressMs }, wake)
+    const options = { range, from: after + 1, progress: progressMs, bufferBytes: pageBytesMax, isServed: true }
+    const watcher = store.watcher(number, options, () => this.#polls.wake(id))
     this.#watches.set(id, { watcher, awaited, polledAtMs: clock.monotonic() })
     return after
   }
@@ -64,9 +67,7 @@ export class WatchTable {
       watch.polledAtMs = this.#shard.clock.monotonic()
       const page = takePage(this.#shard, watch.watcher)
       if (page !== undefined) return page
-      await new Promise<void>((resolve) => {
-        watch.wake = resolve
-      })
+      await this.#polls.wait(id)
     }
   }
 
@@ -74,7 +75,7 @@ export class WatchTable {
     const watch = this.#watches.get(id)
     this.#watches.delete(id)
     watch?.watcher.close()
-    watch?.wake?.()
+    this.#polls.wake(id)
   }
 
   closeIdle(): void {
@@ -84,7 +85,7 @@ export class WatchTable {
 
   /** Wakes the polls whose keyspace has just been created, so that they start to follow it. */
   followNewKeyspaces(): void {
-    for (const watch of this.#watches.values()) if (this.#hasNewKeyspace(watch)) watch.wake?.()
+    for (const [id, watch] of this.#watches) if (this.#hasNewKeyspace(watch)) this.#polls.wake(id)
   }
 
   closeAll(): void {
@@ -106,7 +107,7 @@ function takePage(shard: Shard, watcher: Watcher): ChangePage | undefined {
     if (ownsKey(shard, event.key)) changes.push(toChange(event))
     else if (event.last && previous !== undefined) changes[changes.length - 1] = { ...previous, last: true }
     bytes += event.key.length + (event.value?.length ?? 0)
-    if (changes.length === pageChangesMax || bytes >= replyBytesMax) break
+    if (changes.length === pageChangesMax || bytes >= pageBytesMax) break
   }
   return { changes, revision: watcher.resumeFrom - 1 }
 }

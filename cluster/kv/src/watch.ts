@@ -26,6 +26,8 @@ export interface WatchOptions {
   /** Default: now. */
   readonly after: Position | undefined
   readonly signal: AbortSignal
+  /** Told the size of each page that arrives, and its negative once the page is consumed or dropped. */
+  readonly hold?: (bytes: number) => void
 }
 
 /** Without a change it reports progress, as the first one always does. */
@@ -49,7 +51,7 @@ export async function* watchRange(router: Router, options: WatchOptions): AsyncG
     revisions.set(shard, await call(shard, { kind: 'watch', id, range, keyspace, after: revision }, owned))
   }
   const advance = (shard: number, revision: number): string => formatPosition(slots, revisions.set(shard, revision))
-  const polls = new Polls((shard) => call(shard, { kind: 'poll', id }), signal)
+  const polls = new Polls((shard) => call(shard, { kind: 'poll', id }), signal, options.hold)
   try {
     await Promise.all(targets.map(open))
     yield { cursor: formatPosition(slots, revisions) }
@@ -63,6 +65,7 @@ export async function* watchRange(router: Router, options: WatchOptions): AsyncG
       unfinishedShard = changes.at(-1)?.last === false ? shard : undefined
     }
   } finally {
+    polls.close()
     // A shard that cannot be reached closes the watch itself once it is idle.
     void Promise.allSettled(shards.map((shard) => call(shard, { kind: 'unwatch', id })))
   }
@@ -73,9 +76,14 @@ class Polls {
   readonly #poll: (shard: number) => Promise<ChangePage>
   readonly #signal: AbortSignal
   readonly #completed = new Map<number, Promise<ChangePage>>()
+  #hold: WatchOptions['hold']
+  #heldBytes = 0
+  /** The size of the page that `next` returned last. */
+  #currentBytes = 0
   #wake: (() => void) | undefined
 
-  constructor(poll: (shard: number) => Promise<ChangePage>, signal: AbortSignal) {
+  constructor(poll: (shard: number) => Promise<ChangePage>, signal: AbortSignal, hold: WatchOptions['hold']) {
+    this.#hold = hold
     this.#poll = poll
     this.#signal = signal
     signal.addEventListener('abort', () => this.#wake?.(), { once: true })
@@ -87,20 +95,40 @@ class Polls {
       this.#completed.set(shard, page)
       this.#wake?.()
     }
-    page.then(complete, complete)
+    page.then((arrived) => {
+      this.#account(bytesOf(arrived))
+      complete()
+    }, complete)
   }
 
   async next(onlyShard: number | undefined): Promise<ChangePage & { shard: number }> {
+    this.#account(-this.#currentBytes)
     for (;;) {
       this.#signal.throwIfAborted()
       for (const [shard, page] of this.#completed) {
         if (onlyShard !== undefined && shard !== onlyShard) continue
         this.#completed.delete(shard)
-        return { shard, ...(await page) }
+        const arrived = await page
+        this.#currentBytes = bytesOf(arrived)
+        return { shard, ...arrived }
       }
       await new Promise<void>((resolve) => {
         this.#wake = resolve
       })
     }
   }
+
+  close(): void {
+    this.#account(-this.#heldBytes)
+    this.#hold = undefined
+  }
+
+  #account(bytes: number): void {
+    this.#heldBytes += bytes
+    this.#hold?.(bytes)
+  }
+}
+
+function bytesOf({ changes }: ChangePage): number {
+  return changes.reduce((sum, { key, value }) => sum + key.length + (value?.length ?? 0), 0)
 }

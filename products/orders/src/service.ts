@@ -216,7 +216,6 @@ export class OrdersService implements Service<OrdersRequest> {
     this.#loader.tick()
     this.#follow()
     if (this.#executor === undefined) return
-    this.#waiters.wakeOverdue((name) => this.#book.instruments.named(name).counters.sequence)
     this.#archiver?.tick()
     const failure = this.#executor.expireDue()
     if (failure !== undefined) this.#shard.reportError(failure)

@@ -6,12 +6,13 @@
  * turn are its successors. The client then sends them again, oldest first.
  */
 
+import type { LongPolls } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
 import { ActorAddress } from '../storage/keys.ts'
 import type { Activations } from './activations.ts'
 import { resume } from './environment.ts'
-import { Waiters } from './waiters.ts'
+import { newWaiters } from './waiters.ts'
 
 /** How long a call that has overtaken its predecessor waits for it. */
 const overtakenMs = 500
@@ -20,13 +21,15 @@ const rememberedMax = 10_000
 /** Calls are identified by the digest of their idempotency key. */
 export class CallOrder {
   readonly #activations: Activations
-  readonly #early: Waiters
+  readonly #early: LongPolls<string>
   /** The latest calls that succeeded without a receipt, in two generations. Forgetting one costs only a retry. */
   #unrecorded = [new Set<string>(), new Set<string>()]
 
   constructor(activations: Activations) {
     this.#activations = activations
-    this.#early = new Waiters(activations.environment.shard.clock, overtakenMs, 'calls that wait for earlier ones')
+    this.#early = newWaiters(activations.environment.shard.clock, 'calls that wait for earlier ones', {
+      waitMs: overtakenMs,
+    })
   }
 
   /** Calls `submit` once the predecessor has arrived. Fails with `actors.out_of_order` if it does not arrive soon. */

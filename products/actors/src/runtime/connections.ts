@@ -8,6 +8,7 @@
  */
 
 import { second } from '@orbitkv/base'
+import type { LongPolls } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ConnectionInfo } from '../api/types.ts'
@@ -21,7 +22,7 @@ import { type Environment, isFailure, resume } from './environment.ts'
 import { newestSequence } from './events.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { digest } from './receipt.ts'
-import { Waiters } from './waiters.ts'
+import { newWaiters } from './waiters.ts'
 
 /** A lease is long enough for a failover, and for a client to move from an unresponsive node to another. */
 const leaseMs = 15 * second
@@ -59,14 +60,14 @@ export class Connections {
   /**
    * Delays the replies to renewals. This sets the renewal rate, since a gateway renews again as soon as it has a reply.
    */
-  readonly #renewals: Waiters
+  readonly #renewals: LongPolls<string>
   #checkedAtMs = 0
   #isStopped = false
 
   constructor(activations: Activations) {
     this.#environment = activations.environment
     this.#activations = activations
-    this.#renewals = new Waiters(this.#environment.shard.clock)
+    this.#renewals = newWaiters(this.#environment.shard.clock)
     for (const { key, header } of this.#environment.records.range('connections', {})) {
       const { address, suffix } = ActorAddress.parse(key)
       this.#grant(address, suffix).isDismissed = header.isDismissed === true

@@ -3,6 +3,7 @@
  * poll carries its position, so subscriptions survive a leader change.
  */
 
+import type { LongPolls } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
@@ -18,7 +19,7 @@ import { ActorAddress, keyspaces, sequenceOf } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
 import { type Environment, resume } from './environment.ts'
 import { OutputBuffer } from './output.ts'
-import { Waiters } from './waiters.ts'
+import { newWaiters } from './waiters.ts'
 
 const { pageBytesMax } = actorLimits
 const pageEventsMax = 1000
@@ -31,12 +32,12 @@ const topics = {
 
 export class EventPolls {
   readonly #environment: Environment
-  readonly #waiters: Waiters
+  readonly #waiters: LongPolls<string>
   readonly #output: OutputBuffer
 
   constructor(environment: Environment) {
     this.#environment = environment
-    this.#waiters = new Waiters(environment.shard.clock)
+    this.#waiters = newWaiters(environment.shard.clock)
     this.#output = new OutputBuffer(environment.uniqueKey())
   }
 

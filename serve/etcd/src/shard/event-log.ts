@@ -4,7 +4,7 @@
  */
 
 import { hasCode, MiB } from '@orbitkv/base'
-import type { Shard } from '@orbitkv/shard'
+import { LongPolls, type Shard } from '@orbitkv/shard'
 import { anyContains, type Interval } from '../key-range.ts'
 import type { Event } from '../wire/kv.ts'
 import { absentKeyValue, kvKeyspace, readKey, readKeyText, readKeyValue } from './records.ts'
@@ -41,16 +41,18 @@ const previousCost = 16
 export class EventLog {
   readonly #shard: Shard
   readonly #state: State
-  readonly #waiting = new Set<() => void>()
+  /** Each node's listener has a few polls at most, whatever the number of its watchers. */
+  readonly #polls: LongPolls<'write'>
 
   constructor(shard: Shard, state: State) {
     this.#shard = shard
     this.#state = state
+    this.#polls = new LongPolls(shard.clock, { waitMs: pollMs })
   }
 
   /** Returns the next page of events. Waits up to a second if revision `query.from` does not exist yet. */
   async poll(query: EventQuery): Promise<EventPage> {
-    if (this.#state.revision < query.from) await this.#nextWrite()
+    if (this.#state.revision < query.from) await this.#polls.wait('write')
     if (this.#committed < query.from) await this.#shard.commit()
     this.#shard.signal.throwIfAborted()
     const committed = this.#committed
@@ -65,23 +67,11 @@ export class EventLog {
   }
 
   wake(): void {
-    for (const resume of this.#waiting) resume()
+    this.#polls.wake('write')
   }
 
   get #committed(): number {
     return this.#state.fromStore(this.#shard.store.publishedRevision)
-  }
-
-  #nextWrite(): Promise<void> {
-    return new Promise((resolve) => {
-      const resume = (): void => {
-        timer.cancel()
-        this.#waiting.delete(resume)
-        resolve()
-      }
-      const timer = this.#shard.clock.after(pollMs, resume)
-      this.#waiting.add(resume)
-    })
   }
 
   #read({

@@ -29,7 +29,8 @@ export function watchRoute(router: Router): Route {
       const cursor = headers['last-event-id'] || query.cursor
       const after = cursor === undefined ? undefined : parsePosition(String(cursor), 'cursor')
       const id = Array.from({ length: 4 }, realRandomUint32).join('-')
-      return { events: (signal) => toEvents(watchRange(router, { id, range, keyspace, after, signal })) }
+      const hold = (bytes: number): void => caller.client?.hold(bytes)
+      return { events: (signal) => toEvents(watchRange(router, { id, range, keyspace, after, signal, hold })) }
     },
   })
 }

@@ -17,6 +17,7 @@ import type { Committer } from '../committer.ts'
 import { storeErrors } from '../errors.ts'
 import type { History } from '../history.ts'
 import { checkSignal } from '../options.ts'
+import { type PendingEvent, toPendingEvent } from './changes.ts'
 import { intersect, toInterval } from './key-interval.ts'
 import { rangeOf } from './reading.ts'
 import { SharedScan } from './shared-scan.ts'
@@ -121,6 +122,7 @@ export class WatchHub implements WatcherHub {
       previous,
       progressMs: progress,
       bufferBytes,
+      isServed: options.isServed === true && !previous,
       ready,
     })
     this.#watchers.add(watcher)
@@ -269,8 +271,11 @@ export class WatchHub implements WatcherHub {
         continue
       }
       const { keyspace, bytes, keyStart, keyBytes } = record
+      let shared: PendingEvent | undefined
       for (const watcher of this.#live.match(keyspace, bytes, keyStart, keyStart + keyBytes)) {
-        if (watcher.wants(revision) && watcher.put(record, time)) matched.push(watcher)
+        if (!watcher.wants(revision)) continue
+        if (watcher.isServed) shared ??= toPendingEvent(record, time, undefined)
+        if (watcher.put(record, time, watcher.isServed ? shared : undefined)) matched.push(watcher)
       }
     }
     for (let watcher = matched.pop(); watcher !== undefined; watcher = matched.pop()) {

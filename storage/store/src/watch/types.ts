@@ -15,6 +15,11 @@ export interface WatchOptions {
   readonly progress?: number
   /** How much may be buffered for a slow consumer before the watch fails with `store.watch_slow`. Default: 16 MiB. */
   readonly bufferBytes?: number
+  /**
+   * @internal For a server's many watches, whose consumers never modify an event. They share one copy of each key and value, and a
+   * watch whose buffer is full reads the log at its consumer's pace instead of failing.
+   */
+  readonly isServed?: boolean
   /** Ends the watch. */
   readonly signal?: AbortSignal
 }

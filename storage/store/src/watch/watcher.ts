@@ -50,6 +50,7 @@ export interface WatcherOptions {
   /** The interval of progress events, or undefined for none. */
   readonly progressMs: number | undefined
   readonly bufferBytes: number
+  readonly isServed: boolean
   readonly ready: () => void
 }
 
@@ -100,6 +101,10 @@ export class StoreWatcher implements Watcher, ScanMember {
 
   get resumeFrom(): number {
     return this.#resumeFrom
+  }
+
+  get isServed(): boolean {
+    return this.#options.isServed
   }
 
   get isEnded(): boolean {
@@ -209,8 +214,8 @@ export class StoreWatcher implements Watcher, ScanMember {
     return true
   }
 
-  /** Buffers a change of the batch being delivered. Returns true for the batch's first change. */
-  put(record: RecordView, time: number): boolean {
+  /** Buffers a change of the batch being delivered, with the bytes of `shared` if given. Returns true for the batch's first. */
+  put(record: RecordView, time: number, shared?: PendingEvent): boolean {
     const queue = this.#queue
     const isFirst = this.#batchStart < 0
     if (isFirst) this.#batchStart = queue.length
@@ -218,7 +223,7 @@ export class StoreWatcher implements Watcher, ScanMember {
     const before = previous
       ? previousOf(this.#hub.engine, record, queue as PendingEvent[], this.#batchStart)
       : undefined
-    const pending = toPendingEvent(record, time, before)
+    const pending = shared === undefined ? toPendingEvent(record, time, before) : { ...shared }
     queue.push(pending as WatchChange)
     this.#batchBytes += eventBytes(pending)
     return isFirst
@@ -232,7 +237,8 @@ export class StoreWatcher implements Watcher, ScanMember {
     const { bufferBytes, progressMs } = this.#options
     // An empty buffer accepts a batch of any size. Otherwise no watch could ever get past a large batch.
     if (this.#queuedBytes > 0 && this.#queuedBytes + this.#batchBytes > bufferBytes) {
-      this.#end(storeErrors.watch_slow({ bufferBytes, resumeFrom: last.revision }))
+      if (this.isServed) this.read(last.revision)
+      else this.#end(storeErrors.watch_slow({ bufferBytes, resumeFrom: last.revision }))
       return
     }
     last.last = true
