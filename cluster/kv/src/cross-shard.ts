@@ -1,6 +1,6 @@
 /** Conditional writes whose keys or ranges span shards: this service's side of two-phase commit. */
 
-import type { Change } from '@orbitkv/engine'
+import { type Change, gather } from '@orbitkv/engine'
 import { type Acknowledgement, routingErrors, type SlotMap } from '@orbitkv/routing'
 import type { Shard } from '@orbitkv/shard'
 import { storeErrors } from '@orbitkv/store'
@@ -10,6 +10,7 @@ import { checkWritable } from './keyspaces.ts'
 import { type Condition, type KvRequest, type Mutation, serviceName, type Write, type WriteResult } from './messages.ts'
 import { revisionOfShard } from './position.ts'
 import { slotOfKey, slotOfRange } from './ranges.ts'
+import { findRecord } from './reads.ts'
 import { receiptOf } from './receipt.ts'
 import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.ts'
 
@@ -62,6 +63,7 @@ export async function writeAcrossShards(
 export function vote(shard: Shard, { conditions, mutations }: Work): Vote<Findings> {
   const { owner, leases } = shard.store
   const counts: [number, number][] = []
+  if (owner.mayMiss) gather(mutations.length, (index) => findRecord(owner, mutations[index]))
   for (const [index, condition] of conditions) {
     const count = 'range' in condition ? countUnchanged(shard, condition) : undefined
     if (count === undefined ? !holds(shard, condition) : count < 0) {

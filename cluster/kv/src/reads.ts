@@ -2,7 +2,7 @@
 
 import { KiB } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
-import { type At, ColdRecord, copyKey, copyValue, latest, type RecordView } from '@orbitkv/engine'
+import { type At, ColdRecord, copyKey, copyValue, Loads, latest, type RecordView } from '@orbitkv/engine'
 import type { Shard } from '@orbitkv/shard'
 import { defaultKeyspace, type ShardOwner, type Store } from '@orbitkv/store'
 import { kvErrors } from './errors.ts'
@@ -35,8 +35,9 @@ export function entryOf(
 ): Entry | undefined | Promise<Entry> {
   const { key, keysOnly, ifCached } = get
   refuseCollection(record)
-  if (record instanceof ColdRecord && !keysOnly && !ifCached) return record.fetch().then(() => toEntry(key, record))
-  return record && toEntry(key, record, keysOnly, values)
+  if (!(record instanceof ColdRecord) || keysOnly) return record && toEntry(key, record, keysOnly, values)
+  // Outside the attempt, a value that is not cached fails this read alone.
+  return ifCached ? Loads.outside(() => toEntry(key, record)) : record.fetch().then(() => toEntry(key, record))
 }
 
 /** Copies the values of one reply into a few buffers. A buffer for each would cost more than the rest of a read. */

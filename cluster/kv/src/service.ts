@@ -1,13 +1,20 @@
 /** The key-value service of one shard. The shard host holds each reply until what it saw has committed. */
 
-import { type At, type Change, latest, published, readTogether, retryCold } from '@orbitkv/engine'
+import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
 import { type Call, slotCount } from '@orbitkv/routing'
 import { TimeSlice } from '@orbitkv/runtime'
-import { type LockedSlots, type Service, type ServiceDefinition, type Shard, sweepKeys } from '@orbitkv/shard'
+import {
+  type LockedSlots,
+  loadAndRun,
+  type Service,
+  type ServiceDefinition,
+  type Shard,
+  sweepKeys,
+} from '@orbitkv/shard'
 import type { Participant, Vote } from '@orbitkv/transactions'
 import { changesOf, type Findings, vote, type Work, writeAcrossShards } from './cross-shard.ts'
 import { failedOutcome, kvErrors } from './errors.ts'
-import { accessKeyOf, keyspaceNumber } from './keyspaces.ts'
+import { accessKeyOf } from './keyspaces.ts'
 import {
   dataKeyspace,
   type Get,
@@ -23,7 +30,7 @@ import {
 } from './messages.ts'
 import { ownsKey, slotOfKey, slotOfRange } from './ranges.ts'
 import { beforeDeletion, entryOf, findRecord, stateAt, ValueSlab } from './reads.ts'
-import { receiptKeyspace } from './receipt.ts'
+import { receiptKeyspace, receiptOf } from './receipt.ts'
 import { historyInSlices, partSize, scanInSlices } from './slices.ts'
 import { runTokenRequest, tokenKeyspace } from './tokens.ts'
 import { WatchTable } from './watch-table.ts'
@@ -62,21 +69,38 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   call(request: KvRequest, call: Call): unknown {
-    if (request.kind === 'batch' && request.requests.length > partSize) return this.#batchInSlices(request, call)
-    const { store, load } = this.#shard
-    const waits: Promise<void>[] = []
-    for (const { key, keyspace } of keysOf(request)) {
-      load.noteKey(key, 0, key.length)
-      const read = store.owner.warm?.(keyspaceNumber(store.owner, keyspace), key, 0, key.length)
-      if (read !== undefined) waits.push(read)
-    }
-    // A new leader may hold a snapshot's revision before it knows that the revision has committed.
+    if (request.kind === 'batch' && isLongBatch(request)) return this.#batchInSlices(request, call)
+    const shard = this.#shard
+    const { store, load } = shard
     const { minRevision } = call
-    if (minRevision > store.publishedRevision && readsAt(request, minRevision) && minRevision <= store.owner.revision)
-      waits.push(this.#shard.commit())
-    if (waits.length === 0) return this.#admitFetching(request, call)
-    // Cold keys are loaded off the event loop, so the worker's other clients do not wait for the disk.
-    return Promise.all(waits).then(() => this.#resume(() => this.#admitFetching(request, call)))
+    // A new leader may hold a snapshot's revision before it knows that the revision has committed.
+    const isEarly =
+      minRevision > store.publishedRevision && readsAt(request, minRevision) && minRevision <= store.owner.revision
+    const result = isEarly
+      ? shard.commit().then(() => loadAndRun(shard, () => this.#admit(request, call)))
+      : this.#admit(request, call)
+    for (const { key } of keysOf(request)) load.noteKey(key, 0, key.length)
+    return result
+  }
+
+  /** A poll consumes its changes, and its watch loads them by itself. */
+  isRestartable({ kind }: KvRequest): boolean {
+    return kind !== 'watch' && kind !== 'poll' && kind !== 'unwatch'
+  }
+
+  /** Reads after a request's first write would block, so the keys of all its writes load before it. */
+  load(request: KvRequest): void {
+    if (this.isRead(request) || isLongBatch(request)) return
+    const { owner } = this.#shard.store
+    const writes = writesOf(request)
+    const keys = [...keysOf(request), ...writes.flatMap(({ conditions }) => conditions.filter((one) => 'key' in one))]
+    gather(keys.length, (index) => findRecord(owner, keys[index]))
+    if (writes.length > 1) gather(writes.length, (index) => receiptOf(writes[index])?.find(owner))
+  }
+
+  /** The groups of one client, on all of its lanes. */
+  orderOf(request: KvRequest): string | undefined {
+    return request.kind === 'writes' ? request.lane?.key.slice(0, request.lane.key.lastIndexOf('.')) : undefined
   }
 
   isRead(request: KvRequest): boolean {
@@ -95,19 +119,11 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
   }
 
   /** Redis sweeps its collections. A keyspace with indexes cannot be written here, so its foreign keys stay, hidden. */
-  *sweep(): Iterable<void> {
+  *sweep(): Iterable<Promise<void> | undefined> {
     yield* sweepKeys(this.#shard, dataKeyspace, ({ tag }) => (tag === 0 ? [] : undefined))
     for (const { id, indexes } of this.#shard.store.owner.keyspaces.all()) {
       if (indexes.length === 0) yield* sweepKeys(this.#shard, id, () => [])
     }
-  }
-
-  /** Runs a request again after fetching any value that it needs from cold storage. */
-  #admitFetching(request: KvRequest, call: Call): unknown {
-    return retryCold(
-      () => this.#admit(request, call),
-      () => void this.#resume(() => undefined),
-    )
   }
 
   /** Runs a request once no transaction that it must wait for has its keys locked. */
@@ -119,28 +135,32 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       return writeAcrossShards(shard, request, call.acknowledgement, (work, records) => this.apply(work, records))
     }
     if (locks.isEmpty || call.consistency !== 'strong') return this.#run(request, call)
-    const run = (): unknown => this.#resume(() => this.#run(request, call))
-    if (spansSlots(request)) return locks.barrier().then(run)
+    if (spansSlots(request)) return locks.barrier().then(() => loadAndRun(shard, () => this.#run(request, call)))
     if (!readsNewestKeys(request) || locks.isFree(slots)) return this.#run(request, call)
-    return locks.acquire(slots).then((unlock) => {
-      try {
-        return run()
-      } finally {
+    return this.#runLocked(request, call, slots)
+  }
+
+  /** The locks are held while the request loads, but not while a long scan goes on at its revision. */
+  async #runLocked(request: KvRequest, call: Call, slots: LockedSlots): Promise<unknown> {
+    const shard = this.#shard
+    const unlock = await shard.locks.acquire(slots)
+    try {
+      return await loadAndRun(shard, () => {
+        if (shard.store.owner.mayMiss) this.load(request)
+        const result = this.#run(request, call)
+        Loads.beforeEffect()
         unlock()
-      }
-    })
+        return result
+      })
+    } finally {
+      unlock()
+    }
   }
 
   #ownsAll(slots: LockedSlots): boolean {
     const shard = this.#shard
     if (slots !== 'all') return slots.every((slot) => shard.owns(slot))
     return shard.router.slots.shards.length === 1 && shard.owns(slotCount - 1)
-  }
-
-  #resume(run: () => unknown): unknown {
-    this.#shard.signal.throwIfAborted()
-    this.#shard.store.owner.beginTurn()
-    return run()
   }
 
   #run(request: KvRequest, call: Call): unknown {
@@ -162,10 +182,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       case 'batch':
         return this.#batch(request.requests, call)
       case 'scan':
-        return readTogether(() => scanInSlices(this.#shard, request.scan, this.#state(request.at, call)))
+        return scanInSlices(this.#shard, request.scan, this.#state(request.at, call))
       case 'history': {
         const at = this.#state(request.at ?? beforeDeletion(store, request.key, store.publishedRevision), call)
-        return readTogether(() => historyInSlices(this.#shard, request.key, request.limit, at))
+        return historyInSlices(this.#shard, request.key, request.limit, at)
       }
       case 'revision':
         return request.time === undefined ? store.owner.revision : stateAt(store, new Date(request.time)).revision
@@ -226,7 +246,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       const requests = batch.requests.slice(start, start + partSize)
       // Earlier parts have run, so a refusal must not stand for the whole batch.
       const run = async (): Promise<Outcome[]> =>
-        this.#resume(() => this.call({ ...batch, requests }, call)) as Outcome[]
+        loadAndRun(this.#shard, () => {
+          if (this.#shard.store.owner.mayMiss) this.load({ ...batch, requests })
+          return this.call({ ...batch, requests }, call) as Outcome[]
+        })
       const part = await run().catch((error: unknown) => new Array<Outcome>(requests.length).fill(failedOutcome(error)))
       for (const [index, outcome] of part.entries()) {
         const isRefused = bytes >= replyBytesMax && requests[index]?.kind === 'get'
@@ -238,12 +261,13 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     return outcomes
   }
 
-  /** Runs every request now, in order. The values that they find in cold storage are then fetched together. */
+  /** Runs every request now, in order. Keys on disk are loaded together, and so are values in cold storage. */
   #batch(requests: readonly (Get | Write)[], call: Call): Outcome[] | Promise<Outcome[]> {
     let bytes = 0
     let isFetching = false
     const values = new ValueSlab(requests.length)
-    const outcomes = requests.map((request): Outcome | Promise<Outcome> => {
+    let miss: unknown
+    const outcomes = requests.map((request): Outcome | Promise<Outcome> | undefined => {
       try {
         if (request.kind === 'write') return { value: this.#write(request) }
         if (bytes >= replyBytesMax) throw kvErrors.reply_too_large({ max: replyBytesMax })
@@ -254,16 +278,22 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
         isFetching = true
         return entry.then((value) => ({ value }), failedOutcome)
       } catch (error) {
-        return failedOutcome(error)
+        if (!Loads.gathers(error)) return failedOutcome(error)
+        miss = error
+        return undefined
       }
     })
-    return isFetching ? Promise.all(outcomes) : (outcomes as Outcome[])
+    if (miss !== undefined) throw miss
+    return (isFetching ? Promise.all(outcomes) : outcomes) as Outcome[] | Promise<Outcome[]>
   }
 
   /** Every action is idempotent, so a caller can repeat one that reached only some shards. */
   #lease(request: LeaseRequest): unknown {
     const { leases } = this.#shard.store
-    const { id } = request
+    const { id, action } = request
+    if (action === 'revoke' && this.#shard.store.owner.mayMiss) this.#leasedKeys(id)
+    // The store changes a lease in memory before it writes.
+    if (action !== 'keys') Loads.beforeEffect()
     switch (request.action) {
       case 'grant':
         return leases.ttl(id) === request.ttl ? id : leases.grant(request.ttl, { id })
@@ -304,6 +334,14 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       leases: leasesHeld,
     }
   }
+}
+
+function isLongBatch(request: KvRequest): boolean {
+  return request.kind === 'batch' && request.requests.length > partSize
+}
+
+function writesOf(request: KvRequest): readonly Write[] {
+  return (request.kind === 'batch' ? request.requests : [request]).filter((one) => one.kind === 'write')
 }
 
 function keysOf(request: KvRequest): readonly Keyed[] {

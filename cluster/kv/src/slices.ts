@@ -1,11 +1,11 @@
 /**
  * Scans, histories and batches that are too long for one turn of the event loop. Short ones are answered at once, without
- * a promise. So are all on a store with a cold tier, where a read may have to start again.
+ * a promise.
  */
 
-import { type At, latest, published } from '@orbitkv/engine'
+import { type At, latest, published, readTogether } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
-import type { Shard } from '@orbitkv/shard'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { type Entry, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { rangeAfter } from './ranges.ts'
 import { historyPage, scanPage } from './reads.ts'
@@ -14,11 +14,13 @@ import { historyPage, scanPage } from './reads.ts'
 export const partSize = 1024
 /** Each version costs a look-up in the log for its time. */
 const historyPartSize = 256
+/** Versions on disk load one after another, and a step that misses too often blocks. */
+const coldHistoryPartSize = 8
 
 export function scanInSlices(shard: Shard, scan: Scan, at: At): Page | Promise<Page> {
   const { store } = shard
-  if (scan.limit <= partSize || store.owner.hasColdTier === true) return scanPage(shard, scan, at)
-  const first = scanPage(shard, { ...scan, limit: partSize }, at)
+  if (scan.limit <= partSize) return readPart(shard, () => scanPage(shard, scan, at))
+  const first = readPart(shard, () => scanPage(shard, { ...scan, limit: partSize }, at))
   const revision = at === latest ? store.owner.revision : at === published ? store.publishedRevision : at
   // At a revision, keys expire by its time. The newest state has to go by the present.
   const nowMs = at < 0 ? store.owner.now() : 0
@@ -35,11 +37,17 @@ export function historyInSlices(
   at: At,
 ): Page<Version> | Promise<Page<Version>> {
   const { store } = shard
-  if (limit <= historyPartSize || store.owner.hasColdTier === true) return historyPage(store, key, limit, at)
-  const first = historyPage(store, key, historyPartSize, at)
+  const size = store.owner.mayMiss ? coldHistoryPartSize : historyPartSize
+  const first = readPart(shard, () => historyPage(store, key, Math.min(limit, size), at))
+  if (limit <= size) return first
   return completePage(shard, first, { limit, revision: store.stats().oldestRevision }, (last, left) =>
-    historyPage(store, key, Math.min(left, historyPartSize), last.revision - 1),
+    historyPage(store, key, Math.min(left, size), last.revision - 1),
   )
+}
+
+/** Values in cold storage are fetched together. On disk, a scan reads ahead by itself. */
+function readPart<Part>({ store }: Shard, read: () => Part): Part {
+  return store.owner.hasColdTier === true ? readTogether(read) : read()
 }
 
 /** Appends further parts to a page until it is full. States from `revision` on stay readable meanwhile. */
@@ -70,8 +78,8 @@ function completePage<Item extends Entry>(
       if (revision > store.publishedRevision) await shard.commit()
       for (;;) {
         await slice.next()
-        shard.signal.throwIfAborted()
-        const page = append(readAfter(entries.at(-1) as Item, limit - entries.length))
+        const read = (): Page<Item> => readAfter(entries.at(-1) as Item, limit - entries.length)
+        const page = append(await loadAndRun(shard, () => readPart(shard, read)))
         if (page !== undefined) return page
       }
     } finally {

@@ -5,7 +5,7 @@
  * version of a key has a revision of its own.
  */
 
-import type { Change } from '@orbitkv/engine'
+import { type Change, Loads } from '@orbitkv/engine'
 import type { ShardOwner } from '@orbitkv/store'
 import { failedOutcome } from './errors.ts'
 import { checkWritable } from './keyspaces.ts'
@@ -30,6 +30,8 @@ export function applyWriteGroup(
       for (const [index, result] of planned.results) results.set(index, result)
       changes.push(...planned.changes)
     } catch (error) {
+      // A miss is no failure of these writes.
+      Loads.beforeEffect()
       const failure = failedOutcome(error)
       // A refused batch changes nothing. One at a time, only the writes at fault fail.
       if (run.length > 1) for (const write of run) apply([write])

@@ -20,12 +20,26 @@ export interface Call<Request = unknown> {
   readonly acknowledgement: Acknowledgement
   /** The shard refuses the call unless it owns all of these. */
   readonly slots?: readonly number[] | undefined
+  /** Asks for the reply's `times`. */
+  readonly isTimed?: true
+}
+
+/** Where a request's time on a shard went, in milliseconds. */
+export class StepTimes {
+  /** Behind an earlier request whose order it shares. */
+  queuedMs = 0
+  loadingMs = 0
+  /** Includes the waits inside a service, such as for a lock or an actor's mailbox. */
+  runningMs = 0
+  committingMs = 0
 }
 
 export interface Reply<Value = unknown> {
   readonly value: Value
   /** A revision of the shard that includes all that the call read and wrote: the next `minRevision` of a session. */
   readonly revision: number
+  /** Only for a timed call, and not from a node of an earlier cluster version. */
+  readonly times?: StepTimes
 }
 
 /** Takes calls: a shard host, or a channel to one. */

@@ -1,6 +1,6 @@
 /** Hash slots, the slot map, and calls to shards in any thread or node. */
 
-export type * from './call.ts'
+export * from './call.ts'
 export { Channel, type ChannelMessage, type ChannelOptions } from './channel.ts'
 export { clusterVersionMax, clusterVersions } from './cluster-version.ts'
 export { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'

@@ -25,6 +25,8 @@ export interface CallOptions {
   readonly repeatedRequest?: unknown
   /** The call fails with `routing.wrong_shard` unless the shard owns all of these. */
   readonly slots?: readonly number[] | undefined
+  /** Whether the reply says where the call's time went. Only such a call reads the clock at each step. */
+  readonly isTimed?: boolean | undefined
 }
 
 const timeoutMsDefault = 10_000
@@ -68,7 +70,12 @@ export class Router {
         },
         awaited,
       )
-      this.#send(call, idempotent, options.repeatedRequest, progress).then(
+      this.#send(
+        options.isTimed ? { ...call, isTimed: true } : call,
+        idempotent,
+        options.repeatedRequest,
+        progress,
+      ).then(
         (reply) => {
           timer.cancel()
           resolve(reply as Reply<Value>)

@@ -1,11 +1,8 @@
-/**
- * One shard in one role and epoch, with its services and the reply gate. Used by host.ts only.
- *
- * Invariant: no result of a strong call leaves before the store has committed all that the call has seen.
- */
+/** One shard in one role and epoch, with its services, commits and ticks. Used by host.ts only. */
 
 import { setMaxListeners } from 'node:events'
 import { hasCode } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import {
   type Acknowledgement,
   type Call,
@@ -21,7 +18,7 @@ import { SlotLocks } from './locks.ts'
 import { type Ownership, ownershipChange, readOwnership } from './ownership.ts'
 import { Pacer } from './pacer.ts'
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
-import { holdOf, markOf, mayLeave } from './steps.ts'
+import { Steps } from './steps.ts'
 
 type CommitLevel = Acknowledgement | 'sync'
 
@@ -51,6 +48,7 @@ export class HostedShard implements Shard {
   #callsInFlight = 0
   #onIdle: (() => void) | undefined
   readonly #onError: ShardHostOptions['onError']
+  readonly #steps = new Steps(this)
   readonly #lifetime = new AbortController()
   /** The commits that calls of the current turn share. */
   readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
@@ -103,7 +101,8 @@ export class HostedShard implements Shard {
 
   call(call: Call): Promise<Reply> {
     this.#callsInFlight++
-    const reply = this.#run(call)
+    // The caller may be in an attempt of its own, on another shard of this thread.
+    const reply = Loads.outside(() => this.#steps.serve(call))
     reply.then(this.#callEnded, this.#callEnded)
     return reply
   }
@@ -120,36 +119,6 @@ export class HostedShard implements Shard {
 
   readonly #callEnded = (): void => {
     if (--this.#callsInFlight === 0) this.#onIdle?.()
-  }
-
-  async #run(call: Call): Promise<Reply> {
-    if (this.ownership?.freeze !== undefined) throw routingErrors.not_leader({ shard: this.id })
-    const service = this.services.get(call.service)
-    const { owner } = this.store
-    // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
-    const isStrong = call.consistency === 'strong' || call.minRevision > this.store.publishedRevision
-    if (this.role === 'follower' && (isStrong || service === undefined))
-      throw routingErrors.not_leader({ shard: this.id })
-    if (service?.call === undefined) throw routingErrors.no_such_service({ shard: this.id, service: call.service })
-    if (isStrong && call.consistency !== 'strong') return this.#run({ ...call, consistency: 'strong' })
-    for (const slot of call.slots ?? []) {
-      if (!this.owns(slot)) throw routingErrors.wrong_shard({ shard: this.id, slot })
-      this.load.noteSlot(slot)
-    }
-    owner.beginTurn()
-    const mark = markOf(owner)
-    let needsCommit = isStrong
-    try {
-      const result = service.call(call.request, call)
-      const value: unknown = result instanceof Promise ? await result : result
-      const isRead = call.minRevision <= this.store.publishedRevision && service.isRead?.(call.request) === true
-      needsCommit &&= !mayLeave(owner, holdOf(owner, mark, isRead))
-      return { value, revision: needsCommit ? owner.revision : this.store.publishedRevision }
-    } finally {
-      this.signal.throwIfAborted()
-      // A refusal reveals state too, so errors wait as well.
-      if (needsCommit && !owner.settled) await this.commit(call.acknowledgement)
-    }
   }
 
   sync(): Promise<void> {
@@ -198,9 +167,8 @@ export class HostedShard implements Shard {
     const pacer = new Pacer(this.clock)
     store.owner.beginTurn()
     for (const service of this.services.values()) {
-      for (const _ of service.sweep?.() ?? []) {
-        await this.commit()
-        await pacer.rest()
+      for (const loaded of service.sweep?.() ?? []) {
+        await (loaded ?? this.commit().then(() => pacer.rest()))
         this.signal.throwIfAborted()
         store.owner.beginTurn()
       }

@@ -1,5 +1,6 @@
 /** The shard host and the contract of the services that run on it. */
 
+export { StepTimes } from '@orbitkv/routing'
 export { hostStore, ShardHost } from './host.ts'
 export type { ShardHostOptions } from './hosted-shard.ts'
 export { type LoadMeter, type LoadReport, loadWindowMs } from './load.ts'
@@ -8,5 +9,15 @@ export { type LongPollOptions, LongPolls, longPollsMax } from './long-polls.ts'
 export { type Freeze, type Ownership, ownershipKeyspace, readOwnership } from './ownership.ts'
 export { Pacer } from './pacer.ts'
 export type * from './service.ts'
-export { type Committer, type Hold, holdOf, markOf, mayLeave, release, StepTimes } from './steps.ts'
+export {
+  attempts,
+  type Committer,
+  type Hold,
+  holdOf,
+  loadAndRun,
+  markOf,
+  mayLeave,
+  release,
+  runInBackground,
+} from './steps.ts'
 export { sweepKeys } from './sweep.ts'

@@ -38,6 +38,9 @@ export interface Shard extends ShardRole {
   reportError(error: unknown): void
 }
 
+/** Yields nothing after each step, and a promise while a step waits for a load. */
+export type Sweep = Iterable<void> | Iterable<Promise<void> | undefined>
+
 export interface Service<Request = unknown> {
   /**
    * Returns a value or a promise. A strong call reads and writes through `store.owner`; the host has started the turn and
@@ -49,10 +52,20 @@ export interface Service<Request = unknown> {
    * has read an uncommitted change or the leader has no lease.
    */
   isRead?(request: Request): boolean
-  /** Called about every 100 ms. The host commits what it writes. */
+  /**
+   * Whether `call` may end at a read that would wait for the disk, and be called again after the load. It must change
+   * nothing in memory before its first write, or before `Loads.beforeEffect`. Otherwise its reads block the thread, except
+   * for those that it makes through `loadAndRun`.
+   */
+  isRestartable?(request: Request): boolean
+  /** Reads the keys that a restartable request names, with `gather`, so that they load together. */
+  load?(request: Request): void
+  /** Requests with the same order run as they arrived, even if one of them waits for a load. */
+  orderOf?(request: Request): string | number | undefined
+  /** Called about every 100 ms. The host commits what it writes. Reads belong in `runInBackground`. */
   tick?(): void
   /** After a split: deletes, in short steps, records of other slots that are not in `slotKeyspaces`. */
-  sweep?(): Iterable<void>
+  sweep?(): Sweep
   /** Before a planned role change: ends long polls, and resolves when replies that bypass `call` have been sent. */
   drain?(): void | Promise<void>
   /** Cancels timers and ends pending calls. Must not write: the store may already be a follower. */

@@ -1,24 +1,217 @@
 /**
- * The way of every request through a shard. The shard host takes it for each call, and Redis for each run of commands.
+ * The way of every request through a shard. `Steps` takes it for each call, and Redis for each run of commands.
  *
- * 1. Admit: the role and the slots are checked.
- * 2. Load: what the request touches is brought into memory.
- * 3. Run: the request executes synchronously, on the latest state.
- * 4. Hold: the reply waits until what the request saw has committed. See docs/decisions/committed-reads.md.
+ * 1. Admit: the role and the slots are checked. This never waits.
+ * 2. Load: what the request touches is brought into memory. A read that would wait for the disk or the cold tier ends the
+ *    attempt, and the request starts again once the data has arrived (see `Loads`).
+ * 3. Run: the attempt that misses nothing executes the request, synchronously and on the latest state.
+ * 4. Hold: the reply waits until what the request saw has committed, or leaves at once under a lease.
  *
- * Invariant: no reply, an error included, shows anything that a crash or a new leader could take back.
+ * Invariants:
+ * - An attempt that missed leaves no trace, in the store or in a service's memory.
+ * - A request is admitted again after each wait. If that fails, it has not run.
+ * - A request waits only for its own loads, and for the earlier requests whose order it shares.
+ * - No reply, an error included, shows anything that a crash or a new leader could take back.
+ *
+ * See docs/decisions/shard-steps.md.
  */
 
-import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
+/// <reference lib="es2024.promise" />
 
-/** Where the time of a request went, in milliseconds. */
-export class StepTimes {
-  /** Behind an earlier request that it must follow, or waiting for a lock. */
-  queuedMs = 0
-  loadingMs = 0
-  runningMs = 0
-  committingMs = 0
+import { coldRetriesMax, Loads, load, retryCold } from '@orbitkv/engine'
+import { type Call, type Reply, routingErrors, StepTimes } from '@orbitkv/routing'
+import type { AckLevel, CommittedReads, Durability, Owner } from '@orbitkv/store'
+import type { Service, Shard } from './service.ts'
+
+/** The most calls of one shard that wait for a load, or behind a call that does. */
+export const waitingCallsMax = 16_384
+
+/** Takes the calls of one shard, in one role, through the steps. */
+export class Steps {
+  readonly #shard: Shard
+  /** For each order with a waiting call: resolves once the last of its calls has run. */
+  readonly #lastByOrder = new Map<unknown, Promise<void>>()
+  #waitingCalls = 0
+
+  constructor(shard: Shard) {
+    this.#shard = shard
+  }
+
+  async serve(call: Call): Promise<Reply> {
+    const request = new Request(this.#shard, call)
+    const order = request.service.orderOf?.(call.request)
+    const earlier = this.#lastByOrder.get(order)
+    let endWait: (() => void) | undefined
+    try {
+      if (earlier !== undefined) {
+        endWait = this.#beginWait(order)
+        request.loadAhead()
+        await earlier
+        request.resume('queuedMs')
+      }
+      if (request.service.isRestartable?.(call.request) !== true) request.run()
+      else {
+        for (const loaded of attempts(() => request.run())) {
+          endWait ??= this.#beginWait(order)
+          await loaded
+          request.resume('loadingMs')
+        }
+      }
+    } finally {
+      endWait?.()
+    }
+    return await request.hold()
+  }
+
+  /** Makes later calls of the same order wait, until the returned function is called. */
+  #beginWait(order: unknown): () => void {
+    if (this.#waitingCalls === waitingCallsMax) throw routingErrors.overloaded({ max: waitingCallsMax })
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#waitingCalls++
+    if (order !== undefined) this.#lastByOrder.set(order, promise)
+    return () => {
+      this.#waitingCalls--
+      if (this.#lastByOrder.get(order) === promise) this.#lastByOrder.delete(order)
+      resolve()
+    }
+  }
 }
+
+/** One call that has been admitted. */
+class Request {
+  readonly service: Service
+  readonly #shard: Shard
+  readonly #call: Call
+  readonly #times: StepTimes | undefined
+  #stepStartedMs = 0
+  #mark = 0
+  /** Of the latest attempt: a value or a promise, which is rejected if the service threw. */
+  #result: unknown
+
+  constructor(shard: Shard, call: Call) {
+    // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
+    this.#call = call.minRevision > shard.store.publishedRevision ? { ...call, consistency: 'strong' } : call
+    this.#shard = shard
+    this.service = admit(shard, this.#call)
+    for (const slot of call.slots ?? []) shard.load.noteSlot(slot)
+    if (call.isTimed !== true) return
+    this.#times = new StepTimes()
+    this.#stepStartedMs = shard.clock.monotonic()
+  }
+
+  /** Starts the loads of a call that must wait for its turn, so that they overlap with those of the calls before it. */
+  loadAhead(): void {
+    if (this.#shard.store.owner.mayMiss) void load(1, () => this.service.load?.(this.#call.request))
+  }
+
+  resume(waited: keyof StepTimes): void {
+    this.#endStep(waited)
+    admit(this.#shard, this.#call)
+  }
+
+  run(): unknown {
+    const { owner } = this.#shard.store
+    const call = this.#call
+    owner.beginTurn()
+    this.#mark = markOf(owner)
+    try {
+      if (owner.mayMiss) this.service.load?.(call.request)
+      this.#result = this.service.call!(call.request, call)
+    } catch (error) {
+      this.#result = Promise.reject(error)
+    }
+    return this.#result
+  }
+
+  async hold(): Promise<Reply> {
+    const { store, signal } = this.#shard
+    const { owner } = store
+    const { request, consistency, minRevision, acknowledgement } = this.#call
+    let needsCommit = consistency === 'strong'
+    try {
+      const value: unknown = this.#result instanceof Promise ? await this.#result : this.#result
+      const isRead = minRevision <= store.publishedRevision && this.service.isRead?.(request) === true
+      needsCommit &&= !mayLeave(owner, holdOf(owner, this.#mark, isRead))
+      const revision = needsCommit ? owner.revision : store.publishedRevision
+      return this.#times === undefined ? { value, revision } : { value, revision, times: this.#times }
+    } finally {
+      signal.throwIfAborted()
+      this.#endStep('runningMs')
+      // A refusal reveals state too, so errors wait as well.
+      if (needsCommit && !mayLeave(owner, acknowledgement)) await this.#shard.commit(acknowledgement)
+      this.#endStep('committingMs')
+    }
+  }
+
+  #endStep(step: keyof StepTimes): void {
+    if (this.#times === undefined) return
+    const nowMs = this.#shard.clock.monotonic()
+    this.#times[step] += nowMs - this.#stepStartedMs
+    this.#stepStartedMs = nowMs
+  }
+}
+
+// ---- admit
+
+/** Returns the service of a call that this replica may run. Its errors say that the call has not run. */
+function admit(shard: Shard, call: Call): Service {
+  const service = shard.service(call.service)
+  const needsLeader = call.consistency === 'strong' || service === undefined
+  if (shard.signal.aborted || shard.ownership?.freeze !== undefined || (needsLeader && shard.role !== 'leader'))
+    throw routingErrors.not_leader({ shard: shard.id })
+  if (service?.call === undefined) throw routingErrors.no_such_service({ shard: shard.id, service: call.service })
+  for (const slot of call.slots ?? []) if (!shard.owns(slot)) throw routingErrors.wrong_shard({ shard: shard.id, slot })
+  return service
+}
+
+// ---- load and run. A `step` is synchronous, and must have changed nothing when one of its reads misses.
+
+/**
+ * Runs `step` until an attempt misses nothing. After each other attempt it yields the wait for its loads. This form is for
+ * a caller that must continue from the step without a gap, or that may give up while it waits.
+ */
+export function* attempts<Result>(step: () => Result): Generator<Promise<void>, Result, unknown> {
+  for (const loads = new Loads(); ; yield loads.wait()) {
+    try {
+      const result = loads.run(step)
+      if (loads.miss === undefined) return result
+      if (result instanceof Promise) result.catch(() => {})
+    } catch (error) {
+      if (loads.miss === undefined) throw error
+    }
+    if (loads.retries === coldRetriesMax) throw loads.miss
+  }
+}
+
+/**
+ * Runs a further step of a call, or of background work. Returns a promise only if the step waits or returns one. Fails with
+ * `routing.outcome_unknown` once the shard's role has ended.
+ */
+export function loadAndRun<Result>({ signal, store }: Shard, step: () => Result): Result | Promise<Awaited<Result>> {
+  return retryCold(() => {
+    signal.throwIfAborted()
+    store.owner.beginTurn()
+    return step()
+  }) as Result | Promise<Awaited<Result>>
+}
+
+const waitingTasks = new WeakSet<object>()
+
+/**
+ * Runs the step of a periodic task, unless the task's previous step still waits. It is no part of the caller's
+ * attempt. A step that has waited is committed, and its failure is reported.
+ */
+export function runInBackground(shard: Shard, task: object, step: () => void): void {
+  const loading = waitingTasks.has(task) ? undefined : Loads.outside(() => loadAndRun(shard, step))
+  if (!(loading instanceof Promise)) return
+  waitingTasks.add(task)
+  loading
+    .finally(() => waitingTasks.delete(task))
+    .then(() => shard.commit())
+    .catch((error: unknown) => shard.reportError(error))
+}
+
+// ---- hold. These functions allocate nothing, so that Redis can call them for every run of commands.
 
 /** The part of a store that holds replies. Without `CommittedReads`, every reply waits for a commit. */
 export type Committer = Pick<Owner, 'settle' | 'settled'> & Partial<CommittedReads>

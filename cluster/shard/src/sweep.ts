@@ -3,6 +3,7 @@
 import { type Change, copyKey, deleteChange, type Keyspace, type RecordView } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
 import type { Shard } from './service.ts'
+import { attempts } from './steps.ts'
 
 const keysPerStep = 1024
 
@@ -14,11 +15,12 @@ export function* sweepKeys(
   shard: Shard,
   keyspace: Keyspace,
   deleteWith: (record: RecordView) => readonly Change[] | undefined,
-): Generator<void> {
+): Generator<Promise<void> | undefined> {
   const { owner } = shard.store
-  for (let after: Uint8Array | undefined, seen = keysPerStep; seen === keysPerStep; yield) {
+  /** Returns the last key of the step, unless the keyspace has ended. */
+  function sweepAfter(after: Uint8Array | undefined): Uint8Array | undefined {
     const changes: Change[] = []
-    seen = 0
+    let seen = 0
     for (const record of owner.range(keyspace, { limit: keysPerStep, ...(after && { gt: after }) })) {
       const key = copyKey(record)
       const others = shard.owns(slotOf(key, 0, key.length)) ? undefined : deleteWith(record)
@@ -27,5 +29,11 @@ export function* sweepKeys(
       seen++
     }
     if (changes.length > 0) owner.write(changes)
+    return seen === keysPerStep ? after : undefined
   }
+  let last: Uint8Array | undefined
+  do {
+    last = yield* attempts(() => sweepAfter(last))
+    yield
+  } while (last !== undefined)
 }

@@ -10,10 +10,11 @@
  */
 
 import { assert, hasCode } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import { type Acknowledgement, type Reply, routingErrors } from '@orbitkv/routing'
-import type { Shard, Unlock } from '@orbitkv/shard'
+import { loadAndRun, runInBackground, type Shard, type Unlock } from '@orbitkv/shard'
 import { Admission } from './admission.ts'
-import { participantOf, runStep } from './participant.ts'
+import { participantOf } from './participant.ts'
 import {
   type Decision,
   type Message,
@@ -90,7 +91,7 @@ export class Coordinator {
         if (shard === this.#shard.id) {
           unlock = await this.#shard.locks.acquire(part.slots)
           const vote = () => participantOf(this.#shard, plan.service).vote(part.work) as Vote<VoteValue>
-          votes.push(await runStep(this.#shard, vote))
+          votes.push(await loadAndRun(this.#shard, vote))
         } else {
           prepared.set(shard, 0)
           const { value: vote, revision } = await this.#prepare<VoteValue>(shard, id, plan.service, part)
@@ -100,7 +101,7 @@ export class Coordinator {
         if (!votes.at(-1)?.canCommit) break
       }
       const participants = [...prepared.keys()]
-      await runStep(this.#shard, () => {
+      await loadAndRun(this.#shard, () => {
         assert(this.#known.has(id), 'a transaction that was reported as aborted is not decided')
         const canCommit = votes.every((vote) => vote.canCommit)
         assert(!canCommit || votes.length === plan.parts.size, 'a transaction commits only once every part has voted')
@@ -133,7 +134,7 @@ export class Coordinator {
   tick(): void {
     const { clock } = this.#shard
     this.#admission.tick()
-    this.#forgetApplied()
+    if (this.#applied.length > 0) runInBackground(this.#shard, this, () => this.#forgetApplied())
     if (this.#unsent.length === 0 || clock.monotonic() < this.#retryAtMs) return
     this.#retryAtMs = clock.monotonic() + retryMs
     // One that fails is queued again.
@@ -183,11 +184,15 @@ export class Coordinator {
 
   #forgetApplied(): void {
     const { owner } = this.#shard.store
-    if (this.#applied.length === 0) return
     const ids = this.#applied
-    // If the batch is refused, the records stay for the next leader.
-    this.#applied = []
-    append(owner, [...ids.map(decisionDelete), ...dependencyChanges(owner, this.#appliedRevisions)])
+    const changes = [...ids.map(decisionDelete), ...dependencyChanges(owner, this.#appliedRevisions)]
+    try {
+      append(owner, changes)
+    } finally {
+      // If the batch is refused, the records stay for the next leader.
+      Loads.beforeEffect()
+      this.#applied = []
+    }
     for (const id of ids) this.#known.delete(id)
   }
 }

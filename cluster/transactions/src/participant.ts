@@ -7,9 +7,9 @@
 /// <reference lib="es2024.collection" />
 
 import { assert } from '@orbitkv/base'
-import { retryCold } from '@orbitkv/engine'
+import { Loads } from '@orbitkv/engine'
 import { routingErrors } from '@orbitkv/routing'
-import type { Shard, Unlock } from '@orbitkv/shard'
+import { loadAndRun, type Shard, type Unlock } from '@orbitkv/shard'
 import { type Message, type Participant, type Prepare, type Step, serviceName, type Vote } from './protocol.ts'
 import {
   append,
@@ -36,15 +36,6 @@ export function participantOf(shard: Shard, service: string): Participant {
   return participant as Participant
 }
 
-/** Runs a service's code after a wait, and again whenever a cold value that it needs has been fetched. */
-export function runStep<Result>({ signal, store }: Shard, run: () => Result): Result | Promise<Result> {
-  return retryCold(() => {
-    signal.throwIfAborted()
-    store.owner.beginTurn()
-    return run()
-  })
-}
-
 export class PreparedParts {
   readonly #shard: Shard
   readonly #chunkBytes: number
@@ -64,7 +55,7 @@ export class PreparedParts {
   async prepare(message: Prepare): Promise<Step<Vote>> {
     const unlock = await this.#shard.locks.acquire(message.slots)
     try {
-      return await runStep(this.#shard, () => this.#vote(message, unlock))
+      return await loadAndRun(this.#shard, () => this.#vote(message, unlock))
     } catch (error) {
       if (!this.#held.has(message.id)) unlock()
       throw error
@@ -76,6 +67,8 @@ export class PreparedParts {
     assert(!this.#held.has(message.id), 'a part is prepared once')
     const vote = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
+      // A service may have taken a miss for a refusal.
+      Loads.beforeEffect()
       unlock()
       return { value: vote, revision: 0 }
     }
@@ -87,7 +80,7 @@ export class PreparedParts {
 
   /** Idempotent, but only the first call returns the result. */
   async commit(id: string, decisionRevision: number): Promise<Step<unknown>> {
-    return runStep(this.#shard, () => this.#apply(id, decisionRevision))
+    return loadAndRun(this.#shard, () => this.#apply(id, decisionRevision))
   }
 
   #apply(id: string, decisionRevision: number): Promise<Step<unknown>> {
@@ -108,11 +101,13 @@ export class PreparedParts {
     return this.#durable(result)
   }
 
-  abort(id: string): void {
-    const held = this.#held.get(id)
-    if (held === undefined) return
-    append(this.#shard.store.owner, preparedDeletes(held.part))
-    this.#release(held)
+  abort(id: string): void | Promise<void> {
+    return loadAndRun(this.#shard, () => {
+      const held = this.#held.get(id)
+      if (held === undefined) return
+      append(this.#shard.store.owner, preparedDeletes(held.part))
+      this.#release(held)
+    })
   }
 
   /** Asks about old parts. Committed ones need no asking: their coordinator sends the decision until it is applied. */
@@ -132,13 +127,12 @@ export class PreparedParts {
   }
 
   async #inquire(coordinator: number, parts: readonly Prepared[]): Promise<void> {
-    const { router, signal, store } = this.#shard
+    const { router, signal } = this.#shard
     const message: Message = { kind: 'inquire', ids: parts.map(({ id }) => id) }
     // Without an answer, the next tick asks again.
     const reply = await router.call<string[]>(coordinator, serviceName, message, { idempotent: true }).catch(() => {})
     if (signal.aborted || !reply?.value.length) return
-    store.owner.beginTurn()
-    for (const id of reply.value) this.abort(id)
+    for (const id of reply.value) await this.abort(id)
     await this.#shard.commit()
   }
 

@@ -19,7 +19,7 @@ export interface Vote<Value = unknown> {
   readonly value: Value
 }
 
-/** Implemented by a service. Both methods run under the part's locks, perhaps on different leaders. After `engine.cold` they, and `Plan.decide`, run again. */
+/** Implemented by a service. Both methods run under the part's locks, perhaps on different leaders. After a miss they, and `Plan.decide`, run again. */
 export interface Participant<Work = unknown, Value = unknown, Result = unknown> {
   /** Writes nothing. It must refuse or throw for whatever would make `apply` fail for good. */
   vote(work: Work): Vote<Value>

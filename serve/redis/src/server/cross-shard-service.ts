@@ -88,7 +88,7 @@ export class CrossShardService implements Participant<Work, Refusal, Uint8Array[
    * Deletes the keys that a split has moved to another shard. A collection is deleted as if it were evicted, which
    * leaves its elements to the garbage collector.
    */
-  *sweep(): Generator<void> {
+  *sweep(): Generator<Promise<void> | undefined> {
     const { evictWith } = collectionEviction(undefined, (index) => this.#shard.databases.wakeCollector(index))
     for (let index = 0; index < databaseCount; index++) {
       yield* sweepKeys(this.#hosted, keyspaceAt(index, redisKeyspace), (record) =>
