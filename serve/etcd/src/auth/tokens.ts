@@ -8,6 +8,7 @@
 
 import { createHash, createHmac } from 'node:crypto'
 import { hour } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
 import { readTokenExpiry, readTokens, tokenChange } from '../shard/records.ts'
 import type { State } from '../shard/state.ts'
@@ -51,9 +52,10 @@ export class Tokens {
   /** Periodically deletes the records of expired tokens. */
   sweep(): void {
     if (this.#clock.monotonic() - this.#sweptMs < sweepMs) return
-    this.#sweptMs = this.#clock.monotonic()
     const { owner } = this.#state
     const expired = [...readTokens(owner)].filter(({ expiresAt }) => expiresAt <= this.#clock.now())
+    Loads.beforeEffect()
+    this.#sweptMs = this.#clock.monotonic()
     if (expired.length === 0) return
     this.#state.writeIfPossible(() => owner.writeHousekeeping(expired.map(({ digest }) => tokenChange(digest))))
   }

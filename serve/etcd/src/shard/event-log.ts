@@ -4,7 +4,8 @@
  */
 
 import { hasCode, MiB } from '@orbitkv/base'
-import { LongPolls, type Shard } from '@orbitkv/shard'
+import { readTogether } from '@orbitkv/engine'
+import { LongPolls, loadAndRun, type Shard } from '@orbitkv/shard'
 import { anyContains, type Interval } from '../key-range.ts'
 import type { Event } from '../wire/kv.ts'
 import { absentKeyValue, kvKeyspace, readKey, readKeyText, readKeyValue } from './records.ts'
@@ -54,7 +55,10 @@ export class EventLog {
   async poll(query: EventQuery): Promise<EventPage> {
     if (this.#state.revision < query.from) await this.#polls.wait('write')
     if (this.#committed < query.from) await this.#shard.commit()
-    this.#shard.signal.throwIfAborted()
+    return loadAndRun(this.#shard, () => readTogether(() => this.#page(query)))
+  }
+
+  #page(query: EventQuery): EventPage {
     const committed = this.#committed
     if (committed < query.from) return { events: [], next: query.from, committed }
     try {

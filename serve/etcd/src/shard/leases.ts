@@ -6,6 +6,7 @@
 import { MiB } from '@orbitkv/base'
 import { type Change, deleteChange } from '@orbitkv/engine'
 import type { Clock, RandomUint32 } from '@orbitkv/runtime'
+import { runInBackground, type Shard } from '@orbitkv/shard'
 import { failures } from '../wire/failures.ts'
 import type { BodyOf, RequestOf } from '../wire/methods.ts'
 import { detachChange, grantChange, kvKeyspace, readAttachedKeys, readLeases, revokeChange } from './records.ts'
@@ -27,6 +28,7 @@ interface Lease {
 }
 
 export class Leases {
+  readonly #shard: Shard
   readonly #state: State
   readonly #clock: Clock
   readonly #random: RandomUint32
@@ -34,9 +36,10 @@ export class Leases {
   /** No lease expires before this. */
   #earliestMs = Number.POSITIVE_INFINITY
 
-  constructor(state: State, clock: Clock, random: RandomUint32) {
+  constructor(shard: Shard, state: State, random: RandomUint32) {
+    this.#shard = shard
     this.#state = state
-    this.#clock = clock
+    this.#clock = shard.clock
     this.#random = random
     for (const { id, ttlSeconds } of readLeases(state.owner)) this.#renew(id, ttlSeconds)
   }
@@ -111,10 +114,14 @@ export class Leases {
     if (nowMs < this.#earliestMs) return
     let earliestMs = Number.POSITIVE_INFINITY
     let expired = 0
-    for (const [id, { deadlineMs }] of this.#byId) {
-      if (deadlineMs > nowMs) earliestMs = Math.min(earliestMs, deadlineMs)
-      else if (expired++ < expiriesPerTickMax) this.revoke(id)
-      else return
+    for (const [id, lease] of this.#byId) {
+      // A lease whose keys are still loading stays due.
+      earliestMs = Math.min(earliestMs, lease.deadlineMs)
+      if (lease.deadlineMs > nowMs) continue
+      if (expired++ === expiriesPerTickMax) return
+      runInBackground(this.#shard, lease, () => {
+        if (this.#byId.get(id) === lease) this.revoke(id)
+      })
     }
     this.#earliestMs = earliestMs
   }

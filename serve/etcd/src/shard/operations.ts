@@ -1,6 +1,7 @@
 /** The operations on keys, leases and history, with the rights that each needs. Requests are already validated. */
 
 import { assert } from '@orbitkv/base'
+import { readTogether } from '@orbitkv/engine'
 import type { Accounts } from '../auth/accounts.ts'
 import { adminOnly } from '../auth/operations.ts'
 import type { Access, Rights } from '../auth/rights.ts'
@@ -48,7 +49,7 @@ export function readOperations({ state, pages, maintenance, accessVersion }: Rea
       assert(isSerializable(request), 'the transaction only reads')
       for (const range of request.compare) rights.assert('READ', range)
       for (const { request_range } of [...request.success, ...request.failure]) rights.assert('READ', request_range!)
-      return runTxn(state, { assertAttachable() {} }, request, pages)
+      return readTogether(() => runTxn(state, { assertAttachable() {} }, request, pages))
     },
     alarm(request: RequestOf<'alarm'>, rights: Rights) {
       if (request.action !== 'GET') rights.assertAdmin()
@@ -110,7 +111,7 @@ export function dataOperations(parts: Parts) {
         }
       }
       maintenance.assertNotCorrupt()
-      const run = () => runTxn(state, leases, request, request.mayPage ? pages : undefined)
+      const run = () => readTogether(() => runTxn(state, leases, request, request.mayPage ? pages : undefined))
       return hasPut ? maintenance.grow(run) : run()
     },
     compact: adminOnly(({ revision }: RequestOf<'compact'>) => compaction.compact(revision)),

@@ -3,8 +3,9 @@
  * any leader can continue the read. The current leader also protects the read's revision from compaction until it ends.
  */
 
+import { Loads } from '@orbitkv/engine'
 import { TimeSlice } from '@orbitkv/runtime'
-import type { Shard } from '@orbitkv/shard'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { failures } from '../wire/failures.ts'
 import { type RangeRequest, RangeResponse } from '../wire/kv.ts'
 import type { Compaction } from './compaction.ts'
@@ -46,19 +47,23 @@ export class PagedReads {
   first(request: RangeRequest, budget: ReadBudget): RangePart {
     const part = readRange(this.#state, request, budget, new TimeSlice(this.#shard.clock))
     if (part.rest === undefined) return part
+    // A transaction that started again would leave this hold behind.
+    Loads.beforeEffect()
     const revision = request.revision > 0 ? request.revision : this.#state.revision
     const scan = { ...part.rest.scan, revision }
     return { ...part, rest: { ...part.rest, scan, hold: this.#compaction?.hold(revision) } }
   }
 
-  async next({ scan, hold, connection }: PageRequest): Promise<EncodedPart> {
-    const slice = new TimeSlice(this.#shard.clock, connection)
-    await slice.next()
-    this.#shard.signal.throwIfAborted()
-    this.#compaction?.release(hold)
+  async next(request: PageRequest): Promise<EncodedPart> {
+    await new TimeSlice(this.#shard.clock, request.connection).next()
+    return loadAndRun(this.#shard, () => this.#readPage(request))
+  }
+
+  #readPage({ scan, hold }: PageRequest): EncodedPart {
     // This replica may be behind the one that served the first part.
     if (scan.revision > this.#state.revision) throw failures.noLeader()
-    const { kvs, more, count, rest } = scanRange(this.#state, scan, new ReadBudget(), slice)
+    const { kvs, more, count, rest } = scanRange(this.#state, scan, new ReadBudget(), new TimeSlice(this.#shard.clock))
+    this.#compaction?.release(hold)
     const part = { page: RangeResponse.encode({ kvs }), more, count }
     return rest === undefined ? part : { ...part, rest: { ...rest, hold: this.#compaction?.hold(scan.revision) } }
   }

@@ -11,7 +11,7 @@ import { GrpcError } from '@orbitkv/grpc'
 import type { Family } from '@orbitkv/metrics'
 import { etcdShard } from '@orbitkv/routing'
 import { type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
-import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { runInBackground, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
 import { Accounts } from '../auth/accounts.ts'
 import { Authenticator, type Caller } from '../auth/authenticator.ts'
 import { authOperations } from '../auth/operations.ts'
@@ -69,10 +69,13 @@ export function etcdService(options: EtcdServiceOptions): ServiceDefinition {
   return { name: serviceName, shard: etcdShard, onFollowers: true, start }
 }
 
+/** Every operation reads before it changes anything, in the store or in memory. */
+const isRestartable = (): boolean => true
+
 function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> {
   const { registry, retentionMs = 0, random = realRandomUint32 } = options
   const state = State.open(shard.store, random)
-  const leases = new Leases(state, shard.clock, random)
+  const leases = new Leases(shard, state, random)
   const events = new EventLog(shard, state)
   const compaction = new Compaction(shard, state, retentionMs)
   const maintenance = new Maintenance(shard, state)
@@ -108,6 +111,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
     operation === 'range' && documents.isCommitted && state.owner.isCurrent
   return {
     isRead,
+    isRestartable,
     call(request, { consistency }) {
       if (consistency !== 'strong') return run(shard, request, () => replicaScope(shard, options, metrics, maintenance))
       return run(shard, request, () => (isRead(request) ? committed : latest))
@@ -115,7 +119,7 @@ function lead(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> 
     tick() {
       leases.expire()
       compaction.tick()
-      authenticator.tokens.sweep()
+      runInBackground(shard, authenticator, () => authenticator.tokens.sweep())
     },
     drain: () => events.wake(),
     stop() {
@@ -152,7 +156,7 @@ class CommitTracker {
 
 function follow(shard: Shard, options: EtcdServiceOptions): Service<ShardRequest> {
   const metrics = new StoreMetrics(shard, options.quotaBytes)
-  return { call: (request) => run(shard, request, () => replicaScope(shard, options, metrics)) }
+  return { isRestartable, call: (request) => run(shard, request, () => replicaScope(shard, options, metrics)) }
 }
 
 /**
