@@ -3,6 +3,7 @@
  * reminders and hooks), and its instance in the user code.
  */
 
+import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorLease } from '../api/types.ts'
 import type { Instance } from '../code.ts'
@@ -10,8 +11,8 @@ import type { HostedType } from '../hosted-type.ts'
 import { type ActorName, labelOf, type WaitsReply } from '../protocol.ts'
 import { eraseSome } from '../storage/erasure.ts'
 import { ActorAddress } from '../storage/keys.ts'
-import { Attempt } from './attempt.ts'
-import { type Environment, resume } from './environment.ts'
+import { Attempt, type Steps } from './attempt.ts'
+import type { Environment } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
@@ -97,24 +98,18 @@ export class Activation {
   /** Cancels the waiting or running job with this identity and caller. Returns whether there was one. */
   cancel(identity: string, caller: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
-    if (attempt === undefined || attempt.job.caller !== caller) return false
+    if (attempt === undefined || attempt.isFailing || attempt.job.caller !== caller) return false
     attempt.abort(actorErrors.cancelled({ actor: this.label, method: attempt.job.method }))
     return true
   }
 
-  /** Finishes erasing the keys from before a deletion. Returns a promise only if that takes several steps. */
-  eraseOldKeys(): Promise<void> | undefined {
+  /** Finishes erasing the keys from before a deletion. The caller awaits what this yields, and then calls `resume`. */
+  *eraseOldKeys(): Steps {
     const { environment } = this
-    this.mayHaveOldKeys &&= eraseSome(environment, this.address)
-    if (!this.mayHaveOldKeys) return undefined
-    const eraseRest = async (): Promise<void> => {
-      do {
-        await environment.shard.clock.turn()
-        resume(environment)
-      } while (eraseSome(environment, this.address))
-      this.mayHaveOldKeys = false
+    while (this.mayHaveOldKeys) {
+      this.mayHaveOldKeys = yield* attempts(() => eraseSome(environment, this.address))
+      if (this.mayHaveOldKeys) yield environment.shard.clock.turn()
     }
-    return eraseRest()
   }
 
   /** Closes the current instance, if any, and opens a new one from the currently loaded module. */

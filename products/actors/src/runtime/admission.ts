@@ -6,6 +6,7 @@
 import { hasCode, OrbitError, second } from '@orbitkv/base'
 import { fromPlainError, toPlainError } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
+import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { KeySource, Refusals } from '../code.ts'
 import { publicFailureOf } from '../failure.ts'
@@ -65,13 +66,14 @@ export class Admission {
 
   /** Runs `authorize` for readers of an actor's events. It reads the newest state, and does not wait for the mailbox. */
   async authorize({ type, id }: ActorName, readers: readonly Reader[]): Promise<Refusals> {
-    const { registry, records } = this.#environment
+    const { registry, records, shard } = this.#environment
     const address = new ActorAddress({ type, id })
     const current = (): Records => {
       resume(this.#environment)
       return records
     }
-    const state = current().get('states', address.prefix)
+    const read = loadAndRun(shard, () => records.get('states', address.prefix))
+    const state = read instanceof Promise ? await read : read
     const stored = state && { version: state.header, text: state.text }
     const keys: KeySource = {
       // An actor without a state has no keys, but those of a deleted one may await their erasure.

@@ -7,11 +7,13 @@
  * appended to the log, not when it commits. That is safe because the shard host delays each reply until the commit.
  *
  * The steps are generators that yield a promise only when they must wait, so an embedded call usually creates no
- * promise.
+ * promise. Those that use the store are `attempts`, which wait for the disk under the lock, so jobs keep their order. The
+ * user's code is never part of one, and runs once.
  */
 
 import { assert, OrbitError } from '@orbitkv/base'
 import { fromPlainError } from '@orbitkv/routing'
+import { attempts } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { disconnectEvent, type Instance, TurnLost, type TurnResult } from '../code.ts'
@@ -26,7 +28,7 @@ import type { AttemptMark, Job } from './job.ts'
 import type { Permits } from './permits.ts'
 import { Turn } from './turn.ts'
 
-type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
+export type Steps<Result = void> = Generator<Promise<unknown>, Result, unknown>
 
 const { mailboxBytesMax, permitWaitersMax } = actorLimits
 /** How many times a method is restarted after another actor's code has crashed or blocked its process. */
@@ -44,6 +46,8 @@ export class Attempt {
   hasCopies = false
   /** Whether the attempt has acquired the actor's lock and a concurrency permit. */
   hasStarted = false
+  /** Whether it is recording its failure, which only the end of the shard's role interrupts. */
+  isFailing = false
   turn: Turn | undefined
   readonly #environment: Environment
   #identity: string | undefined
@@ -81,6 +85,7 @@ export class Attempt {
 
   /** Fails the job. If its method is still running, the method's result is discarded. */
   abort(reason: unknown): void {
+    if (this.isFailing) return
     this.#aborted ??= { reason }
     this.#interrupt?.(reason)
   }
@@ -160,24 +165,31 @@ export class Attempt {
     try {
       if (job.access === 'subscribe' && (yield* this.#runBesideOthers())) return ''
       if (!activation.mailbox.tryLock(this)) {
-        const recorded = job.guard?.find()
-        if (recorded !== undefined) return replay(recorded)
+        // Waiting for the disk here would let later jobs overtake this one. The check is repeated under the lock.
+        const { done, value: recorded } = this.#findOutcome().next()
+        if (done && recorded !== undefined) return replay(recorded)
         yield this.#enqueue()
         // The predecessor may have left the mailbox without running.
-        if (job.predecessor !== undefined) this.#environment.order.assertKnown(activation.address, job.predecessor)
+        const { predecessor } = job
+        if (predecessor !== undefined)
+          yield* attempts(() => this.#environment.order.assertKnown(activation.address, predecessor))
       }
-      const recorded = job.guard?.find()
+      const recorded = job.guard && (yield* this.#findOutcome())
       if (recorded !== undefined) return replay(recorded)
-      if (job.kind === 'delete') return this.#delete()
+      if (job.kind === 'delete') return yield* attempts(() => this.#delete())
       if (job.kind === 'hook' && job.method === 'onDeactivate') return yield* this.#deactivate()
       yield* this.#admit()
       return yield* this.#run()
     } catch (error) {
-      return this.#fail(error)
+      return yield* this.#fail(error)
     } finally {
       this.releasePermit()
       activation.mailbox.leave(this)
     }
+  }
+
+  #findOutcome(): Steps<Outcome | undefined> {
+    return attempts(() => this.job.guard?.find())
   }
 
   /**
@@ -218,7 +230,7 @@ export class Attempt {
     const { activation, job } = this
     const { mark } = job
     const type = this.#hostedType()
-    if (mark?.isMarked()) throw this.#interrupted('its node stopped or lost the shard')
+    if (mark && (yield* attempts(() => mark.isMarked()))) throw this.#interrupted('its node stopped or lost the shard')
     this.#permits = activation.owner.permitsOf(type)
     if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
     this.#waitingSinceMs = undefined
@@ -226,7 +238,7 @@ export class Attempt {
     if (mark === undefined || !activation.owner.mayHaveCrashed(mark)) return
     // Count the attempt even if it crashes this process, which needs no sync. The write includes the outcomes of earlier
     // jobs, so they are not blamed for the crash.
-    this.#setMark(mark, true)
+    yield* attempts(() => this.#setMark(mark, true))
     this.#environment.owner.writeLog()
   }
 
@@ -261,10 +273,11 @@ export class Attempt {
         const current = isActive && instance?.status === 'current' ? instance : yield* this.#activate()
         // Check again after an activation or a restart: a hook, or a call that ran meanwhile, may have cancelled the
         // reminder that this job fires.
-        const recorded = current === instance && restarts === 0 ? undefined : job.guard?.find()
+        const recorded = current === instance && restarts === 0 ? undefined : yield* this.#findOutcome()
         if (recorded !== undefined) return replay(recorded)
         if (job.kind === 'method') this.#hostedType()
-        else if (!current.type.hasHook(job.method as HookName)) return this.#write(job, undefined, noChanges)
+        else if (!current.type.hasHook(job.method as HookName))
+          return yield* attempts(() => this.#write(job, undefined, noChanges))
         return yield* this.#runTurn(current, job)
       } catch (error) {
         if (!(error instanceof TurnLost)) throw error
@@ -322,15 +335,19 @@ export class Attempt {
   }
 
   *#runTurn(instance: Instance, job: Job): Steps<string> {
-    const erasing = this.activation.eraseOldKeys()
-    if (erasing !== undefined) yield erasing
+    const { activation } = this
+    if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
     const turn = new Turn(this, instance.type, job)
+    const stored = yield* attempts(() => turn.readState())
+    // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
+    if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()
     this.turn = turn
     try {
-      const started = turn.run(instance)
+      const started = turn.run(instance, stored)
       const outcome = 'finished' in started ? ((yield started.finished) as TurnResult) : started
       turn.end()
-      return job.access === 'subscribe' ? '' : this.#write(job, turn, outcome)
+      this.turn = undefined
+      return job.access === 'subscribe' ? '' : yield* attempts(() => this.#write(job, turn, outcome))
     } catch (error) {
       turn.end(error)
       // A call without an idempotency key must take effect at most once. Its nested calls may have committed, so it
@@ -389,20 +406,25 @@ export class Attempt {
   /**
    * Records the failure and throws it. If a duplicate of the job already has an outcome, that outcome is used instead.
    */
-  #fail(error: unknown): string {
+  *#fail(error: unknown): Steps<string> {
     const { guard, mark } = this.job
     resume(this.#environment)
     if (guard === undefined) throw error
+    this.isFailing = true
+    this.#aborted = this.#waitingSinceMs = undefined
     if (!isFailure(error)) {
-      if (mark !== undefined) this.#setMark(mark, false)
+      if (mark !== undefined) yield* attempts(() => this.#setMark(mark, false))
       throw error
     }
-    const recorded = guard.find()
-    if (recorded !== undefined) return replay(recorded)
-    const batch = new Batch(this.#environment)
-    guard.recordFailure(batch, error)
-    batch.write()
-    throw error
+    const recorded = yield* attempts(() => {
+      const recorded = guard.find()
+      const batch = new Batch(this.#environment)
+      if (recorded === undefined) guard.recordFailure(batch, error)
+      batch.write()
+      return recorded
+    })
+    if (recorded === undefined) throw error
+    return replay(recorded)
   }
 
   #setMark(mark: AttemptMark, isMarked: boolean): void {

@@ -6,7 +6,7 @@
  * turn are its successors. The client then sends them again, oldest first.
  */
 
-import type { LongPolls } from '@orbitkv/shard'
+import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
 import { ActorAddress } from '../storage/keys.ts'
@@ -34,8 +34,11 @@ export class CallOrder {
 
   /** Calls `submit` once the predecessor has arrived. Fails with `actors.out_of_order` if it does not arrive soon. */
   after(actor: ActorName, predecessor: string, submit: () => string | Promise<string>): string | Promise<string> {
-    if (this.#isKnown(actor, predecessor)) return submit()
-    return this.#early.wait(predecessor).then(() => {
+    const arrival = loadAndRun(this.#activations.environment.shard, () =>
+      this.#isKnown(actor, predecessor) ? undefined : this.#early.wait(predecessor),
+    )
+    if (arrival === undefined) return submit()
+    return arrival.then(() => {
       resume(this.#activations.environment)
       this.assertKnown(actor, predecessor)
       return submit()

@@ -8,7 +8,7 @@
  */
 
 import { second } from '@orbitkv/base'
-import type { LongPolls } from '@orbitkv/shard'
+import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ConnectionInfo } from '../api/types.ts'
@@ -108,7 +108,9 @@ export class Connections {
         throw actorErrors.not_connected({ actor: labelOf(address) })
     }
     if (!this.has(address, id)) {
-      this.#assertRoom(address)
+      const counted = loadAndRun(this.#environment.shard, () => this.#assertRoom(address))
+      if (counted !== undefined) await counted
+      resume(this.#environment)
       const guard = creation(records, address.key(id), `connect ${id} ${holder}`, caller, () => {
         if (after === undefined) return
         const missed = { gt: address.key('', after), lt: address.range().lt, limit: missedEventsMax }
@@ -187,9 +189,11 @@ export class Connections {
     const { address, id } = lease
     const key = address.key(id)
     try {
-      resume(this.#environment)
       // After a split, the connection may belong to the other shard.
-      const stored = shard.owns(address.slot) ? records.get('connections', key) : undefined
+      const stored = await loadAndRun(shard, () =>
+        shard.owns(address.slot) ? records.get('connections', key) : undefined,
+      )
+      resume(this.#environment)
       if (stored !== undefined) {
         const guard = removal(records, key, `disconnect ${id} ${stored.header.since}`)
         const job = { ...hookJob('onDisconnect', id, stored.text, guard), mark: removalMark(key, stored) }

@@ -91,7 +91,7 @@ export function addDeadLetter(
   if (method !== hookMessage && registry.find(address.type)?.hasHook('onDeadLetter')) {
     addMessage(batch, records, address, { target: address, method: hookMessage, args: `["${id}"]` })
   }
-  environment.onDeadLetter(address, source, cause)
+  batch.afterWrite(() => environment.onDeadLetter(address, source, cause))
 }
 
 export function findDeadLetter({ records }: Environment, address: ActorAddress, id: string): DeadLetter | undefined {

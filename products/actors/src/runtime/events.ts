@@ -3,7 +3,7 @@
  * poll carries its position, so subscriptions survive a leader change.
  */
 
-import type { LongPolls } from '@orbitkv/shard'
+import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
@@ -17,7 +17,7 @@ import type {
 } from '../protocol-clients.ts'
 import { ActorAddress, keyspaces, sequenceOf } from '../storage/keys.ts'
 import type { Records } from '../storage/records.ts'
-import { type Environment, resume } from './environment.ts'
+import type { Environment } from './environment.ts'
 import { OutputBuffer } from './output.ts'
 import { newWaiters } from './waiters.ts'
 
@@ -42,11 +42,15 @@ export class EventPolls {
   }
 
   async poll(request: EventsRequest): Promise<EventsReply> {
-    const reply = this.#read(request)
-    if (reply.events.length > 0 || reply.output?.length || !request.waits) return reply
-    await this.#waiters.wait(request.mark === undefined ? topics.events(request) : topics.eventsAndOutput(request))
-    resume(this.#environment)
-    return this.#read(request)
+    const { shard } = this.#environment
+    const read = (): EventsReply => this.#read(request)
+    // The wait starts in the step of the read, so that no event falls between them.
+    return loadAndRun(shard, () => {
+      const reply = read()
+      if (reply.events.length > 0 || reply.output?.length || !request.waits) return reply
+      const topic = request.mark === undefined ? topics.events(request) : topics.eventsAndOutput(request)
+      return this.#waiters.wait(topic).then(() => loadAndRun(shard, read))
+    })
   }
 
   async pollOutput(request: OutputRequest): Promise<OutputReply> {

@@ -7,6 +7,7 @@
  */
 
 import { day, OrbitError, second } from '@orbitkv/base'
+import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { packValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -53,10 +54,11 @@ export async function deliverChannel(
   timerKey: Buffer,
   timer: Timer,
 ): Promise<'done' | 'parked'> {
+  const { shard } = environment
   const { address, suffix } = ActorAddress.parse(timerKey)
   const peer = suffix.slice(channelTag.length)
   const target = parsePeer(peer)
-  const { messages, areExpired } = oldestMessages(environment, address, peer)
+  const { messages, areExpired } = await loadAndRun(shard, () => oldestMessages(environment, address, peer))
   const method = areExpired ? undefined : messages.at(0)?.method
   const type = environment.registry.find(target.type)
   // If this node's module lacks the method, wait for a reload. The receiver's node may already have the method, but
@@ -66,22 +68,23 @@ export async function deliverChannel(
     return 'parked'
   }
   const reply = method === undefined ? { done: messages.length } : await send(environment, address, target, messages)
-  resume(environment)
 
-  const batch = new Batch(environment)
-  const done = messages.slice(0, reply?.done ?? 0)
-  for (const { sequence, method, args } of done) {
-    batch.delete('outbox', address.key(peer, sequence))
-    if (!areExpired) continue
-    const error = actorErrors.message_expired({ actor: labelOf(target), days: messageMs / day })
-    addDeadLetter(environment, batch, address, { source: undeliveredTo(target), method, args }, error)
-  }
-  const waitMs = reply === undefined ? postponementMs(timer.delays) : (reply.retryMs ?? 0)
-  const next = { dueAt: batch.now + waitMs, delays: reply === undefined ? timer.delays + 1 : 0 }
-  // A dead letter may add its `onDeadLetter` message to this same channel.
-  const hasMore = areExpired || environment.records.count('outbox', address.range(peer)) > done.length
-  batch.setTimer(timerKey, hasMore ? next : undefined)
-  batch.write()
+  await loadAndRun(shard, () => {
+    const batch = new Batch(environment)
+    const done = messages.slice(0, reply?.done ?? 0)
+    for (const { sequence, method, args } of done) {
+      batch.delete('outbox', address.key(peer, sequence))
+      if (!areExpired) continue
+      const error = actorErrors.message_expired({ actor: labelOf(target), days: messageMs / day })
+      addDeadLetter(environment, batch, address, { source: undeliveredTo(target), method, args }, error)
+    }
+    const waitMs = reply === undefined ? postponementMs(timer.delays) : (reply.retryMs ?? 0)
+    const next = { dueAt: batch.now + waitMs, delays: reply === undefined ? timer.delays + 1 : 0 }
+    // A dead letter may add its `onDeadLetter` message to this same channel.
+    const hasMore = areExpired || environment.records.count('outbox', address.range(peer)) > done.length
+    batch.setTimer(timerKey, hasMore ? next : undefined)
+    batch.write()
+  })
   return 'done'
 }
 
@@ -127,7 +130,8 @@ async function send(
 
 export async function receive(activations: Activations, request: DeliverRequest): Promise<DeliverReply> {
   const { environment } = activations
-  const { clock } = environment.shard
+  const { shard } = environment
+  const { clock } = shard
   const endMs = clock.monotonic() + deliveryMs
   const address = new ActorAddress(request)
   let done = 0
@@ -137,8 +141,11 @@ export async function receive(activations: Activations, request: DeliverRequest)
       await activations.submit(address, () => guard.job)
     } catch (error) {
       if (!isFailure(error) && done === 0) throw error
-      resume(environment)
-      if (guard.find() === undefined) return { done, retryMs: isFailure(error) ? guard.retryMs(error) : 0 }
+      const retryMs = await loadAndRun(shard, () => {
+        if (guard.find() !== undefined) return undefined
+        return isFailure(error) ? guard.retryMs(error) : 0
+      })
+      if (retryMs !== undefined) return { done, retryMs }
     }
     resume(environment)
     done++

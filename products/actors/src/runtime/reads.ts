@@ -1,5 +1,6 @@
 /** Queries, listings and inspection. Each reads one consistent revision of the shard, and none activates an actor. */
 
+import { gather, Loads } from '@orbitkv/engine'
 import { storedAsJson } from '../api/codec.ts'
 import { decodeValue } from '../api/json.ts'
 import { actorLimits } from '../api/limits.ts'
@@ -24,11 +25,14 @@ export function query(activations: Activations, request: QueryRequest): QueryRep
   const { environment } = activations
   const records = recordsAt(environment, request.time)
   const ids = request.ids ?? idsOf(records, request)
+  const addressAt = (index: number): ActorAddress => new ActorAddress({ type: request.type, id: ids[index] })
+  if (environment.owner.mayMiss)
+    gather(Math.min(ids.length, request.limit), (index) => records.has('states', addressAt(index).prefix))
   const rows: Rows[number][] = []
   let bytes = 0
   let count = 0
   for (; count < Math.min(ids.length, request.limit) && bytes < pageBytesMax; count++) {
-    const address = new ActorAddress({ type: request.type, id: ids[count] })
+    const address = addressAt(count)
     const stored = records.get('states', address.prefix)
     // A revision from before a split also contains the actors of the other shard.
     if (stored === undefined || !environment.shard.owns(address.slot)) continue
@@ -132,6 +136,8 @@ function valuesOf(environment: Environment, request: QueryRequest, rows: Rows): 
     getKey: (id, key) => getKey(records, addressOf(id), key),
     listKeys: (id, range) => listKeys(records, addressOf(id), range),
   }
+  // The view is the user's code, which must not see a miss.
+  Loads.beforeEffect()
   const run = async (): Promise<string[]> => {
     // An uncommitted revision cannot be read once later writes follow it, so commit before another process reads it.
     if (registry.isIsolated && !owner.settled) await shard.commit()

@@ -1,6 +1,7 @@
 /** Fires a reminder. The method's changes and the rescheduling are one batch, so each occurrence takes effect once. */
 
 import { OrbitError } from '@orbitkv/base'
+import { loadAndRun } from '@orbitkv/shard'
 import type { Outcome } from '../protocol.ts'
 import { afterSkipping, following, isSkipped } from '../schedule.ts'
 import { Batch } from '../storage/batch.ts'
@@ -55,7 +56,6 @@ export class Firing implements Guard, AttemptMark {
     } catch (error) {
       resume(environment)
       if (!(error instanceof OrbitError)) throw error
-      if (this.find() !== undefined) return 'done'
       const delays = this.#stored.header.delays
       return this.#write((batch) => this.#retry(batch, reminder, postponementMs(delays), delays + 1))
     }
@@ -108,10 +108,13 @@ export class Firing implements Guard, AttemptMark {
     batch.setTimer(this.#key, { dueAt: batch.now + waitMs, delays, reminder }, this.#stored.text)
   }
 
-  #write(fill: (batch: Batch) => void): 'done' {
-    const batch = new Batch(this.#environment)
-    fill(batch)
-    batch.write()
+  /** Writes nothing if the reminder has changed meanwhile. */
+  async #write(fill: (batch: Batch) => void): Promise<'done'> {
+    await loadAndRun(this.#environment.shard, () => {
+      const batch = new Batch(this.#environment)
+      if (this.find() === undefined) fill(batch)
+      batch.write()
+    })
     return 'done'
   }
 }

@@ -1,5 +1,6 @@
 /** Finds and deletes the stored data of actor types that the module no longer defines. */
 
+import { gather } from '@orbitkv/engine'
 import { actorErrors } from '../api/errors.ts'
 import type { CensusReply, PurgeReply, PurgeRequest } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
@@ -36,9 +37,13 @@ export function purge(environment: Environment, { type, cursor }: PurgeRequest):
 function purgeActors(environment: Environment, type: string): PurgeReply {
   const { records } = environment
   const keys = records.keys(directoryKeyspace, { ...rangeOf(Buffer.from(`${type}\0`)), limit: actorsPerStep })
+  const addresses = keys.map((key) => new ActorAddress({ type, id: key.toString('utf8', type.length + 1) }))
+  // Reads after the first write would block, so a batch for each actor is built first, for the sake of its loads.
+  if (environment.owner.mayMiss)
+    gather(keys.length, (index) => deleteActor(new Batch(environment), records, addresses[index], undefined))
   let actors = 0
-  for (const key of keys) {
-    const address = new ActorAddress({ type, id: key.toString('utf8', type.length + 1) })
+  for (const [index, key] of keys.entries()) {
+    const address = addresses[index]
     const batch = new Batch(environment)
     // After a split, the index of actors may still list actors that moved to the other shard.
     if (records.has('states', address.prefix)) actors++

@@ -11,11 +11,13 @@
  */
 
 import { day, second } from '@orbitkv/base'
+import { gather } from '@orbitkv/engine'
 import type { Timer } from '@orbitkv/runtime'
+import { attempts, loadAndRun } from '@orbitkv/shard'
 import { Batch } from '../storage/batch.ts'
 import { channelTag, dueKeyspace, erasureTag, parseDueKey, reminderTag } from '../storage/keys.ts'
 import { keyOf, type Stored } from '../storage/records.ts'
-import { type Environment, resume } from './environment.ts'
+import type { Environment } from './environment.ts'
 
 /**
  * Runs a due timer. It resolves to `done` after rescheduling or deleting the timer, or to `parked` if the method is not
@@ -64,6 +66,8 @@ export class Scheduler {
   /** The module generation and the time of the last scan from the start of the index. */
   #rewound: { readonly generation: number; readonly time: number }
   #isStopped = false
+  /** Set while a scan waits for the disk. It then sees all that another scan would. */
+  #isLoading = false
 
   constructor(environment: Environment, run: RunTimer) {
     this.#environment = environment
@@ -73,7 +77,7 @@ export class Scheduler {
   }
 
   get isIdle(): boolean {
-    return this.#running.size === 0 && this.#wakeAt > this.#environment.shard.clock.now()
+    return this.#running.size === 0 && !this.#isLoading && this.#wakeAt > this.#environment.shard.clock.now()
   }
 
   onScheduled(dueKey: Buffer): void {
@@ -101,28 +105,42 @@ export class Scheduler {
     const delayMs = Math.min(time - owner.now(), sleepMsMax)
     this.#timer?.cancel()
     this.#wakeAt = delayMs > 0 ? owner.now() + delayMs : 0
-    if (delayMs > 0) this.#timer = shard.clock.after(delayMs, () => this.#scan())
+    if (delayMs > 0) this.#timer = shard.clock.after(delayMs, () => void this.#scan())
     else void shard.clock.turn().then(() => this.#scan())
   }
 
-  #scan(): void {
-    if (this.#isStopped) return
+  async #scan(): Promise<void> {
+    this.#wakeAt = Number.POSITIVE_INFINITY
+    if (this.#isStopped || this.#isLoading) return
     const { shard, owner } = this.#environment
     const due: [Lane, Buffer][] = []
-    this.#wakeAt = Number.POSITIVE_INFINITY
     try {
       owner.beginTurn()
-      for (const [name, lane] of this.#lanes) {
-        lane.starts = 0
-        this.#takeBacklog(name, lane, due)
+      for (const lane of this.#lanes.values()) lane.starts = 0
+      for (const loaded of attempts(() => this.#takeDue(due))) {
+        this.#isLoading = true
+        await loaded
+        this.#isLoading = false
+        if (this.#isStopped) return
+        owner.beginTurn()
       }
-      this.#takeNew(due)
     } catch (error) {
       shard.reportError(error)
       this.#wake(owner.now() + errorPauseMs)
     }
     for (const [lane, dueKey] of due) void this.#start(lane, dueKey)
     for (const lane of this.#lanes.values()) this.#wakeForBacklog(lane)
+  }
+
+  /**
+   * The cursors advance with each entry, so an attempt goes on where the last one missed. The timers load before any of
+   * them starts, so that they start in order.
+   */
+  #takeDue(due: [Lane, Buffer][]): void {
+    const { owner, records } = this.#environment
+    for (const [name, lane] of this.#lanes) this.#takeBacklog(name, lane, due)
+    this.#takeNew(due)
+    if (owner.mayMiss) gather(due.length, (index) => records.has('timers', parseDueKey(due[index][1]).timerKey))
   }
 
   #takeNew(due: [Lane, Buffer][]): void {
@@ -192,12 +210,14 @@ export class Scheduler {
     try {
       const timer = records.get('timers', timerKey)
       const outcome = timer?.header.dueAt === dueAt ? await this.#run(timerKey, timer) : this.#dropEntry(dueKey)
-      resume(this.#environment)
-      release()
-      if (outcome === 'parked') return
       // The timer may have been rescheduled for the same millisecond, which gives it the same index key. Scans skipped
       // that key while the timer was running, so schedule it again.
-      if (owner.get(dueKeyspace, dueKey, 0, dueKey.length) !== undefined) this.onScheduled(dueKey)
+      await loadAndRun(shard, () => {
+        const isDueAgain = outcome === 'done' && owner.get(dueKeyspace, dueKey, 0, dueKey.length) !== undefined
+        release()
+        if (isDueAgain) this.onScheduled(dueKey)
+      })
+      if (outcome === 'parked') return
       await shard.commit()
     } catch (error) {
       shard.reportError(error)

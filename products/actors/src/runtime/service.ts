@@ -1,7 +1,7 @@
 /** The actor service of one shard. It runs on the leader only and is rebuilt from the store at every leader change. */
 
 import { fromPlainError } from '@orbitkv/routing'
-import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { loadAndRun, type Service, type ServiceDefinition, type Shard, type Sweep } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
@@ -66,6 +66,8 @@ export function actorService(options: ActorServiceOptions): ServiceDefinition<Ac
   }
 }
 
+const restartableKinds = new Set(['query', 'list', 'inspect', 'letters', 'resend', 'drop', 'census', 'purge'])
+
 export class ActorService implements Service<ActorRequest> {
   readonly #environment: Environment
   readonly #activations: Activations
@@ -117,11 +119,11 @@ export class ActorService implements Service<ActorRequest> {
     this.#admission = new Admission(environment)
     this.#connections = new Connections(this.#activations)
     this.#polls = new EventPolls(environment)
-    this.#scheduler = new Scheduler(environment, (key, stored) => {
+    this.#scheduler = new Scheduler(environment, async (key, stored) => {
       const { reminder, isErasure } = stored.header
       if (isErasure) {
-        eraseSome(environment, ActorAddress.parse(key).address)
-        return Promise.resolve('done')
+        await loadAndRun(shard, () => eraseSome(environment, ActorAddress.parse(key).address))
+        return 'done'
       }
       if (reminder === undefined) return deliverChannel(environment, key, stored.header)
       return new Firing(environment, key, stored, reminder).run(this.#activations)
@@ -175,6 +177,16 @@ export class ActorService implements Service<ActorRequest> {
     }
   }
 
+  /** The other requests may run the user's code, so they load step by step. */
+  isRestartable({ kind }: ActorRequest): boolean {
+    return restartableKinds.has(kind)
+  }
+
+  /** Calls keep their order in the mailbox, which these requests do not enter. */
+  orderOf(request: ActorRequest): string | undefined {
+    return request.kind === 'resend' || request.kind === 'drop' ? labelOf(request) : undefined
+  }
+
   /** Whether nothing is running, being delivered or due. */
   get isIdle(): boolean {
     return this.#activations.isIdle && this.#scheduler.isIdle
@@ -208,7 +220,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#polls.tick()
   }
 
-  sweep(): Iterable<void> {
+  sweep(): Sweep {
     return sweepIndexes(this.#environment.shard, this.#environment)
   }
 

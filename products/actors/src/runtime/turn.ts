@@ -7,6 +7,7 @@
  */
 
 import { hasCode } from '@orbitkv/base'
+import { loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import type {
@@ -71,12 +72,9 @@ export class Turn implements TurnHost {
     return this.#job.kind === 'method' && this.type.isReentrant(this.method)
   }
 
-  run(instance: Instance): TurnResult | RunningTurn {
+  run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
-    const started = instance.run(
-      { isHook: kind === 'hook', method, args, caller, connection, access, stored: this.#load() },
-      this,
-    )
+    const started = instance.run({ isHook: kind === 'hook', method, args, caller, connection, access, stored }, this)
     if ('finished' in started) {
       this.#running = started
       this.#startedMs = this.#checkedAtMs = this.#environment.shard.clock.monotonic()
@@ -181,22 +179,27 @@ export class Turn implements TurnHost {
     this.#enter()
     await this.#attempt.retakeLock()
     this.#enter()
-    await this.#activation.eraseOldKeys()
+    for (const step of this.#activation.eraseOldKeys()) {
+      await step
+      this.#enter()
+    }
     await this.#attempt.retakePermit()
-    this.#enter()
-    return this.#writes === this.#activation.writes ? undefined : { stored: this.#load() }
+    return loadAndRun(this.#environment.shard, () => {
+      this.#enter()
+      return this.#writes === this.#activation.writes ? undefined : { stored: this.readState() }
+    })
+  }
+
+  readState(): StoredState | undefined {
+    const stored = this.#environment.records.get('states', this.#activation.address.prefix)
+    this.isStored = stored !== undefined
+    return stored && { version: stored.header, text: stored.text }
   }
 
   /** Call before each use of the store on behalf of the user's code. */
   #enter(): void {
     if (this.#isEnded) throw actorErrors.call_ended({ actor: this.#activation.label, method: this.method })
     resume(this.#environment)
-  }
-
-  #load(): StoredState | undefined {
-    const stored = this.#environment.records.get('states', this.#activation.address.prefix)
-    this.isStored = stored !== undefined
-    return stored && { version: stored.header, text: stored.text }
   }
 
   /**

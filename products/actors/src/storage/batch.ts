@@ -40,6 +40,7 @@ export class Batch {
   /** Pending timer changes by key. If a timer is set twice, the last change wins. */
   #timers: Map<string, TimerChange> | undefined
   #sequences = 0
+  #announcements: (() => void)[] | undefined
 
   constructor(target: BatchTarget) {
     this.#target = target
@@ -96,6 +97,12 @@ export class Batch {
     this.#timers.set(key.toString('latin1'), { key, timer, text })
   }
 
+  /** Calls `announce` once the batch is written. A batch that has to wait for the disk is dropped, and built again. */
+  afterWrite(announce: () => void): void {
+    this.#announcements ??= []
+    this.#announcements.push(announce)
+  }
+
   /** Appends the batch. If the store refuses it, this throws the store's error and changes nothing. */
   write(): void {
     const { owner } = this.#target
@@ -105,6 +112,7 @@ export class Batch {
     owner.write(this.#changes)
     owner.endBatch()
     for (const dueKey of scheduled ?? []) this.#target.onScheduled(dueKey)
+    for (const announce of this.#announcements ?? []) announce()
   }
 
   #applyTimer({ key, timer, text }: TimerChange): Buffer | undefined {

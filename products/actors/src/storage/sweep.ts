@@ -1,6 +1,7 @@
 /** Removes the index entries of the actors that moved to the other shard in a split. */
 
-import type { Shard } from '@orbitkv/shard'
+import type { Range } from '@orbitkv/engine'
+import { attempts, type Shard } from '@orbitkv/shard'
 import { Batch, type BatchTarget } from './batch.ts'
 import { directoryKeyspace, dueKeyspace, parseDueKey, slotOfActor } from './keys.ts'
 
@@ -11,14 +12,17 @@ const slotOfEntry: readonly (readonly [keyspace: number, slotOf: (key: Buffer) =
   [dueKeyspace, (key) => parseDueKey(key).timerKey.readUInt16BE(0)],
 ]
 
-export function* sweepIndexes(shard: Shard, target: BatchTarget): Iterable<void> {
+export function* sweepIndexes(shard: Shard, target: BatchTarget): Iterable<Promise<void> | undefined> {
   for (const [keyspace, slotOf] of slotOfEntry) {
     for (let gt: Buffer | undefined = Buffer.alloc(0); gt !== undefined; yield) {
-      const keys = target.records.keys(keyspace, { gt, limit: entriesPerStep })
-      const batch = new Batch(target)
-      for (const key of keys) if (!shard.owns(slotOf(key))) batch.unindex(keyspace, key)
-      batch.write()
-      gt = keys.at(-1)
+      const range: Range = { gt, limit: entriesPerStep }
+      gt = yield* attempts((): Buffer | undefined => {
+        const keys = target.records.keys(keyspace, range)
+        const batch = new Batch(target)
+        for (const key of keys) if (!shard.owns(slotOf(key))) batch.unindex(keyspace, key)
+        batch.write()
+        return keys.at(-1)
+      })
     }
   }
 }

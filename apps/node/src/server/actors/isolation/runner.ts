@@ -11,6 +11,7 @@ import type { Socket } from 'node:net'
 import { fileURLToPath } from 'node:url'
 import { actorErrors, labelOf, type TurnHost, TurnLost, type TypeManifest } from '@orbitkv/actors/runner'
 import { GiB, MiB, minute, second } from '@orbitkv/base'
+import { retryCold } from '@orbitkv/engine'
 import { toPlainError } from '@orbitkv/routing'
 import { type Clock, memoryBytes } from '@orbitkv/runtime'
 import {
@@ -226,8 +227,11 @@ export class Runner {
       if ('error' in report.answer) pending?.reject(fromRemoteError(report.answer.error))
       else pending?.resolve(report.answer.value)
     } else if (kind === 'read') {
-      const answer = answerOf(() => Reflect.apply(host()[report.read], host(), report.args))
-      this.#pipe(pipes.reports)?.write(lineOf(answer))
+      // The runner blocks until it has the answer, but this thread does not wait for the disk.
+      const answer = retryCold(() => answerOf(() => Reflect.apply(host()[report.read], host(), report.args)))
+      const send = (answer: Answer): unknown => this.#pipe(pipes.reports)?.write(lineOf(answer))
+      if (answer instanceof Promise) answer.then(send, (error: unknown) => send({ error: toPlainError(error) }))
+      else send(answer)
     } else if (kind === 'call' || kind === 'resume') {
       const ask = async (): Promise<Answer> => ({
         value: await (kind === 'call' ? host().call(report.message) : host().resume()),
