@@ -6,6 +6,7 @@
  */
 
 import { messageOf, OrbitError, second } from '@orbitkv/base'
+import { coldFetchOf, Loads } from '@orbitkv/engine'
 import { toPlainError } from '@orbitkv/routing'
 import type { Transaction } from '@orbitkv/store'
 import { type Amount, add, isMultiple, subtract } from './amounts.ts'
@@ -97,15 +98,22 @@ export class Executor {
   }
 
   /**
-   * Runs a batch of commands. Throws and changes nothing if the store refuses the write, or if a command of an atomic
-   * batch is rejected.
+   * Runs a batch of commands. Throws and changes nothing if a read misses, if the store refuses the write, or if a
+   * command of an atomic batch is rejected.
    */
   run(batch: CommandBatch, { atomic = false, alongside }: RunOptions = {}): void {
-    this.#transact(() => {
-      const lookahead = this.#lookahead
-      for (let index = 0, count = lookahead.fill(batch); count > 0; count = lookahead.fill(batch))
-        for (let i = 0; i < count; i++) this.#runOne(batch, lookahead.upcoming[i]!, atomic, index++)
-    }, alongside)
+    const { rejectedCount } = this
+    this.#rates.begin()
+    try {
+      this.#transact(() => this.#runAll(batch, atomic), alongside)
+    } catch (error) {
+      // The batch will run again.
+      if (coldFetchOf(error) !== undefined) {
+        this.rejectedCount = rejectedCount
+        this.#rates.undo(this.#nowMs)
+      }
+      throw error
+    }
   }
 
   /** Cancels up to `batchCommandsMax` matching orders, and returns how many it cancelled. */
@@ -191,6 +199,23 @@ export class Executor {
     }
     // The store refuses a function that returns a promise.
     return result instanceof Promise ? result : alongside?.(tx)
+  }
+
+  /** After a command has missed, the others still run, so that the whole batch loads at once. It is then rolled back. */
+  #runAll(batch: CommandBatch, isAtomic: boolean): void {
+    const lookahead = this.#lookahead
+    let miss: unknown
+    for (let index = 0, count = lookahead.fill(batch); count > 0; count = lookahead.fill(batch)) {
+      for (let i = 0; i < count; i++) {
+        try {
+          this.#runOne(batch, lookahead.upcoming[i]!, isAtomic, index++)
+        } catch (error) {
+          if (!Loads.gathers(error)) throw miss ?? error
+          miss = error
+        }
+      }
+    }
+    if (miss !== undefined) throw miss
   }
 
   #runOne(batch: CommandBatch, next: Upcoming, isAtomic: boolean, index: number): void {

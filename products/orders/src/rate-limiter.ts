@@ -14,6 +14,16 @@ export class RateLimiter {
   #recent = new Map<number, Limit>()
   #older = new Map<number, Limit>()
   #rotatedAtMs = 0
+  readonly #taken: TokenBucket[] = []
+
+  begin(): void {
+    this.#taken.length = 0
+  }
+
+  /** Returns the tokens that were taken since `begin`. */
+  undo(nowMs: number): void {
+    for (const bucket of this.#taken) bucket.take(nowMs, -1)
+  }
 
   /** Takes a token if there is one. `key` is the hash of the user in the instrument. */
   admit(key: number, perSecond: number, nowMs: number): boolean {
@@ -29,6 +39,7 @@ export class RateLimiter {
     const { bucket } = limit
     if (bucket.waitMs(nowMs, 1) > 0) return false
     bucket.take(nowMs, 1)
+    this.#taken.push(bucket)
     return true
   }
 }

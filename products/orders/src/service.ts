@@ -3,8 +3,9 @@
  */
 
 import { KiB, OrbitError, second } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import { type Call, toPlainError } from '@orbitkv/routing'
-import type { Service, ServiceDefinition, Shard } from '@orbitkv/shard'
+import { loadAndRun, runInBackground, type Service, type ServiceDefinition, type Shard } from '@orbitkv/shard'
 import type { Store, Transaction } from '@orbitkv/store'
 import type { Archive } from './archive/archive.ts'
 import { Archiver, asArchiveError } from './archive/archiver.ts'
@@ -168,6 +169,8 @@ export function ordersService(
   }
 }
 
+const restartableKinds = new Set(['encoded', 'cancelAll', 'configure', 'halt'])
+
 export class OrdersService implements Service<OrdersRequest> {
   readonly #shard: Shard
   readonly #settings: Settings
@@ -212,13 +215,27 @@ export class OrdersService implements Service<OrdersRequest> {
     })
   }
 
+  /** A `settle` function is the user's code, which runs once. Reads load through `#read`. */
+  isRestartable(request: OrdersRequest): boolean {
+    if (this.#settings.settle !== undefined) return false
+    return request.kind === 'execute' ? request.settle === undefined : restartableKinds.has(request.kind)
+  }
+
+  /** A stream keeps the order of its own batches. Other callers cannot be told apart, so they share one. */
+  orderOf(request: OrdersRequest): number | undefined {
+    return request.kind === 'encoded' ? request.turn?.stream : -1
+  }
+
   tick(): void {
     this.#loader.tick()
     this.#follow()
     if (this.#executor === undefined) return
     this.#archiver?.tick()
-    const failure = this.#executor.expireDue()
-    if (failure !== undefined) this.#shard.reportError(failure)
+    runInBackground(this.#shard, this, () => {
+      if (this.#settings.settle !== undefined) Loads.beforeEffect()
+      const failure = this.#executor!.expireDue()
+      if (failure !== undefined) this.#shard.reportError(failure)
+    })
     this.#upkeep!.tick()
   }
 
@@ -309,18 +326,26 @@ export class OrdersService implements Service<OrdersRequest> {
       case 'list':
         return request.listing === 'open' ? listOpen(book, request) : this.#listKept(request)
       case 'executions':
-        return executionsOf(book, request.query)
+        return this.#read((book) => executionsOf(book, request.query))
       case 'depth':
         return book.depth(request.instrument, request.levels)
       case 'nextDepth':
         return this.#nextDepth(request.instrument, request.levels, request.after)
       case 'events':
-        return this.#events(request.query, request.wait)
+        return this.#read((book) => this.#events(book, request.query, request.wait))
       case 'rules':
         return structuredClone(book.instruments.loaded(request.instrument).source)
       case 'instruments':
         return this.#instruments()
     }
+  }
+
+  /** Runs a step that may read the store. A follower's book is brought up to date before each attempt. */
+  #read<Result>(step: (book: Book) => Result): Result | Promise<Awaited<Result>> {
+    return loadAndRun(this.#shard, () => {
+      Loads.outside(() => this.#follow())
+      return this.#loader.pending?.then(() => this.#read(step)) ?? step(this.#book)
+    }) as Result | Promise<Awaited<Result>>
   }
 
   #execute({ commands, atomic, settle }: ExecuteRequest): Result[] {
@@ -355,7 +380,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
-    const found = getOrder(this.#book, ref)
+    const found = await this.#read((book) => getOrder(book, ref))
     if (found === undefined || !('batch' in found)) return found
     const order = await this.#findArchived(ref.instrument, found)
     if (order === undefined) throw ordersErrors.archive_mismatch({ instrument: ref.instrument, id: found.id })
@@ -363,7 +388,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #orderHistory(query: OrderHistoryQuery): Promise<OrderHistoryPage> {
-    const { orders, next } = orderHistoryOf(this.#book, query)
+    const { orders, next } = await this.#read((book) => orderHistoryOf(book, query))
     const found = orders.map((one) => ('batch' in one ? this.#findArchived(query.instrument, one) : one))
     return { orders: (await Promise.all(found)).filter((order) => order !== undefined), next }
   }
@@ -385,17 +410,14 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #listKept(request: ListRequest): Promise<Row[]> {
-    const { clock, signal, store } = this.#shard
+    const { clock } = this.#shard
     let turn = Promise.resolve()
     let rowCount = 0
     const read: ListSource['read'] = async (count, run) => {
       rowCount += count
       if (rowCount >= rowsPerTurn) [turn, rowCount] = [turn.then(() => clock.turn()), 0]
       await turn
-      signal.throwIfAborted()
-      for (this.#follow(); this.#loader.pending !== undefined; this.#follow()) await this.#loader.pending
-      store.owner.beginTurn()
-      return run(this.#book)
+      return this.#read(run)
     }
     // A leader indexes the trades of a small store of an earlier format at once, instead of failing the first list.
     for (let step = 0; request.listing === 'trades' && this.#executor !== undefined && step < backfillStepsMax; step++)
@@ -406,13 +428,14 @@ export class OrdersService implements Service<OrdersRequest> {
     )
   }
 
-  async #events(query: EventQuery, wait: boolean): Promise<EventPage> {
-    const page = readEvents(this.#book, query)
-    const { sequence: newest } = this.#book.instruments.named(query.instrument).counters
+  /** The wait starts in the step of the read, so that no event falls between them. */
+  #events(book: Book, query: EventQuery, wait: boolean): EventPage | Promise<EventPage> {
+    const page = readEvents(book, query)
+    const { sequence: newest } = book.instruments.named(query.instrument).counters
     if (!wait || page.events.length > 0 || page.sequence < newest) return page
-    const skipped = await this.#waiters.wait(query.instrument, query.user)
-    this.#shard.signal.throwIfAborted()
-    return readEvents(this.#book, { ...query, after: Math.max(newest, skipped) })
+    return this.#waiters
+      .wait(query.instrument, query.user)
+      .then((skipped) => this.#read((book) => readEvents(book, { ...query, after: Math.max(newest, skipped) })))
   }
 
   async #nextDepth(name: string, levels: number, after: number): Promise<Depth> {

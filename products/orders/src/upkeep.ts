@@ -3,12 +3,13 @@
  * pruning of receipts.
  *
  * Each event earns credit, measured in bytes of work. Before each batch of commands, the jobs run in short steps until
- * the credit is spent. Background work therefore keeps pace with any command rate, and no batch waits long. A failed
- * job is retried later, and delays neither commands nor other jobs.
+ * the credit is spent. Background work therefore keeps pace with any command rate, and no batch waits long. A job
+ * that fails or waits for the disk goes on later, and delays neither commands nor other jobs.
  */
 
 import { KiB, minute, OrbitError, second } from '@orbitkv/base'
-import type { Shard } from '@orbitkv/shard'
+import { coldFetchOf } from '@orbitkv/engine'
+import { runInBackground, type Shard } from '@orbitkv/shard'
 import type { Book } from './book.ts'
 import { CheckpointWriter } from './checkpoint.ts'
 import { asUnreadable, isUnreadable } from './errors.ts'
@@ -88,23 +89,24 @@ export class Upkeep {
       if (this.#creditBytes <= 0) return
       this.#queue.delete(instrument)
       if (book.writesV1(instrument) || book.instruments.unloaded.has(instrument)) continue
-      let bytes = 0
-      for (const job of this.#jobs.get(instrument) ?? this.#createJobs(instrument)) bytes += this.#run(instrument, job)
-      this.#creditBytes -= bytes
-      if (bytes > 0) this.#queue.add(instrument)
+      for (const job of this.#jobs.get(instrument) ?? this.#createJobs(instrument)) {
+        if (this.#nowMs < job.retryAtMs) continue
+        if (book.owner.mayMiss) runInBackground(this.#shard, job, () => this.#run(instrument, job))
+        else this.#run(instrument, job)
+      }
     }
     this.#creditBytes = Math.min(this.#creditBytes, 0)
   }
 
-  #run(instrument: Instrument, job: Job): number {
-    if (this.#nowMs < job.retryAtMs) return 0
+  #run(instrument: Instrument, job: Job): void {
     try {
-      return job.step()
+      const bytes = job.step()
+      this.#creditBytes -= bytes
+      if (bytes > 0) this.#queue.add(instrument)
     } catch (error) {
-      if (!(error instanceof OrbitError)) throw error
+      if (!(error instanceof OrbitError) || coldFetchOf(error) !== undefined) throw error
       job.retryAtMs = this.#nowMs + (isUnreadable(error) ? unreadableRetryMs : retryMs)
       this.#shard.reportError(isUnreadable(error) ? asUnreadable(instrument.name, error) : error)
-      return 0
     }
   }
 

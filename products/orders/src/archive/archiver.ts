@@ -13,7 +13,7 @@
  */
 
 import { hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
-import type { Shard } from '@orbitkv/shard'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import type { Book } from '../book.ts'
 import { chunkEventsMax, firstEvent } from '../chunks.ts'
 import { asUnreadable, ordersErrors } from '../errors.ts'
@@ -32,9 +32,9 @@ const retryMsMax = 30 * second
 /** One pass over the events that await archiving. It may take several rounds, each of which calls `send` once. */
 interface Pass {
   /** Returns the range of an instrument's next batch, ending at or before `lastMax`, or undefined if there is none. */
-  plan(instrument: Instrument, eventsMax: number, lastMax: number): Span | undefined
+  plan(instrument: Instrument, eventsMax: number, lastMax: number): Span | undefined | Promise<Span | undefined>
   /** Moves the end of the planned batch. Only a pass whose batches must each have a finished order has this. */
-  extend?: ((instrument: Instrument, last: number) => void) | undefined
+  extend?: ((instrument: Instrument, last: number) => void | Promise<void>) | undefined
   send(batches: readonly ArchiveBatch[]): Promise<void>
   complete(instrument: Instrument, span: Span): void | Promise<void>
 }
@@ -143,17 +143,18 @@ export class Archiver {
   #retiring(send: Pass['send']): Pass {
     const { outbox } = this.#book
     return {
-      plan: (instrument, eventsMax, lastMax) => this.#write(() => outbox.plan(instrument, eventsMax, lastMax)),
+      plan: (instrument, eventsMax, lastMax) =>
+        loadAndRun(this.#shard, () => outbox.plan(instrument, eventsMax, lastMax)),
       send,
-      complete: (instrument, span) => {
-        this.#write(() => outbox.confirm(instrument, span))
+      complete: async (instrument, span) => {
+        await loadAndRun(this.#shard, () => outbox.confirm(instrument, span))
         return this.#retire(instrument)
       },
     }
   }
 
-  #extendPlan(instrument: Instrument, last: number): void {
-    this.#write(() =>
+  #extendPlan(instrument: Instrument, last: number): void | Promise<void> {
+    return loadAndRun(this.#shard, () =>
       this.#book.write(() => {
         this.#book.touch(instrument).archiving = last
       }),
@@ -247,14 +248,15 @@ export class Archiver {
     eventsMax: number,
     target: number,
   ): Promise<(Span & { chunks: Uint8Array<ArrayBuffer>[] }) | undefined> {
-    const span = pass.plan(instrument, eventsMax, target)
+    const span = await pass.plan(instrument, eventsMax, target)
     if (span === undefined) return undefined
     const chunks: Uint8Array<ArrayBuffer>[] = []
     let last = span.after
     const readUpTo = async (end: number): Promise<Uint8Array> => {
       await this.#shard.clock.turn()
-      this.#shard.signal.throwIfAborted()
-      const { chunk, next } = this.#book.outbox.read(instrument, last, end, bytesPerTurn)
+      const { chunk, next } = await loadAndRun(this.#shard, () =>
+        this.#book.outbox.read(instrument, last, end, bytesPerTurn),
+      )
       if (chunk.length > firstEvent) chunks.push(chunk)
       last = next
       return chunk
@@ -263,7 +265,7 @@ export class Archiver {
     if (pass.extend === undefined || chunks.length === 0 || chunks.some(hasOrders)) return { ...span, chunks }
     while (last < target) {
       if (!hasOrders(await readUpTo(target))) continue
-      pass.extend(instrument, last)
+      await pass.extend(instrument, last)
       return { after: span.after, last, chunks }
     }
     return undefined
@@ -272,14 +274,9 @@ export class Archiver {
   async #retire(instrument: Instrument): Promise<void> {
     const { outbox } = this.#book
     while (outbox.isRetiring(instrument)) {
-      this.archivedCount += this.#write(() => outbox.retire(instrument))
+      const count = await loadAndRun(this.#shard, () => outbox.retire(instrument))
+      this.archivedCount += count
       await this.#shard.clock.turn()
     }
-  }
-
-  #write<Result>(change: () => Result): Result {
-    this.#shard.signal.throwIfAborted()
-    this.#book.owner.beginTurn()
-    return change()
   }
 }

@@ -122,4 +122,10 @@ export class TurnGate {
     if (lastIndexes.size > streamsMax) lastIndexes.delete(lastIndexes.keys().next().value!)
     return true
   }
+
+  /** Takes back `admits`, for a batch that has missed and will start again. */
+  undo({ stream, after }: Turn): void {
+    if (after === undefined) this.#lastIndexes.delete(stream)
+    else this.#lastIndexes.set(stream, after)
+  }
 }

@@ -129,15 +129,15 @@ export class Run {
     const key = keyOf(this.#instrument, this.info.number, part.filter, number)
     // The size is rounded up to a power of two, so that another run can reuse the memory.
     const lines = 2 ** Math.ceil(Math.log2(Math.min(pageLines, this.#lineCount - number * pageLines)))
-    const page = this.#memory.take((lines * lineBytes) / 4).fill(-1)
+    let stored: Uint8Array | undefined
     try {
       const record = this.#owner.get(keyspaces.index, key, 0, key.length)
-      const bytes = new Uint8Array(page.buffer, page.byteOffset, page.byteLength)
-      if (record !== undefined)
-        bytes.set(record.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes))
+      stored = record?.bytes.subarray(record.valueStart, record.valueStart + record.valueBytes)
     } catch (error) {
       if (!hasCode(error, 'engine.corrupt')) throw error
     }
+    const page = this.#memory.take((lines * lineBytes) / 4).fill(-1)
+    if (stored !== undefined) new Uint8Array(page.buffer, page.byteOffset, page.byteLength).set(stored)
     this.#filterPages[number] = page
     return page
   }
@@ -178,6 +178,13 @@ export class RunCursor {
     this.key = keyAt(this.#block, this.#at)
     this.sequence = sequenceAt(this.#block, this.#at)
     this.#at += entryBytes
+  }
+
+  /** Reads, for the sake of a miss, all that the next `blockEntriesMax` calls of `advance` can need. */
+  load(): void {
+    if (this.key === Number.POSITIVE_INFINITY) return
+    let blocks = 0
+    for (const _ of this.#run.blocksFrom(this.key, this.sequence)) if (++blocks === 3) return
   }
 
   #readBlock(): boolean {
