@@ -174,6 +174,7 @@ export class Puller {
     const askedAt = clock.now()
     const request = { replica: replica.id, origin, shard, head: log.head, epochs: log.epochs() }
     const reply = await callPrimary('region.read', request)
+    if (reply.kind === 'log' && reply.batches !== undefined) await log.load?.(reply.batches)
     if (this.#isPaused) return true
     if (reply.kind === 'snapshot') return this.#resync(reply).then(() => true)
     this.#state = 'following'

@@ -47,6 +47,8 @@ interface Following {
   readonly leader: ReplicaId
   readonly election: string
   silentTicks: number
+  /** Set while batches wait for the records that they replace to load. Resolves when the last of them may be appended. */
+  loaded?: Promise<unknown> | undefined
 }
 
 export class Replica implements ReplicaProtocol {
@@ -343,6 +345,16 @@ export class Replica implements ReplicaProtocol {
     if (this.#store === undefined && batches === undefined) return 0
     const { log } = this.store
     if (batches !== undefined) {
+      // Batches load together, and are appended as they arrived.
+      if (this.store.owner.mayMiss || following.loaded !== undefined) {
+        // They are a view of the link's buffer.
+        batches = Buffer.from(batches)
+        const turn = Promise.all([following.loaded, log.load?.(batches)])
+        following.loaded = turn
+        await turn
+        if (following.loaded === turn) following.loaded = undefined
+        if (following !== this.#following) throw this.#notReady()
+      }
       log.append(batches)
       await log.sync()
       if (following !== this.#following) throw this.#notReady()
