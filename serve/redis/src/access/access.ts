@@ -73,6 +73,9 @@ export function catalogueOf(commands: Iterable<Command>): Catalogue {
   ])
 }
 
+/** Rate limits do not apply to the commands with which an administrator finds and ends an overload. */
+const rescueCommands = new Set(['client|list', 'client|kill', 'config|get', 'config|set', 'acl|setuser', 'acl|deluser'])
+
 export class Access {
   readonly registry: AccessRegistry
   readonly users: Users
@@ -109,9 +112,11 @@ export class Access {
     return this.registry.isOpenToAll
   }
 
-  /** The initial user of a new connection. */
-  get newcomer(): User {
-    return this.isOpenToAll ? this.users.default : unauthenticatedUser
+  /** The user of a new or reset connection. If the default user is at its limit, an administrator can still log in. */
+  firstUserOf({ entry }: Session): User {
+    entry?.logIn(undefined)
+    const isAdmitted = this.isOpenToAll && entry?.logIn(this.users.default.name) === undefined
+    return isAdmitted ? this.users.default : unauthenticatedUser
   }
 
   /** Authenticates a session. Returns the error reply on failure. */
@@ -135,8 +140,10 @@ export class Access {
       return wrongPassword
     }
     this.#guard.succeeded(address, name)
-    session.user = user
-    return undefined
+    const refusal = session.entry?.logIn(user.name)
+    if (refusal === undefined) session.user = user
+    else session.closeAfterReply()
+    return refusal && `ERR ${refusal.message}`
   }
 
   audit({ fullName }: Command, { arguments: args, session }: Call, outcome: 'allowed' | 'denied'): void {
@@ -171,7 +178,11 @@ export class Access {
       const denial = this.#denial(command, call, session.transaction === undefined ? 'toplevel' : 'multi')
       if (denial !== undefined) return denialText(denial, command)
     }
-    return this.users.isCounted && !session.isLane ? this.#overRate(session) : undefined
+    if (!this.users.isCounted || session.isLane || rescueCommands.has(command.fullName)) return undefined
+    // An administrator starts as the default user too, whose rate others may have used up.
+    return (command.name === 'auth' || command.name === 'hello') && user === this.users.default
+      ? undefined
+      : this.#overRate(session)
   }
 
   /** Like `refusal`, for a command that was allowed when it was queued. */

@@ -95,7 +95,7 @@ export const connectionCommands: readonly CommandSpec[] = [
       session.isEvictionExempt = false
       session.transaction = undefined
       session.watched = undefined
-      session.user = server.access.newcomer
+      session.user = server.access.firstUserOf(session)
       reply.useProtocol(2)
       reply.status('RESET')
     },

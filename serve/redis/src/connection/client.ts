@@ -5,7 +5,7 @@
  * runs, so a connection's output is bounded by that limit plus one reply. `#wantsInput` bounds its input.
  */
 
-import type { User } from '@orbitkv/access'
+import type { ClientEntry, User } from '@orbitkv/access'
 import { assert } from '@orbitkv/base'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address, Connection } from '@orbitkv/runtime'
@@ -115,6 +115,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   isMonitor = false
   /** Whether this is a lane: an internal connection on which another worker forwards its clients' commands. */
   readonly isLane: boolean
+  /** The connection in the table of all protocols' clients. Lanes and the hosting program's calls have none. */
+  entry: ClientEntry | undefined
   /** Orders the replies. Created when a command is first forwarded to another shard. */
   order: ReplyOrder | undefined
 
@@ -276,8 +278,10 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   emit(chunk: SliceSource, start: number, end: number): void {
     if (this.isClosed) this.#release(chunk, end - start)
-    else if (this.#isDraining) this.#backlog.push({ chunk, start, end })
-    else this.#send(chunk, start, end)
+    else if (this.#isDraining) {
+      this.#backlog.push({ chunk, start, end })
+      this.updateFlow()
+    } else this.#send(chunk, start, end)
   }
 
   /**
@@ -298,13 +302,13 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   closeAfterReply(): void {
     this.#reach('ending')
-    this.updateReading()
+    this.updateFlow()
   }
 
   /** At server shutdown: answers the commands already received, then closes. */
   closeGracefully(): void {
     this.#reach('input-closed')
-    this.updateReading()
+    this.updateFlow()
     if (this.#activity !== 'stalled' && this.deferred === undefined) this.closeAfterReply()
     this.endIfAnswered()
   }
@@ -333,8 +337,9 @@ export class Client implements Session, GateClient, ReplySlotClient {
     this.#dropBacklog()
   }
 
-  /** Pauses or resumes the socket, as the client's state requires. */
-  updateReading(): void {
+  /** Pauses or resumes the socket, as the client's state requires, and reports what it buffers to the shared budget. */
+  updateFlow(): void {
+    this.entry?.hold(this.requestBytes + (this.#isDraining ? this.outputBytes : 0) - this.entry.bufferedBytes)
     if (this.#isReadPaused !== this.#wantsInput || this.isClosed) return
     this.#isReadPaused = !this.#isReadPaused
     if (this.#isReadPaused) this.#connection.pause()
@@ -369,7 +374,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
       return
     }
     this.#reach('input-closed')
-    this.updateReading()
+    this.updateFlow()
     this.closeIfDone()
     this.endIfAnswered()
   }
@@ -380,7 +385,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     if (isOut) this.#release(chunk, end - start)
     else this.#pinned = { chunk, start, end }
     this.#isDraining = !isOut || this.#connection.pendingBytes > 0
-    if (this.#isDraining) this.updateReading()
+    if (this.#isDraining) this.updateFlow()
   }
 
   #drained(): void {
@@ -395,6 +400,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     }
     this.#backlog.splice(0, sent)
     if (!this.#isDraining) this.#onDrained?.()
+    this.updateFlow()
     this.proceed()
   }
 
@@ -417,6 +423,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
     this.#pinned = undefined
     if (pinned !== undefined) this.#release(pinned.chunk, pinned.end - pinned.start)
     this.parser.release()
+    this.entry?.close()
     this.#host.closed(this, error)
   }
 

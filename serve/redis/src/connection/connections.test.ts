@@ -51,3 +51,35 @@ test('a client that sends one byte at a time gets its reply and delays no other 
   assert.equal(slow.received, '+OK\r\n')
   await setup.close()
 })
+
+test("a user's connections are limited, and an administrator can still log in and act", async () => {
+  const setup = await startTestServer({ access: { limits: { userConnectionsMax: 1 } } })
+  const first = await setup.connect()
+  await first.call('ACL', 'SETUSER', 'root', 'on', '>pw', '+@all')
+  await first.call('ACL', 'SETUSER', 'ann', 'on', '>pw', '+ping')
+  await first.call('CONFIG', 'SET', 'user-commands-per-second-max', 2)
+  await first.call('ACL', 'SETUSER', 'default', '-@admin')
+  const [admin, ann, excess] = [await setup.connect(), await setup.connect(), await setup.connect()]
+  assert.match(await admin.call('PING'), /^-NOAUTH/)
+  assert.equal(await admin.call('AUTH', 'root', 'pw'), '+OK\r\n')
+  assert.match(await admin.say('PING\r\n'.repeat(10)), /^-ERR/m)
+  assert.match(await admin.call('CLIENT', 'LIST'), /user=root/)
+  assert.equal(await ann.call('AUTH', 'ann', 'pw'), '+OK\r\n')
+  assert.match(await excess.call('AUTH', 'ann', 'pw'), /^-ERR .*connections/)
+  assert.ok(excess.isClosed)
+  await setup.close()
+})
+
+test('clients that read no replies are closed to stay within the budget of all protocols', async () => {
+  const setup = await startTestServer({ access: { clients: { buffersBytesMax: 3_000_000 } } })
+  const steady = await setup.connect()
+  await steady.say(encode(['SET', 'k', 'x'.repeat(100_000)]), 1000)
+  for (let i = 0; i < 6; i++) {
+    const client = await setup.connect()
+    client.connection.pause()
+    await client.say('GET k\r\n'.repeat(20))
+  }
+  assert.ok(setup.server.connections <= 4, `${setup.server.connections} connections are open`)
+  assert.equal(await steady.call('PING'), '+PONG\r\n')
+  await setup.close()
+})

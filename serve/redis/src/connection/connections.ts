@@ -59,9 +59,12 @@ export class Connections {
     this.#sweeper.start()
   }
 
-  acceptClient(connection: Connection, user: User = this.#options.access.newcomer): void {
+  acceptClient(connection: Connection, user?: User): void {
+    const { access } = this.#options
     const client = this.#newClient(connection, false)
-    client.user = user
+    if (user === undefined)
+      client.entry = access.registry.clients.open('redis', connection.remote, () => client.disconnect())
+    client.user = user ?? access.firstUserOf(client)
     this.clients.set(client.id, client)
     this.#options.clientCount.add(1)
   }

@@ -28,7 +28,7 @@ export interface AccessControl {
   readonly limits: AccessLimits
   readonly file: UsersFile | undefined
   readonly isOpenToAll: boolean
-  readonly newcomer: User
+  firstUserOf(session: Session): User
   limitsChanged(): void
   logIn(session: Session, name: string, password: Uint8Array, command: 'AUTH' | 'HELLO'): string | undefined
   /** Writes a command to the audit log. Call it for commands whose `isAudited` is set. */

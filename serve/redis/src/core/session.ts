@@ -1,6 +1,6 @@
 /** The per-connection state that commands can access. */
 
-import type { User } from '@orbitkv/access'
+import type { ClientEntry, User } from '@orbitkv/access'
 import type { Loads } from '@orbitkv/engine'
 import type { Acknowledgement, Consistency } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
@@ -21,6 +21,8 @@ export interface Session extends ReplyOwner {
   readonly lastActiveMs: number
   /** The authenticated user, or `unauthenticatedUser` before authentication (access/built-in-users.ts). */
   user: User
+  /** The connection in the table of all protocols' clients, which limits the connections of a user. */
+  readonly entry?: ClientEntry | undefined
   /** Set by SELECT. After changing it, call `Databases.enter`. */
   database: number
   /** Set by CLIENT SETNAME; empty if unset. */

@@ -301,7 +301,7 @@ export class Turns implements ClientHost, ExchangeHost {
     }
     client.closeIfDone()
     if (client.isFinished) parser.release()
-    client.updateReading()
+    client.updateFlow()
     client.endIfAnswered()
   }
 
