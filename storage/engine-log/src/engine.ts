@@ -142,8 +142,6 @@ export class LogEngine extends LogState implements Engine {
     batches.isDamaged = faults.length > 0
     batches.durablePosition = this.appendedPosition
     if (this.#readOnly === undefined) batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
-    // Replay may have restored versions that were dropped before the restart, so drop them again.
-    while (!this.retain(this.oldestRevision));
     this.#maintenance.start(opening, this.#readOnly !== undefined)
     this.#memory.start()
     this.#log.publisher?.start(this.publishedPosition, batches.publishedEnd)

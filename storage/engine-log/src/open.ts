@@ -17,7 +17,7 @@ import {
   WatermarkPublisher,
 } from '@orbitkv/log'
 import { realClock, realRandomUint32 } from '@orbitkv/runtime'
-import { removeCheckpoint } from './checkpoint/read-checkpoint.ts'
+import { keepCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
 import { configureBuffers } from './memory/memory.ts'
 import { prefaultSegments } from './memory/prefault.ts'
@@ -57,13 +57,13 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const steps = loadEngine({ ...loading, memory })
     // A replica shares the event loop with other shards, whose peers would declare a blocked node dead.
     const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2 }) : runAtOnce(steps)
-    const { engine, faults, gaps, cut, orphans, unsynced, isFromCheckpoint, opening } = loaded!
+    const { engine, faults, gaps, cut, orphans, unsynced, checkpointFile, opening } = loaded!
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
       await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
-      if (!isFromCheckpoint) await removeCheckpoint(disk, shard)
+      await keepCheckpoint(disk, shard, checkpointFile)
       await log.start(cut, unsynced)
       await log.finish()
       if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)

@@ -261,7 +261,9 @@ export abstract class LogState {
     const end = head.offset + head.batchBytes
     let prefetchedTo = head.recordCount < prefetchKeysMin ? end : 0
     forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => {
-      if (record.start >= prefetchedTo) prefetchedTo = this.index.prefetch.following(segment, record.start, end)
+      if (record.start >= prefetchedTo) {
+        prefetchedTo = this.index.prefetch.following(segment, record.start, end, this.index.replay?.avoidsReads(record))
+      }
       this.index.applyRecord(record, segment.number)
     })
   }

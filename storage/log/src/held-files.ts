@@ -48,7 +48,11 @@ export class HeldFiles {
    */
   hold(upTo: number, newest: BatchEnd | undefined, oldestTime: number): FilesHold {
     const { storeId, log } = this.#source
-    const { contents } = log
+    // The generation counts manifests on disk, which may lag behind compaction. Zero must mean a store never compacted.
+    const contents = {
+      ...log.contents,
+      generation: Math.max(log.contents.generation, log.contents.logStart > 1 ? 1 : 0),
+    }
     const isInLog = newest !== undefined && newest.head.position === upTo
     const { position, revision, time } = isInLog ? newest.head : contents.base
     assert(position === upTo, 'the published position is in the log or at its base')
@@ -65,7 +69,7 @@ export class HeldFiles {
     const release = async (some: readonly HeldFile[] = files): Promise<void> => {
       for (const file of some) if (left.delete(file) && !this.#isEnded) await this.#release(file.path)
     }
-    return { storeId, files, contents: { ...contents }, position, revision, time, oldest, release }
+    return { storeId, files, contents, position, revision, time, oldest, release }
   }
 
   /** Removes a file that the store no longer uses, now or when its last holder releases it. */

@@ -15,6 +15,8 @@ import type { StoreConfig } from './config.ts'
 import type { History } from './history.ts'
 
 const tickMs = 1000
+/** A large record counts as one for each this many bytes, since compaction's work grows with its size. */
+const bytesPerRecord = 512
 /** Records written between two garbage checks. */
 const recordsPerCheck = 4096
 /**
@@ -89,7 +91,8 @@ export class Compactor {
   }
 
   /** Counts written records, and periodically trims history and checks the garbage. */
-  countWrites(records: number): void {
+  countWrites(count: number, bytes = 0): void {
+    const records = Math.max(count, bytes / bytesPerRecord)
     this.#recordsSinceCheck += records
     this.#recordsSinceWait += records
     this.#recordsSinceTick += records

@@ -292,11 +292,11 @@ describe('checkpoints', () => {
   const small = { segmentBytes: 64 * KiB, checkpointBytes: 32 * KiB }
 
   /** Writes a batch of four puts. The first 100 batches create 400 keys, and later ones overwrite them at random. */
-  function overwrite(engine: Engine, random: Random): void {
+  function overwrite(engine: Engine, random: Random, valueBytes = 1000): void {
     const revision = engine.appendedRevision + 1
     const changes = Array.from({ length: 4 }, (_, i) => {
       const key = revision <= 100 ? 4 * revision + i : 4 + random.below(400)
-      return putChange(0, encodeText(`key ${key}`), random.bytes(1000))
+      return putChange(0, encodeText(`key ${key}`), random.bytes(valueBytes))
     })
     engine.append({ changes, revision, time: 0 })
     engine.write()
@@ -304,33 +304,34 @@ describe('checkpoints', () => {
     engine.retain(engine.publishedRevision)
   }
 
-  test('a store that is slow to open has a checkpoint most of the time under constant overwrites', async () => {
+  test('a store that is slow to open always has a checkpoint under constant overwrites, and holds few old files', async () => {
     const engine = await open(new SimulatedDisk(), small)
     const random = new Random(1)
     const batches = 600
-    let withCheckpoint = 0
-    for (let left = batches; left > 0; left--) {
+    for (let batch = 0; batch < batches; batch++) {
       overwrite(engine, random)
       await engine.compact('garbage')
-      if (Number(engine.stats().details.checkpointAt) > 0) withCheckpoint++
+      const { checkpointAt, pendingCompactionBytes } = engine.stats().details
+      if (batch < 100) continue
+      assert.ok(Number(checkpointAt) > 0, `after batch ${batch}`)
+      assert.ok(Number(pendingCompactionBytes) <= engine.storedBytes * 1.5, 'no more than one pass is pending')
     }
-    assert.ok(withCheckpoint > batches / 2, `after ${withCheckpoint} of ${batches} batches`)
     assert.ok(Number(engine.stats().details.compactions) > batches / 10, 'garbage is still reclaimed')
     engine.validate()
     await engine.close()
   })
 
-  test('an aged checkpoint partly counts as garbage until compaction removes it', async () => {
-    const engine = await open(new SimulatedDisk(), small)
+  test('with small values, an aged checkpoint partly counts as garbage until compaction removes it', async () => {
+    const engine = await open(new SimulatedDisk(), { ...small, checkpointBytes: 72 * KiB })
     const random = new Random(1)
     const counted = (): number => engine.reclaimableBytes - Number(engine.stats().details.reclaimableBytes)
-    for (let left = 110; left > 0; left--) overwrite(engine, random)
+    for (let left = 130; left > 0; left--) overwrite(engine, random, 100)
     // `verify` waits for the running checkpoint to finish.
     await engine.verify()
     const checkpointBytes = Number(engine.stats().details.checkpointBytes)
     assert.ok(checkpointBytes > 0)
     assert.equal(counted(), 0)
-    for (let left = 5; left > 0; left--) overwrite(engine, random)
+    for (let left = 10; left > 0; left--) overwrite(engine, random, 100)
     assert.ok(counted() > 0 && counted() < checkpointBytes, `${counted()} of ${checkpointBytes} bytes`)
     await engine.compact('all')
     assert.equal(counted(), 0)

@@ -7,17 +7,19 @@
  * writes one if the next open would otherwise replay a lot. A checkpoint only speeds up opening, so a failed one is
  * skipped until the next is due.
  *
- * Compaction relocates records, which invalidates the previous checkpoint. A checkpoint in progress is therefore
- * abandoned for a compaction, and is due again afterwards. The exception is a store large enough to open slowly without
- * one: there a due checkpoint takes priority and garbage collection is deferred for a while, so that a valid checkpoint
- * exists most of the time even under continuous compaction.
+ * Compaction relocates records, which invalidates the previous checkpoint. A store that would open much more slowly
+ * without one keeps it (`isEssential`): its compactions stay pending (sorted/pending-commit.ts), and are committed
+ * together with the next checkpoint. In any other store compaction goes first. It removes the checkpoint, and one in
+ * progress is abandoned and due again afterwards.
  */
 
-import { MiB, OrbitError } from '@orbitkv/base'
+import { KiB, MiB, OrbitError } from '@orbitkv/base'
 import { type BatchDirectory, checkpointPath, type Log, type LogBase, shardDirectoryOf } from '@orbitkv/log'
-import { type Clock, type Disk, makeDurableDirectory, Sleeper } from '@orbitkv/runtime'
+import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, Sleeper } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
+import { shareBytesOf } from '../memory/memory.ts'
 import type { Horizon } from '../sorted/compaction-policy.ts'
+import type { PendingCommit } from '../sorted/pending-commit.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { type WriteCheckpointOptions, writeCheckpoint } from './write-checkpoint.ts'
 
@@ -30,6 +32,8 @@ export interface CheckpointsOptions {
   readonly log: Log
   readonly index: VersionIndex
   readonly directory: BatchDirectory
+  readonly pending: PendingCommit
+  readonly memory?: MemoryShare | undefined
   readonly horizon: () => Horizon
   /** Returns the position, revision and time of the newest batch. */
   readonly appended: () => LogBase
@@ -59,15 +63,26 @@ export interface KnownCheckpoint {
 
 /** The next checkpoint is due once the store has written this many times the size of the last checkpoint. */
 const writtenPerByte = 3
+/**
+ * Replaying a delete may take a random read (recovery/replay.ts). In a store larger than its memory, a delete therefore
+ * counts as this many written bytes.
+ */
+const bytesPerDelete = 2 * KiB
+const deletesPerCheck = 256
 /** Once this many times the usual amount has been written, a checkpoint is no longer abandoned for a compaction. */
 const overdueFactor = 4
 /**
- * A store this many times larger than `checkpointBytes` is large: it takes half a minute or more to open without a
- * checkpoint.
+ * A checkpoint is essential once the store is `always` times `checkpointBytes`, where opening without one takes half a
+ * minute. From `checkpointBytes` on, it is also essential if the store is `perByte` times its size.
  */
-const largeStoreFactor = 8
-/** In a large store, compaction waits until the log written since the last checkpoint is this fraction of the store. */
-const deferralShare = 1 / 32
+const essential = { always: 8, perByte: 10 }
+/**
+ * A checkpoint is due once the input files of pending compactions take this `share` of the store, but not before they
+ * are `perByteMin` times its size.
+ */
+const pendingMax = { share: 1 / 16, perByteMin: 2 }
+/** A checkpoint is outdated once the log written since is this fraction of the store. */
+const outdatedShare = 1 / 32
 /** Fraction of an outdated checkpoint's size that counts as garbage, since the next compaction removes the file. */
 const garbageShare = 1 / 3
 /**
@@ -76,10 +91,9 @@ const garbageShare = 1 / 3
 const pauseMs = 1
 /**
  * After a checkpoint of at least `fromBytes`, the next one waits `ms`. Otherwise a busy store would constantly write
- * checkpoints only for compaction to remove them. The wait does not apply once the store reaches `belowFactor` times
- * `checkpointBytes`, where opening without a checkpoint is too slow.
+ * checkpoints only for compaction to remove them. Essential ones do not wait.
  */
-const spacing = { ms: 15_000, fromBytes: 4 * MiB, belowFactor: 32 }
+const spacing = { ms: 15_000, fromBytes: 4 * MiB }
 /**
  * Closing the store writes a checkpoint if the log to replay is at least this fraction of `checkpointBytes`, or of the
  * last checkpoint's size if that is larger.
@@ -93,6 +107,7 @@ export class Checkpoints {
   #writtenBytes = 0
   /** Bytes that the next open would have to replay. */
   #replayBytes = 0
+  #deletesCounted = 0
   #isWanted = false
   #isReading = false
   #shouldYield = false
@@ -120,7 +135,14 @@ export class Checkpoints {
     this.#writtenBytes = this.#replayBytes = opening.replayedBytes
   }
 
-  wroteLog(bytes: number): void {
+  wroteLog(logBytes: number): void {
+    const { log, index, memory } = this.#options
+    let bytes = logBytes
+    const deletes = index.deletedCount - this.#deletesCounted
+    if (deletes >= deletesPerCheck) {
+      this.#deletesCounted += deletes
+      if (log.storedBytes > shareBytesOf(memory)) bytes += deletes * bytesPerDelete
+    }
     this.#writtenBytes += bytes
     this.#replayBytes += bytes
   }
@@ -143,32 +165,28 @@ export class Checkpoints {
 
   /** Asks a checkpoint in progress to yield to compaction. If it does, it stops soon and is due again. */
   requestYield(): void {
-    if (this.#isReading && !this.#hasPriority && this.#writtenBytes < overdueFactor * this.#dueBytes)
+    if (this.#isReading && !this.isEssential && this.#writtenBytes < overdueFactor * this.#dueBytes)
       this.#shouldYield = true
   }
 
   /** Whether the store would open slowly without a checkpoint, so that checkpoints take priority over compaction. */
-  get #hasPriority(): boolean {
-    const { log, config } = this.#options
-    return log.storedBytes >= largeStoreFactor * config.checkpointBytes
+  get isEssential(): boolean {
+    const { log, config, index } = this.#options
+    const bytesMin = Math.max(config.checkpointBytes, essential.perByte * (this.#last?.bytes ?? index.bytes))
+    return log.storedBytes >= Math.min(bytesMin, essential.always * config.checkpointBytes)
   }
 
-  /**
-   * How many more bytes may be written to the log before compaction runs. Deferring compaction keeps the last
-   * checkpoint valid, but the disk must have room for these bytes.
-   */
-  get deferralBytes(): number {
-    if (!this.#isOnDisk || !this.#hasPriority) return 0
-    return Math.max(0, this.#options.log.storedBytes * deferralShare - this.#replayBytes)
+  /** Whether there is a checkpoint that compaction should leave valid. */
+  get isKept(): boolean {
+    return this.#isOnDisk && this.isEssential
   }
 
   /**
    * How much of the checkpoint file counts as garbage. Counting it makes compaction start earlier, so that the disk
-   * never holds both a checkpoint and the maximum garbage. It is zero while the checkpoint is recent (see
-   * `deferralShare`).
+   * never holds both a checkpoint and the maximum garbage. It is zero while the checkpoint is recent or kept.
    */
   get garbageBytes(): number {
-    if (!this.#isOnDisk || this.#replayBytes < this.#options.log.storedBytes * deferralShare) return 0
+    if (!this.#isOnDisk || this.isKept || this.#replayBytes < this.#options.log.storedBytes * outdatedShare) return 0
     return (this.#last?.bytes ?? 0) * garbageShare
   }
 
@@ -183,8 +201,20 @@ export class Checkpoints {
   becomesDue(isCoolingDown: boolean): boolean {
     const { checkpointBytes } = this.#options.config
     if (this.#isWanted || checkpointBytes === 0) return false
-    this.#isWanted = this.#writtenBytes >= this.#dueBytes && (!isCoolingDown || this.#hasPriority)
+    this.#isWanted = this.isCommitDue || (this.#writtenBytes >= this.#dueBytes && (!isCoolingDown || this.isEssential))
     return this.#isWanted
+  }
+
+  /** Whether the checkpoint for which `becomesDue` returned true is still to be written. */
+  get isWanted(): boolean {
+    return this.#isWanted
+  }
+
+  /** Whether pending compactions hold so much disk space that a checkpoint should commit them. */
+  get isCommitDue(): boolean {
+    const { log, pending } = this.#options
+    if (pending.bytes === 0 || pending.bytes < pendingMax.perByteMin * (this.#last?.bytes ?? 0)) return false
+    return pending.bytes >= log.storedBytes * pendingMax.share
   }
 
   /**
@@ -202,9 +232,8 @@ export class Checkpoints {
     } finally {
       this.#isWanted = false
     }
-    const { log, config } = this.#options
     const isLarge = this.#last !== before && (this.#last?.bytes ?? 0) >= spacing.fromBytes
-    return isLarge && log.storedBytes < spacing.belowFactor * config.checkpointBytes ? spacing.ms : 0
+    return isLarge && !this.isEssential ? spacing.ms : 0
   }
 
   /**
@@ -230,7 +259,7 @@ export class Checkpoints {
     const { checkpointBytes } = this.#options.config
     if (checkpointBytes === 0) return
     const replayBytesMin = Math.max(checkpointBytes, this.#last?.bytes ?? 0) * closingShare
-    if (this.#replayBytes < replayBytesMin) return
+    if (this.#replayBytes < replayBytesMin && this.#options.pending.bytes === 0) return
     // The store is closing, so the log can no longer be truncated and there is no need to wait for batches to commit.
     const settledPosition = (): number => Number.POSITIVE_INFINITY
     const pause = (): Promise<void> => this.#options.clock.turn()

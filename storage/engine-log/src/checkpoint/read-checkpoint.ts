@@ -12,7 +12,7 @@ import { PointHash } from '../point/point-hash.ts'
 import { tableCount } from '../point/point-index.ts'
 import { VersionIndex } from '../versions/version-index.ts'
 import { deadBit, newLink, segmentMask } from '../versions/versions.ts'
-import { blockKind } from './checkpoint-format.ts'
+import { blockKind, stagedCheckpointPath } from './checkpoint-format.ts'
 import { CheckpointReader, UnusableCheckpoint } from './checkpoint-reader.ts'
 import type { KnownCheckpoint } from './checkpoints.ts'
 import { insertLateEntries, restoreTombstones, upgradeVersion1 } from './complete-index.ts'
@@ -29,6 +29,8 @@ export interface ReadCheckpointOptions {
 
 export interface LoadedCheckpoint {
   readonly known: KnownCheckpoint
+  /** The file that was loaded. */
+  readonly path: string
   readonly index: VersionIndex
   readonly directory: BatchDirectory
   readonly oldestRevision: number
@@ -38,6 +40,8 @@ export interface LoadedCheckpoint {
   readonly tail: Tail
   /** Total size of the segment data that the checkpoint covers, which recovery need not read. */
   readonly coveredBytes: number
+  /** By segment number, the mean size of its live records. */
+  readonly meanRecordBytes: readonly (number | undefined)[]
 }
 
 /**
@@ -46,13 +50,20 @@ export interface LoadedCheckpoint {
 export function* readCheckpoint(
   options: ReadCheckpointOptions,
 ): Steps<LoadedCheckpoint | { readonly problem: string }> {
-  const { disk, storeId, folder } = options
-  const path = checkpointPath(folder)
+  const { disk, log, storeId, folder } = options
+  let path = checkpointPath(folder)
   if (!disk.exists(path)) return { problem: 'there is no checkpoint' }
   let reader: CheckpointReader | undefined
   try {
     reader = new CheckpointReader(disk, path, storeId)
-    return yield* new CheckpointLoader(options, reader).run()
+    // The manifest gets ahead of an existing checkpoint only once the next one is complete, just before its rename.
+    if (reader.head.generation < log.contents.generation && disk.exists(stagedCheckpointPath(folder))) {
+      reader.close()
+      path = stagedCheckpointPath(folder)
+      reader = undefined
+      reader = new CheckpointReader(disk, path, storeId)
+    }
+    return { ...(yield* new CheckpointLoader(options, reader).run()), path }
   } catch (error) {
     // A read-only process can get here if the writer's compaction has just removed the file.
     if (reader === undefined && hasCode(error, 'disk.not_found')) return { problem: 'there is no checkpoint' }
@@ -65,14 +76,16 @@ export function* readCheckpoint(
 }
 
 /**
- * Durably removes a checkpoint that was not used. This must happen before the log is appended to, or the checkpoint
- * might later appear to match it.
+ * Durably leaves only the checkpoint that was `loaded`, if any, under its usual name. This must happen before the log is
+ * appended to, or another one might later appear to match it.
  */
-export async function removeCheckpoint(disk: Disk, folder: string): Promise<void> {
+export async function keepCheckpoint(disk: Disk, folder: string, loaded: string | undefined): Promise<void> {
   const path = checkpointPath(folder)
-  if (!disk.exists(path)) return
-  disk.remove(path)
-  await disk.syncDirectory(folder)
+  const staged = stagedCheckpointPath(folder)
+  const unused = [path, staged].filter((file) => file !== loaded && disk.exists(file))
+  if (loaded === staged) disk.rename(staged, path)
+  else for (const file of unused) disk.remove(file)
+  if (unused.length > 0) await disk.syncDirectory(folder)
 }
 
 class CheckpointLoader {
@@ -94,6 +107,8 @@ class CheckpointLoader {
   readonly #leaf = new LeafCopy()
   /** Number of live keys per keyspace. */
   readonly #liveCounts = new Map<number, number>()
+  /** Number of live keys per segment. */
+  readonly #segmentKeys: number[] = []
   readonly #lateEntries: number[] = []
 
   constructor(options: ReadCheckpointOptions, reader: CheckpointReader) {
@@ -102,7 +117,7 @@ class CheckpointLoader {
     this.#index = new VersionIndex(options.log, options.config)
   }
 
-  *run(): Steps<LoadedCheckpoint> {
+  *run(): Steps<Omit<LoadedCheckpoint, 'path'>> {
     const { log } = this.#options
     const { head, fileBytes } = this.#reader
     if (head.generation !== log.contents.generation) {
@@ -134,7 +149,17 @@ class CheckpointLoader {
       base: { position, revision, time },
       tail: { segment: tailSegment, bytes: tailBytes, position, lastBatch },
       coveredBytes: this.#covered.reduce((sum, { end }) => sum + end, 0),
+      meanRecordBytes: this.#meanRecordBytes(),
     }
+  }
+
+  #meanRecordBytes(): number[] {
+    const means: number[] = []
+    for (const { number, end } of this.#covered) {
+      const liveBytes = end - this.#index.relocation.deadBytes(number)
+      if (this.#segmentKeys[number] > 0) means[number] = Math.floor(liveBytes / this.#segmentKeys[number])
+    }
+    return means
   }
 
   #complete(tailImage: Uint8Array): void {
@@ -181,6 +206,7 @@ class CheckpointLoader {
     const end = reader.next64()
     const lastBatch = { position: reader.next64(), revision: reader.next64(), time: reader.next64() }
     this.#index.parts.superseded.restoreDeadBytes(number, reader.next64())
+    this.#segmentKeys[number] = 0
     this.#covered.push({ number, seed, kind, end, lastBatch, checkedAt: reader.next64() })
   }
 
@@ -216,6 +242,7 @@ class CheckpointLoader {
     let at = reader.take(3 * count)
     for (const end = at + 3 * count; at < end; at += 3) {
       point.restore(table, words[at], words[at + 1], words[at + 2], this.#aliasOf)
+      if (point.segment < deadBit) this.#segmentKeys[point.segment]++
     }
   }
 

@@ -3,7 +3,8 @@
  * in time slices to a temporary file, which then replaces the current checkpoint. Spec: docs/formats/checkpoint-v2.md
  *
  * Invariant: the file is renamed only after the log is durable and committed up to the checkpoint's position, so
- * neither power loss nor truncation can roll back what it contains.
+ * neither power loss nor truncation can roll back what it contains. Pending compactions are committed at that point
+ * too, just before the rename. After a crash between the two, opening finds the temporary file (read-checkpoint.ts).
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -14,6 +15,7 @@ import type { LogConfig } from '../config.ts'
 import { LeafCopy, leafEntryWords } from '../ordered/leaf-copy.ts'
 import { tableCount } from '../point/point-index.ts'
 import { hashBits } from '../point/point-table.ts'
+import type { PendingCommit } from '../sorted/pending-commit.ts'
 import type { IndexParts } from '../versions/index-parts.ts'
 import type { KeyspaceIndex } from '../versions/version-index.ts'
 import { endsLiveKey, linkWords, newLink } from '../versions/versions.ts'
@@ -28,6 +30,7 @@ export interface WriteCheckpointOptions {
   readonly log: Log
   readonly parts: IndexParts
   readonly directory: BatchDirectory
+  readonly pending: PendingCommit
   /** The destination directory, which must exist. */
   readonly folder: string
   readonly storeId: string
@@ -94,6 +97,8 @@ class CheckpointTask {
   readonly #writer: CheckpointWriter
   readonly #entries = new Uint32Array(3 * entriesPerItem)
   #isWritten = false
+  /** Whether the manifest on disk may be the one that only this checkpoint matches. */
+  #mayBeNeeded = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
 
   constructor(options: WriteCheckpointOptions) {
@@ -104,7 +109,7 @@ class CheckpointTask {
     const snapshot = new IndexSnapshot(log, parts)
     this.#snapshot = snapshot
     const { tailSegment, tailBytes } = snapshot
-    const { generation } = log.contents
+    const { generation } = options.pending
     const createdAt = clock.now()
     this.#head = {
       ...{ createdAt, number, generation, oldestRevision, position, revision, time, tailSegment, tailBytes },
@@ -305,7 +310,7 @@ class CheckpointTask {
   }
 
   async commit(): Promise<{ head: CheckpointHead; bytes: number }> {
-    const { disk, clock, folder, storeId, sync, settledPosition } = this.#options
+    const { disk, clock, log, pending, folder, storeId, sync, settledPosition } = this.#options
     const bytes = await this.#writer.finish(storeId, this.#head)
     this.#isWritten = true
     await sync()
@@ -315,8 +320,16 @@ class CheckpointTask {
       await clock.turn()
       this.#throwIfStopped()
     }
-    await disk.replace(stagedCheckpointPath(folder), checkpointPath(folder))
-    await disk.syncDirectory(folder)
+    const commitsManifest = pending.bytes > 0
+    try {
+      if (commitsManifest) await pending.commit()
+      await disk.replace(stagedCheckpointPath(folder), checkpointPath(folder))
+      await disk.syncDirectory(folder)
+    } catch (error) {
+      this.#mayBeNeeded = commitsManifest && (pending.bytes === 0 || log.poison !== undefined)
+      // No later checkpoint may be staged beside the outdated one, since opening would take it for a committed one.
+      throw this.#mayBeNeeded ? log.poisonWith(error) : error
+    }
     return { head: this.#head, bytes }
   }
 
@@ -324,7 +337,7 @@ class CheckpointTask {
     const { disk, folder } = this.#options
     const staged = stagedCheckpointPath(folder)
     if (!this.#isWritten) await this.#writer.discard()
-    else if (disk.exists(staged)) await disk.discard(staged)
+    else if (!this.#mayBeNeeded && disk.exists(staged)) await disk.discard(staged)
   }
 
   #hasTimeLeft(): boolean {

@@ -3,9 +3,10 @@
  * resident, and the related stats.
  */
 
+import { MiB } from '@orbitkv/base'
 import { largeBufferPlacement, placeLargeBuffers } from '@orbitkv/bytes'
 import type { Log } from '@orbitkv/log'
-import { type Clock, type Disk, hugePageBytes, type MemoryShare, numaNodeCount } from '@orbitkv/runtime'
+import { type Clock, comfortBytes, type Disk, hugePageBytes, type MemoryShare, numaNodeCount } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import type { Accesses } from './accesses.ts'
@@ -28,6 +29,9 @@ export interface MemoryOptions {
  */
 const indexAndImagesFraction = 5 / 8
 
+/** What Node and the program take. A budget excludes this, but a container's limit does not. */
+const runtimeBytes = 128 * MiB
+
 /** Refresh interval of the huge page statistic, which is slow to obtain. */
 const hugePageRefreshMs = 60_000
 
@@ -36,6 +40,16 @@ const withoutAddon = 'not without the native addon'
 /** Applies the store's huge page and NUMA settings to all large buffers of the process. Call before allocating any. */
 export function configureBuffers({ hugePages, numaNode }: LogConfig): void {
   placeLargeBuffers({ hugePages, numaNode: numaNode < 0 ? undefined : numaNode })
+}
+
+/** A store's share of memory: of the budget if there is one, and otherwise half of the container or the machine. */
+export function shareBytesOf(memory: MemoryShare | undefined): number {
+  return memory?.bytes ?? 4 * comfortBytes()
+}
+
+/** All the memory that a store's part of the process may take: its share, and as much again, which is otherwise cache. */
+export function usableBytesOf(memory: MemoryShare | undefined): number {
+  return 2 * shareBytesOf(memory) - (memory === undefined ? runtimeBytes : 0)
 }
 
 export class Memory {

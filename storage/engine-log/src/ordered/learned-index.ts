@@ -129,6 +129,16 @@ export class LearnedIndex {
 
   /** Looks up `key[start, end)`. If found, returns true and sets `segment` and `offset8` to its location. */
   find(key: Uint8Array, start: number, end: number): boolean {
+    return this.#find(key, start, end, 0, 0)
+  }
+
+  /** Like `find`, but succeeds only if the key's entry has this location, and reads no record. */
+  findAt(key: Uint8Array, start: number, end: number, segment: number, offset8: number): boolean {
+    return this.#find(key, start, end, segment, offset8)
+  }
+
+  /** If `atSegment` is not 0, an entry is recognized by its location instead of its key. */
+  #find(key: Uint8Array, start: number, end: number, atSegment: number, atOffset8: number): boolean {
     const tree = this.#tree
     tree.headPrefix = -1
     const leaf = this.#isNearFinger(key, start, end) ? this.#finger : this.#descend(key, start, end)
@@ -156,12 +166,12 @@ export class LearnedIndex {
     while (slot < slots && isHead(words, base + slot * slotWords, high, low)) {
       const entry = base + slot * slotWords
       const segment = words[entry + slotA]
-      if (segment === 0) {
+      const offset8 = words[entry + slotB]
+      if (segment === 0 || (atSegment !== 0 && (segment !== atSegment || offset8 !== atOffset8))) {
         slot++
         continue
       }
-      const offset8 = words[entry + slotB]
-      const order = this.#keys.compareKeyAt(segment, offset8, key, start, end)
+      const order = atSegment === 0 ? this.#keys.compareKeyAt(segment, offset8, key, start, end) : 0
       if (order === 0) {
         this.#slot = slot
         this.segment = segment

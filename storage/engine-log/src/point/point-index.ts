@@ -175,6 +175,34 @@ export class PointIndex {
     }
   }
 
+  /**
+   * Like `find`, for a key that is known to have an entry, but without reading a record: if only one entry has the key's
+   * hash, it is the key's. Returns false if there are several or none; use `find` in that case.
+   */
+  findSole(keyspace: number, key: Uint8Array, start: number, end: number): boolean {
+    const fullHash = this.#hashes.of(keyspace, key, start, end)
+    const table = this.#tables[fullHash & (tableCount - 1)]
+    const hash = fullHash >>> tableBits
+    const slots = hash >= table.boundary ? table.current : table.former
+    const { words } = slots
+    const tag = hash << tagShift
+    let found = -1
+    for (let slot = slots.homeOf(hash); ; slot--) {
+      const tagged = words[2 * slot + 1]
+      const difference = (tagged - tag) | 0
+      if (tagged === 0 || difference < 0) break
+      if (difference >>> tagShift !== 0) continue
+      if (found !== -1) return false
+      found = slot
+    }
+    if (found === -1) return false
+    this.#hash = fullHash
+    this.#slots = slots
+    this.#slot = found
+    this.#decode(words[2 * found + 1], words[2 * found])
+    return true
+  }
+
   /** Computes a key's hash, which the prefetching methods below take as input. */
   hashOf(keyspace: number, key: Uint8Array, start: number, end: number): number {
     return this.#hashes.of(keyspace, key, start, end)
@@ -253,6 +281,14 @@ export class PointIndex {
     this.#size--
   }
 
+  /** Loads the location in a slot into `segment` and `offset8`. */
+  #decode(tagged: number, low: number): void {
+    const kind = tagged & alias
+    const window = ((tagged & highMask) << windowLowBits) | (low >>> windowShift)
+    this.segment = kind === alias ? deadBit : this.#segmentOf[window] | (kind === dead ? deadBit : 0)
+    this.offset8 = kind === alias ? low >>> 0 : this.#startOf[window] + (low & windowMask)
+  }
+
   #encode(segmentWord: number, offset8: number): void {
     const segment = segmentWord & segmentMask
     const isDead = (segmentWord & deadBit) !== 0
@@ -293,15 +329,8 @@ export class PointIndex {
     visit: (hash: number, low: number, location: number) => void,
   ): void {
     this.#tables[table].forEachDown(from, to, (hash, tagged, low) => {
-      const kind = tagged & alias
-      let segment = deadBit
-      let offset8 = low >>> 0
-      if (kind !== alias) {
-        const window = ((tagged & highMask) << windowLowBits) | (low >>> windowShift)
-        segment = this.#segmentOf[window]
-        if (kind === dead) segment |= deadBit
-        offset8 = this.#startOf[window] + (low & windowMask)
-      }
+      this.#decode(tagged, low)
+      const { segment, offset8 } = this
       const located = locate(segment, offset8)
       if (located === undefined) return
       if (located.segment === segment && located.offset8 === offset8) {
@@ -325,11 +354,13 @@ export class PointIndex {
 
   /**
    * Restores an entry from a checkpoint. Each table's entries must arrive in descending hash order. A key deleted by a
-   * range delete is stored as an id rather than a location, and `aliasOf` maps that saved id to its new one.
+   * range delete is stored as an id rather than a location, and `aliasOf` maps that saved id to its new one. Loads
+   * the entry's location into `segment` and `offset8`.
    */
   restore(table: number, hash: number, low: number, location: number, aliasOf: (before: number) => number): void {
     const at = (low & alias) === alias ? aliasOf(location) : location
     this.#tables[table].restore(hash, low, at)
+    this.#decode(low, at)
     this.#size++
   }
 

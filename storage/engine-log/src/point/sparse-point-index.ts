@@ -57,7 +57,16 @@ export class SparsePointIndex extends PointIndex {
     segment: number,
     offset8: number,
   ): boolean {
-    return this.find(keyspace, key, start, end) && this.segment === segment && this.offset8 === offset8
+    this.#foundIn = segment >= deadBit ? undefined : this.#spaces.get(keyspace)?.index
+    if (this.#foundIn === undefined) return super.findAt(keyspace, key, start, end, segment, offset8)
+    this.segment = segment
+    this.offset8 = offset8
+    return this.#foundIn.findAt(key, start, end, segment, offset8)
+  }
+
+  /** The table lacks the live keys, so a hash in it identifies no key. */
+  override findSole(): boolean {
+    return false
   }
 
   override bringInSlots(): void {}

@@ -23,9 +23,12 @@ import type { Opening } from '../checkpoint/checkpoints.ts'
 import { type LoadedCheckpoint, readCheckpoint } from '../checkpoint/read-checkpoint.ts'
 import type { LogConfig } from '../config.ts'
 import { LogEngine, type LogEngineOptions } from '../engine.ts'
+import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import { VersionIndex } from '../versions/version-index.ts'
 import { ColdRecords } from './cold-records.ts'
+import { KeyCopies } from './key-copies.ts'
 import { NewKeys } from './new-keys.ts'
+import { Replay } from './replay.ts'
 import { recoverSorted } from './sorted-recovery.ts'
 
 export interface LoadOptions extends Pick<LogEngineOptions, 'replica' | 'committedPosition' | 'readOnly' | 'memory'> {
@@ -54,13 +57,19 @@ export interface Loaded {
   readonly cut: LogAddress | undefined
   readonly orphans: readonly string[]
   readonly unsynced: UnsyncedTail
-  readonly isFromCheckpoint: boolean
+  /** The checkpoint file that was loaded, if any. */
+  readonly checkpointFile: string | undefined
   /** Describes how the store was opened, for checkpoint scheduling. Call it only after the log has been started. */
   readonly opening: () => Opening
 }
 
 /** New keys that a replica indexes in one step of recovery. More would delay its node's heartbeats. */
 const replicaKeysPerStep = 2 ** 14
+
+/** Keys are copied if recovery reads more than this fraction of the store's share of memory. */
+const uncopiedShare = 1 / 4
+/** The index and the copies together take at most this fraction of the memory that the store can use. */
+const copiesShare = 0.85
 
 export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   const { disk, config, path, storeId, log, reader } = options
@@ -80,7 +89,20 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     readOnly: reader?.reason ?? options.readOnly,
   })
   engine.recoverBase(loaded ?? log.contents)
-  const done = progressReporter(options.progress, () => bytesToRead(disk, log, loaded?.tail))
+  const totalBytes = bytesToRead(disk, log, loaded?.tail)
+  const done = progressReporter(options.progress, totalBytes)
+  const copies =
+    totalBytes > shareBytesOf(options.memory) * uncopiedShare
+      ? new KeyCopies(() => usableBytesOf(options.memory) * copiesShare - index.bytes)
+      : undefined
+  const replay = new Replay({
+    log,
+    superseded: index.parts.superseded,
+    copies,
+    meanRecordBytes: loaded?.meanRecordBytes,
+  })
+  index.replay = replay
+  index.records.copies = copies
   if (loaded === undefined) {
     const sorted = yield* recoverSorted({ disk, log, storeId, directory, replay: index.sortedReplay, done })
     faults.push(...sorted.faults)
@@ -95,11 +117,17 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   const { segmentBytes } = config
   const { cut, orphans, unsynced, ...recovered } = yield* recoverLogInSteps(
     { disk, log, storeId, segmentBytes, done, tail: loaded?.tail, positionMax: reader?.positionMax },
-    (segment, batch) => engine.recover(segment, batch),
+    (segment, batch) => {
+      replay.beginBatch(batch, engine.appendedPosition)
+      engine.recover(segment, batch)
+    },
   )
   index.prefetch.beforeRecords = undefined
   index.newKeys?.flush()
-  index.newKeys = undefined
+  // Replay may have restored versions that were dropped before the restart. Dropping them again needs their keys.
+  while (reader === undefined && !engine.retain(engine.oldestRevision)) yield
+  index.newKeys = index.replay = index.records.copies = undefined
+  copies?.free()
   faults.push(...recovered.faults)
   gaps.push(...recovered.gaps)
   const { committedPosition = 0 } = options
@@ -113,7 +141,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     problem: 'problem' in checkpoint ? checkpoint.problem : '',
     replayedBytes: log.storedBytes - (loaded?.coveredBytes ?? 0),
   })
-  return { engine, faults, gaps, cut, orphans, unsynced, isFromCheckpoint: loaded !== undefined, opening }
+  return { engine, faults, gaps, cut, orphans, unsynced, checkpointFile: loaded?.path, opening }
 }
 
 function bytesToRead(disk: Disk, log: Log, tail: Tail | undefined): number {
@@ -121,13 +149,11 @@ function bytesToRead(disk: Disk, log: Log, tail: Tail | undefined): number {
   return sorted.reduce((sum, { bytes }) => sum + bytes, logFileBytes(disk, log, tail))
 }
 
-/** Returns a function that accumulates progress. The total is computed only if there is a listener. */
-function progressReporter(progress: LoadOptions['progress'], totalBytes: () => number): (bytes: number) => void {
-  if (progress === undefined) return () => {}
-  const total = totalBytes()
+/** Returns a function that accumulates progress. */
+function progressReporter(progress: LoadOptions['progress'], total: number): (bytes: number) => void {
   let done = 0
   return (bytes) => {
     done += bytes
-    progress(done, total)
+    progress?.(done, total)
   }
 }

@@ -55,7 +55,7 @@ export class NewKeys {
         next[2 * (i - from)] = locations.segment(order[i] % keysMax)
         next[2 * (i - from) + 1] = locations.offset8(order[i] % keysMax)
       }
-      this.#index.prefetch.records(next, to - from)
+      if (this.#index.records.copies === undefined) this.#index.prefetch.records(next, to - from)
       for (let i = from; i < to; i++) this.#insert(order[i] % keysMax)
     }
     locations.clear()

@@ -20,7 +20,7 @@ export async function recoverDeletes(repaired: Engine, source: Source): Promise<
   try {
     const damaged = unlessCorrupt(() => runAtOnce(loadEngine({ ...source, log })))
     // A replay knows no more than the salvaged files.
-    if (damaged?.isFromCheckpoint !== true) return
+    if (damaged?.checkpointFile === undefined) return
     damaged.engine.refuseDamaged(damaged.faults, damaged.gaps)
     deleteAbsent(repaired, damaged.engine)
   } finally {

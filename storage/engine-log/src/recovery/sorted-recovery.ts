@@ -13,7 +13,7 @@ import {
   forEachSortedRecord,
   type Gap,
   type Log,
-  LogRecord,
+  type LogRecord,
   readFooter,
   Segment,
   type SortedEntry,
@@ -25,7 +25,6 @@ import {
   sortedFooterBytes,
 } from '@orbitkv/log'
 import type { Disk } from '@orbitkv/runtime'
-import { stagedCheckpointPath } from '../checkpoint/checkpoint-format.ts'
 import type { SortedReplay } from './sorted-replay.ts'
 
 export interface RecoverSortedOptions {
@@ -61,11 +60,7 @@ export function* recoverSorted(options: RecoverSortedOptions): Steps<Damage> {
     yield* recoverSegment(options, entry, damage, deletes)
     options.done(entry.bytes)
   }
-  const record = new LogRecord()
-  for (const { segment, start } of deletes) {
-    const { bytes, words } = log.segment(segment)
-    replay.delete(record.moveTo(bytes, words, start), segment)
-  }
+  for (const { segment, start } of deletes) replay.delete(segment, start >>> 3)
   return damage
 }
 
@@ -99,8 +94,8 @@ function* recoverSegment(
   const sorted: SortedImage = { bytes, words, seed }
   const visit = (record: LogRecord): void => {
     records++
-    if (record.isPut) replay.put(record, number)
-    else deletes.push({ segment: number, start: record.start })
+    replay.add(record, number)
+    if (!record.isPut) deletes.push({ segment: number, start: record.start })
   }
   for (;;) {
     const from = at
@@ -159,8 +154,8 @@ function readSegment(
 }
 
 /**
- * Returns leftover files: sorted segments missing from the manifest, log segments before its start, and an unfinished
- * checkpoint. An unlisted sorted segment with the header of another segment or store is added to `faults` instead.
+ * Returns leftover files: sorted segments missing from the manifest, and log segments before its start.
+ * An unlisted sorted segment with the header of another segment or store is added to `faults` instead.
  */
 export function findLeftovers(
   { disk, log, storeId, directory }: Pick<RecoverSortedOptions, 'disk' | 'log' | 'storeId' | 'directory'>,
@@ -169,8 +164,6 @@ export function findLeftovers(
   const { sorted, logStart } = log.contents
   const named = new Set(sorted.map(({ number }) => number))
   const found: string[] = []
-  const staged = stagedCheckpointPath(directory)
-  if (disk.exists(staged)) found.push(staged)
   if (disk.exists(directory)) {
     for (const name of disk.list(directory)) {
       const number = segmentNumberOf(name, 'sorted')

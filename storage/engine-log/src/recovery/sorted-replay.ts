@@ -5,7 +5,7 @@
  */
 
 import { keyAfter } from '@orbitkv/bytes'
-import type { LogRecord } from '@orbitkv/log'
+import { LogRecord } from '@orbitkv/log'
 import type { PointIndex } from '../point/point-index.ts'
 import type { KeyspaceIndex, VersionIndex } from '../versions/version-index.ts'
 import { segmentMask } from '../versions/versions.ts'
@@ -20,6 +20,7 @@ export class SortedReplay {
   readonly #index: VersionIndex
   readonly #point: PointIndex
   readonly #supersede: (segment: number, offset8: number) => void
+  readonly #record = new LogRecord()
 
   constructor({ index, point, supersede }: SortedReplayParts) {
     this.#index = index
@@ -32,7 +33,13 @@ export class SortedReplay {
     this.#point.admit(segment, bytes)
   }
 
-  put(record: LogRecord, segment: number): void {
+  /** Takes each record in file order. A delete is applied later, by `delete`. */
+  add(record: LogRecord, segment: number): void {
+    if (record.kind !== 'delete-range') this.#index.records.copies?.add(record, segment)
+    if (record.isPut) this.#put(record, segment)
+  }
+
+  #put(record: LogRecord, segment: number): void {
     const point = this.#point
     const space = this.#index.space(record.keyspace)
     const { bytes, keyStart, start } = record
@@ -50,8 +57,9 @@ export class SortedReplay {
     }
   }
 
-  /** Applies a delete or a range delete. */
-  delete(record: LogRecord, segment: number): void {
+  /** Applies the delete or range delete at a location. */
+  delete(segment: number, offset8: number): void {
+    const record = this.#index.records.keyAt(segment, offset8, this.#record)
     const space = this.#index.space(record.keyspace)
     const first = record.bytes.slice(record.keyStart, record.keyStart + record.keyBytes)
     if (record.kind === 'delete') {

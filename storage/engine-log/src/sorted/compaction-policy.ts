@@ -125,11 +125,31 @@ export function reclaimableBytes(log: Log, relocation: Relocation, horizon: Hori
   return bytes
 }
 
+/**
+ * Divides all eligible segments into passes of bounded size. Sorted segments go first, so that the deletes in the log
+ * need not be kept for them.
+ */
+export function inPasses(segments: readonly Segment[], passBytesMax: number): Segment[][] {
+  const passes: Segment[][] = []
+  let bytes = Number.POSITIVE_INFINITY
+  for (const segment of segments.toSorted((a, b) => Number(a.kind === 'log') - Number(b.kind === 'log'))) {
+    bytes += segment.end
+    if (bytes > Math.min(passBytesMax, inputBytesCap)) {
+      passes.push([])
+      bytes = segment.end
+    }
+    passes.at(-1)?.push(segment)
+  }
+  return passes
+}
+
 export interface SpaceLimits {
   readonly freeBytes: number
   readonly isShort: boolean
   readonly packs: boolean
   readonly segmentBytes: number
+  /** The most that a pass with several inputs may read. */
+  readonly passBytesMax: number
 }
 
 /**
@@ -141,7 +161,7 @@ export function pickInputs(
   relocation: Relocation,
   horizon: Horizon,
   scope: 'garbage' | 'all',
-  { freeBytes, packs, segmentBytes, isShort }: SpaceLimits,
+  { freeBytes, packs, segmentBytes, isShort, passBytesMax }: SpaceLimits,
 ): Segment[] {
   const found = candidates(log, horizon)
   if (scope === 'all') return found
@@ -171,7 +191,7 @@ export function pickInputs(
       const needed = neededBytes(relocation, segment, packs)
       const isSparse = writtenBytes + needed <= (bytes + garbage.bytes) / sparseFactor
       const bytesMax = isSparse ? Math.min(inputBytesCap, sparseFactor * inputBytesMax) : inputBytesMax
-      const isWithin = inputs.length === 0 || bytes + garbage.bytes <= bytesMax
+      const isWithin = inputs.length === 0 || bytes + garbage.bytes <= Math.min(bytesMax, passBytesMax)
       // Writes continue meanwhile, so additional inputs must leave them half of the free space.
       const fits = writtenBytes + needed <= (isShort && inputs.length > 0 ? freeBytes / 2 : freeBytes)
       lacksSpace ||= !fits

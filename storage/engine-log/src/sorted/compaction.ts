@@ -6,7 +6,7 @@
  *           the records of all keys, both newest and superseded.
  *   write   Copy the needed records to new segments in key order. A partial compaction sorts the collected records; a
  *           full one scans the ordered indexes.
- *   commit  Sync the new segments, then replace the inputs with them in the segment manifest.
+ *   commit  Sync the new segments, then replace the inputs with them in the segment manifest (pending-commit.ts).
  *   move    Redirect the indexes and version links.
  *   drop    Release the inputs.
  *
@@ -24,6 +24,8 @@
  *    removed. If the commit itself fails, either manifest may be on disk, so the files of both are kept and the log is
  *    poisoned.
  * 5. No step blocks the event loop for longer than a time slice.
+ * 6. A partial compaction reads each input once, in order, and finds its records in the indexes by location. It reads
+ *    other segments only to tell apart keys with equal hashes, and for keys written since they were copied or deleted.
  *
  * A version link records that one write replaced an older record, which reads at old revisions may still need.
  */
@@ -34,16 +36,15 @@ import {
   Blocks,
   checkSegment,
   coldFormatVersion,
-  commitSegmentManifest,
   type Log,
   LogRecord,
   type Segment,
+  type SegmentManifest,
   type SortedEntry,
   SortedWriter,
   segmentFileName,
   segmentHeaderBytes,
   sortedFooterBytes,
-  stageSegmentManifest,
 } from '@orbitkv/log'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
@@ -74,6 +75,8 @@ export interface CompactionOptions {
   readonly oldestNow: () => number
   /** Syncs everything appended to the log so far. */
   readonly sync: () => Promise<unknown>
+  /** Makes a new list of segments the log's. If it poisons the log, the list may or may not be on disk. */
+  readonly commit: (contents: SegmentManifest) => Promise<void>
   /** Moves values to or from cold storage as they are copied. */
   readonly mover?: ValueMover | undefined
   /** Awaited between time slices, to let the event loop run. */
@@ -89,8 +92,8 @@ class Stopped extends Error {}
 export interface Compacted {
   readonly freedBytes: number
   readonly writtenBytes: number
-  /** The input files, which the caller must remove. */
-  readonly files: readonly string[]
+  /** The segments that were replaced, whose files the caller must remove. */
+  readonly inputs: readonly Segment[]
 }
 
 /** Compacts `inputs` into new sorted segments. If it is stopped before it commits, the result is empty. */
@@ -111,7 +114,7 @@ async function run(compaction: Compaction, options: CompactionOptions): Promise<
     await compaction.commit()
   } catch (error) {
     compaction.discard()
-    if (error instanceof Stopped) return { freedBytes: 0, writtenBytes: 0, files: [] }
+    if (error instanceof Stopped) return { freedBytes: 0, writtenBytes: 0, inputs: [] }
     throw hasCode(error, 'disk.full') ? engineErrors.full({ path: options.log.directory }, error) : error
   }
   compaction.freeOrder()
@@ -162,7 +165,8 @@ class Compaction {
   #writer: SortedWriter | undefined
   /** Whether the last `#copy` returned false because a transfer to or from cold storage must finish first. */
   #isMoverBusy = false
-  #isCommitting = false
+  /** Whether the manifest on disk may list the outputs, although the commit failed. */
+  #mayBeListed = false
   #sliceEndMs = Number.NEGATIVE_INFINITY
   #copiedSinceCheck = 0
   readonly #hasTimeLeft = (): boolean => this.#options.clock.monotonic() < this.#sliceEndMs
@@ -334,7 +338,7 @@ class Compaction {
       if (record === undefined ? extra.keyspace > keyspace : compareRecords(extra, record) > 0) return
       this.#orderAt++
       if (extras.tag(index) === notCopied) {
-        this.#options.index.relocation.leave(extra, extras.segment(index), this.#inputSet)
+        this.#options.index.relocation.leave(extra, extras.segment(index))
       } else if (!this.#copy(extras, index)) {
         await this.#copyToNext(extras, index)
         record = next()
@@ -363,9 +367,9 @@ class Compaction {
       locations[slot] = extras.segment(index)
       locations[slot + 1] = extras.offset8(index)
     }
-    const { prefetch } = this.#options.index
+    const { prefetch, relocation } = this.#options.index
     prefetch.records(locations.subarray(2 * kept), prefetchKeysMax - kept)
-    prefetch.keysAt(locations, left)
+    relocation.prefetchLeft(locations, left)
     this.#prefetchedTo = to
   }
 
@@ -455,19 +459,18 @@ class Compaction {
   // ---- commit
 
   async commit(): Promise<void> {
-    const { disk, log, storeId, directory } = this.#options
+    const { log } = this.#options
     this.#throwIfStopped()
     // The manifest needs the current oldest revision, because versions dropped during the compaction were not copied.
     // Read it before the sync, so that the revision is durable.
     const oldestRevision = this.#options.oldestNow()
     // Overwritten records were not copied, so the writes that replaced them must be durable before the inputs go.
     await this.#options.sync()
-    await disk.syncDirectory(directory)
     const { contents } = log
     const inputLogs = this.#inputs.filter(({ kind }) => kind === 'log')
     const last = inputLogs.at(-1)
     const next = {
-      generation: contents.generation + 1,
+      generation: contents.generation,
       oldestRevision,
       logStart: last === undefined ? contents.logStart : log.logAfter(last.number).number,
       // Skip empty segments: after recovery, a segment emptied by truncation has no valid `lastBatch`.
@@ -477,14 +480,12 @@ class Compaction {
         ...this.#outputs.map(({ entry }) => entry),
       ],
     }
-    await stageSegmentManifest(disk, directory, storeId, next)
-    this.#isCommitting = true
     try {
-      await commitSegmentManifest(disk, directory)
+      await this.#options.commit(next)
     } catch (error) {
-      throw log.poisonWith(error)
+      this.#mayBeListed = hasCode(error, 'engine.poisoned')
+      throw error
     }
-    log.contents = next
   }
 
   discard(): void {
@@ -496,7 +497,7 @@ class Compaction {
     for (const { segment } of this.#outputs) {
       log.images.forget(segment)
       segment.close()
-      if (!this.#isCommitting) disk.remove(segment.file.path)
+      if (!this.#mayBeListed) disk.remove(segment.file.path)
     }
   }
 
@@ -526,14 +527,7 @@ class Compaction {
         // truncated meanwhile: the entry's number may have been reused, and the record may be its key's newest again.
         const linkTag = log.cuts === this.#cutsBefore ? this.#moved.tag(moved) : noLink
         const { number } = segment
-        index.relocation.move(
-          record,
-          this.#moved.segment(moved),
-          this.#moved.offset8(moved),
-          number,
-          linkTag,
-          this.#inputSet,
-        )
+        index.relocation.move(record, this.#moved.segment(moved), this.#moved.offset8(moved), number, linkTag)
       }
     }
   }
@@ -547,8 +541,7 @@ class Compaction {
       log.drop(segment, index.cursors.areNone)
     }
     const writtenBytes = this.#outputs.reduce((sum, { entry }) => sum + entry.bytes, 0)
-    const files = this.#inputs.map(({ file }) => file.path)
-    return { freedBytes: Math.max(0, freedBytes - writtenBytes), writtenBytes, files }
+    return { freedBytes: Math.max(0, freedBytes - writtenBytes), writtenBytes, inputs: this.#inputs }
   }
 
   /**

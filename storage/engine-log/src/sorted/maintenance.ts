@@ -13,16 +13,19 @@ import {
   type LogBase,
   Scrub,
   type Segment,
+  type SegmentManifest,
   shardDirectoryOf,
   verifyLog,
 } from '@orbitkv/log'
-import { type Clock, type Disk, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
+import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
 import type { LogConfig } from '../config.ts'
+import { shareBytesOf } from '../memory/memory.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
-import { type Horizon, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
+import { type Horizon, inPasses, isBeforeHorizon, pickInputs, reclaimableBytes } from './compaction-policy.ts'
+import { PendingCommit } from './pending-commit.ts'
 
 /**
  * File descriptors that a compaction needs besides its outputs: the manifest, its directory, and a spare for concurrent
@@ -31,15 +34,17 @@ import { type Horizon, isBeforeHorizon, pickInputs, reclaimableBytes } from './c
 const otherFiles = 3
 
 /**
- * Delay after a compaction before a checkpoint may start, unless checkpoints have priority. Under steady overwrites,
+ * Delay after a compaction before a checkpoint may start, unless it is essential. Under steady overwrites,
  * another compaction would soon follow and invalidate the checkpoint.
  */
 const cooldownMs = 5000
-/**
- * Compaction may be postponed to keep a checkpoint valid, but only if the free disk space is this many times the bytes
- * that will be written during the delay.
- */
+/** Compactions stay pending only while the free disk space is this many times the size of their inputs and the index. */
 const freeSpaceFactor = 4
+/**
+ * A pass reads at most this fraction of the store's share of memory. Its inputs are read in order and then copied in key
+ * order, so they must stay in the page cache in between.
+ */
+const passShare = 1 / 4
 /**
  * The checkpoint file counts as garbage, but only up to this fraction of the garbage in segments. The store starts
  * compaction at 24% garbage, and a sorted segment is worth rewriting from 15%, so the checkpoint may add at most the
@@ -57,6 +62,7 @@ export interface MaintenanceOptions {
   readonly log: Log
   readonly index: VersionIndex
   readonly directory: BatchDirectory
+  readonly memory?: MemoryShare | undefined
   readonly horizon: () => Horizon
   /** Drops a bounded number of versions that no retained revision needs. Returns false if more remain. */
   readonly retain: () => boolean
@@ -73,6 +79,7 @@ export class Maintenance {
   readonly #options: MaintenanceOptions
   readonly #scrub: Scrub
   readonly #checkpoints: Checkpoints
+  readonly #pending: PendingCommit
   readonly held: HeldFiles
   #running: Promise<void> | undefined
   /** Number of tasks waiting for the running one. */
@@ -88,6 +95,7 @@ export class Maintenance {
   constructor(options: MaintenanceOptions) {
     this.#options = options
     this.held = new HeldFiles(options)
+    this.#pending = new PendingCommit(options, this.held)
     const { log, index, clock, config, horizon } = options
     log.onStart = ({ number, capacity }) => index.parts.references.begin(number, capacity)
     const publishedPosition = (): number => horizon().position
@@ -95,6 +103,7 @@ export class Maintenance {
     this.#scrub = new Scrub({ log, clock, config, publishedPosition, exclusive: (run) => this.#runExclusive(run) })
     this.#checkpoints = new Checkpoints({
       ...options,
+      pending: this.#pending,
       isStopping: () => this.#isStopping,
       isAwaited: () => this.#isStopping || this.#waiting > 0,
     })
@@ -124,7 +133,8 @@ export class Maintenance {
    */
   get reclaimableBytes(): number {
     const { garbageBytes } = this
-    return garbageBytes + Math.min(this.#checkpoints.garbageBytes, checkpointShareMax * garbageBytes)
+    const pendingBytes = this.#pending.bytes > 0 && !this.#hasRoomToDefer(0) ? this.#pending.bytes : 0
+    return garbageBytes + pendingBytes + Math.min(this.#checkpoints.garbageBytes, checkpointShareMax * garbageBytes)
   }
 
   get scrubFaults(): readonly Fault[] {
@@ -133,7 +143,7 @@ export class Maintenance {
 
   space(): Space {
     const { log, index } = this.#options
-    let deadBytes = 0
+    let deadBytes = this.#pending.bytes
     for (const { number } of log.inOrder()) deadBytes += index.relocation.deadBytes(number)
     return { freeBytes: log.space.budget().freeBytes, deadBytes }
   }
@@ -155,7 +165,8 @@ export class Maintenance {
     // The `await` defers the start, since the caller may be in the middle of a batch. `create` never rejects.
     void this.exclusive(async () => {
       await undefined
-      const spacingMs = await this.#checkpoints.create()
+      if (!this.#checkpoints.isWanted) return
+      const spacingMs = await this.#checkpoint()
       if (spacingMs === 0 || this.#isStopping) return
       this.#spacingTimer?.cancel()
       this.#spacingTimer = this.#options.clock.after(spacingMs, () => {
@@ -166,9 +177,31 @@ export class Maintenance {
     })
   }
 
+  /** Writes a checkpoint, which commits the pending compactions. Never rejects; see `Checkpoints.create`. */
+  async #checkpoint(): Promise<number> {
+    const spacingMs = await this.#checkpoints.create()
+    // A failure leaves the files to the next compaction or the next open.
+    if (!this.#isStopping) await this.#commitPending().catch(() => {})
+    return spacingMs
+  }
+
+  /** Commits the pending compactions at the cost of the checkpoint, unless a new one has. Then removes their inputs. */
+  async #commitPending(): Promise<void> {
+    if (this.#pending.bytes > 0 && this.#options.log.poison === undefined) {
+      await this.#checkpoints.forget()
+      await this.#options.log.space.reserveFile.spendOn(() => this.#pending.commit())
+    }
+    if (this.#options.log.poison === undefined) await this.#pending.removeInputs()
+  }
+
   compact(scope: 'garbage' | 'all', pause = () => this.#options.clock.turn()): Promise<number> {
     const compactTask = async (): Promise<number> => {
       const { clock, log, index, retain } = this.#options
+      const pendingBytes = this.#pending.bytes
+      if (pendingBytes > 0 && !this.#isStopping && !this.#hasRoomToDefer(0)) {
+        await this.#commitPending()
+        if (scope === 'garbage') return pendingBytes
+      }
       if (scope === 'all') await this.sealActive()
       else if (
         !this.#isStopping &&
@@ -181,22 +214,41 @@ export class Maintenance {
       // Drop expired versions only now, because retention may have advanced during the waits above. The version history
       // must no longer list any write in the input segments.
       while (!retain()) await clock.turn()
-      if (scope === 'garbage' && this.#defersForCheckpoint()) return 0
       const inputs = this.#pick(scope)
       if (inputs.length === 0 || this.#isStopping) return 0
-      const { freedBytes, files } = await this.#compactInputs(inputs, {
-        order: scope === 'all' ? 'keys' : 'records',
+      if (scope === 'all') return this.#compactAll(inputs, pause)
+      const isStopping = (): boolean => this.#isStopping
+      const { freedBytes, inputs: replaced } = await this.#compactInputs(inputs, {
+        order: 'records',
         pause,
-        isStopping: () => this.#isStopping,
+        isStopping,
       })
       // The log is compacted oldest first, so a pass may have moved only live data on its way to the garbage. If disk
       // space is short, run another pass at once.
-      const movedOnlyLiveData = freedBytes === 0 && files.length > 0 && inputs.some(({ kind }) => kind === 'log')
-      return scope === 'garbage' && movedOnlyLiveData && this.#isShortOfSpace ? compactTask() : freedBytes
+      const movedOnlyLiveData = freedBytes === 0 && replaced.some(({ kind }) => kind === 'log')
+      return movedOnlyLiveData && this.#isShortOfSpace ? compactTask() : freedBytes
     }
     return this.exclusive(compactTask, () => {
       if (this.#isWorthwhile(scope)) this.#checkpoints.requestYield()
     })
+  }
+
+  /** Rewrites all `inputs`: in one key order if they fit in memory, and otherwise in passes that each do. */
+  async #compactAll(inputs: readonly Segment[], pause: () => Promise<void>): Promise<number> {
+    const { clock, log, memory, retain } = this.#options
+    const shareBytes = shareBytesOf(memory)
+    const fits = log.storedBytes <= shareBytes
+    const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
+    let freedBytes = 0
+    for (const pass of fits ? [inputs] : inPasses(inputs, shareBytes * passShare)) {
+      if (this.#checkpoints.isCommitDue) await this.#checkpoint()
+      while (!retain()) await clock.turn()
+      const compacted = await this.#compactInputs(pass, how)
+      if (compacted.inputs.length === 0) break
+      freedBytes += compacted.freedBytes
+    }
+    if (this.#pending.bytes > 0) await this.#checkpoint()
+    return freedBytes
   }
 
   /** Compacts the segments that `pick` returns, even if they hold no garbage. `pick` is called when the task starts. */
@@ -228,30 +280,38 @@ export class Maintenance {
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
     const oldestNow = (): number => horizon().revision
-    const { freedBytes, writtenBytes, files } = await log.space.reserveFile.spendOn(async () => {
+    // Objects in cold storage are deleted once no segment in memory refers to them, so no file on disk may either.
+    const isCold = how.mover !== undefined || inputs.some(({ mayHaveColdValues }) => mayHaveColdValues)
+    const inputBytes = inputs.reduce((sum, { end }) => sum + end, 0)
+    const defers = !isCold && this.#checkpoints.isKept && this.#hasRoomToDefer(inputBytes)
+    const commit = async (contents: SegmentManifest): Promise<void> => {
+      if (defers) log.contents = contents
+      else await this.#pending.commit(contents)
+    }
+    const compacted = await log.space.reserveFile.spendOn(async () => {
       await makeDurableDirectory(disk, directory)
-      await this.#checkpoints.forget()
+      if (!defers) await this.#checkpoints.forget()
       await keepSpaceForDeletes()
       const config = { ...this.#options.config, segmentBytes: log.space.budget().segmentBytes }
-      return compactSegments({ ...this.#options, config, directory, ...how, oldestRevision, oldestNow }, inputs)
+      return compactSegments({ ...this.#options, config, directory, ...how, oldestRevision, oldestNow, commit }, inputs)
     })
+    this.#pending.add(compacted.inputs, defers)
     this.#options.directory.forgetBefore(log.contents.logStart)
     this.#compactions++
-    this.#compactedBytes += writtenBytes
-    if (files.length > 0) this.#checkpoints.wroteSorted(writtenBytes)
+    this.#compactedBytes += compacted.writtenBytes
+    this.#checkpoints.wroteSorted(compacted.writtenBytes)
     this.#startCooldown()
     this.#checkpointIfDue()
-    for (const file of files) await this.held.discard(file)
-    return { freedBytes, writtenBytes, files }
+    await this.#pending.removeInputs()
+    return compacted
   }
 
-  /** Whether to defer compaction in order to keep the last checkpoint valid. Never true when space is short. */
-  #defersForCheckpoint(): boolean {
-    const { path, disk, config, log } = this.#options
-    const { deferralBytes } = this.#checkpoints
-    if (deferralBytes === 0 || log.space.lacksRoom || this.#isShortOfSpace) return false
+  /** Whether the disk and the quota have room to keep the inputs of pending compactions, and `bytes` more of them. */
+  #hasRoomToDefer(bytes: number): boolean {
+    const { path, disk, config, log, index } = this.#options
+    if (log.space.lacksRoom || this.#isShortOfSpace) return false
     const leftBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - log.storedBytes
-    return Math.min(leftBytes, disk.freeBytes(path)) >= freeSpaceFactor * deferralBytes
+    return Math.min(leftBytes, disk.freeBytes(path)) >= freeSpaceFactor * (this.#pending.bytes + bytes + index.bytes)
   }
 
   #startCooldown(): void {
@@ -282,6 +342,7 @@ export class Maintenance {
       packs: config.compression === 'zstd',
       segmentBytes: config.segmentBytes,
       isShort: this.#isShortOfSpace,
+      passBytesMax: shareBytesOf(this.#options.memory) * passShare,
     }
     return pickInputs(log, index.relocation, horizon(), scope, limits)
   }
@@ -320,8 +381,10 @@ export class Maintenance {
   }
 
   /** Writes the final checkpoint. Call after `stop`, once writes have ended. */
-  close(): Promise<void> {
-    return this.#checkpoints.close()
+  async close(): Promise<void> {
+    await this.#checkpoints.close()
+    // If that failed, the last checkpoint is worth more than the pending compactions, which the next open undoes.
+    if (this.#options.log.poison === undefined) await this.#pending.removeInputs()
   }
 
   stats(): Record<string, number | string | boolean> {
@@ -335,6 +398,7 @@ export class Maintenance {
       compressionSavedBytes: segments.reduce((sum, segment) => sum + (segment?.savedBytes ?? 0), 0),
       unpackedBytes: blocks.bytes,
       heldGarbageBytes: this.held.leftBehindBytes,
+      pendingCompactionBytes: this.#pending.bytes,
     }
     return { sortedSegments: sorted.length, ...counts, ...this.#checkpoints.stats(), ...this.#scrub.stats() }
   }

@@ -8,7 +8,8 @@
  * alias (versions/aliases.ts) points into them.
  * - The point index and the version links reference newest records, and older ones visible to a retained state. `move`
  *   redirects them.
- * - The ordered index may reference any superseded record of a key. `sweep` updates those entries and `move` the rest.
+ * - The ordered index may reference any superseded record of a key. `sweep` or `leave` updates those entries, and
+ *   `move` the rest.
  * - A delete that every retained revision already sees is equivalent to no record, so `gatherOlder` ends version chains
  *   there.
  *
@@ -16,7 +17,6 @@
  * deletion of one key by a range delete.
  */
 
-import { assert } from '@orbitkv/base'
 import type { Log, LogRecord } from '@orbitkv/log'
 import type { IndexParts, KeyspaceIndex } from '../versions/index-parts.ts'
 import { prefetchKeysMax } from '../versions/prefetch.ts'
@@ -137,18 +137,13 @@ export class Relocation {
     if (inputs[reader.newestSegment] === 1) push(reader.newestSegment, reader.newestOffset8)
   }
 
-  #findOrdered({ index }: KeyspaceIndex, record: LogRecord, segment: number, offset8: number): boolean {
-    return this.#parts.records.findExpected(index, record.bytes, record.keyStart, record.valueStart, segment, offset8)
-  }
-
   /** Whether the put at `offset8` in a segment is the newest record of its key. */
   isNewest(record: LogRecord, segment: number, offset8: number): boolean {
     const { superseded, point } = this.#parts
     const { keyspace, bytes, keyStart, keyBytes } = record
     if (!superseded.has(segment, offset8)) return true
     if (superseded.isExact(segment, record.recordBytes)) return false
-    if (!point.find(keyspace, bytes, keyStart, keyStart + keyBytes)) return false
-    return point.segment === segment && point.offset8 === offset8
+    return point.findAt(keyspace, bytes, keyStart, keyStart + keyBytes, segment, offset8)
   }
 
   /** Whether an ordered index entry may point to a record, in which case `leave` must be called for it. */
@@ -156,16 +151,25 @@ export class Relocation {
     return this.#parts.references.mayContain(segment, offset8)
   }
 
-  /**
-   * Handles a record that compaction drops. If the ordered index still points into a segment being compacted, repoints
-   * it to the key's newest record.
-   */
-  leave(record: LogRecord, segment: number, inputs: SegmentSet): void {
-    const { index } = this.#parts
-    const space = index.existing(record.keyspace)
-    if (space === undefined || !this.#findOrdered(space, record, segment, record.start >>> 3)) return
-    const { placeLeaf, placeSlot, segment: entrySegment } = space.index
-    if (inputs[entrySegment & segmentMask] === 1) this.#sweepEntry(space, placeLeaf, placeSlot, inputs, () => {})
+  /** Handles a record that compaction drops. If the ordered index points to it, repoints it to the key's newest record. */
+  leave({ keyspace, bytes, keyStart, valueStart, start }: LogRecord, segment: number): void {
+    const { index, point } = this.#parts
+    const space = index.existing(keyspace)
+    if (space === undefined || !space.index.findAt(bytes, keyStart, valueStart, segment, start >>> 3)) return
+    const isFound = point.findSole(keyspace, bytes, keyStart, valueStart) && point.segment < deadBit
+    if (isFound) space.index.replace(point.segment, point.offset8)
+    else index.reader.newest(space, space.index.placeLeaf, space.index.placeSlot)
+  }
+
+  /** Prefetches what `leave` needs for the records at `locations`, which it overwrites. */
+  prefetchLeft(locations: Uint32Array, count: number): void {
+    const { index, point, records } = this.#parts
+    index.prefetch.records(locations, count)
+    for (let i = 0; i < 2 * count; i += 2) {
+      const { keyspace, bytes, keyStart, valueStart } = records.keyAt(locations[i], locations[i + 1])
+      locations[i] = point.hashOf(keyspace, bytes, keyStart, valueStart)
+    }
+    point.bringInSlots(locations, count)
   }
 
   /**
@@ -202,14 +206,7 @@ export class Relocation {
    * Updates the indexes and the version history to point to `record`, the new copy of the record at the old location.
    * `linkTag` is the tag that `gatherOlder` reported for the record, or `noLink`.
    */
-  move(
-    record: LogRecord,
-    oldSegment: number,
-    oldOffset8: number,
-    segment: number,
-    linkTag: number,
-    inputs: SegmentSet,
-  ): void {
+  move(record: LogRecord, oldSegment: number, oldOffset8: number, segment: number, linkTag: number): void {
     const { index, point, supersede } = this.#parts
     const { keyspace, bytes, keyStart, keyBytes, start } = record
     const offset8 = start >>> 3
@@ -225,10 +222,8 @@ export class Relocation {
       this.#relink(oldSegment, oldOffset8, segment, offset8)
       if (point.segment >= deadBit) return
     }
-    const space = index.space(keyspace)
-    const found = this.#findOrdered(space, record, oldSegment, oldOffset8)
-    assert(found, 'a live key is in the ordered index')
-    if (inputs[space.index.segment & segmentMask] === 1) space.index.replace(segment, offset8)
+    const ordered = index.space(keyspace).index
+    if (ordered.findAt(bytes, keyStart, keyEnd, oldSegment, oldOffset8)) ordered.replace(segment, offset8)
   }
 
   /**

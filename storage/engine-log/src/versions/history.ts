@@ -103,7 +103,7 @@ export class History {
     if (isTombstone) space.tombstones++
     if (isLive || isTombstone) {
       point.replace(segment, offset8)
-      superseded.revive(segment & segmentMask)
+      superseded.markInexact(segment & segmentMask)
     } else {
       point.remove()
       if (segment === deadBit) aliases.remove(offset8)

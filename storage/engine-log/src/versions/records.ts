@@ -11,6 +11,7 @@ import { bytesBeforeKey, isIntact, knownFlags, type Log, LogRecord, type Segment
 import type { KeySource } from '../ordered/key-source.ts'
 import type { LearnedIndex } from '../ordered/learned-index.ts'
 import type { PointKeys } from '../point/point-index.ts'
+import type { KeyCopies } from '../recovery/key-copies.ts'
 import type { Aliases } from './aliases.ts'
 import { segmentMask, type VersionLink } from './versions.ts'
 
@@ -28,6 +29,8 @@ export class Records implements KeySource, PointKeys {
    * Called before a record is read. It may throw to avoid a page fault that would block the event loop (record-guard.ts).
    */
   guard: ((segment: number, offset8: number) => void) | undefined
+  /** While the store opens: copies of keys, which are used instead of their records. */
+  copies: KeyCopies | undefined
   /** Whether key comparisons verify the record. */
   verifiesKeys = false
   /**
@@ -126,6 +129,8 @@ export class Records implements KeySource, PointKeys {
     const segment = entrySegment & segmentMask
     this.#beforeKey(segment, offset8)
     this.mismatched = true
+    const copy = this.copies?.at(segment, offset8)
+    if (copy !== undefined) return compareBytes(copy.bytes, copy.keyStart, copy.valueStart, key, start, end)
     const lengths = this.#wordsOf[segment][(offset8 << 1) + 2]
     const keyStart = (offset8 << 3) + bytesBeforeKey[(lengths >>> 16) & knownFlags]
     return compareBytes(this.#bytesOf[segment], keyStart, keyStart + (lengths & 0xffff), key, start, end)
@@ -146,6 +151,12 @@ export class Records implements KeySource, PointKeys {
       offset8 = this.#aliases.olderOffset8(entryOffset8)
     }
     this.#beforeKey(segment, offset8)
+    const copy = this.copies?.at(segment, offset8)
+    if (copy !== undefined) {
+      return (
+        copy.keyspace === keyspace && compareBytes(copy.bytes, copy.keyStart, copy.valueStart, key, start, end) === 0
+      )
+    }
     this.touched = this.#segments[segment]?.isVerified(offset8) === true
     const words = this.#wordsOf[segment]
     const lengths = words[(offset8 << 1) + 2]
@@ -168,6 +179,8 @@ export class Records implements KeySource, PointKeys {
       offset8 = this.#aliases.olderOffset8(entryOffset8)
     }
     this.#beforeKey(segment, offset8)
+    const copy = this.copies?.at(segment, offset8)
+    if (copy !== undefined) return into.moveTo(copy.bytes, copy.words, copy.start)
     return into.moveTo(this.#bytesOf[segment], this.#wordsOf[segment], offset8 << 3)
   }
 

@@ -39,7 +39,7 @@ describe('superseded marks', () => {
     const marks = new Superseded()
     marks.add(1, 16, 64, 64 * KiB)
     assert.deepEqual([marks.isExact(1, 64), marks.isExact(1, 56)], [true, false])
-    marks.revive(1)
+    marks.markInexact(1)
     assert.deepEqual([marks.isExact(1, 64), marks.isExact(2, 64)], [false, true])
     marks.forget(1)
     assert.equal(marks.isExact(1, 64), true)

@@ -46,9 +46,10 @@ export class Superseded {
   }
 
   /**
-   * Notes that a rollback made a marked record the newest of its key again, so the segment's bits are no longer exact.
+   * Notes that a set bit may cover a newest record: a rollback has made a marked record the newest of its key again, or
+   * the size of a marked record is unknown.
    */
-  revive(segment: number): void {
+  markInexact(segment: number): void {
     this.#isInexact[segment] = true
   }
 

@@ -28,6 +28,7 @@ import { OpenCursors } from '../ordered/open-cursors.ts'
 import { PointIndex } from '../point/point-index.ts'
 import { SparsePointIndex } from '../point/sparse-point-index.ts'
 import type { NewKeys } from '../recovery/new-keys.ts'
+import type { Replay } from '../recovery/replay.ts'
 import { SortedReplay } from '../recovery/sorted-replay.ts'
 import { Relocation } from '../sorted/relocation.ts'
 import { Aliases } from './aliases.ts'
@@ -71,6 +72,10 @@ export class VersionIndex {
   readonly cursors: OpenCursors = new OpenCursors()
   /** During replay: collects new keys, to insert them into the ordered indexes in bulk. */
   newKeys: NewKeys | undefined
+  /** During replay: spares the reads of replaced records. */
+  replay: Replay | undefined
+  /** The number of live keys that have been deleted, singly or by range. */
+  deletedCount = 0
 
   constructor(log: Log, { pointIndex }: Pick<LogConfig, 'pointIndex'>) {
     this.#log = log
@@ -226,6 +231,7 @@ export class VersionIndex {
     if (isPut === wasLive) return
     const ordered = space.index
     if (!isPut) {
+      this.deletedCount++
       // During replay the key may be missing from the ordered index because it is still queued in `newKeys`. The queue
       // skips deleted keys when it is flushed.
       if (this.records.findExpected(ordered, key, start, end, olderSegment, olderOffset8)) ordered.remove()
@@ -239,7 +245,7 @@ export class VersionIndex {
     const segment = entrySegment & segmentMask
     if (segment === 0) return
     const words = this.#wordsOf[segment]
-    const recordBytes = recordBytesAt(words, offset8)
+    const recordBytes = this.replay?.recordBytes(segment, offset8) ?? recordBytesAt(words, offset8)
     this.#superseded.add(segment, offset8, recordBytes, words.length << 2)
     if (entrySegment < deadBit) this.#superseded.addLive(segment, -recordBytes)
   }
@@ -275,7 +281,11 @@ export class VersionIndex {
     }
     const space = this.space(record.keyspace)
     const keyEnd = record.keyStart + record.keyBytes
-    const found = this.#point.find(space.id, record.bytes, record.keyStart, keyEnd)
+    const point = this.#point
+    this.replay?.copies?.add(record, segment)
+    const found =
+      (this.replay?.hasEntry(record) === true && point.findSole(space.id, record.bytes, record.keyStart, keyEnd)) ||
+      point.find(space.id, record.bytes, record.keyStart, keyEnd)
     const offset8 = record.start >>> 3
     this.setNewest(space, found, record.bytes, record.keyStart, keyEnd, segment, offset8, record.isPut, record.revision)
   }
@@ -334,5 +344,6 @@ export class VersionIndex {
     this.#point.replace(deadBit, alias)
     space.index.remove()
     space.tombstones++
+    this.deletedCount++
   }
 }
