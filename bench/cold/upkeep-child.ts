@@ -1,0 +1,154 @@
+/**
+ * One step of a store's life, in a process of its own: `upkeep-child.ts STEP PLAN`, where PLAN is a `Plan` in JSON. It
+ * prints a `Cost` in JSON. upkeep.ts runs it under a memory limit.
+ */
+
+import assert from 'node:assert/strict'
+import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { Random } from '@orbitkv/base'
+import { type OpenOptions, open, type Store, verifyStore } from 'orbitkv'
+
+export interface Plan {
+  readonly path: string
+  readonly keys: number
+  readonly valueBytes: number
+  /** How many random keys are overwritten, and among how many of the oldest they are chosen. */
+  readonly overwrites: number
+  readonly overwrittenKeys: number
+  readonly options: OpenOptions
+}
+
+export interface Cost {
+  /** Read calls and page faults that waited for the disk. Calls that the page cache answered are included. */
+  readonly reads: number
+  readonly readBytes: number
+  readonly writtenBytes: number
+  readonly cpuSeconds: number
+  readonly seconds: number
+  /** The size of the store's files afterwards. */
+  readonly diskBytes: number
+  /** For overwrites: the bytes written so far, and the size of the files, at equal intervals. */
+  readonly samples: readonly { readonly writtenBytes: number; readonly diskBytes: number }[]
+}
+
+export type Step = keyof typeof steps
+
+const batchKeys = 256
+const sampleCount = 200
+/** A compaction is killed once it has written this much, or a tenth of the store. */
+const killedAtBytesMax = 400e6
+
+const plan = JSON.parse(process.argv[3]) as Plan
+const samples: Cost['samples'][number][] = []
+const pool = new Random(2).bytes(2 ** 20 + plan.valueBytes)
+
+/** Keys are 21 bytes long, and their order is unrelated to their numbers. */
+function keyOf(number: number): string {
+  const hex = (factor: number): string => (Math.imul(number + 1, factor) >>> 0).toString(16).padStart(8, '0')
+  return `user:${hex(0x9e3779b1)}${hex(0x85ebca6b)}`
+}
+
+function valueOf(write: number): Uint8Array {
+  const start = (write * 4099) % 2 ** 20
+  return pool.subarray(start, start + plan.valueBytes)
+}
+
+async function write(store: Store, count: number, numberOf: (write: number) => number): Promise<void> {
+  for (let from = 0; from < count; from += batchKeys) {
+    const batch = store.batch()
+    for (let i = from; i < Math.min(count, from + batchKeys); i++) batch.put(keyOf(numberOf(i)), valueOf(i))
+    await batch.commit()
+    if (from >= (samples.length * count) / sampleCount)
+      samples.push({ writtenBytes: counters().writtenBytes - start.writtenBytes, diskBytes: diskBytes() })
+  }
+}
+
+function overwrite(store: Store): Promise<void> {
+  const random = new Random(1)
+  return write(store, plan.overwrites, () => random.below(plan.overwrittenKeys))
+}
+
+/** Checks the number of keys, and the values of 500 of them. */
+function assertWhole(store: Store): void {
+  assert.equal(store.owner.count(0), plan.keys)
+  const stride = Math.ceil(plan.keys / 500)
+  const lastWrites = Array.from({ length: Math.ceil(plan.keys / stride) }, (_, i) => i * stride)
+  const random = new Random(1)
+  for (let write = 0; write < plan.overwrites; write++) {
+    const number = random.below(plan.overwrittenKeys)
+    if (number % stride === 0) lastWrites[number / stride] = write
+  }
+  for (const [i, write] of lastWrites.entries()) {
+    assert.equal(
+      Buffer.compare(store.get(keyOf(i * stride)) ?? new Uint8Array(0), valueOf(write)),
+      0,
+      `key ${i * stride}`,
+    )
+  }
+}
+
+async function withStore(run: (store: Store) => unknown): Promise<void> {
+  const store = await open(plan.path, plan.options)
+  await run(store)
+  await store.close()
+}
+
+const steps = {
+  load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(report),
+  overwrite: () => withStore((store) => overwrite(store).then(report)),
+  async overwriteAndKill(): Promise<void> {
+    const store = await open(plan.path, plan.options)
+    await overwrite(store)
+    const killedAtBytes = counters().writtenBytes + Math.min(killedAtBytesMax, diskBytes() / 10)
+    let isCompacting = true
+    void store.compact().then(() => {
+      isCompacting = false
+    })
+    while (isCompacting && counters().writtenBytes < killedAtBytes) await sleep(1)
+    report()
+    process.kill(process.pid, 'SIGKILL')
+  },
+  open: () =>
+    withStore((store) => {
+      report()
+      assertWhole(store)
+    }),
+  async verify(): Promise<void> {
+    assert.deepEqual((await verifyStore(plan.path)).faults, [])
+    report()
+  },
+  backUp: () => withStore((store) => store.backup(`${plan.path}-backup`)).then(report),
+  compact: () =>
+    withStore(async (store) => {
+      await store.compact()
+      report()
+      assertWhole(store)
+    }),
+}
+
+function counters(): Omit<Cost, 'diskBytes' | 'samples'> {
+  const io = readFileSync('/proc/self/io', 'latin1')
+  const field = (name: string): number => Number(new RegExp(`^${name}: (\\d+)`, 'm').exec(io)?.[1])
+  const { majorPageFault, userCPUTime, systemCPUTime } = process.resourceUsage()
+  return {
+    reads: field('syscr') + majorPageFault,
+    readBytes: field('read_bytes'),
+    writtenBytes: field('write_bytes'),
+    cpuSeconds: (userCPUTime + systemCPUTime) / 1e6,
+    seconds: performance.now() / 1000,
+  }
+}
+
+function diskBytes(): number {
+  const names = readdirSync(plan.path, { recursive: true, encoding: 'utf8' })
+  return names.reduce((sum, name) => sum + (statSync(`${plan.path}/${name}`, { throwIfNoEntry: false })?.size ?? 0), 0)
+}
+
+function report(): void {
+  const spent = Object.entries(counters()).map(([name, value]) => [name, value - start[name as keyof typeof start]])
+  writeSync(1, JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), samples }))
+}
+
+const start = counters()
+await steps[process.argv[2] as Step]()

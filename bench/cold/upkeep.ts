@@ -1,0 +1,139 @@
+/**
+ * What a store's upkeep costs when the store is larger than memory, counted in reads and bytes.
+ *
+ * - `lifecycle`: a store is loaded, overwritten, killed during a compaction, reopened, verified, backed up and compacted.
+ * - `steady`: a store is overwritten at random, twice over. The second half shows the bytes written and the disk space.
+ *
+ * Each step is a process under a memory limit (upkeep-child.ts), and starts with the store's files out of the page cache.
+ */
+
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { MiB } from '@orbitkv/base'
+import type { Backend } from 'orbitkv'
+import { makeMemoryGroup } from '../harness/memory-group.ts'
+import type { Findings, Limit } from '../harness/report.ts'
+import { temporaryFolder } from '../harness/temporary-folder.ts'
+import type { Cost, Plan, Step } from './upkeep-child.ts'
+
+export interface UpkeepOptions {
+  readonly backend: Backend
+  readonly keys: number
+  readonly valueBytes?: number
+  readonly limitBytes: number
+  readonly note: (text: string) => void
+}
+
+const keyBytes = 21
+/** A cloud volume's limits, from which the time of each step on one is estimated. */
+const volume = { readsPerSecond: 3000, bytesPerSecond: 125e6 }
+
+export function lifecycle(options: UpkeepOptions): Promise<Partial<Findings>> {
+  const { backend, keys } = options
+  // Overwrites go to the oldest quarter of the keys, so that few of them make enough garbage to start compaction.
+  const writes = { overwrites: Math.ceil(keys / 10), overwrittenKeys: Math.ceil(keys / 4) }
+  return withSteps(
+    options,
+    { ...writes, options: { garbagePercentMax: 5, garbageBytesMin: MiB } },
+    async (run, path) => {
+      const costs = new Map<string, Cost>()
+      const measure = async (name: string, step: Step): Promise<Cost> => {
+        const cost = await run(step)
+        options.note(`${backend}, ${name}: ${JSON.stringify({ ...cost, samples: undefined })}`)
+        costs.set(name, cost)
+        return cost
+      }
+      await measure('load', 'load')
+      const { diskBytes } = await measure('overwrite a tenth', 'overwriteAndKill')
+      const reopened = await measure('open after a kill during compaction', 'open')
+      await measure('verify', 'verify')
+      await measure('back up', 'backUp')
+      rmSync(`${path}-backup`, { recursive: true })
+      const limits: Limit[] = []
+      const limit = (name: string, unit: string, value: number, bound: number, isAtMost = true): void =>
+        void limits.push({ part: 'lifecycle', name: `${backend}: ${name}`, unit, value, bound, isAtMost })
+      if (backend === 'mmap') {
+        limit('open after a kill', 'reads/GB', reopened.reads / (diskBytes / 1e9), 2000)
+        rmSync(join(path, 'shard-000', 'checkpoint'))
+        const replayed = await measure('open without a checkpoint', 'open')
+        limit('open without a checkpoint', 'x the store', replayed.readBytes / replayed.diskBytes, 1.3)
+        limit('open without a checkpoint', 'KB/read', replayed.readBytes / replayed.reads / 1000, 64, false)
+        const compacted = await measure('compact', 'compact')
+        limit('compact', 'x the store', compacted.readBytes / replayed.diskBytes, 2.5)
+        limit('compact', 'KB/read', compacted.readBytes / compacted.reads / 1000, 64, false)
+      } else await measure('compact', 'compact')
+      const title = `${backend}: ${keys} keys under ${options.limitBytes / MiB} MiB`
+      const columns = ['reads', 'MB read', 'MB written', 'MB on disk', 'CPU s', 's', 's of reads on a cloud volume']
+      const rows = Array.from(costs, ([name, cost]) => ({ name, values: valuesOf(cost) }))
+      return { limits, grids: [{ part: 'lifecycle', title, columns, rows }] }
+    },
+  )
+}
+
+function valuesOf({ reads, readBytes, writtenBytes, diskBytes, cpuSeconds, seconds }: Cost): number[] {
+  const volumeSeconds = reads / volume.readsPerSecond + readBytes / volume.bytesPerSecond
+  return [reads, readBytes / 1e6, writtenBytes / 1e6, diskBytes / 1e6, cpuSeconds, seconds, volumeSeconds]
+}
+
+export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
+  const { backend, keys, valueBytes = 1000 } = options
+  return withSteps(options, { overwrites: 2 * keys, overwrittenKeys: keys, options: {} }, async (run) => {
+    await run('load')
+    const { samples } = await run('overwrite')
+    const dataBytes = keys * (keyBytes + valueBytes)
+    const half = samples.slice(samples.length / 2)
+    const writtenBytes = half[half.length - 1].writtenBytes - half[0].writtenBytes
+    const sizes = half.map(({ diskBytes }) => diskBytes / dataBytes)
+    const mean = (some: number[]): number => some.reduce((sum, size) => sum + size) / some.length
+    const measured: [string, string, number, number][] = [
+      ['bytes written', 'x those overwritten', writtenBytes / dataBytes, 3],
+      ['disk space, third quarter', 'x the data', mean(sizes.slice(0, sizes.length / 2)), 1.5],
+      ['disk space, last quarter', 'x the data', mean(sizes.slice(sizes.length / 2)), 1.5],
+      ['disk space, peak', 'x the data', Math.max(...sizes), 1.5],
+    ]
+    const limits = measured.map(([name, unit, value, bound]) => {
+      return { part: 'steady', name: `${backend}, ${valueBytes} B: ${name}`, unit, value, bound, isAtMost: true }
+    })
+    return { limits }
+  })
+}
+
+async function withSteps(
+  { backend, keys, valueBytes = 1000, limitBytes }: UpkeepOptions,
+  writes: Pick<Plan, 'overwrites' | 'overwrittenKeys' | 'options'>,
+  measure: (run: (step: Step) => Promise<Cost>, path: string) => Promise<Partial<Findings>>,
+): Promise<Partial<Findings>> {
+  const group = makeMemoryGroup(limitBytes)
+  if ('problem' in group) return { settings: { upkeep: `not measured: ${group.problem}` } }
+  const folder = temporaryFolder('orbit-upkeep-')
+  const options = { backend, durability: 'none', historyMs: 0, ...writes.options } as const
+  const plan: Plan = { ...writes, path: join(folder.path, 'store'), keys, valueBytes, options }
+  const run = async (step: Step): Promise<Cost> => {
+    uncache(folder.path)
+    const script = join(import.meta.dirname, 'upkeep-child.ts')
+    const [program, ...args] = group.enter([process.execPath, ...process.execArgv, script, step, JSON.stringify(plan)])
+    const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
+    const [output, [code, signal]] = await Promise.all([text(child.stdout), once(child, 'close')])
+    const isKilledOnPurpose = step === 'overwriteAndKill' && output !== ''
+    if (code !== 0 && !isKilledOnPurpose) throw new Error(`the step ${step} ended with ${signal ?? code}`)
+    return JSON.parse(output) as Cost
+  }
+  try {
+    return await measure(run, plan.path)
+  } finally {
+    folder.remove()
+    group.remove()
+  }
+}
+
+/** Takes the files in a folder, and no others, out of the page cache. */
+function uncache(folder: string): void {
+  for (const entry of readdirSync(folder, { recursive: true, withFileTypes: true })) {
+    if (!entry.isFile()) continue
+    const output = `of=${join(entry.parentPath, entry.name)}`
+    execFileSync('dd', [output, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0', 'status=none'])
+  }
+}
