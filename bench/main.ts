@@ -11,6 +11,7 @@ import { actors } from './actors/main.ts'
 import { aged } from './aged/main.ts'
 import { backends } from './backends/main.ts'
 import { cluster } from './cluster/main.ts'
+import { cold } from './cold/main.ts'
 import { webConsole } from './console/main.ts'
 import { engines } from './engines/main.ts'
 import { etcd } from './etcd/main.ts'
@@ -29,6 +30,7 @@ const benches: readonly Bench[] = [
   engines,
   backends,
   store,
+  cold,
   start,
   redis,
   aged,

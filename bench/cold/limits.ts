@@ -1,0 +1,68 @@
+/** Confines processes to little memory and a slow disk, and empties the page cache of a store's files. Needs root. */
+
+import { execFileSync } from 'node:child_process'
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { realDisk } from '@orbitkv/runtime'
+import { filesIn } from '../harness/folders.ts'
+import { type MemoryGroup, makeMemoryGroup } from '../harness/memory-group.ts'
+
+export interface ColdGroup extends MemoryGroup {
+  /** Limits the group's disk reads. 0 removes the limit. */
+  throttle(readsPerSecond: number): void
+}
+
+let groupsMade = 0
+
+/** Makes a cgroup for processes whose data is in `folder`. Throws if the system does not allow it. */
+export function makeColdGroup(limitBytes: number, folder: string): ColdGroup {
+  const name = `orbit-bench-${process.pid}-${groupsMade++}`
+  const memory = makeMemoryGroup(limitBytes, name)
+  if ('problem' in memory) throw new Error(memory.problem)
+  const device = diskOf(folder)
+  if (!existsSync('/sys/fs/cgroup/blkio')) {
+    // With cgroup v2, one group has all controllers.
+    const throttle = (reads: number): void =>
+      writeFileSync(join(memory.path, 'io.max'), `${device} riops=${reads || 'max'}`)
+    return { ...memory, throttle }
+  }
+  const path = join('/sys/fs/cgroup/blkio', name)
+  const members = join(path, 'cgroup.procs')
+  mkdirSync(path)
+  return {
+    path: memory.path,
+    add(pid) {
+      memory.add(pid)
+      writeFileSync(members, String(pid))
+    },
+    enter: (command) => memory.enter(['sh', '-c', 'echo $$ > "$0" && exec "$@"', members, ...command]),
+    throttle: (reads) => writeFileSync(join(path, 'blkio.throttle.read_iops_device'), `${device} ${reads}`),
+    remove() {
+      memory.remove()
+      rmdirSync(path)
+    },
+  }
+}
+
+/** The major and minor number of the disk that holds a folder. The kernel throttles whole disks, not partitions. */
+function diskOf(folder: string): string {
+  const device = execFileSync('findmnt', ['-nro', 'MAJ:MIN', '-T', folder], { encoding: 'utf8' }).trim()
+  const path = `/sys/dev/block/${device}`
+  return existsSync(`${path}/partition`) ? readFileSync(`${path}/../dev`, 'utf8').trim() : device
+}
+
+/** Evicts the files of a closed store. Their pages would otherwise stay cached at another cgroup's expense. */
+export async function evictFiles(folder: string): Promise<void> {
+  for (const path of filesIn(folder)) {
+    const file = realDisk().open(path, 'read')
+    await file.sync()
+    await file.dropCached(0, file.size())
+    file.close()
+  }
+}
+
+/** The bytes that a process has read from disk, or with `threadId` one of its threads. The main thread's id is the pid. */
+export function diskBytesRead(pid: number, threadId?: number): number {
+  const path = threadId === undefined ? `/proc/${pid}/io` : `/proc/${pid}/task/${threadId}/io`
+  return Number(/^read_bytes: (\d+)/m.exec(readFileSync(path, 'utf8'))?.[1])
+}
