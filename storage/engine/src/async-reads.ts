@@ -6,11 +6,8 @@ import type { At, Keyspace, Range, State } from './contract.ts'
 import { Loads, retryCold } from './loads.ts'
 import { copyKey, copyRecord, type RecordView } from './record.ts'
 
-/** A scan copies this many records, or this many bytes of them, and then yields to the event loop. */
-const pageRecordsMax = 256
-const pageBytesMax = 1024 * 1024
-/** The size of the first page of a scan whose length is unknown. */
-const firstPageRecords = 16
+/** A scan yields to the event loop after this many records, since reads from memory never do. */
+const recordsPerTurn = 256
 
 /** Implements `State.getAsync`. */
 export async function readAsync(
@@ -26,52 +23,62 @@ export async function readAsync(
   return withFetchedValue(record)
 }
 
-/** Implements `State.rangeAsync`. No cursor stays open while the scan waits: each page starts after the last key. */
+/**
+ * Implements `State.rangeAsync`. Each record is read when it is reached. After a wait, a new cursor starts behind the last
+ * key.
+ */
 export async function* scanAsync(
   state: Pick<State, 'range'>,
   clock: Clock,
   keyspace: Keyspace,
   range: Range,
 ): AsyncGenerator<RecordView> {
-  let rest = range
-  let left = range.limit ?? Number.POSITIVE_INFINITY
-  let wanted = range.limit ?? range.expected ?? firstPageRecords
-  for (;;) {
-    const limit = Math.min(Math.max(wanted, 1), left, pageRecordsMax)
-    const { records, isLast } = await retryCold(() => readPage(state.range(keyspace, { ...rest, limit }), limit))
-    left -= records.length
-    if (records.length > 0) rest = rangeAfter(range, copyKey(records[records.length - 1]))
-    for (const record of records) yield record instanceof ColdRecord ? await record.fetch() : record
-    if (isLast || left === 0) return
-    wanted = 2 * limit
-    await clock.turn()
+  const loads = new Loads()
+  let cursor: Iterator<RecordView, undefined> | undefined
+  let last: RecordView | undefined
+  let count = 0
+  const step = (): RecordView | undefined => {
+    cursor ??= state
+      .range(keyspace, last === undefined ? range : rangeAfter(range, copyKey(last), count))
+      [Symbol.iterator]()
+    const { value } = cursor.next()
+    return value && owned(value)
   }
-}
-
-/** Copies records up to the limits of a page. An error ends a page that has records, and is thrown by the next one. */
-function readPage(found: Iterable<RecordView>, limit: number): { records: RecordView[]; isLast: boolean } {
-  const records: RecordView[] = []
-  let bytes = 0
   try {
-    for (const record of found) {
-      records.push(owned(record))
-      bytes += record.keyBytes + record.valueBytes
-      if (bytes >= pageBytesMax) return { records, isLast: false }
+    for (;;) {
+      let record: RecordView | undefined
+      try {
+        record = loads.run(step)
+      } catch (error) {
+        if (error !== loads.miss) throw error
+      }
+      if (loads.miss === undefined) {
+        if (record === undefined) return
+        last = record
+        loads.advanced()
+        yield record instanceof ColdRecord ? await record.fetch() : record
+        if (++count % recordsPerTurn !== 0) continue
+      }
+      cursor?.return?.()
+      cursor = undefined
+      await (loads.miss === undefined ? clock.turn() : loads.wait())
     }
-  } catch (error) {
-    if (records.length === 0 || Loads.isMiss(error)) throw error
-    return { records, isLast: false }
+  } finally {
+    cursor?.return?.()
   }
-  return { records, isLast: records.length < limit }
 }
 
 function owned(record: RecordView): RecordView {
   return record instanceof ColdRecord ? record : copyRecord(record)
 }
 
-/** The part of a range that follows `key` in scan order, without an offset or a limit. */
-function rangeAfter({ offset, limit, ...range }: Range, key: Uint8Array): Range {
+/** The part of a range that follows its first `count` records, of which the last has `key`. */
+function rangeAfter({ offset, limit, expected, ...range }: Range, key: Uint8Array, count: number): Range {
   const { gte, ...withoutLow } = range
   const { lte, ...withoutHigh } = range
-  return range.reverse === true ? { ...withoutHigh, lt: key } : { ...withoutLow, gt: key }
+  return {
+    ...(range.reverse === true ? { ...withoutHigh, lt: key } : { ...withoutLow, gt: key }),
+    ...(limit !== undefined && { limit: limit - count }),
+    ...(expected !== undefined && expected > count && { expected: expected - count }),
+  }
 }

@@ -19,6 +19,7 @@ import { engineErrors } from './errors.ts'
 export const coldRetriesMax = 256
 /** How often one operation may be run again before its reads wait for the disk. */
 export const diskRetriesMax = 32
+const advancedRetries = 3
 /** The most disk misses that one attempt gathers before it stops. */
 export const gatheredMissesMax = 1024
 /** How many records a scan loads at a miss: the first number in its first attempt, doubling up to the second. */
@@ -102,6 +103,14 @@ export class Loads {
     await Promise.all(loads)
     waitingBytes -= bytes
     loadCounts.observeWait?.(performance.now() - startedMs)
+  }
+
+  /**
+   * For long work that keeps what each attempt has read: notes progress, so that only retries without any count towards the
+   * limit. The work still reads further ahead than a new request.
+   */
+  advanced(): void {
+    this.retries = Math.min(this.retries, advancedRetries)
   }
 
   /** Whether a read that would wait for the disk must throw a miss instead. */

@@ -61,8 +61,7 @@ export class SimulatedDisk implements Disk {
   syncLies = false
   /** If true, the blocking `trySync` is supported, except while `holdSyncs` is in effect. */
   syncsInline = false
-  /** If false, `readResident` always returns -1, and a mapped page is resident only once `readAsync` has read it. */
-  readsAreResident = true
+  #readsAreResident = true
   /** The pages that `readAsync` has read while `readsAreResident` was false. Clearing it evicts them. */
   readonly loadedPages: Set<string> = new Set()
   /** The limit on simultaneously open files. */
@@ -94,6 +93,16 @@ export class SimulatedDisk implements Disk {
     this.capacityBytes = options.capacityBytes ?? defaultCapacityBytes
     // A microtask lets the call return first, as on a real disk, without any time passing.
     this.#schedule = options.schedule ?? ((run) => queueMicrotask(run))
+  }
+
+  /** If false, `readResident` always returns -1, and a mapped page is resident only once `readAsync` has read it since. */
+  get readsAreResident(): boolean {
+    return this.#readsAreResident
+  }
+
+  set readsAreResident(areResident: boolean) {
+    this.#readsAreResident = areResident
+    this.loadedPages.clear()
   }
 
   open(path: string, mode: OpenMode): DiskFile {

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { Engine } from '../contract.ts'
 import { commit, type EngineHarness, engineTests, put } from './harness.ts'
+import { loadSuite } from './load-suite.ts'
 import { logSuite } from './log-suite.ts'
 import { runModel } from './model.ts'
 import { stateSuite } from './state-suite.ts'
@@ -15,6 +16,7 @@ export function engineSuite(name: string, open: () => Promise<EngineHarness>, se
   const withEngine = engineTests(open)
   describe(`Log contract: ${name}`, () => logSuite(withEngine))
   describe(`State contract: ${name}`, () => stateSuite(withEngine))
+  describe(`loading contract: ${name}`, () => loadSuite(withEngine, seeds[0] ?? 1))
   describe(`engine contract: ${name}`, () => {
     withEngine('compact works, or fails with a coded error if it is not declared', async (engine) => {
       if (engine.capabilities.compaction) assert.equal(await engine.compact(), 0)
