@@ -6,7 +6,7 @@
  * current batch stays readable, because the watcher pins it.
  */
 
-import { type CommittedBatch, copyKey, type Engine, type RecordView } from '@orbitkv/engine'
+import { type CommittedBatch, copyKey, type Engine, Loads, type RecordView } from '@orbitkv/engine'
 import { asPrevious, type PendingEvent, previousOf, removal, toPendingEvent, toPrevious } from './changes.ts'
 import { covers, intersect, type KeyInterval } from './key-interval.ts'
 import type { WatchChange } from './types.ts'
@@ -56,15 +56,23 @@ function changesOf(reading: Reading, batch: CommittedBatch): Iterable<PendingEve
   const { engine, interval, previous, meter } = reading
   const events: PendingEvent[] = []
   const deletes: RangeDelete[] = []
+  let miss: unknown
   for (const record of batch.records) {
     const { kind, keyspace, bytes, keyStart, keyBytes } = record
     meter.records++
     if (keyspace !== interval.keyspace) continue
     if (kind === 'delete-range') deletes.push({ ...rangeOf(record), after: events.length })
     else if (covers(interval, bytes, keyStart, keyStart + keyBytes)) {
-      events.push(toPendingEvent(record, batch.time, previous ? previousOf(engine, record, events) : undefined))
+      try {
+        events.push(toPendingEvent(record, batch.time, previous ? previousOf(engine, record, events) : undefined))
+      } catch (error) {
+        // Go on, so that the batch's previous entries load together.
+        if (!Loads.gathers(error)) throw error
+        miss = error
+      }
     }
   }
+  if (miss !== undefined) throw miss
   return deletes.length === 0 ? events : withDeletes(reading, batch, events, deletes)
 }
 

@@ -7,7 +7,7 @@
  * for a long one.
  */
 
-import type { CommittedBatch, Engine } from '@orbitkv/engine'
+import { type CommittedBatch, type Engine, Loads } from '@orbitkv/engine'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import { intersect, type KeyInterval } from './key-interval.ts'
 import { rangeOf } from './reading.ts'
@@ -50,11 +50,15 @@ export class SharedScan {
   }
 
   async #run(): Promise<void> {
+    const loads = new Loads()
     this.#isRunning = true
     await this.#slice.next()
     for (let slices = 1; this.#members.size > 0; slices++) {
       const choose = slices % slicesPerFrontSlice === 0 ? Math.max : Math.min
-      this.#scanFrom([...this.#members].map(({ nextRevision }) => nextRevision).reduce((a, b) => choose(a, b)))
+      const from = [...this.#members].map(({ nextRevision }) => nextRevision).reduce((a, b) => choose(a, b))
+      const hasAdvanced = loads.run(() => this.#scanFrom(from))
+      if (hasAdvanced) loads.advanced()
+      if (loads.miss !== undefined) await loads.wait()
       // Wait one event loop turn, so that a watcher that just left the scan can read its match and rejoin before the
       // next slice.
       await this.#clock.turn()
@@ -63,7 +67,8 @@ export class SharedScan {
     this.#isRunning = false
   }
 
-  #scanFrom(from: number): void {
+  /** Scans one slice, or up to a miss. Returns whether it passed a batch. */
+  #scanFrom(from: number): boolean {
     const engine = this.#engine
     let next = from
     let isOver = false
@@ -76,15 +81,16 @@ export class SharedScan {
         isOver = this.#match(batch, from) || isOver
         next = batch.revision + 1
       }
-    } catch {
-      // Ignore the error here. The watchers leave the scan below, and each one meets and reports it when it reads the
-      // log.
+    } catch (error) {
+      // After any other error the watchers leave the scan below, and each one meets and reports it when it reads the log.
+      isEnd = !Loads.isMiss(error)
     }
     for (const member of [...this.#members]) {
       if (member.nextRevision < from || member.nextRevision > next) continue
       if (isEnd) this.#release(member, next)
       else member.skipTo(next)
     }
+    return next > from
   }
 
   /**

@@ -8,7 +8,7 @@
  * Invariant: every change from `from` on is buffered exactly once and in order, including across a change of mode.
  */
 
-import type { Engine, RecordView } from '@orbitkv/engine'
+import { type Engine, Loads, type RecordView } from '@orbitkv/engine'
 import { type Clock, type Timer, TimeSlice } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import type { History, Pin } from '../history.ts'
@@ -81,6 +81,9 @@ export class StoreWatcher implements Watcher, ScanMember {
   /** Whether `take` returned nothing, so that the consumer is waiting for `ready`. */
   #isAwaited = true
   #isReadQueued = false
+  readonly #loads = new Loads()
+  /** Whether the log reader is waiting for the disk. */
+  #isLoading = false
   /** Whether the next event's previous value is being fetched from cold storage. */
   #isFetching = false
   #failure: Error | undefined
@@ -351,14 +354,39 @@ export class StoreWatcher implements Watcher, ScanMember {
 
   /** Reads one slice, and schedules another if it produced no events. */
   #readSlice(): void {
-    if (this.#isInSharedScan) return
+    if (this.#isInSharedScan || this.#isLoading) return
+    const loads = this.#loads
+    const from = this.#nextRevision
     try {
-      this.#readSome()
+      loads.run(() => this.#readSome())
     } catch (error) {
-      this.#end(error as Error)
-      return
+      if (error !== loads.miss) {
+        this.#end(error as Error)
+        return
+      }
     }
-    if (this.#reading !== undefined && this.#head === this.#queue.length) this.#readLater()
+    if (this.#nextRevision > from) loads.advanced()
+    if (loads.miss !== undefined) this.#readAfterLoads()
+    else if (this.#reading !== undefined && this.#head === this.#queue.length) this.#readLater()
+  }
+
+  /** A miss ends the log reader. Drops the events of its unfinished batch, and reads that batch again once it is loaded. */
+  #readAfterLoads(): void {
+    const queue = this.#queue
+    for (
+      let event = queue.at(-1);
+      queue.length > this.#head && event?.kind !== 'progress' && event?.last === false;
+      event = queue.at(-1)
+    ) {
+      this.#queuedBytes -= eventBytes(event)
+      queue.pop()
+    }
+    this.#isLoading = true
+    this.#reading = this.#changesFrom(this.#nextRevision)
+    void this.#loads.wait().then(() => {
+      this.#isLoading = false
+      this.#readLater()
+    })
   }
 
   #readSome(): void {
