@@ -36,7 +36,7 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
   /** The range that is left to scan. Undefined after a seek outside the bounds. */
   #rest: Bounds | undefined
   /** The open cursor. Created on the first read, so that abstract-level reports a closed snapshot first. */
-  #entries: Iterator<StoreEntry> | undefined
+  #entries: Iterator<StoreEntry> | AsyncIterator<StoreEntry> | undefined
   #entriesSinceTurn = 0
 
   constructor(db: OrbitLevel<Key, Value>, options: IteratorOptions) {
@@ -49,8 +49,11 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
     this.#bounds = this.#rest = boundsOf(options)
   }
 
-  #from(bounds: Bounds): Iterator<StoreEntry> {
-    return this.#reader.range({ ...bounds, reverse: this.#options.reverse === true })[Symbol.iterator]()
+  /** A synchronous range is several times faster, but would block on the disk. */
+  #from(bounds: Bounds): Iterator<StoreEntry> | AsyncIterator<StoreEntry> {
+    const range = { ...bounds, reverse: this.#options.reverse === true }
+    if (this.db.store.owner.mayMiss) return this.#reader.rangeAsync(range)[Symbol.asyncIterator]()
+    return this.#reader.range(range)[Symbol.iterator]()
   }
 
   async _next(): Promise<Entry | undefined> {
@@ -68,7 +71,8 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
         this.#entriesSinceTurn = 0
         await nextTurn()
       }
-      const { done, value: entry } = this.#entries.next()
+      const step = this.#entries.next()
+      const { done, value: entry } = 'then' in step ? await step : step
       if (done === true) break
       entries.push([
         keys ? fromBytes(entry.key, keyEncoding) : undefined,
@@ -79,7 +83,7 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
   }
 
   _seek(target: Bytes): void {
-    this.#entries?.return?.()
+    void this.#entries?.return?.()
     this.#entries = undefined
     const { gt, gte, lt, lte } = this.#bounds
     const key = toBytes(copyKey(target))
@@ -89,7 +93,7 @@ export class OrbitIterator<Key, Value> extends AbstractIterator<OrbitLevel<Key, 
   }
 
   async _close(): Promise<void> {
-    this.#entries?.return?.()
+    void this.#entries?.return?.()
     this.#own?.close()
   }
 }

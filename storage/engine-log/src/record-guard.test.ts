@@ -64,7 +64,6 @@ test('rangeAsync scans non-resident records, also at old revisions, without bloc
       const range = { at, reverse, gt: keys[3], lte: keys[100] }
       const expected = Array.from(engine.range(0, range), (record) => [copyKey(record), copyValue(record)])
       disk.readsAreResident = false
-      disk.loadedPages.clear()
       disk.counts.reads = 0
       const found: Uint8Array[][] = []
       for await (const record of engine.rangeAsync(0, range)) found.push([copyKey(record), copyValue(record)])

@@ -1,6 +1,6 @@
 /** The write batch behind `Store.batch()`: collects changes in order and commits them atomically. */
 
-import { type Change, deleteChange, type Engine, putChange } from '@orbitkv/engine'
+import { type Change, deleteChange, type Engine, Loads, putChange } from '@orbitkv/engine'
 import { storeErrors } from './errors.ts'
 import { defaultKeyspace } from './keyspaces.ts'
 import { checkOptions, leaseOf } from './options.ts'
@@ -9,7 +9,7 @@ import type { BatchBuilder, Bytes, ExpiryOptions, WriteOptions } from './types.t
 import type { WritePath } from './write-path.ts'
 
 /** The part of the write path that a batch uses. */
-export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'commit'>
+export type BatchTarget = Pick<WritePath, 'engine' | 'gate' | 'expiry' | 'durabilityOf' | 'inTurn' | 'commit'>
 
 export class StoreBatch implements BatchBuilder {
   readonly #target: BatchTarget
@@ -61,10 +61,19 @@ export class StoreBatch implements BatchBuilder {
     this.#assertOpen()
     checkOptions(options)
     this.#target.gate.assertLeader(this.#tenure)
-    // If this throws, nothing has changed, so the batch can be retried, for example once disk space is free.
-    const written = this.#target.commit(this.#changes, options)
+    const durability = this.#target.durabilityOf(options)
+    const isInAttempt = Loads.mayMiss
     this.#committed = true
-    return written
+    return this.#target.inTurn(this.#changes, (changes) => {
+      try {
+        return this.#target.commit(changes, { durability })
+      } catch (error) {
+        // Nothing has changed, so the batch can be retried, for example once disk space is free.
+        const isWaiting = Loads.isMiss(error) && !isInAttempt
+        if (!isWaiting) this.#committed = false
+        throw error
+      }
+    })
   }
 
   #assertOpen(): void {

@@ -47,6 +47,7 @@ export class StoreOwner implements ShardOwner {
 
   beginTurn(): void {
     this.#writes.assertOpen()
+    this.#writes.queue.drain()
     this.#now = this.#writes.now()
   }
 
@@ -144,6 +145,7 @@ export class StoreOwner implements ShardOwner {
   }
 
   write(changes: readonly Change[], mayJoin = false): void {
+    this.#writes.queue.drain()
     this.#writes.append(changes, this.#now, mayJoin ? 'join' : 'extend')
   }
 
@@ -205,6 +207,7 @@ export class StoreOwner implements ShardOwner {
   }
 
   settle(done: (error?: Error) => void, durability?: Durability, level?: AckLevel): void {
+    this.#writes.queue.drain()
     this.#writes.settleReplies(done, durability, level)
   }
 
@@ -213,6 +216,7 @@ export class StoreOwner implements ShardOwner {
    * committed ones on a follower.
    */
   #stateOf(at: At = latest): At {
+    this.#writes.queue.drain()
     if (at !== latest && (at <= this.#engine.publishedRevision || at !== this.#newestRevision)) return at
     return this.#writes.gate.role === 'leader' ? latest : published
   }

@@ -15,7 +15,6 @@ import {
   type FilesHold,
   type Health,
   type Keyspace,
-  latest,
   published,
   putChange,
 } from '@orbitkv/engine'
@@ -145,6 +144,7 @@ export class EngineStore extends StoreReader implements Store {
 
   lead(epoch: number, policy?: CommitPolicy): number {
     this.assertReadable()
+    this.#writes.queue.drain()
     const position = this.#requireLog().startEpoch(epoch)
     this.follow()
     this.#gate.lead(policy)
@@ -156,6 +156,7 @@ export class EngineStore extends StoreReader implements Store {
 
   follow(): void {
     this.#requireLog()
+    this.#writes.queue.drain()
     if (this.role === 'follower') return
     this.#writes.stop()
     this.#watches.forgetUnpublished()
@@ -182,6 +183,7 @@ export class EngineStore extends StoreReader implements Store {
   changeCache(settings: CacheSettings): void {
     this.assertReadable()
     cacheConfig(settings)
+    this.#writes.queue.drain()
     this.#cacheSettings = settings
     if (this.cache?.resize(settings)) {
       this.#writes.evictor?.resized()
@@ -237,19 +239,7 @@ export class EngineStore extends StoreReader implements Store {
   async delete(key: Bytes, options: DeleteOptions = {}): Promise<boolean> {
     this.assertReadable()
     checkOptions(options)
-    const bytes = toBytes(key, 'a key')
-    const durability = this.#writes.durabilityOf(options)
-    const expected = expectedRevision(options)
-    const record = this.engine.get(defaultKeyspace, bytes, 0, bytes.length, latest)
-    const isLive = record !== undefined && (record.expiresAt === 0 || record.expiresAt > this.now())
-    if (record === undefined && (expected ?? 0) === 0) {
-      // The key may be missing because of an uncommitted delete, which could still be rolled back, so wait for the
-      // commit.
-      if (!this.owner.settled) await this.#writes.settle({ durability })
-      return false
-    }
-    await this.#writes.commit([deleteChange(defaultKeyspace, bytes, { expired: !isLive })], options, expected)
-    return isLive
+    return this.#writes.remove(deleteChange(defaultKeyspace, toBytes(key, 'a key')), options)
   }
 
   batch(): BatchBuilder {
@@ -338,6 +328,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async flush(): Promise<void> {
     this.assertReadable()
+    this.#writes.queue.drain()
     await (this.role === 'follower' ? this.engine.sync() : this.#writes.settle({ durability: 'always' }))
   }
 
@@ -426,6 +417,7 @@ export class EngineStore extends StoreReader implements Store {
   }
 
   async #close(): Promise<void> {
+    this.#writes.queue.drain()
     if (this.#gate.isLocal) this.#writes.saveTimes()
     else this.follow()
     this.#writes.stop()

@@ -7,7 +7,7 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { type Change, type Engine, engineErrors, gather, Loads, latest, userKeyBytesMax } from '@orbitkv/engine'
+import { type Change, type Engine, engineErrors, gather, Loads, latest, load, userKeyBytesMax } from '@orbitkv/engine'
 import type { RandomUint32 } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { Evictor } from './cache/evictor.ts'
@@ -28,11 +28,12 @@ import type { ReadMeter } from './read-meter.ts'
 import type { AckLevel } from './replication/types.ts'
 import type { SpaceGuard } from './space-guard.ts'
 import type { SteadyClock } from './steady-clock.ts'
-import { conflictAt } from './transactions/condition.ts'
+import { conflictAt, expectedRevision } from './transactions/condition.ts'
 import { Transactions } from './transactions/transactions.ts'
-import type { Durability, WriteOptions } from './types.ts'
+import type { DeleteOptions, Durability, WriteOptions } from './types.ts'
 import { Uncommitted } from './uncommitted.ts'
 import type { WatchHub } from './watch/hub.ts'
+import { type Write, WriteQueue } from './write-queue.ts'
 
 const durabilities: readonly Durability[] = ['always', 'interval', 'none']
 /** The longest time to live. Anything above a hundred years is assumed to be a mistake. */
@@ -72,6 +73,7 @@ export class WritePath {
   readonly transactions: Transactions
   readonly expirer: Expirer
   readonly uncommitted: Uncommitted
+  readonly queue: WriteQueue
   /** `cache` and `evictor` are set only in cache mode, and only on a leader. */
   cache: Cache | undefined
   evictor: Evictor | undefined
@@ -91,6 +93,7 @@ export class WritePath {
     this.randomUint32 = options.randomUint32
     this.gate = options.gate
     this.assertOpen = options.assertOpen
+    this.queue = new WriteQueue(this.engine, (changes) => this.load(changes))
     this.uncommitted = new Uncommitted(this.engine)
     this.#hasCollections = this.#findCollections()
     this.#skew = new ClockSkew(this.engine, this.clock)
@@ -178,22 +181,61 @@ export class WritePath {
   // ---- appending
 
   /**
-   * Writes a batch, and resolves to its revision once it has committed. The batch is appended before this returns, so
-   * the caller may reuse its buffers. If `expected` is given, the first change's key must be at that revision. Not
+   * Writes a batch, and resolves to its revision once it has committed. The caller may reuse its buffers once
+   * this returns. If `expected` is given, the first change's key must be at that revision. Not
    * declared `async`, because the extra promises would be a significant part of a put's cost.
    */
   commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number> {
     this.assertOpen()
     const durability = this.durabilityOf(options)
+    if (this.queue.isNeeded && !this.transactions.runsAlone) return this.#commitInTurn(changes, durability, expected)
+    return this.#commit(changes, durability, expected)
+  }
+
+  #commit(changes: readonly Change[], durability: Durability, expected: number | undefined): Promise<number> {
     if (expected !== undefined) {
       const conflict = conflictAt(this.engine, changes[0], expected, this.now())
       // The write that caused the conflict may still be rolled back, so report the conflict only after it commits.
-      if (conflict !== undefined) return this.settle(options).then(() => Promise.reject(conflict))
+      if (conflict !== undefined) return this.settle({ durability }).then(() => Promise.reject(conflict))
     }
     if (changes.length === 0) return Promise.resolve(this.engine.publishedRevision)
     const revision = this.append(changes)
     return new Promise((resolve, reject) => {
       this.settleWrite(durability, (error) => (error === undefined ? resolve(revision) : reject(error)))
+    })
+  }
+
+  #commitInTurn(changes: readonly Change[], durability: Durability, expected: number | undefined): Promise<number> {
+    return this.queue.run(changes, (own) => this.#commit(own, durability, expected))
+  }
+
+  /** Runs a user's write after those called before it, once the records that it reads are in memory. */
+  inTurn<Result>(changes: readonly Change[], write: Write<Result>): Promise<Result> {
+    // A write from inside a synchronous transaction must fail, not wait.
+    return this.transactions.runsAlone ? write(changes) : this.queue.run(changes, write)
+  }
+
+  /** Loads what appending the changes would read. Returns undefined if that is in memory. Never rejects. */
+  load(changes: readonly Change[]): Promise<void> | undefined {
+    return this.engine.mayMiss ? load(1, () => this.#readForWrite(this.#complete(changes, this.now()))) : undefined
+  }
+
+  /** Deletes a key, and resolves to whether it was live. */
+  remove(deletion: Change, options: DeleteOptions): Promise<boolean> {
+    const durability = this.durabilityOf(options)
+    const expected = expectedRevision(options)
+    return this.inTurn([deletion], async ([change]) => {
+      const record = this.engine.get(change.keyspace, change.key, change.keyStart, change.keyEnd, latest)
+      const isLive = record !== undefined && (record.expiresAt === 0 || record.expiresAt > this.now())
+      if (record === undefined && (expected ?? 0) === 0) {
+        // The key may be missing because of an uncommitted delete, which could still be rolled back, so wait for the
+        // commit.
+        if (!this.gate.settled || durability === 'always') await this.settle({ durability })
+        return false
+      }
+      change.expired = !isLive
+      await this.#commit([change], durability, expected)
+      return isLive
     })
   }
 
@@ -255,7 +297,7 @@ export class WritePath {
     const { engine, committer, compactor } = this.#options
     this.gate.assertLeader()
     if (committer.failure !== undefined) throw committer.failure
-    if (Loads.mayMiss && engine.mayMiss) gather(changes.length, (index) => engine.readForWrite(changes[index]))
+    if (Loads.mayMiss && engine.mayMiss) this.#readForWrite(changes)
     Loads.beforeEffect()
     const hasJoined =
       how === 'join'
@@ -320,7 +362,25 @@ export class WritePath {
   }
 
   #complete(changes: readonly Change[], now: number): readonly Change[] {
-    return this.keyspaces.complete(this.#expiries.complete(changes, now), now)
+    try {
+      return this.keyspaces.complete(this.#expiries.complete(changes, now), now)
+    } catch (error) {
+      if (Loads.isMiss(error)) this.#loadReplaced(changes)
+      throw error
+    }
+  }
+
+  /** Starts loading all records that the changes replace, which expiry and indexes read one at a time. */
+  #loadReplaced(changes: readonly Change[]): void {
+    gather(changes.length, (index) => {
+      const { keyspace, key, keyStart, keyEnd } = changes[index]
+      this.engine.get(keyspace, key, keyStart, keyEnd, latest)
+    })
+  }
+
+  /** Apart from `#appendBatch`, because a closure would make every write allocate. */
+  #readForWrite(changes: readonly Change[]): void {
+    gather(changes.length, (index) => this.engine.readForWrite(changes[index]))
   }
 
   /**

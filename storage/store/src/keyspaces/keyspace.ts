@@ -3,7 +3,7 @@
  * creates these handles, and several may refer to the same keyspace.
  */
 
-import { type Change, deleteChange, latest, putChange, type RecordView } from '@orbitkv/engine'
+import { type Change, deleteChange, Loads, latest, putChange } from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, leaseOf } from '../options.ts'
@@ -95,19 +95,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
   async delete(key: Key, options: DeleteOptions = {}): Promise<boolean> {
     this.#keyspaces.assertReadable()
     checkOptions(options)
-    const expected = expectedRevision(options)
-    const change = this.#deleteChange(key)
-    const record = this.#newestOf(change)
-    const isLive = record !== undefined && !isExpired(this.#newest, record)
-    if (record === undefined && (expected ?? 0) === 0) {
-      // The key may be missing because of an uncommitted delete, which could still be rolled back, so wait for the
-      // commit.
-      await this.#host.settle(options)
-      return false
-    }
-    change.expired = !isLive
-    await this.#host.commit([change], options, expected)
-    return isLive
+    return this.#host.remove(this.#deleteChange(key), options)
   }
 
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value> {
@@ -128,21 +116,31 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     checkOptions(options)
     checkFunction(change, 'change')
     const expiry = options.ttl === undefined ? undefined : this.#host.expiry(options.ttl)
-    const deletion = this.#deleteChange(key)
-    const record = this.#newestOf(deletion)
-    const live = record !== undefined && !isExpired(this.#newest, record) ? record : undefined
-    const expiresAt = expiry ?? live?.expiresAt ?? 0
-    const lease = options.lease === undefined ? (live?.lease ?? 0) : leaseOf(options)
-    const before = live && decodedValue(this.reading, key, live)
-    const result = this.#keyspaces.merging(() => merged(change, before))
-    if (result !== undefined) {
-      const after = this.#validated(key, result)
-      await this.#host.commit([this.#putChange(key, after, { expiresAt, lease })], options)
-      return after
-    }
-    if (live !== undefined) await this.#host.commit([deletion], options)
-    else await this.#host.settle(options)
-    return undefined
+    const givenLease = options.lease === undefined ? undefined : leaseOf(options)
+    const writing = { durability: this.#host.durabilityOf(options) }
+    let result: { readonly revision: number | undefined; readonly value: Value | undefined } | undefined
+    return this.#host.inTurn([this.#deleteChange(key)], async ([deletion]) => {
+      const record = this.#host.engine.get(deletion.keyspace, deletion.key, 0, deletion.keyEnd, latest)
+      const live = record !== undefined && !isExpired(this.#newest, record) ? record : undefined
+      const lifetime = { expiresAt: expiry ?? live?.expiresAt ?? 0, lease: givenLease ?? live?.lease ?? 0 }
+      // The write may miss after the caller's function has run. The function runs again only if the key has expired since.
+      if (result === undefined || result.revision !== live?.revision) {
+        const before = live && decodedValue(this.reading, key, live)
+        const value = Loads.outside(() => this.#keyspaces.merging(() => merged(change, before)))
+        result = { revision: live?.revision, value: value === undefined ? undefined : this.#validated(key, value) }
+      }
+      const after = result.value
+      if (after !== undefined) {
+        await this.#host.commit(
+          [putChange(deletion.keyspace, deletion.key, this.#encoded(key, after), lifetime)],
+          writing,
+        )
+        return after
+      }
+      if (live !== undefined) await this.#host.commit([deletion], writing)
+      else await this.#host.settle(writing)
+      return undefined
+    })
   }
 
   async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
@@ -165,14 +163,13 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       put: (key, value, options) => {
         checkOptions(options)
         const expiresAt = this.#host.expiry(options.ttl)
-        return this.#putChange(key, this.#validated(key, value), { expiresAt, lease: leaseOf(options) })
+        const valid = this.#validated(key, value)
+        const lifetime = { expiresAt, lease: leaseOf(options) }
+        const keyBytes = toBytes(this.#options.key.encode(key), 'a key')
+        return putChange(this.#keyspace.record.id, keyBytes, this.#encoded(key, valid), lifetime)
       },
       delete: (key) => this.#deleteChange(key),
     }
-  }
-
-  #newestOf({ keyspace, key }: Change): RecordView | undefined {
-    return this.#host.engine.get(keyspace, key, 0, key.length, latest)
   }
 
   #validated(key: Key, value: Value): Value {
@@ -180,10 +177,8 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     return schema === undefined ? value : validated(schema, this.name, key, value)
   }
 
-  #putChange(key: Key, value: Value, expiry: { readonly expiresAt: number; readonly lease: number }): Change {
-    const keyBytes = toBytes(this.#options.key.encode(key), 'a key')
-    const valueBytes = toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
-    return putChange(this.#keyspace.record.id, keyBytes, valueBytes, expiry)
+  #encoded(key: Key, value: Value): Uint8Array {
+    return toBytes(encodedValue(this.name, this.#options.value, key, value), 'a value')
   }
 
   #deleteChange(key: Key): Change {

@@ -7,7 +7,7 @@
  * write.
  */
 
-import { type Change, deleteRangeChange, type Keyspace, latest, published } from '@orbitkv/engine'
+import { type Change, deleteRangeChange, type Keyspace, Loads, latest, published } from '@orbitkv/engine'
 import { storeErrors } from '../errors.ts'
 import type { WritePath } from '../write-path.ts'
 import {
@@ -35,7 +35,11 @@ export type KeyspaceHost = Pick<
   | 'now'
   | 'expiry'
   | 'assertOpen'
+  | 'durabilityOf'
+  | 'queue'
+  | 'inTurn'
   | 'commit'
+  | 'remove'
   | 'append'
   | 'appendHousekeeping'
   | 'settle'
@@ -135,8 +139,13 @@ export class Keyspaces implements KeyspaceDirectory {
     const position = engine.publishedPosition
     if (gate.tenure === followed.tenure && position === followed.position) return
     const version = directoryVersion(engine, published)
-    if (gate.tenure !== followed.tenure || version !== followed.version) this.reload()
+    if (gate.tenure !== followed.tenure || version !== followed.version) this.#reloadBlocking()
     Object.assign(followed, { tenure: gate.tenure, position, version })
+  }
+
+  /** The directory is small, and a miss must not count as damage to it. */
+  #reloadBlocking(): void {
+    Loads.outside(() => this.reload())
   }
 
   /** An id for a new keyspace or index. A follower cannot assign ids, and gets a placeholder that holds no data. */
@@ -168,6 +177,8 @@ export class Keyspaces implements KeyspaceDirectory {
 
   /** Finds or creates a keyspace, and declares its indexes. */
   open(name: string, keyCodec: string, indexes: readonly IndexSettings[]): NamedKeyspace {
+    // A waiting write is not subject to an index that is declared after it.
+    if (indexes.length > 0) this.host.queue.drain()
     let keyspace = this.#byName.get(name)
     if (keyspace === undefined) {
       if (this.#damage !== undefined) throw storeErrors.directory_damaged({ keyspace: name }, this.#damage)
@@ -214,6 +225,7 @@ export class Keyspaces implements KeyspaceDirectory {
     this.assertReadable()
     const index = keyspace.indexes.find(({ record }) => record.name === name)
     if (index === undefined) throw storeErrors.no_such_index({ keyspace: keyspace.record.name, index: name })
+    this.host.queue.drain()
     this.#writePending(keyspace)
     this.host.append(dropChanges(index.record))
     keyspace.indexes.splice(keyspace.indexes.indexOf(index), 1)

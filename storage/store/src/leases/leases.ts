@@ -13,7 +13,17 @@
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'
-import { type Change, deleteChange, type Keyspace, latest, putChange, type RecordView } from '@orbitkv/engine'
+import {
+  type Change,
+  deleteChange,
+  gather,
+  type Keyspace,
+  Loads,
+  latest,
+  putChange,
+  type RecordView,
+  retryCold,
+} from '@orbitkv/engine'
 import { noteProgress, type Timer } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { defaultKeyspace, leasedKeyspace, leaseKeyspace } from '../keyspaces.ts'
@@ -57,6 +67,7 @@ export type LeasesOptions = Pick<
   | 'engine'
   | 'clock'
   | 'gate'
+  | 'queue'
   | 'randomUint32'
   | 'expiry'
   | 'durabilityOf'
@@ -123,6 +134,7 @@ export class StoreLeases implements Leases {
   async grant(ttl: number, options: GrantOptions = {}): Promise<number> {
     const { clock } = this.#options
     this.#options.assertWritable()
+    Loads.beforeEffect()
     checkOptions(options)
     const { id = this.#unusedId() } = options
     // Validate the ttl. It is optional for a put, but required here.
@@ -153,6 +165,7 @@ export class StoreLeases implements Leases {
       this.#options.assertWritable()
       const lease = this.assertHeld(id)
       const { ttlMs } = lease
+      Loads.beforeEffect()
       if (lease.loggedMs !== 0) void this.#writeFullTtl(lease)
       lease.endsAtMs = this.#options.clock.monotonic() + ttlMs
       // In a cluster, confirm leadership first. A deposed leader must not renew a lease that its successor is already
@@ -166,8 +179,10 @@ export class StoreLeases implements Leases {
 
   async revoke(id: number): Promise<void> {
     this.#options.assertWritable()
+    this.#options.queue.drain()
     const lease = this.#leases.get(id)
     if (lease === undefined) throw storeErrors.no_such_lease({ id })
+    Loads.beforeEffect()
     await this.#end(lease, false)
   }
 
@@ -182,9 +197,11 @@ export class StoreLeases implements Leases {
 
   keys(id: number, keyspace: Keyspace = defaultKeyspace): Uint8Array[] {
     this.#options.gate.assertLeader()
+    this.#options.queue.drain()
     const { engine } = this.#options
     const bounds = { gte: leasedKey(id, keyspace, empty), lt: leasedKey(id, keyspace + 1, empty), at: latest }
     const keys = Array.from(engine.range(leasedKeyspace, bounds), (record) => parseLeased(record).key)
+    if (Loads.mayMiss) gather(keys.length, (index) => this.#isAttached(id, keyspace, keys[index]))
     return keys.filter((key) => this.#isAttached(id, keyspace, key))
   }
 
@@ -355,7 +372,12 @@ export class StoreLeases implements Leases {
   async #removeAll(lease: Lease, isExpiry: boolean): Promise<void> {
     const { clock, gate } = this.#options
     const { tenure } = gate
-    while (!this.#removeSome(lease, isExpiry)) {
+    for (;;) {
+      const step = retryCold(
+        () => this.#removeSome(lease, isExpiry),
+        () => gate.assertLeader(tenure),
+      )
+      if (typeof step === 'boolean' ? step : await step) break
       await this.#options.settle()
       await clock.turn()
       gate.assertLeader(tenure)
@@ -369,6 +391,8 @@ export class StoreLeases implements Leases {
     const { engine } = this.#options
     const bounds = { gte: leaseKey(id), lt: leaseKey(id + 1), limit: keysPerBatch, at: latest }
     const entries = Array.from(engine.range(leasedKeyspace, bounds), parseLeased)
+    if (engine.mayMiss)
+      gather(entries.length, (index) => this.#isAttached(id, entries[index].keyspace, entries[index].key))
     const changes: Change[] = []
     for (const { keyspace, key } of entries) {
       if (this.#isAttached(id, keyspace, key)) {

@@ -27,7 +27,10 @@ const spareMax = 64
 
 /** The part of the store that transactions use. */
 export type TransactionsOptions = TransactionSource &
-  Pick<WritePath, 'clock' | 'gate' | 'randomUint32' | 'now' | 'durabilityOf' | 'append' | 'settleWrite'>
+  Pick<
+    WritePath,
+    'clock' | 'gate' | 'queue' | 'load' | 'randomUint32' | 'now' | 'durabilityOf' | 'append' | 'settleWrite'
+  >
 
 type Run<Result> = (tx: Transaction) => Result | PromiseLike<Result>
 
@@ -51,7 +54,6 @@ export class Transactions {
   readonly #unsound: 'keys' | 'ranges' | undefined
   #open = 0
   #conflicts = 0
-  /** Whether the function of a synchronous transaction is running. */
   #runsAlone = false
 
   constructor(options: TransactionsOptions, unsound?: 'keys' | 'ranges') {
@@ -67,6 +69,11 @@ export class Transactions {
   /** The number of attempts that conflicted. */
   get conflicts(): number {
     return this.#conflicts
+  }
+
+  /** Whether the function of a synchronous transaction is running. */
+  get runsAlone(): boolean {
+    return this.#runsAlone
   }
 
   /** Refuses a direct write to the store from inside a synchronous transaction, which should have used `tx`. */
@@ -168,7 +175,9 @@ export class Transactions {
    * interleave.
    */
   #begin({ readOnly }: Call<unknown>, mayRunAlone: boolean): StoreTransaction {
-    const { engine } = this.#options
+    const { engine, queue } = this.#options
+    // An asynchronous function reads only what has committed.
+    if (mayRunAlone && !readOnly) queue.drain()
     const base = engine.publishedRevision
     const isSettled = engine.publishedPosition === engine.appendedPosition
     const at = mayRunAlone && !readOnly && !isSettled ? latest : base
@@ -273,12 +282,15 @@ export class Transactions {
     let result: Result
     try {
       result = await running
+      const loaded = tx.isWriting && tx.conflictLane < 0 ? this.#options.load(tx.accessed.changes()) : undefined
+      if (loaded !== undefined) await loaded
       this.#options.assertOpen()
     } catch (error) {
       if (tx.conflictLane < 0) return this.#abort(tx, call, error)
       this.#end(tx)
       return { conflictLane: tx.conflictLane }
     }
+    if (tx.isWriting) this.#options.queue.drain()
     // There must be no await between this validation and the commit.
     if (tx.conflictLane < 0 && tx.isWriting) tx.markConflict(tx.validate(this.#options.now(), this.#unsound))
     if (tx.conflictLane < 0) return { result: await this.#finish(call, tx, result) }

@@ -1,0 +1,90 @@
+/**
+ * Loading changes no result. The same calls, most of them not awaited, go to a store in memory and to one whose pages are
+ * evicted and whose reads miss at random. Every call must have the same outcome, and so must the stores' histories.
+ */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { Random, seedsFor } from '@orbitkv/base'
+import { decodeText } from '@orbitkv/bytes'
+import { injectMisses } from '@orbitkv/engine/suite'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { jsonOf, open, type Store, utf8, type WatchOptions } from './index.ts'
+import { entriesOf, smallSegments } from './store-suite.ts'
+
+const steps = 400
+
+async function changesOf(store: Store, options: WatchOptions): Promise<unknown[]> {
+  const events: unknown[] = []
+  for await (const { kind, key, revision, previous } of store.watch({ ...options, from: 1, previous: true } as const)) {
+    events.push([kind, decodeText(key), revision, previous?.revision, previous?.value.length])
+    if (decodeText(key) === 'k9-end') break
+  }
+  return events
+}
+
+async function history(seed: number, isCold: boolean): Promise<{ outcomes: unknown[]; misses: number }> {
+  const disk = new SimulatedDisk()
+  const settings = { ...smallSegments, imageBytesMax: 0, durability: 'none' } as const
+  const store = await open('/store', { ...settings, disk, clock: new SimulatedClock() })
+  const injected = injectMisses(store, { seed, share: isCold ? 0.2 : 0 })
+  disk.readsAreResident = !isCold
+  const indexes = { byValue: { by: (value: number) => value, unique: true } }
+  const numbers = store.keyspace('numbers', { key: utf8, value: jsonOf<number>(), indexes })
+  const random = new Random(seed)
+  // Callers may reuse their buffers as soon as a call returns.
+  const [key, value] = [Buffer.alloc(3), Buffer.alloc(400)]
+  const someKey = (): Buffer => key.fill(`k${random.between(10, 99)}`)
+  const someValue = (): Buffer => value.fill(random.between(65, 90))
+  const someName = (): string => `n${random.below(20)}`
+  const calls: (() => Promise<unknown>)[] = [
+    () => store.put(someKey(), someValue()),
+    () => store.put(someKey(), someValue(), { ttl: 1e9 }),
+    () => store.put(someKey(), someValue(), { ifAbsent: true }),
+    () => store.put(someKey(), someValue(), { lease: 404 }),
+    () => store.delete(someKey()),
+    () =>
+      store
+        .batch()
+        .put(someKey(), someValue())
+        .delete(`k${random.between(10, 99)}`)
+        .commit(),
+    () => numbers.put(someName(), random.below(30)),
+    () => numbers.delete(someName()),
+    () => numbers.merge(someName(), (number = 0) => number + 1),
+  ]
+  const barriers: (() => Promise<unknown>)[] = [
+    () => store.transact((tx) => tx.put(someKey(), tx.get(someKey()) ?? 'absent')),
+    () => store.flush().then(() => entriesOf(store).length > 0),
+    async () => store.owner.get(0, someKey(), 0, key.length)?.revision,
+  ]
+  const pending: Promise<unknown>[] = []
+  await store.put('first', '1')
+  for (let step = 0; step < steps; step++) {
+    pending.push(
+      random
+        .pick(random.chance(25) ? barriers : calls)()
+        .catch((error) => error.code ?? error),
+    )
+    if (random.chance(10)) disk.loadedPages.clear()
+    if (random.chance(20)) await Promise.all(pending)
+  }
+  await store.put('k9-end', '1')
+  const outcomes = await Promise.all(pending)
+  disk.loadedPages.clear()
+  for await (const entry of store.rangeAsync()) outcomes.push(entry)
+  for await (const entry of numbers.index('byValue').rangeAsync()) outcomes.push(entry)
+  outcomes.push(await changesOf(store, {}), await changesOf(store, { prefix: 'k9-' }))
+  // Closing waits for the writes that were called before it.
+  const last = store.put('k50', 'last')
+  await store.close()
+  return { outcomes: [...outcomes, await last], misses: injected.count }
+}
+
+for (const seed of seedsFor('store-loads', { kept: [], fresh: 4 })) {
+  test(`a store that misses at random behaves like one in memory, seed ${seed}`, async () => {
+    const [warm, cold] = [await history(seed, false), await history(seed, true)]
+    assert.deepEqual(cold.outcomes, warm.outcomes)
+    assert.ok(cold.misses > steps / 10, `${cold.misses} misses`)
+  })
+}
