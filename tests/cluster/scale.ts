@@ -1,8 +1,8 @@
 /**
  * Prints the simulated figures of docs/scale.md.
  *
- *   scale.ts placement        balance and movement of the placement alone
- *   scale.ts NODES SHARDS     production nodes on simulated time: coordinator load, a join, and the loss of a zone
+ *   scale.ts placement                balance and movement of the placement alone
+ *   scale.ts NODES SHARDS [WORKERS]   production nodes on simulated time: coordinator load, a join, and the loss of a zone
  */
 
 import { registerHooks } from 'node:module'
@@ -26,8 +26,8 @@ const zoneOf = (index: number): string => `z${index % 3}`
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index)
 const joinsSampled = 10
 
-function placementRow(nodeCount: number, shardCount: number): object {
-  const nodes = range(nodeCount).map((index) => ({ id: `n${index + 1}`, zone: zoneOf(index) }))
+function placementRow(nodeCount: number, shardCount: number, workers = 1): object {
+  const nodes = range(nodeCount).map((index) => ({ id: `n${index + 1}`, zone: zoneOf(index), workers }))
   const shards = range(shardCount)
   const plan = place(shards, nodes, 3)
   const fullest = (ids: string[]): number => {
@@ -44,11 +44,13 @@ function placementRow(nodeCount: number, shardCount: number): object {
   }
   return {
     nodeCount,
+    workers,
     shardCount,
     replicasPerNode: (3 * shardCount) / nodeCount,
     fullest: fullest([...plan.values()].flat()),
     mostLeaders: fullest([...plan.values()].map(([leader]) => leader)),
-    movedByJoin: meanMoved((index) => [...nodes, { id: `new${index}`, zone: zoneOf(index) }]),
+    workersThatLead: new Set(Array.from(plan, ([shard, [leader]]) => `${leader}/${shard % workers}`)).size,
+    movedByJoin: meanMoved((index) => [...nodes, { id: `new${index}`, zone: zoneOf(index), workers }]),
     movedByLoss: meanMoved((index) => nodes.toSpliced(index, 1)),
   }
 }
@@ -63,8 +65,8 @@ function meter({ coordinator }: SimulatedCluster): () => Record<string, number> 
       ...client,
       renew: (lease) => client.renew(lease).finally(() => counts.renewals++),
       swap: (swap) => client.swap(swap).finally(() => counts.swaps++),
-      async list() {
-        const listed = await client.list()
+      async list(after) {
+        const listed = await client.list(after)
         counts.lists++
         for (const { key, value = '' } of listed.entries) counts.listedBytes += key.length + value.length
         return listed
@@ -85,9 +87,12 @@ function meter({ coordinator }: SimulatedCluster): () => Record<string, number> 
   }
 }
 
-async function simulate(nodeCount: number, shards: number): Promise<void> {
+async function simulate(nodeCount: number, shards: number, workers: number): Promise<void> {
   const cluster = new simulation.SimulatedCluster({ seed: 1, services: [simulation.registerService], nodes: 0, shards })
   const { clock, admin, machines } = cluster
+  cluster.workers = [workers]
+  // These checks compare every log at every election, which would take longer than all the rest.
+  cluster.checksInvariants = false
   const takeCounts = meter(cluster)
   const initial = { size: nodeCount, shards, replicas: 3 }
   const add = (index: number): unknown => cluster.addMachine({ zone: zoneOf(index), initial, replaceAfterMs: 10_000 })
@@ -105,11 +110,12 @@ async function simulate(nodeCount: number, shards: number): Promise<void> {
       return isPlaced && record?.members.length === 3 && record.next === undefined && cluster.leaderOf(id) !== undefined
     })
   const phase = async (name: string, run: () => Promise<unknown>): Promise<void> => {
-    const [before, startedMs] = [new Set(members()), clock.monotonic()]
+    const [before, startedMs, cpu] = [new Set(members()), clock.monotonic(), process.cpuUsage()]
     await run()
     const replicasCreated = members().filter((replica) => !before.has(replica)).length
     const seconds = (clock.monotonic() - startedMs) / 1000
-    console.log(JSON.stringify({ phase: name, seconds, replicasCreated, ...takeCounts() }))
+    const cpuSeconds = Math.round(process.cpuUsage(cpu).user / 1e5) / 10
+    console.log(JSON.stringify({ phase: name, seconds, cpuSeconds, replicasCreated, ...takeCounts() }))
   }
   const writeAll = (value: string): Promise<unknown> =>
     Promise.all(
@@ -137,7 +143,7 @@ async function simulate(nodeCount: number, shards: number): Promise<void> {
   })
 }
 
-const [first, second] = process.argv.slice(2)
+const [first, second, third = 1] = process.argv.slice(2)
 if (first === 'placement') {
   const sizes = [
     [100, 100],
@@ -145,6 +151,8 @@ if (first === 'placement') {
     [100, 1000],
     [500, 500],
     [500, 1024],
+    [100, 3200, 32],
+    [100, 4096, 32],
   ]
-  console.table(sizes.map(([nodes, shards]) => placementRow(nodes, shards)))
-} else await simulate(Number(first), Number(second))
+  console.table(sizes.map(([nodes, shards, workers]) => placementRow(nodes, shards, workers)))
+} else await simulate(Number(first), Number(second), Number(third))

@@ -29,7 +29,7 @@ import { clusterErrors } from './errors.ts'
 import { nextRun } from './health/crashes.ts'
 import { NodeView } from './node-view.ts'
 import type { NodeOptions } from './options.ts'
-import { raiseVersion } from './version.ts'
+import { firstVersionFor, raiseVersion } from './version.ts'
 import type { Workers } from './workers.ts'
 
 export interface NodeState {
@@ -293,11 +293,13 @@ export class Membership {
     }
     // The cluster record may name this directory as its seed, so its identity must be durable first.
     await writeStateFile(storage.disk, this.#path, this.state)
+    const slots = (seed?.slots ?? SlotMap.even(initial.shards)).toJSON()
     await this.#client.metadata.swap('cluster', 'config', undefined, {
       id: this.#client.newId(),
       size: initial.size,
       replicas: Math.min(initial.replicas, initial.size),
-      slots: (seed?.slots ?? SlotMap.even(initial.shards)).toJSON(),
+      slots,
+      clusterVersion: firstVersionFor(slots),
       seed: seed && { directory: this.state.directory, shards: seed.shards },
       readLeases: this.#versionMax >= clusterVersions.second,
     })

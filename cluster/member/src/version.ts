@@ -6,8 +6,8 @@
  * is unknown, and holds the cluster back until the node returns or is removed.
  */
 
-import { type Metadata, versionOfCluster } from '@orbitkv/coordination'
-import { clusterVersions } from '@orbitkv/routing'
+import { type ClusterRecord, type Metadata, versionOfCluster } from '@orbitkv/coordination'
+import { clusterVersions, earlyShardCountMax, type SlotMapData, shardCountMax } from '@orbitkv/routing'
 
 /** The newest cluster version that a node knows. Undefined while it is down. */
 export function versionOfNode(metadata: Metadata, node: string): number | undefined {
@@ -18,6 +18,16 @@ export function versionOfNode(metadata: Metadata, node: string): number | undefi
 /** Whether a node runs a release that cannot read what the cluster writes. Such a node is given no replicas. */
 export function isOutdated(metadata: Metadata, node: string): boolean {
   return (versionOfNode(metadata, node) ?? Infinity) < versionOfCluster(metadata.cluster)
+}
+
+/** The most shards that all nodes of a cluster can handle. */
+export function shardCountMaxOf(cluster: ClusterRecord): number {
+  return versionOfCluster(cluster) < clusterVersions.third ? earlyShardCountMax : shardCountMax
+}
+
+/** The version that a new cluster must start at, which keeps older nodes out. Undefined if any node may join. */
+export function firstVersionFor({ ranges }: SlotMapData): number | undefined {
+  return ranges.length > earlyShardCountMax ? clusterVersions.third : undefined
 }
 
 /** The new version, if this call raised it. */

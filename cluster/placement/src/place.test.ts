@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { etcdShard, shardCountMax } from '@orbitkv/routing'
 import { defaultShardCount, place } from './place.ts'
 
 const shards = Array.from({ length: 120 }, (_, shard) => shard)
@@ -82,4 +83,35 @@ test('workers move no replica, and each leads its share of the shards', () => {
       `a worker of ${size} nodes leads ${most} shards`,
     )
   }
+})
+
+test('by default each of 3,200 workers leads one shard, and replicas stay even and zones apart', () => {
+  const many = Array.from({ length: 100 }, (_, index) => ({
+    id: `${index % 3}-${index}`,
+    zone: `${index % 3}`,
+    workers: 32,
+  }))
+  const all = Array.from({ length: defaultShardCount(100, shardCountMax, 32) }, (_, shard) => shard)
+  const placed = place(all, many, 3)
+  const leaders = new Set(all.map((shard) => `${placed.get(shard)![0]}/${shard % 32}`))
+  assert.deepEqual([all.length, leaders.size], [3200, 3200])
+  for (const ids of placed.values()) assert.deepEqual(ids.map((id) => id[0]).sort(), ['0', '1', '2'])
+  for (const [id, { length }] of Map.groupBy([...placed.values()].flat(), (id) => id))
+    assert.ok(length <= 1.15 * 96, id)
+  assert.deepEqual(place(all, many.toReversed(), 3), placed)
+})
+
+test('with up to 1,024 shards, workers move no replica even if some then lead nothing', () => {
+  const many = Array.from({ length: 32 }, (_, index) => ({ id: `n${index}`, zone: '', workers: 32 }))
+  const all = [...Array.from({ length: 1024 }, (_, shard) => shard), etcdShard]
+  const holders = (workers: number): string[][] =>
+    Array.from(
+      place(
+        all,
+        many.map((node) => ({ ...node, workers })),
+        3,
+      ).values(),
+      (ids) => ids.toSorted(),
+    )
+  assert.deepEqual(holders(32), holders(1))
 })

@@ -6,14 +6,14 @@
  * displaces long chains of them. Spreading over zones takes precedence over balance.
  */
 
-import { workerOfShard } from '@orbitkv/routing'
+import { earlyShardCountMax, serviceShardMin, workerOfShard } from '@orbitkv/routing'
 import { hashes, Ring, ringSize } from './ring.ts'
 
 export interface PlacementNode {
   readonly id: string
   /** Nodes of one zone may fail together. */
   readonly zone: string
-  /** Default: 1. It affects only which replica leads. */
+  /** Default: 1. Up to `earlyShardCountMax` shards, it affects only which replica leads. */
   readonly workers?: number
 }
 
@@ -30,10 +30,11 @@ const smallClusterNodesMax = 8
 /** With three replicas a node then holds nine, so that one more, which rounding cannot avoid, is within 15%. */
 const shardsPerNode = 3
 
-/** The number of shards for a new cluster. */
+/** The number of shards for a new cluster. A large one has enough for even nodes with one for each worker. */
 export function defaultShardCount(nodeCount: number, shardCountMax: number, workersPerNode = 1): number {
   const perWorker = nodeCount <= smallClusterNodesMax ? 1 : shardsPerNode
-  return Math.min(shardCountMax, nodeCount * workersPerNode * perWorker)
+  const workerCount = nodeCount * workersPerNode
+  return Math.min(shardCountMax, Math.max(workerCount, Math.min(earlyShardCountMax, workerCount * perWorker)))
 }
 
 /** The node ids for each shard, its preferred leader first. Fewer than `replicas` if there are fewer nodes. */
@@ -47,9 +48,8 @@ export function place(
   for (const { zone } of nodes) zoneSizes.set(zone, (zoneSizes.get(zone) ?? 0) + 1)
   const meanIn = (zone: string): number =>
     zoneSizes.size === count ? shards.length / zoneSizes.get(zone)! : (shards.length * count) / nodes.length
-  const ring = new Ring<Load>(
-    nodes.map((node) => ({ ...node, capacity: capacityOf(node.id, meanIn(node.zone)), replicas: 0 })),
-  )
+  const loads = nodes.map((node) => ({ ...node, capacity: capacityOf(node.id, meanIn(node.zone)), replicas: 0 }))
+  const ring = new Ring<Load>(loads)
   const chosen = new Map(shards.toSorted((a, b) => a - b).map((shard) => [shard, [] as Load[]]))
   matchClosest(ring, chosen, count, zoneSizes.size)
   for (const [shard, own] of chosen) {
@@ -58,8 +58,9 @@ export function place(
   chooseLeaders(chosen, shards.length / nodes.length, ({ id }) => id)
   const workerCount = nodes.reduce((sum, { workers = 1 }) => sum + workers, 0)
   if (workerCount > nodes.length) {
-    const workerOf = ({ id, workers = 1 }: Load, shard: number): string => `${id}/${workerOfShard(shard, workers)}`
     chooseLeaders(chosen, shards.length / workerCount, workerOf)
+    // Older nodes compute the plan of a smaller cluster too, so that plan must not change.
+    if (shards.some((shard) => shard >= earlyShardCountMax && shard < serviceShardMin)) employWorkers(chosen, loads)
   }
   return new Map(Array.from(chosen, ([shard, own]) => [shard, own.map(({ id }) => id)]))
 }
@@ -123,6 +124,42 @@ function chooseLeaders(
       isChanged = true
     }
   }
+}
+
+/**
+ * Gives a leader to each worker without one, for as long as another worker has two. A worker that has no replica of such a
+ * shard takes over the one in its zone.
+ */
+function employWorkers(shards: ReadonlyMap<number, Load[]>, nodes: readonly Load[]): void {
+  const led = Map.groupBy(shards.keys(), (shard) => workerOf(shards.get(shard)![0], shard))
+  const idle = nodes
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    .flatMap((node) => Array.from({ length: node.workers ?? 1 }, (_, worker) => ({ node, worker })))
+    .filter(({ node, worker }) => !led.has(workerOf(node, worker)))
+  const donors = [...led.values()].filter(({ length }) => length > 1)
+  for (const { node, worker } of idle) {
+    // Each node ranks the shards in an order of its own, so that a change elsewhere seldom changes its choice.
+    const [salt] = hashes(`worker/${node.id}`, 1)
+    const rank = (shard: number): number =>
+      (shards.get(shard)!.includes(node) ? 0 : ringSize) + (Math.imul(salt ^ shard, 0x9e3779b1) >>> 0)
+    const fits = (shard: number): boolean => workerOfShard(shard, node.workers ?? 1) === worker
+    const offers = donors.filter((own) => own.length > 1 && own.some(fits))
+    const [shard] = offers
+      .flat()
+      .filter(fits)
+      .sort((a, b) => rank(a) - rank(b))
+    if (shard === undefined) continue
+    const donor = offers.find((own) => own.includes(shard))!
+    donor.splice(donor.indexOf(shard), 1)
+    const own = shards.get(shard)!
+    const replaced = own.includes(node) ? node : (own.find(({ zone }) => zone === node.zone) ?? own[0])
+    own.splice(own.indexOf(replaced), 1)
+    own.unshift(node)
+  }
+}
+
+function workerOf({ id, workers = 1 }: Load, shard: number): string {
+  return `${id}/${workerOfShard(shard, workers)}`
 }
 
 function inZone(own: readonly Load[], { zone }: Load): number {

@@ -7,6 +7,7 @@ export { fromPlainError, type PlainError, routingErrors, toPlainError } from './
 export { endpointName, workerCountOf, workerOfShard } from './node-workers.ts'
 export { type CallOptions, Router } from './router.ts'
 export {
+  earlyShardCountMax,
   etcdShard,
   type SlotAssignment,
   SlotMap,

@@ -2,9 +2,10 @@
 
 import assert from 'node:assert/strict'
 import { mock, test } from 'node:test'
-import { Random } from '@orbitkv/base'
+import { hasCode, Random } from '@orbitkv/base'
+import { requestSplit } from '@orbitkv/cluster'
 import { Metadata } from '@orbitkv/coordination'
-import { clusterVersions } from '@orbitkv/routing'
+import { clusterVersions, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { SimulatedCluster } from './cluster.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
@@ -114,6 +115,33 @@ scenario(
   },
   { workers: [2] },
 )
+
+test('a cluster of more than 1,024 shards admits no older node', async () => {
+  // It waits for more nodes than there are, so it creates no shards.
+  const initial = { size: 100, shards: 1025, replicas: 3 }
+  const cluster = new SimulatedCluster({ seed: 1, services: [], nodes: 1, node: { initial } })
+  await cluster.run(async () => {
+    await cluster.clock.sleep(1000)
+    const older = cluster.addMachine({ clusterVersionMax: clusterVersions.second })
+    await until(cluster, () => older.failure)
+    assert.ok(hasCode(older.failure, 'cluster.node_too_old'))
+  })
+})
+
+test('a split passes 1,024 shards only at cluster version 3, and never 4,096', async () => {
+  const cluster = new SimulatedCluster({ seed: 1, services: [], nodes: 0 })
+  const { admin } = cluster
+  const split = async (shards: number, clusterVersion: number): Promise<void> => {
+    const record = { id: 'id', size: 3, replicas: 3, slots: SlotMap.even(shards).toJSON(), clusterVersion }
+    await admin.metadata.update('cluster', 'config', () => record)
+    await requestSplit(admin, { parent: 0, first: 1 })
+  }
+  await cluster.run(async () => {
+    await assert.rejects(split(1024, clusterVersions.second), { code: 'cluster.cannot_split' })
+    await split(1024, clusterVersions.third)
+    await assert.rejects(split(4096, clusterVersions.third), { code: 'cluster.cannot_split' })
+  })
+})
 
 for (const seed of [1, 2, 3]) {
   test(`a refresh finds every change and deletion, however late the watch is, seed ${seed}`, async () => {

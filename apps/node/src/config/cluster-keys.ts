@@ -34,8 +34,8 @@ const settings = {
   'cluster.shards': count({
     default: 0,
     min: 0,
-    max: 1024,
-    why: 'shards of a new cluster; 0: one for each worker, or three if there are more than 8 nodes',
+    max: 4096,
+    why: 'shards of a new cluster; 0: one for each worker, or with more than 8 nodes three for each, as far as 1024 allow',
   }),
   'cluster.host': text({
     default: '127.0.0.1',

@@ -3,7 +3,7 @@
 import { GiB } from '@orbitkv/base'
 import { headline, type InputFault, type Plan } from '@orbitkv/planner'
 
-const shardsMax = 1024
+const shardsMax = 4096
 const replicationFactorMax = 7
 const workersMax = 256
 /** With two shards per worker, the cluster can double in size and every worker can still lead a shard. */

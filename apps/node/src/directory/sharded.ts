@@ -9,7 +9,7 @@
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
 import { entriesOf, hasStore, lockName, lockPath, manifestName } from '@orbitkv/log/layout'
-import { SlotMap, type SlotMapData } from '@orbitkv/routing'
+import { SlotMap, type SlotMapData, shardCountMax } from '@orbitkv/routing'
 import {
   type Disk,
   type DiskLock,
@@ -37,8 +37,8 @@ const splitFormatVersion = 2
 const stagedName = stagedPathOf(shardsFileName)
 /** An empty marker file, written once every shard exists. */
 const createdName = 'shards.created'
-const shardsMax = 1024
-const fileBytesMax = 64 * 1024
+/** Enough for the slot map of the largest cluster, which a restore may write here. */
+const fileBytesMax = 512 * 1024
 
 export interface OpenShardFolderOptions {
   readonly workers: number
@@ -167,7 +167,7 @@ export function readShardsFile(disk: Disk, path: string): ShardFolder {
   if (typeof format === 'number' && format > splitFormatVersion) {
     throw engineErrors.newer_format({ path: name, found: format, known: splitFormatVersion })
   }
-  const isCount = typeof shards === 'number' && Number.isInteger(shards) && shards >= 1 && shards <= shardsMax
+  const isCount = typeof shards === 'number' && Number.isInteger(shards) && shards >= 1 && shards <= shardCountMax
   const hasSlots = format === splitFormatVersion && Array.isArray((slots as SlotMapData | undefined)?.ranges)
   if ((format !== formatVersion && !hasSlots) || !isCount) {
     throw cliErrors.bad_shards_file({ file: name, problem: 'the format or shard count is missing' })

@@ -4,10 +4,11 @@ import { hasCode, MiB } from '@orbitkv/base'
 import type { ClusterRecord, SplitRecord } from '@orbitkv/coordination'
 import { place } from '@orbitkv/placement'
 import { type LogHead, nodeOf } from '@orbitkv/replication'
-import { routingErrors, SlotMap, shardCountMax, workerCountOf } from '@orbitkv/routing'
+import { routingErrors, SlotMap, workerCountOf } from '@orbitkv/routing'
 import { type ClusterClient, voterNodes } from '../client.ts'
 import { clusterErrors } from '../errors.ts'
 import { isBusy, type ShardLoad, splitPoint } from '../split/plan.ts'
+import { shardCountMaxOf } from '../version.ts'
 
 export interface PlannedSplit {
   readonly parent: number
@@ -76,7 +77,7 @@ export function planRebalance(
   const holders = new Map(Array.from(metadata.all('shards'), ([id, record]) => [Number(id), voterNodes(record)]))
   const splits: PlannedSplit[] = []
   const workerCount = nodes.reduce((sum, { endpoints }) => sum + workerCountOf(endpoints), 0)
-  for (let shards = loads; shards.length < Math.min(workerCount, shardCountMax); ) {
+  for (let shards = loads; shards.length < Math.min(workerCount, shardCountMaxOf(config)); ) {
     const parent = largest(shards)
     const first = splitPoint(parent, 'size') as number
     const { last } = parent.slots
@@ -90,7 +91,8 @@ export function planRebalance(
     splits.push({ parent: parent.shard, child, first, last })
     holders.set(child, holders.get(parent.shard) ?? [])
   }
-  const plan = place([...client.plan.keys(), ...splits.map(({ child }) => child)], nodes, config.replicas)
+  const placed = nodes.map(({ id, zone, endpoints }) => ({ id, zone, workers: workerCountOf(endpoints) }))
+  const plan = place([...client.plan.keys(), ...splits.map(({ child }) => child)], placed, config.replicas)
   const moves = Array.from(plan, ([shard, planned]) => {
     const now = holders.get(shard) ?? []
     return {
@@ -178,7 +180,8 @@ export function withSplit(config: ClusterRecord, parent: number, first: number):
   const [range, another] = map.rangesOf(parent)
   const refuse = (reason: string): Error => clusterErrors.cannot_split({ shard: parent, reason })
   if (config.split !== undefined) throw clusterErrors.split_running({ shard: config.split.parent })
-  if (map.shards.length >= shardCountMax) throw refuse(`the cluster has ${shardCountMax} shards already`)
+  const countMax = shardCountMaxOf(config)
+  if (map.shards.length >= countMax) throw refuse(`the cluster has ${countMax} shards already, the most at its version`)
   if (range === undefined || another !== undefined) throw refuse('it does not have one range of slots')
   if (range.first === range.last) throw refuse('it has only one slot')
   if (!Number.isInteger(first) || first <= range.first || first > range.last) {
