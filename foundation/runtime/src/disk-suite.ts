@@ -215,10 +215,10 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
     })
 
     test('list returns the sorted entries of a directory', () => {
-      for (const name of ['b', 'a', 'c.log', 'B']) create(name, new Uint8Array(0)).close()
+      for (const name of ['b', 'a', 'c.log', 'Z']) create(name, new Uint8Array(0)).close()
       disk.makeDirectory(at('d/e'))
       disk.makeDirectory(at('d/e'))
-      assert.deepEqual(disk.list(folder), ['B', 'a', 'b', 'c.log', 'd'])
+      assert.deepEqual(disk.list(folder), ['Z', 'a', 'b', 'c.log', 'd'])
       assert.deepEqual(disk.list(at('d')), ['e'])
       assert.deepEqual(disk.list(at('d/e')), [])
       assert.throws(() => disk.list(at('a')), code('not_a_directory'))

@@ -62,7 +62,8 @@ export abstract class RealFolders implements Disk {
       } else if (isErrno(error, 'ENOENT') && parent !== path && !this.exists(parent)) {
         this.makeDirectory(parent)
         this.makeDirectory(path)
-      } else throw diskFailure(error, 'making', path)
+      } else if (isWindows && windows.leadsThroughFile(path)) throw diskErrors.not_a_directory({ path }, error)
+      else throw diskFailure(error, 'making', path)
     }
   }
 
@@ -131,6 +132,7 @@ export abstract class RealFolders implements Disk {
 
 /** Windows flushes only a directory that is open for writing. NTFS allows that; file systems that refuse have no journal to flush. */
 async function syncWindowsDirectory(path: string): Promise<void> {
+  if (!attempt('opening', path, () => fs.statSync(path)).isDirectory()) throw diskErrors.not_a_directory({ path })
   try {
     const directory = await fs.promises.open(path, 'r+')
     await directory.sync().finally(() => directory.close())
@@ -162,6 +164,9 @@ function attempt<Result>(operation: string, path: string, run: () => Result): Re
   try {
     return run()
   } catch (error) {
+    // Windows reports a path that leads through a file as missing.
+    if (isWindows && isErrno(error, 'ENOENT') && windows.leadsThroughFile(path))
+      throw diskErrors.not_a_directory({ path }, error)
     throw diskFailure(error, operation, path)
   }
 }

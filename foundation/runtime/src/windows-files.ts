@@ -79,6 +79,12 @@ export function locate(path: string): string {
   return readLink(path) ?? entryOf(path)
 }
 
+export function leadsThroughFile(path: string): boolean {
+  const parent = dirname(path)
+  const status = fs.statSync(parent, { throwIfNoEntry: false })
+  return status === undefined ? parent !== path && leadsThroughFile(parent) : !status.isDirectory()
+}
+
 function entryOf(path: string): string {
   return !isPresent(path) && isPresent(path + replacedSuffix) ? path + replacedSuffix : path
 }

@@ -134,7 +134,7 @@ function readFixture(fixture: URL): Map<string, Uint8Array> {
   const files = new Map<string, Uint8Array>()
   for (const name of readdirSync(fixture, { recursive: true, encoding: 'utf8' }).sort()) {
     const url = new URL(name, fixture)
-    if (statSync(url).isFile()) files.set(name, new Uint8Array(readFileSync(url)))
+    if (statSync(url).isFile()) files.set(name.replaceAll('\\', '/'), new Uint8Array(readFileSync(url)))
   }
   return files
 }
