@@ -61,14 +61,20 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
   })
   after(() => rmSync(folder, { recursive: true, force: true }))
 
-  test('it takes under 28 MiB in 4 KiB blocks, without a Node binary, tests or documentation generators', () => {
+  test('it takes under 48 MiB in 4 KiB blocks with its dependencies, without a Node binary, tests or documentation generators', () => {
     const bytes = files.reduce((sum, file) => sum + Math.ceil(statSync(file).size / 4096) * 4096, 0)
-    assert.ok(bytes < 28 * MiB, `${bytes} bytes`)
+    assert.ok(bytes < 48 * MiB, `${bytes} bytes`)
     const unwanted = /\/bin\/node$|@orbitkv\/.*(\.test\.|suite|\/docs\.js|\/documentation\.js)/
     assert.deepEqual(
       files.filter((file) => unwanted.test(file)),
       [],
     )
+  })
+
+  test('third-party packages are ordinary dependencies, with no copy inside the package', () => {
+    const inside = readdirSync(join(folder, 'node_modules/orbitkv/dist/node_modules'))
+    assert.deepEqual(inside, ['@orbitkv', 'orbitkv'])
+    assert.ok(existsSync(join(folder, 'node_modules/ws/package.json')))
   })
 
   test('no module imports a file that was left out', () => {

@@ -15,7 +15,7 @@ export async function output(
   cwd: string,
   env: NodeJS.ProcessEnv,
 ): Promise<string> {
-  const options = { cwd, env, timeout: commandTimeoutMs, maxBuffer: 64 * 1024 * 1024 }
+  const options = { cwd, env, shell: command.endsWith('.cmd'), timeout: commandTimeoutMs, maxBuffer: 64 * 1024 * 1024 }
   const { stdout } = await execute(command, args, options).catch((cause) => {
     throw new Error(`${command} ${args.join(' ')} failed\n${cause.stdout}\n${cause.stderr}`, { cause })
   })

@@ -14,6 +14,7 @@ import { buildPrebuilds } from '../../foundation/native/build.mjs'
 import { onPath } from '../../tools/debian.mjs'
 import { npmOutput } from '../packages/npm.ts'
 import { root } from '../support/files.ts'
+import { installWithOtherManagers } from './managers.ts'
 import { cache, type Platform, platforms, project } from './platforms.ts'
 
 const suiteMsMax = 30 * 60_000
@@ -24,7 +25,8 @@ if (unknown !== undefined) throw new Error(`${unknown} is not one of ${Object.ke
 
 const started = new Map<string, Platform>()
 for (const name of names) started.set(name, await platforms[name]())
-await install(values.tarball === undefined ? await pack() : resolve(values.tarball))
+const tarball = values.tarball === undefined ? await pack() : resolve(values.tarball)
+await install(tarball)
 const failed: string[] = []
 for (const suites of [['contract-suite.mjs', 'package-suite.mjs'], ['exchange-suite.mjs']]) {
   for (const [name, platform] of started) {
@@ -32,6 +34,7 @@ for (const suites of [['contract-suite.mjs', 'package-suite.mjs'], ['exchange-su
   }
 }
 for (const platform of started.values()) platform.stop?.()
+if (positionals.length === 0) await installWithOtherManagers(tarball)
 if (failed.length === 0) rmSync(project, { recursive: true })
 console.log(failed.length === 0 ? `passed on ${names.join(', ')}` : `failed: ${failed.join(', ')}`)
 process.exitCode = failed.length === 0 ? 0 : 1
