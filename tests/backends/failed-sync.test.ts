@@ -13,8 +13,14 @@ import { newDirectory, tableBackends, tables } from './backends.ts'
 
 const run = (program: string, ...args: string[]): void => void execFileSync(program, args)
 
-for (const backend of ['mmap', ...tableBackends] as const) {
-  test(`${backend}: what a store reads and writes after a failed sync is on the disk`, async (t) => {
+const cases = [
+  ...(['mmap', ...tableBackends] as const).map((backend) => ({ backend, directCommits: 'off' as const })),
+  ...(['mmap', 'lsm_tree'] as const).map((backend) => ({ backend, directCommits: 'on' as const })),
+]
+
+for (const { backend, directCommits } of cases) {
+  const failure = directCommits === 'on' ? 'direct write' : 'sync'
+  test(`${backend}: what a store reads and writes after a failed ${failure} is on the disk`, async (t) => {
     const root = newDirectory()
     const [image, mountPoint] = [`${root}/image`, `${root}/mount`]
     mkdirSync(mountPoint, { recursive: true })
@@ -32,7 +38,7 @@ for (const backend of ['mmap', ...tableBackends] as const) {
     const reopen = async (whileClosed = (): void => {}): Promise<Store> => {
       await store?.close()
       whileClosed()
-      store = await open(`${mountPoint}/store`, { backend })
+      store = await open(`${mountPoint}/store`, { backend, directCommits, syncOnLoop: directCommits === 'off' })
       return store
     }
     const values = { before: randomBytes(40 * KiB), failed: randomBytes(40 * KiB), after: randomBytes(40 * KiB) }
@@ -47,9 +53,10 @@ for (const backend of ['mmap', ...tableBackends] as const) {
       run('chattr', '-i', image)
     }
 
-    // The batch is only in the page cache, where recovery finds it.
+    // A failed sync leaves the batch in the page cache, where recovery finds it. A failed direct write leaves nothing.
     const second = await reopen()
-    assert.deepEqual(Buffer.from(second.get('failed')!), values.failed)
+    const isKept = directCommits === 'off'
+    assert.equal(values.failed.equals(second.get('failed') ?? new Uint8Array()), isKept)
     await second.put('after', values.after)
 
     const third = await reopen(() => {
@@ -57,7 +64,9 @@ for (const backend of ['mmap', ...tableBackends] as const) {
       mount()
     })
     assert.deepEqual([third.health.status, (await third.verify()).faults], ['ok', []])
-    for (const [key, value] of Object.entries(values)) assert.deepEqual(Buffer.from(third.get(key)!), value, key)
+    for (const [key, value] of Object.entries(values)) {
+      if (key !== 'failed' || isKept) assert.deepEqual(Buffer.from(third.get(key)!), value, key)
+    }
   })
 }
 

@@ -100,7 +100,7 @@ test('a slow, hung or failed disk', { skip: noPromtool || noSickDisk }, async (t
     disk.set({ fails: true })
     await assert.rejects(server.redis.set('refused', 'v'))
     disk.set()
-    await server.logs(/warn .* kind=disk-failed problem="its disk fails: sync of .*EIO/)
+    await server.logs(/warn .* kind=disk-failed problem="its disk fails: (sync|write) of .*EIO/)
     await eventually(async () => /^failed: a write to its disk failed/.test((await server.status()).join(': ')))
     assert.match(await server.readiness(), /^not ready: shard \d cannot write/)
     const series = await server.metrics()

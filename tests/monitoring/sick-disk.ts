@@ -1,8 +1,9 @@
-/** Makes the syncs of a real process slow, hung or failing, through a preloaded library that wraps the system calls. */
+/** Makes the syncs and direct writes of a real process slow, hung or failing, through a preloaded library. */
 
 import { execFileSync, spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { root } from '../support/files.ts'
 
 export const noSickDisk: string | false =
   (process.platform !== 'linux' || spawnSync('cc', ['--version']).status !== 0) && 'it needs Linux and a C compiler'
@@ -15,31 +16,40 @@ export interface SickDisk {
 }
 
 const source = `
-#include <errno.h>
+#include "slow-disk.h"
 #include <fcntl.h>
-#include <stdlib.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
-static int sick_sync(long call, int fd) {
-  struct { int delay_ms, hangs, fails; } state = {0};
+struct state { int delay_ms, hangs, fails; };
+
+static struct state read_state(void) {
+  struct state state = {0};
   int control = open(getenv("SICK_DISK"), O_RDONLY);
-  while (pread(control, &state, sizeof state, 0) > 0 && state.hangs) usleep(20000);
+  if (pread(control, &state, sizeof state, 0) < 0) state = (struct state){0};
   close(control);
-  usleep(state.delay_ms * 1000);
-  if (!state.fails) return syscall(call, fd);
-  errno = EIO;
-  return -1;
+  return state;
 }
 
-int fsync(int fd) { return sick_sync(SYS_fsync, fd); }
-int fdatasync(int fd) { return sick_sync(SYS_fdatasync, fd); }
+static int is_sound(void) {
+  struct state state = read_state();
+  return !state.delay_ms && !state.hangs && !state.fails;
+}
+
+static int before_sync(void) {
+  struct state state;
+  while ((state = read_state()).hangs) usleep(20000);
+  usleep(state.delay_ms * 1000);
+  return state.fails;
+}
 `
 
 /** Builds the library in a directory of the test's. */
 export function sickDisk(directory: string): SickDisk {
   const [library, control] = [join(directory, 'sick-disk.so'), join(directory, 'sick-disk')]
-  execFileSync('cc', ['-shared', '-fPIC', '-x', 'c', '-o', library, '-'], { input: source })
+  execFileSync(
+    'cc',
+    ['-shared', '-fPIC', '-pthread', '-I', join(root, 'tests/support'), '-x', 'c', '-o', library, '-', '-ldl'],
+    { input: source },
+  )
   writeFileSync(control, new Int32Array(3))
   return {
     env: { LD_PRELOAD: library, SICK_DISK: control },

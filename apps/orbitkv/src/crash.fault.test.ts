@@ -86,7 +86,7 @@ async function run(seed: number, durability: Durability, disk: SimulatedDisk): P
   const history = new History()
   const clock = new SimulatedClock()
   for (let cuts = random.between(1, 3); cuts >= 0; cuts--) {
-    const options = { ...settings, disk, clock, durability }
+    const options = { ...settings, disk, clock, durability, directCommits: seed % 4 < 2 ? 'on' : 'off' } as const
     if (random.chance(3)) {
       const opening = open('/deep/store', options)
       await turn(random.between(0, 40))

@@ -43,6 +43,9 @@ async function live(openStore: () => Promise<Store>, acknowledged: Map<string, n
     await store.put(`unsynced-${round % 2}`, valueOf(round), { durability: 'none' })
     await store.put(`key-${round % 3}`, valueOf(round))
     acknowledged.set(`key-${round % 3}`, round)
+    // This one follows a sync in the same segment, so it can be a direct write.
+    await store.put('small', String(round))
+    acknowledged.set('small', round)
     if (round % 4 === 3) await store.compact()
     if (round === 8) store = await store.close().then(openStore)
   }
@@ -50,13 +53,19 @@ async function live(openStore: () => Promise<Store>, acknowledged: Map<string, n
 }
 
 for (const backend of ['mmap', 'lsm_tree'] as const) {
-  for (const operation of ['sync', 'syncDirectory'] as const) {
-    test(`${backend}: what is read after any failed ${operation} and a restart survives a power loss`, async () => {
-      const settings = { backend, checkpointBytes: 16 * KiB }
+  for (const failing of ['sync', 'direct write', 'syncDirectory'] as const) {
+    const operation = failing === 'direct write' ? 'sync' : failing
+    test(`${backend}: what is read after any failed ${failing} and a restart survives a power loss`, async () => {
+      const settings = {
+        backend,
+        checkpointBytes: 16 * KiB,
+        directCommits: failing === operation ? 'off' : 'on',
+      } as const
       const sound = machine(settings)
       await live(sound.open, new Map())
       const count = sound.disk.counts[operation === 'sync' ? 'syncs' : 'directorySyncs']
       assert.ok(count > 20)
+      assert.equal(sound.disk.counts.directWrites > 3, failing === 'direct write')
       for (let nth = 1; nth <= count; nth += step) {
         const { disk, open } = machine(settings)
         const acknowledged = new Map<string, number>()

@@ -37,7 +37,8 @@ export type OpenStore = (
 
 export const openLogStore: OpenStore = async (path, options) => {
   const { clock, randomUint32 } = options
-  const engine = await openLogEngine(path, { ...options, config: engineSettings })
+  const directCommits = randomUint32() % 4 === 0 ? 'off' : 'on'
+  const engine = await openLogEngine(path, { ...options, config: { ...engineSettings, directCommits } })
   return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
 }
 

@@ -50,6 +50,12 @@ napi_value read_async(napi_env env, napi_callback_info info);
 napi_value thread_disk_reads(napi_env env, napi_callback_info info);
 napi_value is_resident(napi_env env, napi_callback_info info);
 
+/* direct.c */
+napi_value direct_open(napi_env env, napi_callback_info info);
+napi_value direct_write(napi_env env, napi_callback_info info);
+napi_value direct_wait(napi_env env, napi_callback_info info);
+napi_value direct_close(napi_env env, napi_callback_info info);
+
 /* checksum.c */
 napi_value checksum(napi_env env, napi_callback_info info);
 napi_value checksum_by_tables(napi_env env, napi_callback_info info);

@@ -70,6 +70,17 @@ export interface NativeBinding {
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
   fdatasync(fd: number): Promise<void>
+  /**
+   * Takes ownership of a descriptor that was opened with O_DSYNC, and returns its slot for direct writes. Returns -1, and
+   * leaves the descriptor to the caller, if they are unsupported or this thread already has 256 such files.
+   */
+  directOpen(fd: number): number
+  /** Durably writes a copy of `source[0, length)`, and then up to 1 MiB of zeros. All sizes are multiples of 4 KiB. */
+  directWrite(slot: number, source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void>
+  /** Blocks until the slot's last write has ended, and throws if it failed. */
+  directWait(slot: number): void
+  /** Blocks until the slot's last write has ended, and closes its descriptor. */
+  directClose(slot: number): void
   /** Allocates disk blocks for a range, extending the file if needed. Throws EOPNOTSUPP if unsupported. */
   fallocate(fd: number, offset: number, length: number): void
   /** Evicts a range's clean, unmapped pages (POSIX_FADV_DONTNEED). The descriptor must stay open until it settles. */
@@ -180,6 +191,10 @@ const functionNames = [
   'isResident',
   'write',
   'fdatasync',
+  'directOpen',
+  'directWrite',
+  'directWait',
+  'directClose',
   'fallocate',
   'dropCached',
   'lock',

@@ -24,6 +24,8 @@ export interface Disk {
    */
   readonly kind: 'native' | 'javascript' | 'memory' | 'simulated'
   open(path: string, mode: OpenMode): DiskFile
+  /** Opens an existing file for direct writes. Returns undefined where the system or the file system lacks them. */
+  openDirect?(path: string): DirectFile | undefined
   exists(path: string): boolean
   /** A file's modification time in Unix milliseconds. Only real disks provide it. */
   modifiedAt?(path: string): number
@@ -102,6 +104,27 @@ export interface DiskFile {
   map(offset: number, length: number): Mapping
   close(): void
 }
+
+/**
+ * A file for writes that bypass the page cache and are durable when they end. While one runs, the file must get no other
+ * write, through any handle.
+ */
+export interface DirectFile {
+  /** Like `DiskFile.allocate`. It may block until the running write has ended. */
+  allocate(offset: number, length: number): void
+  /**
+   * Writes a copy of `source[0, length)` and then `zeroBytes` zeros, within the file's size. All three numbers are
+   * multiples of `directBlockBytes`. After a failure, any part of the range may have been written.
+   */
+  write(source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void>
+  /** Blocks until the last write has ended, and throws if it failed. */
+  wait(): void
+  /** Blocks until the last write has ended. */
+  close(): void
+}
+
+export const directBlockBytes = 4096
+export const directZeroBytesMax = 1_048_576
 
 /** Whether a mapping shows later writes to its file. POSIX leaves this open for MAP_PRIVATE; only Linux is relied on. */
 export function mappingsSeeWrites({ kind }: Disk): boolean {

@@ -4,9 +4,11 @@ export { AcceptGate } from './accept-gate.ts'
 export { noteLoadedStore } from './addon-warning.ts'
 export { awaited, type Clock, realClock, type Timer, type TimerOptions } from './clock.ts'
 export {
+  type DirectFile,
   type Disk,
   type DiskFile,
   type DiskLock,
+  directBlockBytes,
   type MapAdvice,
   type Mapping,
   mapAlignmentBytes,

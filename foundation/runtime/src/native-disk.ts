@@ -3,7 +3,16 @@
 import fs from 'node:fs'
 import { dirname } from 'node:path'
 import type { NativeBinding } from '@orbitkv/native'
-import { type DiskFile, type DiskLock, type MapAdvice, type Mapping, mapAlignmentBytes, type OpenMode } from './disk.ts'
+import { openDirectFile } from './direct-file.ts'
+import {
+  type DirectFile,
+  type DiskFile,
+  type DiskLock,
+  type MapAdvice,
+  type Mapping,
+  mapAlignmentBytes,
+  type OpenMode,
+} from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { hasHolder, lockedDirectory, refuseIfHeld } from './lock-entries.ts'
@@ -22,6 +31,10 @@ export class NativeDisk extends RealFolders {
 
   override open(path: string, mode: OpenMode): DiskFile {
     return new NativeFile(this.#native, path, mode, openDescriptor(path, mode))
+  }
+
+  openDirect(path: string): DirectFile | undefined {
+    return openDirectFile(this.#native, path)
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Wraps a disk so that an observer learns of its syncs and failed writes. Only disk-monitor.ts uses it. */
 
 import { resolve, sep } from 'node:path'
-import type { Disk, DiskFile, Mapping } from './disk.ts'
+import type { DirectFile, Disk, DiskFile, Mapping } from './disk.ts'
 
 export interface DiskObserver {
   /** Returns the time to pass to `endSync`. */
@@ -14,7 +14,7 @@ export interface DiskObserver {
 export function observeDisk(disk: Disk, directory: string, observer: DiskObserver): Disk {
   const root = resolve(directory).replace(/[/\\]?$/, sep)
   const isObserved = (path: string): boolean => (resolve(path) + sep).startsWith(root)
-  const overrides: Pick<Disk, 'open' | 'syncDirectory'> = {
+  const overrides: Pick<Disk, 'open' | 'openDirect' | 'syncDirectory'> = {
     open(path, mode) {
       if (mode === 'read' || !isObserved(path)) return disk.open(path, mode)
       try {
@@ -23,6 +23,10 @@ export function observeDisk(disk: Disk, directory: string, observer: DiskObserve
         observer.fail(error)
         throw error
       }
+    },
+    openDirect(path) {
+      const file = disk.openDirect?.(path)
+      return file !== undefined && isObserved(path) ? observeDirectFile(file, observer) : file
     },
     syncDirectory: (path) =>
       isObserved(path) ? observeSync(observer, () => disk.syncDirectory(path)) : disk.syncDirectory(path),
@@ -45,6 +49,24 @@ async function observeSync(observer: DiskObserver, sync: () => Promise<void>): P
     throw error
   }
   observer.endSync(startedMs, true)
+}
+
+/** A direct write counts as a sync. Its failure is reported once, although `wait` throws it too. */
+function observeDirectFile(file: DirectFile, observer: DiskObserver): DirectFile {
+  return {
+    write: (source, length, offset, zeroBytes) =>
+      observeSync(observer, () => file.write(source, length, offset, zeroBytes)),
+    allocate(offset, length) {
+      try {
+        file.allocate(offset, length)
+      } catch (error) {
+        observer.fail(error)
+        throw error
+      }
+    },
+    wait: () => file.wait(),
+    close: () => file.close(),
+  }
 }
 
 /** Files are on the path of every commit, so they delegate without a proxy. */

@@ -98,6 +98,9 @@ export class BatchLog {
   /** The sync that starts when the running one ends. */
   #nextSync: Promise<number> | undefined
   #isTruncating = false
+  /** The newest published batch, while readers in other processes cannot be told of it because it is not in the file. */
+  #unannounced: Unpublished | undefined
+  #announcedPosition = 0
 
   constructor(options: BatchLogOptions) {
     this.#options = options
@@ -183,7 +186,13 @@ export class BatchLog {
   write(): number {
     this.seal()
     this.#log.write()
+    if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
     return this.#state.appendedPosition
+  }
+
+  /** Ensures that the published batches are in the file. Unlike `write`, it rarely has to wait for a direct commit. */
+  writePublished(): void {
+    if (this.#unannounced !== undefined) this.write()
   }
 
   sync(): Promise<number> {
@@ -210,7 +219,16 @@ export class BatchLog {
     } finally {
       this.#running = undefined
     }
+    return this.#synced(position)
+  }
+
+  #synced(position: number): number {
     this.durablePosition = position
+    if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
+    // A replica whose disk stays behind the majority's announces what it has.
+    if (this.#unannounced !== undefined && position > this.#announcedPosition) {
+      this.#log.publisher?.published({ position, segment: this.#log.durable.segment, end: this.#log.durable.bytes })
+    }
     return position
   }
 
@@ -218,8 +236,7 @@ export class BatchLog {
     if (this.#running !== undefined) return undefined
     this.seal()
     if (!this.#log.trySync()) return undefined
-    this.durablePosition = this.#state.appendedPosition
-    return this.durablePosition
+    return this.#synced(this.#state.appendedPosition)
   }
 
   /** Waits until no sync or truncation is running. Their errors go only to the callers that started them. */
@@ -236,13 +253,27 @@ export class BatchLog {
     if (count === 0) return
     const last = unpublished[count - 1]
     if (count === unpublished.length) this.seal()
+    // A majority may commit batches that this replica has not written. A registered reader must see them at once.
+    if (this.#log.publisher?.readers && !this.#isWritten(last)) this.write()
     // Unlike splice, pop keeps the array's storage allocated. One batch is the usual case.
     if (unpublished.length === 1) unpublished.pop()
     else unpublished.splice(0, count)
     this.#markPublished(last)
-    this.#log.publisher?.published(last)
+    this.#announce(last)
     if (unpublished.length === 0) state.showAll()
     else state.hideFrom(last.segment, last.end)
+  }
+
+  /** Tells readers in other processes of a published batch, unless they would not find it in the file yet. */
+  #announce(batch: Unpublished): void {
+    this.#unannounced = this.#isWritten(batch) ? undefined : batch
+    if (this.#unannounced !== undefined) return
+    this.#announcedPosition = batch.position
+    this.#log.publisher?.published(batch)
+  }
+
+  #isWritten({ segment, end }: Unpublished): boolean {
+    return end <= (this.#log.segments[segment]?.writtenEnd ?? end)
   }
 
   /** The address of the first unpublished batch, or the end of the log if there is none. */

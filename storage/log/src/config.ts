@@ -22,6 +22,11 @@ export const logSettings = config(
       default: true,
       why: 'Fill allocated space with zeros, which speeds up syncs; turn off if writes are not synced',
     }),
+    directCommits: choice({
+      default: 'auto',
+      choices: ['auto', 'on', 'off'],
+      why: 'Commit synced writes past the page cache, on Linux with ext4 or XFS; auto is on in a server and off in a library',
+    }),
     reserveBytes: bytes({
       default: 4 * MiB,
       min: 0,

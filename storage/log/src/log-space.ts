@@ -6,7 +6,7 @@
 import { hasCode, OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Disk, writeZeros } from '@orbitkv/runtime'
+import { type Disk, directBlockBytes } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { type DiskBudget, diskBudget } from './disk-budget.ts'
 import { ReserveFile, reservePieceBytes } from './reserve-file.ts'
@@ -87,16 +87,22 @@ export class LogSpace {
     if (storedBytes + bytes > storedBytesMax) throw engineErrors.store_full({ bytes: storedBytes, max: storedBytesMax })
   }
 
-  /** Extends a segment's file with zeros, at least to offset `needed`. Returns the number of bytes added. */
-  preallocate(segment: Segment, needed: number, deletesOnly: boolean): number {
-    const { zeroAheadBytes: step, zeroAhead } = this.#options.config
+  /** Has `extend` grow a segment's file at least to offset `needed`. Returns the number of bytes added. */
+  preallocate(
+    segment: Segment,
+    needed: number,
+    deletesOnly: boolean,
+    extend: (offset: number, length: number) => void,
+  ): number {
+    const step = this.#options.config.zeroAheadBytes
     const stepEnd = Math.min(Math.ceil(needed / step) * step, segment.capacity)
     return this.allocate(deletesOnly, () => {
-      const target = Math.min(stepEnd, Math.max(align8(needed), segment.zeroedEnd + this.#aheadBytesMax))
+      const wanted = Math.max(needed, segment.zeroedEnd + this.#aheadBytesMax)
+      // The rest of a block takes no more space, and direct commits need it.
+      const target = Math.min(stepEnd, Math.ceil(wanted / directBlockBytes) * directBlockBytes)
       const bytes = target - segment.zeroedEnd
       if (bytes <= 0) return 0
-      if (zeroAhead) writeZeros(segment.file, segment.zeroedEnd, bytes)
-      else segment.file.allocate(segment.zeroedEnd, bytes)
+      extend(segment.zeroedEnd, bytes)
       segment.zeroedEnd = target
       return bytes
     })

@@ -1,16 +1,15 @@
 /**
  * The log: an ordered list of segments, of which the active one receives appends. The active segment is built in an
- * image, an in-memory copy of its file. Handles writing, syncing and truncation. It leaves the policy for disk space to
- * log-space.ts, and the meaning of batches to the engine.
+ * image, an in-memory copy of its file. It starts, seals and truncates segments. It leaves writing and syncing to
+ * log-writer.ts, the policy for disk space to log-space.ts, and the meaning of batches to the engine.
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
- * 2. `durable` covers only bytes that a completed sync covered.
- * 3. After a failed write or sync the log is poisoned and writes nothing more, because the kernel may have dropped the data.
- * 4. Bytes that recovery found above the last known sync are written again before they count as durable.
+ * 2. Every segment but the active one is completely written.
+ * 3. Bytes that recovery found above the last known sync are written again before they count as durable.
  */
 
-import { assert, hasCode, KiB, messageOf } from '@orbitkv/base'
+import { assert, hasCode, KiB, OrbitError } from '@orbitkv/base'
 import { align8, freeBuffer } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore } from '@orbitkv/runtime'
@@ -18,12 +17,14 @@ import type { LogSettings } from './config.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
 import { segmentFileName } from './layout.ts'
 import { LogSpace } from './log-space.ts'
+import { LogWriter } from './log-writer.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
 import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
 import { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
 import { Images } from './segments/images.ts'
+import { ReadBack } from './segments/read-back.ts'
 import { createSegment, type Segment } from './segments/segment.ts'
 
 export interface LogOptions {
@@ -43,8 +44,8 @@ export interface LogAddress {
   readonly bytes: number
 }
 
-/** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
-const blockingSyncBytesMax = 512 * KiB
+/** Before a direct write, at least this much is allocated beyond the end of a segment that already holds as much. */
+const aheadBytesMin = 256 * KiB
 
 /** Trailing zeros up to this fraction of a full segment are not worth truncating. */
 const zerosLeftShare = 1 / 256
@@ -94,26 +95,22 @@ export class Log {
   contents: SegmentManifest = emptySegmentManifest
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
   publisher: WatermarkPublisher | undefined
-  #durable: LogAddress = { segment: 0, bytes: 0 }
-  #directoryDirty = false
-  /** Bytes written since the last sync began, including zero fill: roughly what the next sync will flush. */
-  #unsyncedBytes = 0
-  #writtenBytes = 0
-  #poison: string | undefined
+  readonly #writer: LogWriter
+  readonly #readBack = new ReadBack()
   #isFreed = false
   #nextNumber = 1
-  #syncs = 0
   #cuts = 0
 
   constructor(options: LogOptions) {
     this.#options = options
     this.directory = options.directory
     this.space = new LogSpace(options, this)
+    this.#writer = new LogWriter(options, this)
     const { segmentBytes, unpackedBytesMax, checksums, compression, imageBytesMax, residentBytesMax } = options.config
     // On the in-memory disk a mapping is the file itself, so keeping an image gains nothing.
     const keepsImages = residentBytesMax === 0 && options.disk.kind !== 'memory'
     this.images = new Images(align8(segmentBytes), keepsImages ? imageBytesMax : 0, options.clock)
-    this.images.writtenBytes = () => this.#writtenBytes
+    this.images.writtenBytes = () => this.#writer.writtenBytes
     this.images.active = () => this.#active
     this.windows = new Images(align8(Math.max(windowBytesMin[compression], segmentBytes / windowsPerSegment)))
     this.blocks = new Blocks({ bytesMax: unpackedBytesMax, checksReads: checksums === 'always' })
@@ -138,17 +135,17 @@ export class Log {
   }
 
   get durable(): LogAddress {
-    return this.#durable
+    return this.#writer.durable
   }
 
   /** Why the log refuses writes; undefined while it is healthy. */
   get poison(): string | undefined {
-    return this.#poison
+    return this.#writer.poison
   }
 
   /** Number of segment file syncs since the log was opened. */
   get syncs(): number {
-    return this.#syncs
+    return this.#writer.syncs
   }
 
   /** Truncations since the log was opened. */
@@ -189,7 +186,7 @@ export class Log {
     this.segments[segment.number] = undefined
     this.bytesOf[segment.number] = noBytes
     this.wordsOf[segment.number] = noWords
-    this.images.forget(segment)
+    this.#forgetImage(segment)
     if (releases) {
       if (segment.mapping === undefined) this.images.giveBack(segment.bytes)
       else segment.mapping.release()
@@ -239,14 +236,14 @@ export class Log {
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
       this.#startSegment(0, true)
-    }
+    } else this.#writer.begin(newest, false)
     this.keepSpaceForDeletes()
     await this.sync()
   }
 
   /** Ensures that `bytes` can be appended to the active segment, or throws `engine.full` and changes nothing. */
   reserve(bytes: number, deletesOnly: boolean): void {
-    this.#assertHealthy()
+    this.#writer.assertHealthy()
     if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
@@ -255,10 +252,32 @@ export class Log {
     if (!deletesOnly) this.space.assertFits(bytes, diskFreeBytes)
     if (segment.end + bytes > segment.capacity || segment.zeroedEnd >= segmentBytes)
       this.#startSegment(bytes, deletesOnly)
-    const addedBytes = this.space.preallocate(this.active, this.active.end + bytes, deletesOnly)
-    if (this.#options.config.zeroAhead) this.#unsyncedBytes += addedBytes
-    if (addedBytes > 0) this.images.prefault(this.active)
+    this.#preallocate(bytes, deletesOnly)
     this.space.didAllocate = true
+  }
+
+  #preallocate(bytes: number, deletesOnly: boolean): void {
+    const segment = this.active
+    if (this.space.preallocate(segment, segment.end + bytes, deletesOnly, this.#writer.extend) > 0) {
+      this.images.prefault(segment)
+    }
+  }
+
+  /**
+   * Allocating blocks while a direct write runs. So before one starts, this allocates for the appends that may arrive
+   * meanwhile, as long as space is plentiful. Otherwise `reserve` allocates, and enforces the limits.
+   */
+  #preallocateAhead(): void {
+    const { end, writtenEnd, zeroedEnd, capacity } = this.active
+    const bytes = Math.min(Math.max(2 * (end - writtenEnd), Math.min(end, aheadBytesMin)), capacity - end)
+    if (end + bytes <= zeroedEnd || this.space.lacksRoom || this.poison !== undefined) return
+    const { freeBytes, segmentBytes } = this.space.budget()
+    if (end + bytes > segmentBytes || freeBytes < 2 * (bytes + this.#options.config.zeroAheadBytes)) return
+    try {
+      this.#preallocate(bytes, false)
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+    }
   }
 
   /**
@@ -313,84 +332,20 @@ export class Log {
     return this.space.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
   }
 
-  /** Writes all appended bytes to the file, without syncing. */
+  /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
   write(): void {
-    const segment = this.active
-    if (segment.writtenEnd === segment.end) return
-    this.#assertHealthy()
-    try {
-      const bytes = segment.end - segment.writtenEnd
-      segment.file.write(segment.bytes, segment.writtenEnd, bytes, segment.writtenEnd)
-      segment.writtenEnd = segment.end
-      this.#writtenBytes += bytes
-      this.#unsyncedBytes += bytes
-    } catch (error) {
-      throw this.poisonWith(error)
-    }
+    this.#writer.write()
   }
 
   /** Makes every byte appended before the call durable. Calls must not overlap. */
   async sync(): Promise<void> {
-    this.write()
-    this.#assertHealthy()
-    const target = this.#writtenTo
-    const last = this.active.number
-    this.#unsyncedBytes = 0
-    try {
-      if (this.#directoryDirty) {
-        this.#directoryDirty = false
-        await this.#options.disk.syncDirectory(this.directory)
-      }
-      for (let number = Math.max(1, this.#durable.segment); number <= last; number++) {
-        const segment = this.segments[number]
-        if (segment === undefined || segment.durableEnd >= segment.writtenEnd) continue
-        const upTo = segment.writtenEnd
-        const startedMs = this.#options.clock.monotonic()
-        await segment.file.sync()
-        this.#recordSync(startedMs)
-        segment.durableEnd = upTo
-      }
-    } catch (error) {
-      throw this.poisonWith(error)
-    }
-    this.#durable = target
-  }
-
-  #recordSync(startedMs: number): void {
-    this.#syncs++
-    this.onSync(this.#options.clock.monotonic() - startedMs)
-  }
-
-  /** The end of the last batch written, which is in an earlier segment while the active one is empty. */
-  get #writtenTo(): LogAddress {
-    const segment = this.segments.findLast(
-      (candidate) => candidate?.kind === 'log' && candidate.writtenEnd > segmentHeaderBytes,
-    )
-    const { number, writtenEnd } = segment ?? this.active
-    return { segment: number, bytes: writtenEnd }
+    if (this.#writer.isDirect) this.#preallocateAhead()
+    await this.#writer.sync()
   }
 
   /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
   trySync(): boolean {
-    this.write()
-    if (this.#directoryDirty || this.#unsyncedBytes > blockingSyncBytesMax) return false
-    const target = this.#writtenTo
-    const last = this.active.number
-    try {
-      for (let number = Math.max(1, this.#durable.segment); number <= last; number++) {
-        const segment = this.segments[number]
-        if (segment === undefined || segment.durableEnd >= segment.writtenEnd) continue
-        const startedMs = this.#options.clock.monotonic()
-        if (!segment.file.trySync()) return false
-        this.#recordSync(startedMs)
-        segment.durableEnd = segment.writtenEnd
-      }
-    } catch (error) {
-      throw this.poisonWith(error)
-    }
-    this.#unsyncedBytes = 0
-    this.#durable = target
-    return true
+    return this.#writer.trySync()
   }
 
   /** Truncates the log at an address, in memory and on disk. Resolves once that is durable. */
@@ -404,7 +359,7 @@ export class Log {
       const later = this.segments[number]
       if (later === undefined || later.kind === 'sorted') continue
       later.close()
-      this.images.forget(later)
+      this.#forgetImage(later)
       laterPaths.push(later.file.path)
       this.segments[number] = undefined
       this.bytesOf[number] = noBytes
@@ -420,16 +375,16 @@ export class Log {
       segment.unverifiedEnd = address.bytes
       this.#publishImage(segment)
     }
-    this.images.forget(segment)
+    this.#forgetImage(segment)
     segment.end = address.bytes
     segment.unverifiedEnd = Math.min(segment.unverifiedEnd, address.bytes)
     this.#active = segment
-    if (this.#poison !== undefined) return
+    if (this.poison !== undefined) return
     segment.writtenEnd = Math.min(segment.writtenEnd, address.bytes)
     segment.zeroedEnd = address.bytes
     segment.durableEnd = 0
-    if (this.#durable.segment >= address.segment) this.#durable = { segment: address.segment, bytes: 0 }
-    this.#directoryDirty = true
+    if (this.durable.segment >= address.segment) this.#writer.durable = { segment: address.segment, bytes: 0 }
+    this.#writer.begin(segment, true)
     try {
       await retractDurableWatermark(disk, this.directory, address)
       // Newest first and one at a time, so that a crash leaves a prefix of the log and never a gap.
@@ -453,7 +408,7 @@ export class Log {
   /** Syncs the log and records the durable watermark. */
   async finish(): Promise<void> {
     await this.sync()
-    await writeDurableWatermark(this.#options.disk, this.directory, this.#durable)
+    await writeDurableWatermark(this.#options.disk, this.directory, this.durable)
   }
 
   /** Throws once `close` has freed the segments' memory, in which a read would find no key, or apparent damage. */
@@ -463,6 +418,8 @@ export class Log {
 
   close(): void {
     this.#isFreed = !this.isReadAfterClose
+    this.#writer.close()
+    this.#readBack.close()
     this.publisher?.close()
     for (const segment of this.inOrder()) {
       if (this.isReadAfterClose) segment.mapping = undefined
@@ -477,7 +434,10 @@ export class Log {
   #startSegment(bytes: number, deletesOnly: boolean): void {
     const { disk, clock, config, storeId, randomUint32 } = this.#options
     const sealed = this.#active
-    if (sealed !== undefined && sealed.mapping === undefined) this.write()
+    if (sealed !== undefined && sealed.mapping === undefined) {
+      this.#writer.waitForDirect()
+      this.write()
+    }
     if (!deletesOnly && disk.openFilesLeft() <= reservedDescriptors) {
       throw diskErrors.too_many_open_files({ path: `a new segment in ${this.directory}` })
     }
@@ -493,7 +453,7 @@ export class Log {
     this.onStart(segment)
     this.#publishImage(segment)
     this.#active = segment
-    this.#directoryDirty = true
+    this.#writer.begin(segment, true)
     if (sealed !== undefined && sealed.mapping === undefined) {
       this.#truncateZeros(sealed)
       this.seal(sealed)
@@ -522,14 +482,30 @@ export class Log {
    */
   seal(segment: Segment): void {
     if (!this.#maps || segment.mapping !== undefined) return
-    const mapped = this.#active === undefined ? segment : this.images.keep(segment, this.deadBytesOf)
-    if (mapped === undefined) return
-    const image = mapped.bytes
-    this.map(mapped)
-    // A compaction's output has not been added to the log yet.
-    if (this.segments[mapped.number] === mapped) this.#publishImage(mapped)
-    // New reads use the mapping. Views handed out earlier are valid only until the next write.
-    this.images.giveBack(image)
+    const evicted = this.#active === undefined ? segment : this.images.keep(segment, this.deadBytesOf)
+    if (evicted !== undefined) this.#releaseImage(evicted)
+  }
+
+  /** Releases the images that are mostly overwritten or exceed the budget. Returns whether any segment still has one. */
+  trimImages(): boolean {
+    return this.images.trim(this.deadBytesOf, (segment) => this.#releaseImage(segment))
+  }
+
+  /** Switches a sealed segment to a mapping, once its file is in the page cache. */
+  #releaseImage(segment: Segment): void {
+    this.#readBack.run(segment, segment.isUncached ? this.deadBytesOf(segment.number) : 0, () => {
+      const image = segment.bytes
+      this.map(segment)
+      // A compaction's output has not been added to the log yet.
+      if (this.segments[segment.number] === segment) this.#publishImage(segment)
+      // New reads use the mapping. Views handed out earlier are valid only until the next write.
+      this.images.giveBack(image)
+    })
+  }
+
+  #forgetImage(segment: Segment): void {
+    this.images.forget(segment)
+    this.#readBack.cancel(segment)
   }
 
   /** Maps a segment's file. Unlike `seal`, this does not return the segment's in-memory image to the pool. */
@@ -544,14 +520,8 @@ export class Log {
     if (!this.#maps) noteLoadedStore(this.storedBytes)
   }
 
-  #assertHealthy(): void {
-    if (this.#poison !== undefined) throw engineErrors.poisoned({ path: this.directory, reason: this.#poison })
-  }
-
   /** Refuses all further writes, because the state on disk is now unknown. Returns the error to throw. */
   poisonWith(error: unknown): Error {
-    if (hasCode(error, 'engine.poisoned')) return error as Error
-    this.#poison ??= messageOf(error)
-    return engineErrors.poisoned({ path: this.directory, reason: this.#poison }, error)
+    return this.#writer.poisonWith(error)
   }
 }

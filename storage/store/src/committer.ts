@@ -36,6 +36,7 @@ function syncsAfterSlow(tookMs: number): number {
  * Otherwise a loop of awaited writes would starve timers, sockets and the syncs of `interval` durability.
  */
 const writesPerTurn = 128
+const bytesPerWrite = 8192
 
 /** `task.then` schedules a microtask, like `queueMicrotask` but without a call into the runtime. */
 const task = Promise.resolve()
@@ -60,8 +61,6 @@ export class Committer {
    * flight.
    */
   #queue: Waiter[] = []
-  /** The number of queued waiters that need a write to the operating system, but no sync. */
-  #writeWaiters = 0
   #scheduled = false
   #syncing: Promise<void> | undefined
   #written = 0
@@ -104,7 +103,7 @@ export class Committer {
 
   /**
    * Calls `done` once everything appended so far meets `durability` and is visible to readers. If `now` is true, the
-   * write (and on a fast disk the sync) happens before this returns, so `done` may be called synchronously. Otherwise
+   * commit begins (and on a fast disk ends) before this returns, so `done` may be called synchronously. Otherwise
    * the work is deferred to a microtask and shared with the writes that arrive until then.
    */
   settle(durability: Durability, done: Done, now: boolean): void {
@@ -113,7 +112,6 @@ export class Committer {
       return
     }
     this.#queue.push({ position: this.#log.appendedPosition, onDisk: durability === 'always', done })
-    if (durability !== 'always') this.#writeWaiters++
     if (durability === 'interval') this.#unsyncedWrites++
     if (now) this.#run(true)
     else if (!this.#scheduled) {
@@ -153,13 +151,18 @@ export class Committer {
   /** Stops committing and returns the waiters. Their batches stay in the log. */
   suspend(): Done[] {
     this.stop()
-    this.#unsyncedWrites = this.#writeWaiters = 0
+    this.#unsyncedWrites = 0
     return this.#queue.splice(0).map(({ done }) => done)
   }
 
   /** Resumes committing. The log may have been truncated since `suspend`. */
   resume(durablePosition: number): void {
     this.#written = this.#durable = durablePosition
+  }
+
+  /** Counts a write's size towards `mustWait`, so that large values do not pile up within one turn. */
+  countBytes(bytes: number): void {
+    this.#writesThisTurn += Math.floor(bytes / bytesPerWrite)
   }
 
   /** Whether a writer must yield to the event loop before it is acknowledged. */
@@ -180,11 +183,12 @@ export class Committer {
 
   #run(mayWait: boolean): void {
     if (this.#failure !== undefined) return
-    // A sync is running and all waiters need a sync. Do not write now: the next sync starts with one write for all of
-    // them.
-    if (this.#syncing !== undefined && this.#writeWaiters === 0) return
+    // If the first waiter needs a sync, the others wait for it too. The sync then writes for all of them, and can do so
+    // directly.
+    const needsWrite = this.#queue[0]?.onDisk === false
+    if (this.#syncing !== undefined && !needsWrite) return
     try {
-      this.#write()
+      if (needsWrite) this.#write()
       if (mayWait) this.#syncInline()
     } catch (error) {
       this.#fail(error)
@@ -222,7 +226,7 @@ export class Committer {
     const startedMs = this.#clock.monotonic()
     const durable = this.#log.trySync()
     if (durable !== undefined) {
-      this.#durable = durable
+      this.#written = this.#durable = durable
       this.#unsyncedWrites = 0
     }
     const tookMs = this.#clock.monotonic() - startedMs
@@ -237,7 +241,6 @@ export class Committer {
     while (count < queue.length) {
       const { position, onDisk } = queue[count]
       if (position > (onDisk ? this.#durable : this.#written)) break
-      if (!onDisk) this.#writeWaiters--
       count++
     }
     if (count === 0) return

@@ -19,6 +19,7 @@ export function storeOptions(config: Configuration): OpenOptions & { backend: Ba
     memoryBytesMax: Math.max(Math.ceil(budgetBytes / 4), budgetBytes - config.get('server.workers') * workerBytes),
     // A sync on the event loop would block the server's other clients.
     syncOnLoop: false,
+    directCommits: config.get('store.direct_commits') === 'off' ? 'off' : 'on',
     ...(backend === 'rocksdb' && { createIfMissing: config.get('persistence.rocksdb.create_if_missing') }),
     durability: config.get('persistence.mmap.sync_mode'),
     tiering: tierOptions(config.get, s3Settings(config.get)),

@@ -12,8 +12,9 @@
  */
 
 import { assert, Random } from '@orbitkv/base'
-import type { Disk, DiskFile, DiskLock, OpenMode } from '../disk.ts'
+import type { DirectFile, Disk, DiskFile, DiskLock, OpenMode } from '../disk.ts'
 import { diskErrors } from '../errors.ts'
+import { SimulatedDirectFile } from './direct-file.ts'
 import { type DiskOperation, type Fault, FaultPlan, faultError } from './disk-faults.ts'
 import { type FileContext, SimulatedFile } from './disk-file.ts'
 import { blockBytes, FileImage } from './disk-image.ts'
@@ -69,7 +70,16 @@ export class SimulatedDisk implements Disk {
   /** Lowering the capacity simulates another program filling the disk. */
   capacityBytes: number
   /** Operation counters. A test may reset them. */
-  readonly counts = { opens: 0, reads: 0, readBytes: 0, writes: 0, writtenBytes: 0, syncs: 0, directorySyncs: 0 }
+  readonly counts = {
+    opens: 0,
+    reads: 0,
+    readBytes: 0,
+    writes: 0,
+    writtenBytes: 0,
+    syncs: 0,
+    directorySyncs: 0,
+    directWrites: 0,
+  }
   readonly #random: Random
   readonly #schedule: (run: () => void, operation: DiskOperation, path: string) => void
   readonly #names = new Names()
@@ -78,6 +88,7 @@ export class SimulatedDisk implements Disk {
   readonly #dirty = new Set<FileImage>()
   /** The open count of each file. An unlinked file keeps its blocks while it is open. */
   readonly #openCounts = new Map<FileImage, number>()
+  readonly #direct = new Map<FileImage, SimulatedDirectFile>()
   readonly #locked = new Set<FileImage>()
   readonly #pending = new Set<PendingOperation>()
   #held: PendingOperation[] | undefined
@@ -114,6 +125,28 @@ export class SimulatedDisk implements Disk {
     const image = new FileImage()
     this.#names.set(++this.#order, path, image)
     return this.#openImage(path, mode, image)
+  }
+
+  openDirect(path: string): DirectFile {
+    this.#step('open', path)
+    if (this.openFilesLeft() <= 0) throw diskErrors.too_many_open_files({ path })
+    const image = this.#names.file(path)
+    const file = new SimulatedDirectFile({
+      ...this.#openContext(path, image),
+      image,
+      random: this.#random,
+      begin: () => {
+        this.counts.writes++
+        this.counts.syncs++
+        this.counts.directWrites++
+        const fault = this.#faults.next('write', path) ?? this.#faults.next('sync', path)
+        return fault && faultError(fault, path)
+      },
+      store: (source, start, length, offset) => this.#store(image, source, start, length, offset),
+      commit: () => this.#commit(path, image, this.#order, undefined),
+    })
+    this.#direct.set(image, file)
+    return file
   }
 
   exists(path: string): boolean {
@@ -223,6 +256,7 @@ export class SimulatedDisk implements Disk {
    */
   crash(options: { mode?: CrashMode; random?: Random } = {}): void {
     const { mode = 'random', random = this.#random } = options
+    for (const file of this.#direct.values()) file.interrupt()
     this.#decide(mode, random)
     this.#dirty.clear()
     this.kill()
@@ -230,6 +264,8 @@ export class SimulatedDisk implements Disk {
 
   /** Simulates the death of the process. It is like `crash`, except that the page cache and the directories stay as they are. */
   kill(): void {
+    for (const file of this.#direct.values()) file.interrupt()
+    this.#direct.clear()
     this.#life++
     const interrupted = [...this.#pending]
     this.#pending.clear()
@@ -308,9 +344,13 @@ export class SimulatedDisk implements Disk {
   }
 
   #openImage(path: string, mode: OpenMode, image: FileImage): DiskFile {
+    return new SimulatedFile(path, mode, image, this.#openContext(path, image))
+  }
+
+  #openContext(path: string, image: FileImage): FileContext {
     this.#openCounts.set(image, (this.#openCounts.get(image) ?? 0) + 1)
     const life = this.#life
-    const context: FileContext = {
+    return {
       check: (operation) => this.#checkLife(life, operation, path),
       step: (operation) => this.#step(operation, path),
       isDead: () => this.#life !== life,
@@ -324,7 +364,6 @@ export class SimulatedDisk implements Disk {
       later: (operation, run) => this.#later(operation, path, run),
       close: () => this.#close(image),
     }
-    return new SimulatedFile(path, mode, image, context)
   }
 
   #read(image: FileImage, target: Uint8Array, start: number, length: number, offset: number): number {
@@ -335,6 +374,7 @@ export class SimulatedDisk implements Disk {
   }
 
   #write(path: string, image: FileImage, source: Uint8Array, start: number, length: number, offset: number): void {
+    assert(!this.#direct.get(image)?.isWriting, 'a file gets no other write while a direct one runs')
     this.counts.writes++
     const fault = this.#faults.next('write', path)
     if (fault !== undefined) {
@@ -369,6 +409,7 @@ export class SimulatedDisk implements Disk {
   }
 
   #resize(path: string, image: FileImage, size: number): void {
+    assert(!this.#direct.get(image)?.isWriting, 'a file is not resized while a direct write runs')
     this.#step('truncate', path)
     checkFileBytes(path, size)
     const before = image.allocatedBytes
@@ -408,6 +449,7 @@ export class SimulatedDisk implements Disk {
       return
     }
     this.#openCounts.delete(image)
+    this.#direct.delete(image)
     this.#freeIfUnused(image)
   }
 

@@ -41,14 +41,9 @@ export class ImageTrimmer {
   }
 
   #trim(): void {
-    const log = this.#log
     this.#timer = undefined
     try {
-      const keepsAny = log.images.trim(log.deadBytesOf, (segment) => {
-        log.map(segment)
-        log.adopt(segment)
-      })
-      if (keepsAny) this.#schedule()
+      if (this.#log.trimImages()) this.#schedule()
     } catch (error) {
       // If the file cannot be mapped, keep its in-memory copy and try again when the next segment is sealed.
       if (!(error instanceof OrbitError)) throw error

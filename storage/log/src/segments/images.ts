@@ -103,6 +103,8 @@ export class Images {
    * the log alternates between two buffers, and only one task streams a segment at a time.
    */
   giveBack(image: Uint8Array): void {
+    // Opening may read many oversized segments. Once the log takes writes, a view may be the value of the current one.
+    if (image.length > this.#bytes && this.active() === undefined) freeBuffer(image as Uint8Array<ArrayBuffer>)
     if (image.length !== this.#bytes) return
     this.#spares.push(image)
     totalHeldBytes += this.#bytes
@@ -135,14 +137,12 @@ export class Images {
 
   /**
    * Releases the images of mostly overwritten segments, and then the oldest images until the rest fit in the memory
-   * budget. `map` must switch a segment to a mapping of its file. Returns whether any segment still has its image.
+   * budget. `unload` must take a segment's image and give it back. Returns whether any segment still has its image.
    */
-  trim(deadBytesOf: (segment: number) => number, map: (segment: Segment) => void): boolean {
+  trim(deadBytesOf: (segment: number) => number, unload: (segment: Segment) => void): boolean {
     const release = (segment: Segment): void => {
-      const image = segment.bytes
-      map(segment)
       this.forget(segment)
-      this.giveBack(image)
+      unload(segment)
     }
     this.#kept.filter(({ number, end }) => deadBytesOf(number) >= end * trimmedDeadShare).forEach(release)
     const countMax = Math.max(0, Math.floor(this.roomBytes() / this.#bytes))

@@ -75,6 +75,8 @@ export class Segment {
   zeroedEnd: number
   /** The file is durable up to this offset. */
   durableEnd: number
+  /** Whether direct writes have left parts of the file out of the page cache. */
+  isUncached = false
   mapping: Mapping | undefined
   /** Bytes below this offset come from the file and must be verified before use. */
   unverifiedEnd = 0

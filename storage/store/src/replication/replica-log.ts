@@ -109,9 +109,6 @@ export class StoreReplicaLog implements ReplicaLog {
     const { engine, committer, history, assertOpen } = this.#options
     if (position <= engine.publishedPosition) return
     assertOpen()
-    // A majority may have committed batches that this replica has not written yet. Write them now, because reader
-    // processes look for published batches in the file.
-    if (position > this.durable) engine.write()
     committer.publish(position)
     history.reload()
   }

@@ -1,0 +1,123 @@
+/** Direct commits: when they are used, and what the file, the page cache and other readers see of them. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { KiB, Random, seedsFor } from '@orbitkv/base'
+import { DiskMonitor } from '@orbitkv/runtime'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { type OpenOptions, open } from './index.ts'
+import { entriesOf, read, smallSegments } from './store-suite.ts'
+
+const path = '/data/store'
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
+
+function machine(settings: OpenOptions = {}, seed = 1) {
+  const [disk, clock] = [new SimulatedDisk({ seed }), new SimulatedClock()]
+  const options = { ...smallSegments, directCommits: 'on', syncOnLoop: false, disk, clock, ...settings } as const
+  return { disk, clock, open: (more: OpenOptions = {}) => open(path, { ...options, ...more }) }
+}
+
+test('a synced write is one direct write, unless the setting or the disk rules that out', async () => {
+  for (const kind of ['on', 'off', 'unsupported'] as const) {
+    const { disk, open } = machine({ directCommits: kind === 'off' ? 'off' : 'on' })
+    if (kind === 'unsupported') Object.assign(disk, { openDirect: () => undefined })
+    const store = await open()
+    await store.put('first', 'v')
+    Object.assign(disk.counts, { writes: 0, syncs: 0, directWrites: 0 })
+    for (let i = 0; i < 10; i++) await store.put(`key-${i}`, 'v')
+    const { writes, syncs, directWrites } = disk.counts
+    assert.deepEqual([writes, syncs, directWrites], [10, 10, kind === 'on' ? 10 : 0], kind)
+    await store.close()
+  }
+})
+
+for (const backend of ['mmap', 'lsm_tree'] as const) {
+  test(`${backend}: nothing acknowledged is lost when direct, buffered and failing writes alternate`, async () => {
+    let directWrites = 0
+    for (const seed of seedsFor('direct-mixed', { kept: [], fresh: 60 }).flatMap((one) => [one, one + 1, one + 2])) {
+      const random = new Random(seed)
+      const { disk, open } = machine({ backend, imageBytesMax: random.pick([0, 64 * KiB]) }, seed)
+      const store = await open({ syncOnLoop: random.chance(3) })
+      const [synced, written] = [new Map<string, string>(), new Map<string, string>()]
+      if (random.chance(2)) disk.fail({ operation: 'sync', nth: random.between(1, 40), error: 'failed' })
+      for (let i = random.between(20, 120); i > 0 && store.health.status === 'ok'; i--) {
+        const value = String(i).padEnd(random.chance(8) ? random.between(1, 9000) : 50, '.')
+        const durability = random.chance(6) ? 'none' : 'always'
+        const acknowledged = durability === 'none' ? written : synced
+        store.put(`key-${i}`, value, { durability }).then(
+          () => acknowledged.set(`key-${i}`, value),
+          () => {},
+        )
+        if (random.chance(20)) store.verify().catch(() => {})
+        for (let ticks = random.below(20); ticks > 0; ticks--) await undefined
+      }
+      const isPowerCut = random.chance(2)
+      const expected = isPowerCut ? [...synced] : [...synced, ...written]
+      if (isPowerCut) disk.crash()
+      else disk.kill()
+      await store.close().catch(() => {})
+      disk.clearFaults()
+      const reopened = await open()
+      for (const [key, value] of expected) assert.equal(read(reopened, key), value, `${key}, seed ${seed}`)
+      assert.deepEqual((await reopened.verify()).faults, [], `seed ${seed}`)
+      await reopened.close()
+      directWrites += disk.counts.directWrites
+    }
+    assert.ok(directWrites > 10)
+  })
+}
+
+test('a stray write to a view does not reach the file when its block is written again', async () => {
+  const { open } = machine()
+  const store = await open()
+  await store.put('kept', 'value')
+  store.view('kept', (bytes) => void bytes.fill(0))
+  await store.put('next', 'value')
+  await store.close()
+  assert.equal(read(await open({ checkpointBytes: 0 }), 'kept'), 'value')
+})
+
+test('a live segment is read into the page cache before it loses its image', async () => {
+  const { disk, open } = machine({ imageBytesMax: 0 })
+  const store = await open()
+  for (let i = 0; i < 14; i++) await store.put(`key-${i}`, 'v'.repeat(1 * KiB))
+  disk.counts.readBytes = 0
+  await store.put('next', 'v'.repeat(4 * KiB))
+  await turn()
+  assert.ok(disk.counts.readBytes > 14 * KiB && disk.counts.readBytes < 17 * KiB, `${disk.counts.readBytes}`)
+  assert.equal(entriesOf(store).length, 15)
+})
+
+test('commits are buffered while a reader is registered', async () => {
+  const { disk, clock, open } = machine()
+  const store = await open()
+  const opening = open({ readOnly: true })
+  for (let step = 0; step < 10; step++) await turn().then(() => clock.advance(100))
+  const reader = await opening
+  await store.put('key', 'v')
+  assert.deepEqual([disk.counts.directWrites, read(reader, 'key')], [0, 'v'])
+  await reader.close()
+  clock.advance(100)
+  for (const key of ['a', 'b']) await store.put(key, 'v')
+  assert.ok(disk.counts.directWrites > 0)
+})
+
+test("the disk monitor sees a direct write's age and its failure", async () => {
+  const { disk, clock, open } = machine()
+  const monitor = new DiskMonitor({ clock })
+  const store = await open({ disk: monitor.watch(disk, '/data') })
+  const hold = disk.holdSyncs()
+  disk.fail({ operation: 'write', pathEnd: '.log', error: 'failed' })
+  await assert.rejects(
+    Promise.all([
+      store.put('key', 'v'),
+      turn().then(() => {
+        clock.advance(700)
+        assert.deepEqual([disk.counts.directWrites, monitor.progress().pendingMs], [1, 700])
+        hold.release()
+      }),
+    ]),
+    { code: 'engine.poisoned' },
+  )
+  assert.deepEqual([monitor.progress().pendingMs, monitor.progress().errors], [0, 1])
+})

@@ -1,0 +1,84 @@
+/** Direct writes on the native disk, read back through Node's own file functions. */
+
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, test } from 'node:test'
+import { Worker } from 'node:worker_threads'
+import { KiB, MiB } from '@orbitkv/base'
+import type { DirectFile } from './disk.ts'
+import { realDisk } from './real-disk.ts'
+
+const directory = mkdtempSync(join(tmpdir(), 'orbit-direct-'))
+after(() => rmSync(directory, { recursive: true }))
+let files = 0
+
+function create(bytes: number, folder = directory): { path: string; file: DirectFile | undefined } {
+  const path = join(folder, String(files++))
+  writeFileSync(path, Buffer.alloc(bytes, 1))
+  return { path, file: realDisk().openDirect?.(path) }
+}
+
+const probe = create(0).file
+probe?.close()
+const skip = probe === undefined && 'it needs the addon, Linux, and ext4 or XFS'
+
+test('writes to several files store a copy of their bytes, followed by zeros', { skip }, async () => {
+  const opened = [4 * KiB, 68 * KiB, 3 * MiB].map((length) => ({ ...create(length + 16 * KiB), length }))
+  const idle = create(0).file!
+  const checks = opened.map(async ({ path, file, length }) => {
+    const bytes = randomBytes(length + 1).subarray(1)
+    const expected = Buffer.concat([Buffer.alloc(4 * KiB, 1), bytes, Buffer.alloc(8 * KiB), Buffer.alloc(4 * KiB, 1)])
+    const written = file!.write(bytes, length, 4 * KiB, 8 * KiB)
+    bytes.fill(2)
+    await written
+    assert.ok(readFileSync(path).equals(expected))
+    file!.close()
+  })
+  await Promise.all(checks)
+  idle.close()
+})
+
+test('wait and close end a write before they return', { skip }, async () => {
+  for (const end of ['wait', 'close'] as const) {
+    const { path, file } = create(4 * KiB)
+    const written = file!.write(Buffer.alloc(4 * KiB, 7), 4 * KiB, 0, 0)
+    file![end]()
+    assert.equal(readFileSync(path)[0], 7)
+    await written
+    file!.close()
+    assert.throws(() => file!.wait(), { code: 'disk.closed' })
+  }
+})
+
+test('a write that the kernel refuses fails its promise and wait, and no other write', { skip }, async () => {
+  const [bad, good] = [create(8 * KiB).file!, create(8 * KiB).file!]
+  const refused = assert.rejects(bad.write(Buffer.alloc(4 * KiB), 4 * KiB, 1, 0), { code: 'disk.failed' })
+  await Promise.all([refused, good.write(Buffer.alloc(4 * KiB), 4 * KiB, 0, 0)])
+  assert.throws(() => bad.wait(), { code: 'disk.failed' })
+  for (const file of [bad, good]) file.close()
+})
+
+test('tmpfs, and files beyond the limit of a thread, have no direct writes', { skip }, () => {
+  const inMemory = mkdtempSync('/dev/shm/orbit-direct-')
+  const { file } = create(0, inMemory)
+  rmSync(inMemory, { recursive: true })
+  const many = Array.from({ length: 257 }, () => create(0).file)
+  for (const one of many) one?.close()
+  assert.deepEqual([file, many.indexOf(undefined)], [undefined, 256])
+})
+
+test('a thread may end with a write queued', { skip }, async () => {
+  const source = `
+    const { realDisk } = await import(${JSON.stringify(import.meta.resolve('./real-disk.ts'))})
+    const [file] = ${JSON.stringify([0, 1].map(() => join(directory, 'thread')))}.map((path) => realDisk().openDirect(path))
+    await file.write(new Uint8Array(4096), 4096, 0, 0)
+    void file.write(new Uint8Array(4096), 4096, 0, 0)
+    process.exit(3)`
+  writeFileSync(join(directory, 'thread'), Buffer.alloc(4 * KiB))
+  const worker = new Worker(new URL(`data:text/javascript,${encodeURIComponent(source)}`))
+  assert.deepEqual(await once(worker, 'exit'), [3])
+})

@@ -1,0 +1,72 @@
+/** Direct writes on the native disk. foundation/native/c/direct.c batches them and decides where they are supported. */
+
+import fs from 'node:fs'
+import type { NativeBinding } from '@orbitkv/native'
+import type { DirectFile } from './disk.ts'
+import { diskFailure } from './disk-failure.ts'
+import { diskErrors } from './errors.ts'
+
+export function openDirectFile(native: NativeBinding, path: string): DirectFile | undefined {
+  if (process.platform !== 'linux') return undefined
+  let fd: number
+  try {
+    fd = fs.openSync(path, fs.constants.O_WRONLY | fs.constants.O_DSYNC)
+  } catch (error) {
+    throw diskFailure(error, 'opening', path)
+  }
+  const slot = native.directOpen(fd)
+  if (slot >= 0) return new NativeDirectFile(native, path, fd, slot)
+  fs.closeSync(fd)
+  return undefined
+}
+
+class NativeDirectFile implements DirectFile {
+  readonly #native: NativeBinding
+  readonly #path: string
+  readonly #fd: number
+  readonly #slot: number
+  #isOpen = true
+
+  constructor(native: NativeBinding, path: string, fd: number, slot: number) {
+    this.#native = native
+    this.#path = path
+    this.#fd = fd
+    this.#slot = slot
+  }
+
+  allocate(offset: number, length: number): void {
+    this.#attempt('allocating', () => this.#native.fallocate(this.#fd, offset, length))
+  }
+
+  async write(source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void> {
+    this.#assertOpen()
+    try {
+      await this.#native.directWrite(this.#slot, source, length, offset, zeroBytes)
+    } catch (error) {
+      throw diskFailure(error, 'write', this.#path)
+    }
+  }
+
+  wait(): void {
+    this.#attempt('write', () => this.#native.directWait(this.#slot))
+  }
+
+  close(): void {
+    if (this.#isOpen) this.#native.directClose(this.#slot)
+    this.#isOpen = false
+  }
+
+  #attempt(operation: string, run: () => void): void {
+    this.#assertOpen()
+    try {
+      run()
+    } catch (error) {
+      throw diskFailure(error, operation, this.#path)
+    }
+  }
+
+  /** Once the file is closed, its slot and descriptor may belong to another. */
+  #assertOpen(): void {
+    if (!this.#isOpen) throw diskErrors.closed({ path: this.#path })
+  }
+}

@@ -1,0 +1,119 @@
+/**
+ * Appends to one segment's file in whole blocks, past the page cache. Only log-writer.ts uses it. Rationale:
+ * docs/decisions/direct-commits.md
+ *
+ * Invariants:
+ * 1. The file gets no other write while a direct one runs, since the two would share a block and could land in any order.
+ * 2. The last block is written again from a private copy, so a stray write to the image never reaches committed bytes.
+ */
+
+import { assert, KiB, MiB } from '@orbitkv/base'
+import { type DirectFile, directBlockBytes } from '@orbitkv/runtime'
+import type { Segment } from './segments/segment.ts'
+
+/** Larger writes go through the page cache. Their size is what costs, and they could fill the device's queue. */
+const writeBytesMax = 4 * MiB
+
+/**
+ * The first write to an allocated block must also commit the file system's journal. So a commit that reaches such a block
+ * writes this many zeros after its data, and the commits that follow only overwrite.
+ */
+const fillBytes = 512 * KiB
+
+/** Where this thread assembles the blocks of a write. */
+let scratch: Uint8Array | undefined
+
+const blockStart = (offset: number): number => offset - (offset % directBlockBytes)
+const blockEnd = (offset: number): number => blockStart(offset + directBlockBytes - 1)
+
+export class DirectAppender {
+  readonly #segment: Segment
+  readonly #file: DirectFile
+  /** The file's last, partly filled block, up to offset `#tailEnd`. */
+  readonly #tail = new Uint8Array(directBlockBytes)
+  #tailEnd = -1
+  /** Direct writes have covered the file up to this offset, so the page cache lacks the blocks before it. */
+  #filledEnd = 0
+  /** The offset up to which the running write covers the segment; 0 if there is none. */
+  #runningEnd = 0
+
+  constructor(segment: Segment, file: DirectFile) {
+    this.#segment = segment
+    this.#file = file
+  }
+
+  /** Whether the unwritten bytes can be written as whole blocks, within the allocated space. */
+  get fits(): boolean {
+    const { end, writtenEnd, zeroedEnd } = this.#segment
+    return blockEnd(end) <= zeroedEnd && blockEnd(end) - blockStart(writtenEnd) <= writeBytesMax
+  }
+
+  get isRunning(): boolean {
+    return this.#runningEnd > 0
+  }
+
+  allocate(offset: number, length: number): void {
+    this.#file.allocate(offset, length)
+  }
+
+  /** Writes the unwritten bytes durably. Everything before them must be durable. */
+  commit(): Promise<void> {
+    const segment = this.#segment
+    const { end, writtenEnd, zeroedEnd } = segment
+    assert(!this.isRunning, 'commits do not overlap')
+    assert(segment.durableEnd === writtenEnd, 'a direct write does not sync what the page cache holds')
+    const [from, to] = [blockStart(writtenEnd), blockEnd(end)]
+    const zeroBytes = to > this.#filledEnd ? Math.min(fillBytes, blockStart(zeroedEnd) - to) : 0
+    this.#filledEnd = Math.max(this.#filledEnd, to + zeroBytes)
+    const written = this.#file.write(this.#takeBlocks(), to - from, from, zeroBytes)
+    this.#runningEnd = end
+    segment.isUncached = true
+    // After `wait`, another write may be running by the time this one is reported.
+    return written.then(() => {
+      if (this.#runningEnd === end) this.#endRunning()
+    })
+  }
+
+  /** Blocks until the running write has ended, and throws if it failed. */
+  wait(): void {
+    this.#file.wait()
+    this.#endRunning()
+  }
+
+  /**
+   * Writes the unwritten bytes to the page cache. The kernel would first read a block that it lacks and that is written
+   * in part, so these are whole blocks too. Returns false, having done nothing, if an ordinary write will do.
+   */
+  writeToCache(): boolean {
+    const { file, writtenEnd, end } = this.#segment
+    assert(!this.isRunning, 'the running write was waited for')
+    if (writtenEnd >= this.#filledEnd || !this.fits) return false
+    const from = blockStart(writtenEnd)
+    file.write(this.#takeBlocks(), 0, blockEnd(end) - from, from)
+    return true
+  }
+
+  close(): void {
+    this.#file.close()
+  }
+
+  #endRunning(): void {
+    if (this.isRunning) this.#segment.writtenEnd = this.#segment.durableEnd = this.#runningEnd
+    this.#runningEnd = 0
+  }
+
+  /** Assembles the tail, the unwritten bytes and zeros up to the end of the block, and keeps the new tail. */
+  #takeBlocks(): Uint8Array {
+    const { file, bytes, writtenEnd, end } = this.#segment
+    const from = blockStart(writtenEnd)
+    // After an ordinary write, the block is in the page cache.
+    if (this.#tailEnd !== writtenEnd) file.read(this.#tail, 0, writtenEnd - from, from)
+    scratch ??= new Uint8Array(writeBytesMax + directBlockBytes)
+    scratch.set(this.#tail)
+    scratch.set(bytes.subarray(writtenEnd, end), writtenEnd - from)
+    scratch.fill(0, end - from, blockEnd(end) - from)
+    this.#tail.set(scratch.subarray(blockStart(end) - from, end - from))
+    this.#tailEnd = end
+    return scratch
+  }
+}

@@ -1,0 +1,247 @@
+/**
+ * Moves appended bytes from the segments' images to their files, and knows how far they are durable. A commit is either one
+ * direct write (direct-appender.ts), or a write to the page cache and a sync. Only log.ts uses it.
+ *
+ * Invariants:
+ * 1. `durable` covers only bytes that a completed sync or direct write covered.
+ * 2. After a failed write or sync the log is poisoned and writes nothing more, because the kernel may have dropped the data.
+ */
+
+import { hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
+import { engineErrors } from '@orbitkv/engine'
+import { writeZeros } from '@orbitkv/runtime'
+import { DirectAppender } from './direct-appender.ts'
+import type { Log, LogAddress, LogOptions } from './log.ts'
+import { segmentHeaderBytes } from './segments/format.ts'
+import type { Segment } from './segments/segment.ts'
+
+/** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
+const blockingSyncBytesMax = 512 * KiB
+
+/**
+ * After the event loop has waited for a direct write, commits are buffered for this many times as long as it waited. On a slow
+ * disk, a log therefore blocks the event loop for at most 1% of the time.
+ */
+const bufferedPerWait = 100
+
+type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher' | 'onSync'>
+
+export class LogWriter {
+  durable: LogAddress = { segment: 0, bytes: 0 }
+  /** Why the log refuses writes; undefined while it is healthy. */
+  poison: string | undefined
+  /** The syncs and direct writes of segments since the log was opened. */
+  syncs = 0
+  writtenBytes = 0
+  readonly #options: LogOptions
+  readonly #log: WrittenLog
+  /** Present if the active segment can be written directly. */
+  #direct: DirectAppender | undefined
+  #bufferedUntilMs = 0
+  /** Whether commits are direct as a rule. If not, new space is zeroed in the page cache, as buffered ones need. */
+  #expectsDirect = true
+  #isDirectoryDirty = false
+  /** Bytes written since the last sync began, including zero fill: roughly what the next sync will flush. */
+  #unsyncedBytes = 0
+
+  constructor(options: LogOptions, log: WrittenLog) {
+    this.#options = options
+    this.#log = log
+  }
+
+  /** Whether new space is only allocated, and left for direct writes to fill. */
+  get isDirect(): boolean {
+    return this.#direct !== undefined && this.#expectsDirect
+  }
+
+  /** Prepares to write to a segment that has become the active one, or has been truncated. */
+  begin(segment: Segment, isDirectoryDirty: boolean): void {
+    const { disk, config } = this.#options
+    this.#isDirectoryDirty ||= isDirectoryDirty
+    this.close()
+    if (config.directCommits !== 'on' || !config.zeroAhead) return
+    try {
+      const file = disk.openDirect?.(segment.file.path)
+      this.#direct = file && new DirectAppender(segment, file)
+    } catch (error) {
+      // Buffered commits need no second descriptor, and report a failing disk themselves.
+      if (!(error instanceof OrbitError)) throw error
+    }
+  }
+
+  /** Extends the active segment's file with space that reads as zeros. */
+  readonly extend = (offset: number, length: number): void => {
+    const { file } = this.#log.active
+    if (this.isDirect) this.#afterDirect(() => this.#direct!.allocate(offset, length))
+    else if (!this.#options.config.zeroAhead) file.allocate(offset, length)
+    else {
+      this.#unsyncedBytes += length
+      writeZeros(file, offset, length)
+    }
+  }
+
+  /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
+  write(): void {
+    const segment = this.#log.active
+    if (segment.writtenEnd === segment.end) return
+    this.assertHealthy()
+    if (this.#direct?.isRunning) this.#afterDirect(() => this.waitForDirect())
+    const { bytes, writtenEnd, end } = segment
+    if (writtenEnd === end) return
+    try {
+      if (!this.#direct?.writeToCache()) segment.file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+    segment.writtenEnd = end
+    this.writtenBytes += end - writtenEnd
+    this.#unsyncedBytes += end - writtenEnd
+  }
+
+  /** Makes every byte appended before the call durable. Calls must not overlap. */
+  sync(): Promise<void> {
+    return this.#choosesDirect() ? this.#commitDirectly() : this.#syncFiles()
+  }
+
+  /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
+  trySync(): boolean {
+    if (this.#choosesDirect()) return this.#tryCommitDirectly()
+    this.write()
+    if (this.#isDirectoryDirty || this.#unsyncedBytes > blockingSyncBytesMax) return false
+    const target = this.#writtenTo
+    try {
+      for (let segment = this.#nextUnsynced(0); segment !== undefined; segment = this.#nextUnsynced(segment.number)) {
+        const startedMs = this.#options.clock.monotonic()
+        if (!segment.file.trySync()) return false
+        this.#recordSync(startedMs)
+        segment.durableEnd = segment.writtenEnd
+      }
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+    this.#unsyncedBytes = 0
+    this.durable = target
+    return true
+  }
+
+  waitForDirect(): void {
+    try {
+      if (this.#direct?.isRunning) this.#direct.wait()
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+  }
+
+  assertHealthy(): void {
+    if (this.poison !== undefined) throw engineErrors.poisoned({ path: this.#options.directory, reason: this.poison })
+  }
+
+  /** Refuses all further writes, because the state on disk is now unknown. Returns the error to throw. */
+  poisonWith(error: unknown): Error {
+    if (hasCode(error, 'engine.poisoned')) return error as Error
+    this.poison ??= messageOf(error)
+    return engineErrors.poisoned({ path: this.#options.directory, reason: this.poison }, error)
+  }
+
+  close(): void {
+    this.#direct?.close()
+    this.#direct = undefined
+  }
+
+  /** Decides whether the commit that is about to start is a direct write. */
+  #choosesDirect(): boolean {
+    if (this.#direct === undefined || this.#isDirectoryDirty || this.poison !== undefined) return false
+    const { active, publisher } = this.#log
+    // A reader in another process would have to fetch every batch from the disk.
+    const isAllowed = !publisher?.readers && this.#options.clock.monotonic() >= this.#bufferedUntilMs
+    this.#expectsDirect = isAllowed && active.durableEnd === active.writtenEnd
+    return this.#expectsDirect && this.#unsyncedBytes === 0 && active.end > active.writtenEnd && this.#direct.fits
+  }
+
+  async #commitDirectly(): Promise<void> {
+    const { number, end, writtenEnd } = this.#log.active
+    const startedMs = this.#options.clock.monotonic()
+    this.writtenBytes += end - writtenEnd
+    try {
+      await this.#direct!.commit()
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+    this.#recordSync(startedMs)
+    this.durable = { segment: number, bytes: end }
+  }
+
+  #tryCommitDirectly(): boolean {
+    const { number, end, writtenEnd } = this.#log.active
+    if (end - writtenEnd > blockingSyncBytesMax) return false
+    const startedMs = this.#options.clock.monotonic()
+    this.writtenBytes += end - writtenEnd
+    try {
+      // `wait` throws the same error.
+      this.#direct!.commit().catch(() => {})
+      this.#direct!.wait()
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+    this.#recordSync(startedMs)
+    this.durable = { segment: number, bytes: end }
+    return true
+  }
+
+  async #syncFiles(): Promise<void> {
+    this.write()
+    this.assertHealthy()
+    const target = this.#writtenTo
+    const last = this.#log.active.number
+    this.#unsyncedBytes = 0
+    try {
+      if (this.#isDirectoryDirty) {
+        this.#isDirectoryDirty = false
+        await this.#options.disk.syncDirectory(this.#options.directory)
+      }
+      let segment = this.#nextUnsynced(0)
+      for (; segment !== undefined && segment.number <= last; segment = this.#nextUnsynced(segment.number)) {
+        const upTo = segment.writtenEnd
+        const startedMs = this.#options.clock.monotonic()
+        await segment.file.sync()
+        this.#recordSync(startedMs)
+        segment.durableEnd = upTo
+      }
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
+    this.durable = target
+  }
+
+  /** Runs an operation that blocks until the running direct write, if there is one, has ended. */
+  #afterDirect(run: () => void): void {
+    const { clock } = this.#options
+    const startedMs = this.#direct?.isRunning ? clock.monotonic() : undefined
+    run()
+    if (startedMs !== undefined) this.#bufferedUntilMs = startedMs + (clock.monotonic() - startedMs) * bufferedPerWait
+  }
+
+  /** The first segment after segment `after` that has written bytes which are not durable. */
+  #nextUnsynced(after: number): Segment | undefined {
+    const { segments, active } = this.#log
+    for (let number = Math.max(after + 1, this.durable.segment); number <= active.number; number++) {
+      const segment = segments[number]
+      if (segment !== undefined && segment.durableEnd < segment.writtenEnd) return segment
+    }
+    return undefined
+  }
+
+  #recordSync(startedMs: number): void {
+    this.syncs++
+    this.#log.onSync(this.#options.clock.monotonic() - startedMs)
+  }
+
+  /** The end of the last batch written, which is in an earlier segment while the active one is empty. */
+  get #writtenTo(): LogAddress {
+    const segment = this.#log.segments.findLast(
+      (candidate) => candidate?.kind === 'log' && candidate.writtenEnd > segmentHeaderBytes,
+    )
+    const { number, writtenEnd } = segment ?? this.#log.active
+    return { segment: number, bytes: writtenEnd }
+  }
+}
