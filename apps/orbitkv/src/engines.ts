@@ -10,7 +10,7 @@ import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import { backendOf, exportSnapshot } from '@orbitkv/log'
 import type { Disk, MemoryShare } from '@orbitkv/runtime'
-import { assertWarmMounted } from '@orbitkv/tiering'
+import { assertWarmMounted } from '@orbitkv/tiering/warm'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
 import { lsmSizes } from './memory-budget.ts'
 

@@ -5,7 +5,6 @@ import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore }
 import type { RepairReport } from '@orbitkv/log'
 import { entriesOf, lockPath } from '@orbitkv/log/layout'
 import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
-import { createRepairedCatalog, tierFaults } from '@orbitkv/tiering'
 import { openConfig } from './config.ts'
 import { tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
@@ -23,6 +22,7 @@ export interface RepairOptions extends LogRepairOptions {
 export async function repairStore(path: string, options: RepairOptions): Promise<RepairReport> {
   const { disk = realDisk(), target } = options
   const report = await salvage(path, options)
+  const { createRepairedCatalog } = await import('@orbitkv/tiering')
   if (report.isWritten) await createRepairedCatalog(disk, { source: path, target }, realRandomUint32)
   return report
 }
@@ -30,6 +30,7 @@ export async function repairStore(path: string, options: RepairOptions): Promise
 async function salvage(path: string, options: RepairOptions): Promise<RepairReport> {
   const { disk = realDisk(), clock = realClock, target, dryRun = false, config = {} } = options
   const { backend, manifest } = identifyStore(disk, path)
+  const { tierFaults } = await import('@orbitkv/tiering')
   if (backend === 'mmap') return repairLogStore(path, options, tierFaults(disk, path))
   const [found] = entriesOf(disk, target)
   if (found !== undefined) throw engineErrors.not_a_store({ path: target, found })

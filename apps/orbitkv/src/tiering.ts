@@ -13,15 +13,8 @@ import {
   type Store as OpenStore,
   storeErrors,
 } from '@orbitkv/store'
-import {
-  attachTiering,
-  type ColdKey,
-  ownWarmDirectories,
-  type StoreTiers,
-  type TieringConfig,
-  type TieringOptions,
-  tieringConfig,
-} from '@orbitkv/tiering'
+import type { ColdKey, StoreTiers, TieringConfig, TieringOptions } from '@orbitkv/tiering'
+import { ownWarmDirectories } from '@orbitkv/tiering/warm'
 
 export interface TierOptions extends Partial<TieringConfig> {
   /** Settings for `s3://` and `gs://` targets that the URL does not specify. */
@@ -57,6 +50,7 @@ export async function withTiering<Store extends object>(
   if (options !== undefined && (typeof options !== 'object' || options === null)) {
     throw storeErrors.bad_argument({ name: 'tiering', expected: 'an object', found: String(options) })
   }
+  const { attachTiering, tieringConfig } = await import('@orbitkv/tiering')
   const { s3 = {}, ...settings } = options ?? {}
   const config = tieringConfig.parse(settings)
   const directoryId = directoryIdOf(environment)

@@ -17,7 +17,7 @@
  */
 
 import fs from 'node:fs'
-import net from 'node:net'
+import type net from 'node:net'
 import { native } from '@orbitkv/native'
 import { AcceptGate } from './accept-gate.ts'
 import { networkErrors } from './errors.ts'
@@ -76,7 +76,7 @@ function listen(
   options: ListenOptions,
 ): Promise<Listener> {
   return new Promise((resolve, reject) => {
-    const server = net.createServer(acceptOptions)
+    const server = loadNet().createServer(acceptOptions)
     server.on('error', (error) => reject(listenError(error, address)))
     const { host, port } = address
     const reusePort = options.isShared === true && supportsSharedPorts
@@ -115,8 +115,11 @@ function connect(address: Address, isTuned: boolean): Promise<Connection> {
     const target = { host: address.host, port: address.port, noDelay: true, allowHalfOpen: true }
     let connection: SocketConnection | undefined
     const socket = isTuned
-      ? net.connect({ ...target, onread: { buffer: readBuffer, callback: (length) => deliver(connection, length) } })
-      : net.connect(target)
+      ? loadNet().connect({
+          ...target,
+          onread: { buffer: readBuffer, callback: (length) => deliver(connection, length) },
+        })
+      : loadNet().connect(target)
     const failed = (error: NodeJS.ErrnoException): void => {
       const details = { host: address.host, port: address.port, reason: error.code ?? error.message }
       reject(
@@ -345,7 +348,7 @@ function nativeConnection(accepted: AcceptedHandle): Connection {
 }
 
 function socketOf(handle: AcceptedHandle, options: object): net.Socket {
-  return new net.Socket({ ...options, handle } as unknown as net.SocketConstructorOpts)
+  return new (loadNet().Socket)({ ...options, handle } as unknown as net.SocketConstructorOpts)
 }
 
 function addressesOf(socket: net.Socket): { remote: Address; local: Address } {
@@ -375,8 +378,8 @@ const probeTimeoutMs = 2000
 /** Echoes a string over a tuned connection. Any failure selects the public path. */
 function tryTunedPath(): Promise<boolean> {
   return new Promise((resolve) => {
-    const server = net.createServer()
-    const client = new net.Socket()
+    const server = loadNet().createServer()
+    const client = new (loadNet().Socket)()
     const timer = setTimeout(() => finish(false), probeTimeoutMs)
     const finish = (works: boolean): void => {
       clearTimeout(timer)
@@ -406,4 +409,9 @@ function tryTunedPath(): Promise<boolean> {
 export function listenError(error: NodeJS.ErrnoException, { host, port }: Address): Error {
   if (error.code === 'EADDRINUSE') return networkErrors.address_in_use({ host, port }, error)
   return networkErrors.address_refused({ host, port, reason: error.code ?? error.message }, error)
+}
+
+/** Loads node:net on first use, so that an embedded store starts without it. */
+export function loadNet(): typeof net {
+  return process.getBuiltinModule('node:net')
 }

@@ -6,7 +6,7 @@
  * does not listen; `use` replaces that server, so new certificates apply to new connections and open ones stay open.
  */
 
-import net from 'node:net'
+import type net from 'node:net'
 import type tls from 'node:tls'
 import { isError } from '@orbitkv/base'
 import { AcceptGate } from './accept-gate.ts'
@@ -18,6 +18,7 @@ import {
   closeServer,
   keepAliveDelayMs,
   listenError,
+  loadNet,
   type NetworkPath,
   PublicConnection,
   supportsSharedPorts,
@@ -117,7 +118,7 @@ class TlsListener implements Listener {
     this.#onFailure = onFailure
     // With half-open allowed, a client that disconnects mid-handshake would hold its slot until the timeout.
     const options = { ...acceptOptions, allowHalfOpen: false }
-    this.#server = net.createServer(options, (socket) => this.#accept(socket))
+    this.#server = loadNet().createServer(options, (socket) => this.#accept(socket))
   }
 
   use(options: TlsOptions): void {

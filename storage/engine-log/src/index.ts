@@ -16,5 +16,9 @@ export { type LogConfig, logConfig, logRelations } from './config.ts'
 export { type OpenLogOptions, openLogEngine } from './open.ts'
 export { LearnedIndex } from './ordered/learned-index.ts'
 export { PointIndex, type PointKeys } from './point/point-index.ts'
-export { type RepairOptions, repairStore } from './recovery/repair.ts'
+export type { RepairOptions } from './recovery/repair.ts'
 export { exportStore } from './replication/export-store.ts'
+
+/** Loaded on first use, because few programs repair a store. */
+export const repairStore: typeof import('./recovery/repair.ts').repairStore = async (...args) =>
+  (await import('./recovery/repair.ts')).repairStore(...args)

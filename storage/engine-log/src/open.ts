@@ -21,7 +21,6 @@ import { keepCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
 import { configureBuffers } from './memory/memory.ts'
 import { prefaultSegments } from './memory/prefault.ts'
-import { openReader } from './readers/open-reader.ts'
 import { loadEngine } from './recovery/load.ts'
 import { findLeftovers } from './recovery/sorted-recovery.ts'
 
@@ -36,7 +35,10 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
   const { disk, clock = realClock, randomUint32 = realRandomUint32 } = options
   const config = logConfig.parse({ ...options.config })
   configureBuffers(config)
-  if (options.readOnly === true) return openReader(path, { ...options, clock, config, randomUint32 })
+  if (options.readOnly === true) {
+    const { openReader } = await import('./readers/open-reader.ts')
+    return openReader(path, { ...options, clock, config, randomUint32 })
+  }
   await prepareFolder(disk, path, options.createIfMissing ?? true)
   const lock = disk.lock(lockPath(path))
   let log: Log | undefined
