@@ -3,9 +3,10 @@
 import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { type ColdOptions, type ColdParts, limitBytesFor, valueBytes } from './data.ts'
+import { upkeepParts } from './upkeep.ts'
 import { contestantNames, ycsbParts } from './ycsb.ts'
 
-const subjects: readonly ColdParts[] = [ycsbParts]
+const subjects: readonly ColdParts[] = [ycsbParts, upkeepParts]
 
 export const cold: Bench = {
   name: 'cold',

@@ -22,6 +22,8 @@ export interface Plan {
 export interface Cost {
   /** Read calls and page faults that waited for the disk. Calls that the page cache answered are included. */
   readonly reads: number
+  /** The page faults among them, which blocked the thread. */
+  readonly faults: number
   readonly readBytes: number
   readonly writtenBytes: number
   readonly cpuSeconds: number
@@ -133,6 +135,7 @@ function counters(): Omit<Cost, 'diskBytes' | 'samples'> {
   const { majorPageFault, userCPUTime, systemCPUTime } = process.resourceUsage()
   return {
     reads: field('syscr') + majorPageFault,
+    faults: majorPageFault,
     readBytes: field('read_bytes'),
     writtenBytes: field('write_bytes'),
     cpuSeconds: (userCPUTime + systemCPUTime) / 1e6,

@@ -5,18 +5,21 @@
  * - `steady`: a store is overwritten at random, twice over. The second half shows the bytes written and the disk space.
  *
  * Each step is a process under a memory limit (upkeep-child.ts), and starts with the store's files out of the page cache.
+ * The steps that write no keys are limited to the reads of a cloud volume.
  */
 
-import { execFileSync, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, rmSync } from 'node:fs'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { MiB } from '@orbitkv/base'
 import type { Backend } from 'orbitkv'
-import { makeMemoryGroup } from '../harness/memory-group.ts'
-import type { Findings, Limit } from '../harness/report.ts'
+import { isSelected } from '../harness/bench.ts'
+import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
+import { type ColdParts, limitBytesFor, throttledReadsPerSecond } from './data.ts'
+import { evictFiles, makeColdGroup } from './limits.ts'
 import type { Cost, Plan, Step } from './upkeep-child.ts'
 
 export interface UpkeepOptions {
@@ -28,8 +31,20 @@ export interface UpkeepOptions {
 }
 
 const keyBytes = 21
-/** A cloud volume's limits, from which the time of each step on one is estimated. */
-const volume = { readsPerSecond: 3000, bytesPerSecond: 125e6 }
+
+export const upkeepParts: ColdParts = {
+  names: ['lifecycle', 'steady'],
+  async run(options) {
+    const { keys, note } = options
+    const mmap = { backend: 'mmap', keys, limitBytes: limitBytesFor(keys), note } as const
+    const found: Partial<Findings>[] = []
+    if (isSelected(options, 'lifecycle'))
+      found.push(await lifecycle(mmap), await lifecycle({ ...mmap, backend: 'lsm_tree' }))
+    if (isSelected(options, 'steady'))
+      found.push(await steady(mmap), await steady({ ...mmap, keys: keys >>> 2, valueBytes: 4000 }))
+    return joinFindings(found)
+  },
+}
 
 export function lifecycle(options: UpkeepOptions): Promise<Partial<Findings>> {
   const { backend, keys } = options
@@ -66,16 +81,15 @@ export function lifecycle(options: UpkeepOptions): Promise<Partial<Findings>> {
         limit('compact', 'KB/read', compacted.readBytes / compacted.reads / 1000, 64, false)
       } else await measure('compact', 'compact')
       const title = `${backend}: ${keys} keys under ${options.limitBytes / MiB} MiB`
-      const columns = ['reads', 'MB read', 'MB written', 'MB on disk', 'CPU s', 's', 's of reads on a cloud volume']
+      const columns = ['reads', 'page faults', 'MB read', 'MB written', 'MB on disk', 'CPU s', 's']
       const rows = Array.from(costs, ([name, cost]) => ({ name, values: valuesOf(cost) }))
       return { limits, grids: [{ part: 'lifecycle', title, columns, rows }] }
     },
   )
 }
 
-function valuesOf({ reads, readBytes, writtenBytes, diskBytes, cpuSeconds, seconds }: Cost): number[] {
-  const volumeSeconds = reads / volume.readsPerSecond + readBytes / volume.bytesPerSecond
-  return [reads, readBytes / 1e6, writtenBytes / 1e6, diskBytes / 1e6, cpuSeconds, seconds, volumeSeconds]
+function valuesOf({ reads, faults, readBytes, writtenBytes, diskBytes, cpuSeconds, seconds }: Cost): number[] {
+  return [reads, faults, readBytes / 1e6, writtenBytes / 1e6, diskBytes / 1e6, cpuSeconds, seconds]
 }
 
 export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
@@ -106,13 +120,13 @@ async function withSteps(
   writes: Pick<Plan, 'overwrites' | 'overwrittenKeys' | 'options'>,
   measure: (run: (step: Step) => Promise<Cost>, path: string) => Promise<Partial<Findings>>,
 ): Promise<Partial<Findings>> {
-  const group = makeMemoryGroup(limitBytes)
-  if ('problem' in group) return { settings: { upkeep: `not measured: ${group.problem}` } }
   const folder = temporaryFolder('orbit-upkeep-')
+  const group = makeColdGroup(limitBytes, folder.path)
   const options = { backend, durability: 'none', historyMs: 0, ...writes.options } as const
   const plan: Plan = { ...writes, path: join(folder.path, 'store'), keys, valueBytes, options }
   const run = async (step: Step): Promise<Cost> => {
-    uncache(folder.path)
+    await evictFiles(folder.path)
+    group.throttle(step === 'load' || step.startsWith('overwrite') ? 0 : throttledReadsPerSecond)
     const script = join(import.meta.dirname, 'upkeep-child.ts')
     const [program, ...args] = group.enter([process.execPath, ...process.execArgv, script, step, JSON.stringify(plan)])
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
@@ -126,14 +140,5 @@ async function withSteps(
   } finally {
     folder.remove()
     group.remove()
-  }
-}
-
-/** Takes the files in a folder, and no others, out of the page cache. */
-function uncache(folder: string): void {
-  for (const entry of readdirSync(folder, { recursive: true, withFileTypes: true })) {
-    if (!entry.isFile()) continue
-    const output = `of=${join(entry.parentPath, entry.name)}`
-    execFileSync('dd', [output, 'oflag=nocache', 'conv=notrunc,fdatasync', 'count=0', 'status=none'])
   }
 }

@@ -14,6 +14,7 @@ import { dataDirectoryNames, hasStore, lockPath, logDirectoryOf, manifestName, m
 import { type Disk, diskErrors, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, type OpenValues, openConfig } from './config.ts'
 import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
+import { fitDefaults } from './memory-budget.ts'
 import { removeWarmFiles, type TierOptions, withTiering } from './tiering.ts'
 
 export const convertErrors = defineErrors('convert', {
@@ -53,7 +54,7 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
   const { progress, signal, tiering, ...settings } = options
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
-  const values = openConfig.parse({ ...settings })
+  const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
   const disk = realDisk()
   await finishConversion(disk, path, tiering?.warmDirectory)
   const from = backendIn(disk, path)

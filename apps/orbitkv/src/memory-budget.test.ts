@@ -6,7 +6,7 @@ import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { largeBufferPlacement } from '@orbitkv/bytes'
-import { MemoryShare } from '@orbitkv/runtime'
+import { IndexTotal, MemoryShare } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openConfig } from './config.ts'
 import { type OpenOptions, open, type Store } from './index.ts'
@@ -42,6 +42,39 @@ test('a store that is opened in a container without a budget gets the lowered si
   await store.put('key', value)
   const imageBytes = store.view('key', (image) => image.length)
   assert.equal(imageBytes, 24 * MiB)
+})
+
+test('stores share an index budget, refuse only new keys beyond it, and open when they are over it', async (t) => {
+  // Stands for the indexes of other shards, which leave 2 MiB of the smallest budget.
+  const others = new IndexTotal()
+  t.after(() => {
+    others.ownBytes = 0
+  })
+  others.ownBytes = 56 * MiB - others.othersBytes - 2 * MiB
+  const options = { disk: new SimulatedDisk(), memoryBytesMax: 64 * MiB, segmentBytes: 1 * MiB }
+  const store = await openSmall(options)
+  const fill = async (): Promise<void> => {
+    for (let from = 0; from < 100_000; from += 1000) {
+      const batch = store.batch()
+      for (let key = from; key < from + 1000; key++) batch.put(`key${key}`, '')
+      await batch.commit()
+    }
+  }
+  await assert.rejects(fill(), { code: 'engine.index_full', message: /lsm_tree/ })
+  await store.put('key0', value)
+  await store.close()
+  assert.ok(others.othersBytes < 1 * MiB, 'a closed store gives its part back')
+
+  others.ownBytes = 56 * MiB
+  const over = await openSmall(options)
+  assert.deepEqual([over.get('key0'), over.stats().details.indexFull], [value, true])
+  await assert.rejects(over.put('new', value), { code: 'engine.index_full' })
+  await over.close()
+  for (const remedy of [{ indexBytesMax: 0 }, { indexBytesMax: 16 * MiB }, { memoryBytesMax: 128 * MiB }]) {
+    const raised = await openSmall({ ...options, ...remedy })
+    await raised.put(JSON.stringify(remedy), value)
+    await raised.close()
+  }
 })
 
 test('closing frees the log images without waiting for a garbage collection', async () => {

@@ -2,6 +2,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
+import { indexBudgetOf } from '@orbitkv/engine-log'
 import {
   type Clock,
   type Disk,
@@ -111,6 +112,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     replica,
     randomUint32,
     memory,
+    indexBudgetBytes: raw.indexBytesMax === undefined ? indexBudgetOf(given.memoryBytesMax) : 0,
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),
   }

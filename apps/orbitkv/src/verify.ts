@@ -7,6 +7,7 @@ import { entriesOf, tableDirectoryOf } from '@orbitkv/log/layout'
 import { type Disk, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { type Backend, backends, openConfig } from './config.ts'
 import { checkBackend, openEngine } from './engines.ts'
+import { fitDefaults } from './memory-budget.ts'
 import type { OpenOptions } from './open.ts'
 import { withTiering } from './tiering.ts'
 
@@ -27,7 +28,7 @@ const tableFiles: Readonly<Record<string, RegExp>> = {
 export async function verifyStore(path: string, options: VerifyOptions = {}): Promise<VerifyReport> {
   const { disk = realDisk(), clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
   const { progress, tiering, table, syncOnLoop: _sync, memoryShares: _shares, ...settings } = rest
-  const values = openConfig.parse({ ...settings })
+  const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
   const stoppedBy = (faults: readonly Fault[]): VerifyReport => {
     const unchecked = [`the rest of ${path}, which cannot be opened`]
     return { faults, unchecked, batchesChecked: 0, recordsChecked: 0, bytesChecked: 0 }

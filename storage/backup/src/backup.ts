@@ -240,6 +240,7 @@ class Backup {
       storeId,
       sequence,
       rate: new RateLimit(clock, this.#bytesPerSecond(total, isArchive)),
+      totalBytes: total,
       present,
       signal,
       progress: (bytes) => {

@@ -8,7 +8,7 @@
 import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
-import { FileCheck, type FileFault } from '@orbitkv/log'
+import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
 import type { Clock, Disk } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
@@ -36,6 +36,8 @@ export interface CopyOptions {
   readonly storeId: string
   readonly sequence: number
   readonly rate: RateLimit
+  /** The size of all ranges together. */
+  readonly totalBytes: number
   /** The keys of pieces that an earlier attempt already uploaded. */
   readonly present: ReadonlySet<string>
   readonly signal: AbortSignal | undefined
@@ -166,6 +168,7 @@ async function readPiece({ file, from }: PieceRange, bytes: Uint8Array, options:
       checksum = crc32c(checksum, bytes, at, at + read)
       at += read
     }
+    if (dropsCopied(file, options.totalBytes)) await source.dropCached(from, bytes.length)
     return checksum
   } finally {
     source.close()

@@ -56,6 +56,7 @@ export interface LogEngineOptions extends LogStateOptions {
   readonly readOnly?: string | undefined
   readonly replica?: boolean | undefined
   readonly memory?: MemoryShare | undefined
+  readonly indexBudgetBytes?: number | undefined
   /** Recovered batches above this position stay invisible to readers. If undefined, all batches become visible. */
   readonly committedPosition?: number | undefined
 }
@@ -84,10 +85,14 @@ export class LogEngine extends LogState implements Engine {
     this.#options = options
     this.#log = log
     this.#readOnly = options.readOnly
-    this.#indexCap = new IndexCap(config.indexBytesMax, index, directory)
+    this.#indexCap = new IndexCap(config.indexBytesMax, index, directory, options.indexBudgetBytes)
     this.#memory = new Memory({ ...options, accesses: index.accesses })
     const writer = new IndexingWriter(index, this.#indexCap)
-    const onSealed = (bytes: number): void => this.#maintenance.wroteLog(bytes)
+    const onSealed = (bytes: number): void => {
+      this.#maintenance.wroteLog(bytes)
+      // A follower's batches are not checked against the limit, but their keys take memory too.
+      if (options.replica === true) this.#indexCap.publishSize()
+    }
     const batches = new BatchLog({ log, directory, state: this, writer, valueBytesMax: config.valueBytesMax, onSealed })
     this.#batches = batches
     this.#maintenance = new Maintenance({
@@ -144,6 +149,7 @@ export class LogEngine extends LogState implements Engine {
     if (this.#readOnly === undefined) batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
     this.#maintenance.start(opening, this.#readOnly !== undefined)
     this.#memory.start()
+    this.#indexCap.publishSize()
     this.#log.publisher?.start(this.publishedPosition, batches.publishedEnd)
   }
 
@@ -329,6 +335,7 @@ export class LogEngine extends LogState implements Engine {
       }
     } finally {
       this.#log.close()
+      this.#indexCap.close()
       this.#options.lock.release()
     }
   }

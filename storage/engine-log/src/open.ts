@@ -24,7 +24,10 @@ import { prefaultSegments } from './memory/prefault.ts'
 import { loadEngine } from './recovery/load.ts'
 import { findLeftovers } from './recovery/sorted-recovery.ts'
 
-export type OpenLogOptions = EngineOptions<LogConfig>
+export interface OpenLogOptions extends EngineOptions<LogConfig> {
+  /** Limits the indexes of all stores in the process together, unless this store has an `indexBytesMax`. */
+  readonly indexBudgetBytes?: number | undefined
+}
 
 /**
  * Opens the store in a directory, creating it if needed. Errors: `disk.not_a_directory`, `disk.read_only`,
@@ -56,7 +59,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const readOnly =
       committedPosition !== undefined && !replica ? 'it is a replica; write through its cluster' : undefined
     const loading = { disk, clock, path, config, storeId, log, lock, progress, replica, committedPosition, readOnly }
-    const steps = loadEngine({ ...loading, memory })
+    const steps = loadEngine({ ...loading, memory, indexBudgetBytes: options.indexBudgetBytes })
     // A replica shares the event loop with other shards, whose peers would declare a blocked node dead.
     const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2 }) : runAtOnce(steps)
     const { engine, faults, gaps, cut, orphans, unsynced, checkpointFile, opening } = loaded!

@@ -229,7 +229,10 @@ export abstract class LogState {
     assert(revision <= this.publishedRevision, 'only published revisions are dropped from history')
     this.oldestRevision = Math.max(this.oldestRevision, revision)
     // A running checkpoint needs the versions retained at its start. A later call will drop them.
-    return this.isCheckpointing || this.index.history.retire(this.oldestRevision, retiredPerCall)
+    if (this.isCheckpointing) return true
+    const { history } = this.index
+    if (this.#isGuarded) this.#guard.run('keys', () => history.readRetired(this.oldestRevision, retiredPerCall))
+    return history.retire(this.oldestRevision, retiredPerCall)
   }
 
   get versionsRetained(): number {

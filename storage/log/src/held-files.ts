@@ -6,7 +6,7 @@
 
 import { assert } from '@orbitkv/base'
 import type { FilesHold, HeldFile } from '@orbitkv/engine'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, memoryBytesPerStore } from '@orbitkv/runtime'
 import { segmentFileName, shardDirectoryOf } from './layout.ts'
 import type { Log } from './log.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
@@ -31,6 +31,14 @@ export interface HoldSource {
   readonly path: string
   readonly storeId: string
   readonly log: Log
+}
+
+/**
+ * Whether a copy should drop a file from the page cache as it goes, so that it does not push out what requests use. Pages
+ * that reads have mapped stay in any case. A table's file is read without a mapping, so it is left alone.
+ */
+export function dropsCopied({ kind }: HeldFile, totalBytes: number): boolean {
+  return kind !== 'table' && totalBytes > memoryBytesPerStore()
 }
 
 export class HeldFiles {

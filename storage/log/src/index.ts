@@ -3,7 +3,7 @@
 export { mayUseReserve } from './batch-limits.ts'
 export { type AppliedState, BatchLog, type RecordWriter } from './batch-log.ts'
 export { type LogSettings, logSettings } from './config.ts'
-export { HeldFiles } from './held-files.ts'
+export { dropsCopied, HeldFiles } from './held-files.ts'
 export * from './layout.ts'
 export { Log, type LogAddress } from './log.ts'
 export {

@@ -1,5 +1,6 @@
-/** Deletes expired keys in the background, in bounded slices so that the event loop is not blocked for long. */
+/** Deletes expired keys in the background, in bounded slices and without waiting for the disk on the event loop. */
 
+import { retryCold } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { ExpiryIndex } from './expiry-index.ts'
 
@@ -66,15 +67,26 @@ export class Expirer {
     this.#timer?.cancel()
     this.#timer = undefined
     const next = this.#expiries.next()
-    if (this.#stopped || !this.#isOn || next === undefined) {
+    if (!this.#isActive || next === undefined) {
       this.#dueAt = Number.POSITIVE_INFINITY
       return
     }
     this.#dueAt = next
     const delayMs = Math.min(Math.max(next - this.#clock.now(), delayMsMin), sleepMsMax)
     this.#timer = this.#clock.after(delayMs, () => {
-      const expired = this.#dueAt <= this.#clock.now() ? this.#expire(keysPerSlice) : 'done'
-      if (expired !== 'never') this.#schedule(expired === 'later' ? sleepMsMax : sliceGapMs)
+      const expired = retryCold(() =>
+        this.#isActive && this.isDue(this.#clock.now()) ? this.#expire(keysPerSlice) : 'done',
+      )
+      if (typeof expired === 'string') this.#continue(expired)
+      else expired.then(this.#continue, () => this.#continue('later'))
     })
+  }
+
+  get #isActive(): boolean {
+    return !this.#stopped && this.#isOn
+  }
+
+  readonly #continue = (expired: Expired): void => {
+    if (expired !== 'never' && !this.#stopped) this.#schedule(expired === 'later' ? sleepMsMax : sliceGapMs)
   }
 }

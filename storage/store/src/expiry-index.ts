@@ -17,6 +17,7 @@ import {
   copyKey,
   deleteChange,
   type Engine,
+  gather,
   type Keyspace,
   latest,
   putChange,
@@ -126,6 +127,8 @@ export class ExpiryIndex {
     const lt = expiryKey(now + 1, 0, empty)
     for (const record of this.#engine.range(expiryKeyspace, { gte, lt, limit, at: latest }))
       due.push(parseExpiryEntry(record))
+    // Inside an attempt, this loads all the records together.
+    if (this.#engine.mayMiss) gather(due.length, (i) => this.#readUnlessCorrupt(due[i].keyspace, due[i].key))
     const changes: Change[] = []
     let expired = 0
     for (const { at, keyspace, key } of due) {

@@ -6,7 +6,7 @@
  */
 
 import { hasCode, type OrbitError } from '@orbitkv/base'
-import { type Change, copyValue, type Engine, engineErrors, putChange } from '@orbitkv/engine'
+import { type Change, copyValue, type Engine, engineErrors, Loads, putChange, retryCold } from '@orbitkv/engine'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
 import { storeErrors } from './errors.ts'
@@ -81,6 +81,8 @@ export class History {
   readonly #pins = new Set<RevisionPin>()
   /** Revisions before this one were discarded by `compactTo`. */
   #compactedTo = 0
+  /** The tick that is waiting for the disk. */
+  #loading: Promise<unknown> | undefined
   #timer: Timer | undefined
   #stopped = false
 
@@ -157,7 +159,7 @@ export class History {
 
   /** Drops all history that the retention settings no longer require. */
   async dropExpired(): Promise<void> {
-    while (!this.#stopped && !this.tick()) await this.#clock.turn()
+    while (!this.#stopped && !this.tick()) await (this.#loading ?? this.#clock.turn())
   }
 
   stop(): void {
@@ -170,10 +172,22 @@ export class History {
     this.#timer = this.#clock.after(delayMs, () => this.#schedule(this.tick() ? tickMs : continueMs))
   }
 
-  /** Discards a bounded amount of history. Returns true if nothing more can be discarded now. */
+  /** Discards a bounded amount of history, without blocking on the disk. Returns true if nothing more can be discarded now. */
   tick(): boolean {
+    if (this.#loading !== undefined) return false
+    const isDone = retryCold(this.#tickUnlessCorrupt)
+    if (typeof isDone === 'boolean') return isDone
+    // A failed load is repeated by the next tick, and reported by the reads that need the same data.
+    const ended = (): void => {
+      this.#loading = undefined
+    }
+    this.#loading = isDone.then(ended, ended)
+    return false
+  }
+
+  readonly #tickUnlessCorrupt = (): boolean => {
     try {
-      return this.#tick()
+      return (this.#stopped && Loads.isRepeat) || this.#tick()
     } catch (error) {
       // Timers and writes call this method, and a corrupt log must not make them fail. `Store.health` reports the
       // corruption.
@@ -194,8 +208,12 @@ export class History {
 
   /** Discards all unpinned history. */
   async dropUnpinned(): Promise<void> {
-    const target = this.#clampToPins(this.#engine.publishedRevision)
-    while (!this.#stopped && !this.#engine.retain(target)) await this.#clock.turn()
+    await this.#dropTo(this.#clampToPins(this.#engine.publishedRevision))
+  }
+
+  async #dropTo(revision: number): Promise<void> {
+    const step = (): boolean => this.#stopped || this.#engine.retain(revision)
+    for (let isDone = retryCold(step); isDone !== true; isDone = retryCold(step)) await (isDone || this.#clock.turn())
   }
 
   get hasUnpinned(): boolean {
@@ -206,7 +224,7 @@ export class History {
   async dropOldest(share: number): Promise<number> {
     const { oldestRevision, publishedRevision } = this.#engine
     const target = this.#clampToPins(oldestRevision + Math.ceil((publishedRevision - oldestRevision) * share))
-    while (!this.#stopped && !this.#engine.retain(target)) await this.#clock.turn()
+    await this.#dropTo(target)
     return target - oldestRevision
   }
 

@@ -317,13 +317,14 @@ export class WritePath {
   #appended(changes: readonly Change[], isWholeBatch: boolean, cacheChanges = changes, isHousekeeping = false): void {
     this.uncommitted.onAppended(changes, isHousekeeping)
     this.#options.watches.onAppended(changes, isWholeBatch)
-    this.#options.compactor.countWrites(changes.length)
     this.cache?.recordWrite(cacheChanges)
     let bytes = 0
     for (let i = 0; i < changes.length; i++) {
       const { keyStart, keyEnd, valueStart, valueEnd } = changes[i]
       bytes += recordOverheadBytes + keyEnd - keyStart + valueEnd - valueStart
     }
+    this.#options.compactor.countWrites(changes.length, bytes)
+    this.#options.committer.countBytes(bytes)
     this.#options.space.recordWrite(bytes)
   }
 

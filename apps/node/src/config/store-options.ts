@@ -13,8 +13,12 @@ const workerBytes = 128 * MiB
 export function storeOptions(config: Configuration): OpenOptions & { backend: Backend } {
   const backend = config.get('persistence.backend')
   const budgetBytes = config.get('store.memory_bytes_max') || memoryBytes()
+  // The store tells an unset limit, which follows from the budget, from one that is set to 0.
+  const { indexBytesMax, ...settings } = storeSettings(config.get)
+  const isIndexLimitSet = config.effective('store.index_bytes_max').origin.kind !== 'default'
   return {
-    ...storeSettings(config.get),
+    ...settings,
+    ...(isIndexLimitSet && { indexBytesMax: indexBytesMax as number }),
     backend,
     memoryBytesMax: Math.max(Math.ceil(budgetBytes / 4), budgetBytes - config.get('server.workers') * workerBytes),
     // A sync on the event loop would block the server's other clients.

@@ -1,6 +1,9 @@
 /**
  * Enforces the limit on index memory. The check runs before a batch is appended, so a rejected batch changes nothing.
  *
+ * The limit is the store's own, `indexBytesMax`, or else a budget for the indexes of all stores in the process. Stores
+ * draw on that as they grow, so keys need not be spread evenly over them.
+ *
  * Only new keys are rejected. Overwrites, deletes and batches that add no more keys than they delete always succeed:
  * retention and compaction reclaim their memory, and without them a full index could never shrink.
  *
@@ -10,6 +13,7 @@
  */
 
 import { type Change, engineErrors } from '@orbitkv/engine'
+import { IndexTotal } from '@orbitkv/runtime'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { IndexUsage } from './index-usage.ts'
 
@@ -22,17 +26,21 @@ const allowances = [65_536, 4096, 256, 16]
 export class IndexCap {
   /** The limit on index memory, or 0 for none. */
   readonly #bytesMax: number
+  /** Whether the other stores' indexes count towards the limit. */
+  readonly #isShared: boolean
+  readonly #total = new IndexTotal()
   readonly #usage: IndexUsage
   readonly #other: { readonly bytes: number }
   /** Changes allowed before the next check. */
   #allowed: number
 
-  /** `other` reports memory outside the index that also counts towards the limit. */
-  constructor(bytesMax: number, index: VersionIndex, other: { readonly bytes: number }) {
-    this.#bytesMax = bytesMax
+  /** `other` reports memory outside the index that also counts towards the limit. `budgetBytes` applies if `bytesMax` is 0. */
+  constructor(bytesMax: number, index: VersionIndex, other: { readonly bytes: number }, budgetBytes = 0) {
+    this.#bytesMax = bytesMax || budgetBytes
+    this.#isShared = bytesMax === 0
     this.#usage = new IndexUsage(index.parts)
     this.#other = other
-    this.#allowed = bytesMax === 0 ? Number.POSITIVE_INFINITY : 0
+    this.#allowed = this.#bytesMax === 0 ? Number.POSITIVE_INFINITY : 0
   }
 
   /** Throws `engine.index_full` if the new keys in a batch could take the index over its memory limit. */
@@ -48,6 +56,15 @@ export class IndexCap {
     return true
   }
 
+  /** Tells the other stores how large this index is. Each check does so too. */
+  publishSize(): void {
+    this.#total.ownBytes = this.#usage.bytes + this.#other.bytes
+  }
+
+  close(): void {
+    this.#total.ownBytes = 0
+  }
+
   /** `indexFull` is true if a new key would be rejected now. */
   stats(): { indexBytesMax: number; indexFull: boolean } {
     const indexFull = this.#bytesMax > 0 && !this.#fits(1, this.#usage.reusableBytes())
@@ -55,6 +72,7 @@ export class IndexCap {
   }
 
   #check(changes: readonly Change[]): void {
+    this.publishSize()
     if (!this.#fits(changes.length, 0)) this.#checkEach(changes)
     this.#allowed = allowances.find((count) => this.#fits(changes.length + count, 0)) ?? 0
     // Near the limit, deletes must free as much memory as possible.
@@ -84,6 +102,6 @@ export class IndexCap {
   }
 
   get #bytes(): number {
-    return this.#usage.bytes + this.#other.bytes
+    return this.#usage.bytes + this.#other.bytes + (this.#isShared ? this.#total.othersBytes : 0)
   }
 }

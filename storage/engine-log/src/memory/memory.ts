@@ -32,6 +32,12 @@ const indexAndImagesFraction = 5 / 8
 /** What Node and the program take. A budget excludes this, but a container's limit does not. */
 const runtimeBytes = 128 * MiB
 
+/**
+ * The indexes may take this share of the budget. The rest is for log buffers, compaction and a little page cache. The
+ * minimum leaves room for keys beside the default history, which takes 35 MiB.
+ */
+const indexBudget = { share: 0.7, bytesMin: 56 * MiB }
+
 /** Refresh interval of the huge page statistic, which is slow to obtain. */
 const hugePageRefreshMs = 60_000
 
@@ -52,6 +58,11 @@ export function usableBytesOf(memory: MemoryShare | undefined): number {
   return 2 * shareBytesOf(memory) - (memory === undefined ? runtimeBytes : 0)
 }
 
+/** The limit on the indexes of all stores in a process. `memoryBytesMax` is its budget, or 0 if it has none. */
+export function indexBudgetOf(memoryBytesMax: number): number {
+  return Math.max(indexBudget.bytesMin, Math.floor((memoryBytesMax || usableBytesOf(undefined)) * indexBudget.share))
+}
+
 export class Memory {
   readonly #options: MemoryOptions
   readonly #residency: Residency
@@ -64,7 +75,7 @@ export class Memory {
     this.#residency = new Residency(options)
     this.#trimmer = new ImageTrimmer(options.log, options.clock, options.index.parts.superseded)
     const { log, index, memory } = options
-    if (memory !== undefined) log.images.roomBytes = () => memory.bytes * indexAndImagesFraction - index.bytes
+    log.images.roomBytes = () => shareBytesOf(memory) * indexAndImagesFraction - index.bytes
   }
 
   start(): void {

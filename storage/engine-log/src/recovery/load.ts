@@ -31,7 +31,8 @@ import { NewKeys } from './new-keys.ts'
 import { Replay } from './replay.ts'
 import { recoverSorted } from './sorted-recovery.ts'
 
-export interface LoadOptions extends Pick<LogEngineOptions, 'replica' | 'committedPosition' | 'readOnly' | 'memory'> {
+export interface LoadOptions
+  extends Pick<LogEngineOptions, 'replica' | 'committedPosition' | 'readOnly' | 'memory' | 'indexBudgetBytes'> {
   readonly disk: Disk
   readonly clock: Clock
   /** The folder of the store. */

@@ -4,6 +4,7 @@
  */
 
 import { assert } from '@orbitkv/base'
+import { gather } from '@orbitkv/engine'
 import type { Log, LogRecord } from '@orbitkv/log'
 import type { IndexParts, KeyspaceIndex } from './index-parts.ts'
 import { deadBit, newLink, segmentMask, type VersionLink } from './versions.ts'
@@ -34,6 +35,17 @@ export class History {
     }
     if (count > 0) index.deletedKeys.dropRetired()
     return count < countMax
+  }
+
+  /** Reads the keys that `retire` will need, so that an attempt loads them all at once, and before any change. */
+  readRetired(revision: number, countMax: number): void {
+    const { versions, records } = this.#parts
+    const link = this.#link
+    gather(Math.min(countMax, versions.firstAfterRevision(revision) - versions.firstNumber), (index) => {
+      versions.load(versions.firstNumber + index, link)
+      if (link.alias !== 0) records.keyAt(deadBit, link.alias)
+      else if (link.isDelete) records.keyAt(link.segment, link.offset8)
+    })
   }
 
   #retireLink(link: VersionLink): void {

@@ -45,6 +45,8 @@ export interface CheckOptions {
   readonly trustsBatches?: boolean
   /** If true, cached pages are read synchronously, and `step` is responsible for yielding to the event loop. */
   readonly readsOnLoop?: boolean
+  /** If true, the file leaves the page cache afterwards, except for the pages that reads have mapped. */
+  readonly dropsCached?: boolean
   /** Called after each step with the bytes read. Throwing aborts the check. */
   readonly step?: (bytes: number) => void | Promise<void>
 }
@@ -53,7 +55,9 @@ export interface CheckOptions {
 export async function checkSegment(segment: Segment, end: number, options: CheckOptions): Promise<Checked> {
   const window = new Window(options.windows, segment.seed)
   try {
-    return await checkThrough(window, segment, end, options)
+    const checked = await checkThrough(window, segment, end, options)
+    if (options.dropsCached === true && segment.mapping !== undefined) await segment.file.dropCached(0, end)
+    return checked
   } finally {
     options.windows.giveBack(window.bytes)
   }

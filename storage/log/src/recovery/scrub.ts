@@ -12,7 +12,7 @@
  */
 
 import type { Fault } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { type Clock, memoryBytesPerStore, type Timer } from '@orbitkv/runtime'
 import type { LogSettings } from '../config.ts'
 import type { Log } from '../log.ts'
 import type { Segment } from '../segments/segment.ts'
@@ -135,7 +135,12 @@ export class Scrub {
         bytesRead += bytes
         await this.#wait(bytes)
       }
-      await checkSegment(segment, segment.end, { windows: log.windows, fault, step })
+      await checkSegment(segment, segment.end, {
+        windows: log.windows,
+        fault,
+        step,
+        dropsCached: log.storedBytes > memoryBytesPerStore(),
+      })
     } catch (error) {
       if (error instanceof Yielded) throw error
       fault(bytesRead, error instanceof Error ? error.message : String(error))

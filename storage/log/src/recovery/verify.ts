@@ -4,6 +4,7 @@
  */
 
 import type { Fault, VerifyReport } from '@orbitkv/engine'
+import { memoryBytesPerStore } from '@orbitkv/runtime'
 import type { Log } from '../log.ts'
 import { checkSegment } from './check-segment.ts'
 
@@ -39,7 +40,12 @@ export async function verifyLog(
       bytesChecked += bytes
       progress?.(Math.min(bytesChecked, total), total)
     }
-    const checked = await checkSegment(segment, end, { windows: log.windows, fault, step })
+    const checked = await checkSegment(segment, end, {
+      windows: log.windows,
+      fault,
+      step,
+      dropsCached: total > memoryBytesPerStore(),
+    })
     if (position !== 0 && checked.firstPosition !== 0 && checked.firstPosition !== position + 1) {
       fault(0, `its first position is ${checked.firstPosition}, but the previous segment ends at ${position}`)
     }

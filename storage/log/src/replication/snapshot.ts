@@ -9,6 +9,7 @@ import { MiB } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, type Fault, type FilesHold, type HeldFile, type LogSnapshot } from '@orbitkv/engine'
 import { type Disk, makeDurableDirectory, type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
+import { dropsCopied } from '../held-files.ts'
 import { entriesOf, logDirectoryOf, shardDirectoryOf } from '../layout.ts'
 import { newStoreId, writeManifest } from '../manifest.ts'
 import { FileCheck } from '../recovery/file-check.ts'
@@ -38,7 +39,7 @@ export function exportSnapshot(disk: Disk, hold: FilesHold, damaged: (fault: Fau
     for (let offset = 0; offset < text.length; offset += chunkBytes) {
       yield new Uint8Array(text.subarray(offset, offset + chunkBytes))
     }
-    for (const file of files) yield* readFile(disk, file, damaged)
+    for (const file of files) yield* readFile(disk, file, dropsCopied(file, bytes), damaged)
   }
   const stream = chunks()
   const release = async (): Promise<void> => {
@@ -52,7 +53,12 @@ export function exportSnapshot(disk: Disk, hold: FilesHold, damaged: (fault: Fau
   return { position, revision, bytes, chunks: stream, release }
 }
 
-async function* readFile(disk: Disk, held: HeldFile, damaged: (fault: Fault) => Error): AsyncGenerator<Uint8Array> {
+async function* readFile(
+  disk: Disk,
+  held: HeldFile,
+  drops: boolean,
+  damaged: (fault: Fault) => Error,
+): AsyncGenerator<Uint8Array> {
   const check = new FileCheck(held, 0)
   const file = disk.open(held.path, 'read')
   let checksum = 0
@@ -67,6 +73,7 @@ async function* readFile(disk: Disk, held: HeldFile, damaged: (fault: Fault) => 
       if (held.kind === 'table') checksum = crc32c(checksum, chunk, 0, chunk.length)
       yield chunk
     }
+    if (drops) await file.dropCached(0, held.bytes)
     if (held.kind === 'table') yield new Uint8Array(Uint32Array.of(checksum).buffer)
   } finally {
     file.close()
