@@ -12,7 +12,7 @@ import { backendOf, exportSnapshot } from '@orbitkv/log'
 import type { Disk, MemoryShare } from '@orbitkv/runtime'
 import { assertWarmMounted } from '@orbitkv/tiering/warm'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
-import { lsmSizes } from './memory-budget.ts'
+import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
 
 export const openErrors = defineErrors('open', {
   no_such_backend: { retry: 'no', text: 'this version has no backend {backend}; it has {backends}' },
@@ -34,10 +34,10 @@ export function backendIn(disk: Disk, path: string): Backend | undefined {
  * Loads the backend's on-disk key table, and returns the function that opens it. Returns undefined for `mmap` and
  * `memory`, which have none. Throws `engine.package_missing` before any directory is created.
  */
-export async function tableOf(values: OpenValues, memory?: MemoryShare): Promise<OpenTable | undefined> {
+export async function tableOf(values: OpenValues, memory?: MemoryShare, stores = 1): Promise<OpenTable | undefined> {
   if (values.backend === 'lsm_tree') {
     const { lsmTable } = await import('@orbitkv/engine-lsm')
-    return lsmTable(pick(values, lsmConfig.settings), memory && lsmSizes(values, memory))
+    return lsmTable(pick(values, lsmConfig.settings), memory ? lsmSizes(values, memory) : fixedLsmSizes(values, stores))
   }
   if (values.backend === 'rocksdb') {
     const { loadRocksdb, rocksdbTable } = await import('@orbitkv/engine-rocksdb')
@@ -55,7 +55,7 @@ export async function tableOf(values: OpenValues, memory?: MemoryShare): Promise
 export async function openEngine(
   path: string,
   values: OpenValues,
-  options: Omit<OpenLogOptions, 'config'> & { readonly table?: OpenTable | undefined },
+  options: Omit<OpenLogOptions, 'config'> & { readonly table?: OpenTable | undefined; readonly memoryShares?: number },
 ): Promise<Engine> {
   assertWarmMounted(options.disk, path)
   const { backend } = values
@@ -69,7 +69,7 @@ export async function openEngine(
   // Check before loading the library, so that a wrong backend is not reported as a missing package.
   const found = backendOf(options.disk, path) ?? backend
   if (found !== backend) throw engineErrors.wrong_backend({ path, found, wanted: backend })
-  const openTable = options.table ?? ((await tableOf(values, options.memory)) as OpenTable)
+  const openTable = options.table ?? ((await tableOf(values, options.memory, options.memoryShares)) as OpenTable)
   const { openTableEngine } = await import('@orbitkv/engine-table')
   return openTableEngine(path, { ...options, config, backend, openTable })
 }

@@ -8,6 +8,8 @@ import { type OpenValues, openConfig } from './config.ts'
 /** The smallest log segment size. Smaller segments would make too many files. */
 const segmentBytesMin = 8 * MiB
 const bufferBytesMin = 2 * MiB
+/** Enough for the files that one scan reads. */
+const indexBytesMin = 16 * MiB
 /**
  * The approximate memory that `lsm_tree`, `rocksdb` and `btree` need besides their buffers: a compaction thread, and
  * changes not yet applied from the log.
@@ -23,9 +25,11 @@ type SizeName = Extract<keyof OpenValues, `${string}Bytes${string}`>
  */
 export function fitToShare(values: OpenValues, shareBytes: number, stores: number): OpenValues {
   const part = (fraction: number): number => fraction * buffersBytes(values, shareBytes)
+  const { lsmMemtableBytes, lsmCacheBytes } = lsmSizes(values, { bytes: shareBytes })
   return {
     ...values,
-    ...lsmSizes(values, { bytes: shareBytes }),
+    lsmMemtableBytes,
+    lsmCacheBytes,
     segmentBytes: fit(values, 'segmentBytes', part(1 / 8), Math.max(segmentBytesMin, values.zeroAheadBytes)),
     unpackedBytesMax: fit(values, 'unpackedBytesMax', part(1 / 8)),
     rocksdbWriteBufferBytes: fit(values, 'rocksdbWriteBufferBytes', part(1 / 2 / values.rocksdbWriteBuffersMax)),
@@ -44,16 +48,31 @@ export function fitDefaults(values: OpenValues, chosen: Partial<OpenValues>, sto
   return { ...fitted, ...Object.fromEntries(kept) }
 }
 
-/** Returns the LSM buffer sizes as getters, so that they follow changes in the store's share of the memory budget. */
+/**
+ * Returns the LSM sizes as getters, so that they follow changes in the store's share of the memory budget. The indexes and
+ * filters of its files may take two thirds of the share, and the buffers shrink to make room for them.
+ */
 export function lsmSizes(values: OpenValues, share: { readonly bytes: number }): LsmSizes {
-  return {
+  const sizes = {
+    indexBytes: 0,
+    get indexBytesMax() {
+      return Math.max(indexBytesMin, (2 / 3) * buffersBytes(values, share.bytes))
+    },
     get lsmMemtableBytes() {
-      return fit(values, 'lsmMemtableBytes', buffersBytes(values, share.bytes) / 4)
+      return fit(values, 'lsmMemtableBytes', quarterBytes())
     },
     get lsmCacheBytes() {
-      return fit(values, 'lsmCacheBytes', buffersBytes(values, share.bytes) / 4)
+      return fit(values, 'lsmCacheBytes', quarterBytes())
     },
   }
+  // The log buffers keep their quarter of the share, so the other three give up the indexes' size between them.
+  const quarterBytes = (): number => buffersBytes(values, share.bytes) / 4 - sizes.indexBytes / 3
+  return sizes
+}
+
+/** The LSM sizes of a store without a budget. Its buffers are fixed, and its indexes may take a third of the memory. */
+export function fixedLsmSizes({ lsmMemtableBytes, lsmCacheBytes }: OpenValues, stores: number): LsmSizes {
+  return { lsmMemtableBytes, lsmCacheBytes, indexBytesMax: memoryBytes() / 3 / stores }
 }
 
 function buffersBytes({ backend }: OpenValues, shareBytes: number): number {

@@ -113,6 +113,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     randomUint32,
     memory,
     indexBudgetBytes: raw.indexBytesMax === undefined ? indexBudgetOf(given.memoryBytesMax) : 0,
+    memoryShares,
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),
   }

@@ -8,7 +8,8 @@
  * fields of its header are 8 bytes earlier, and offsets count from the start of the page.
  */
 
-import { MiB } from '@orbitkv/base'
+import { KiB, MiB } from '@orbitkv/base'
+import { Loads } from '@orbitkv/engine'
 import type { DiskFile, Mapping } from '@orbitkv/runtime'
 
 export const pageBytes = 4096
@@ -40,6 +41,11 @@ const pagesPerMapping = mappingBytes / pageBytes
 const copiesMax = 1024
 /** The mapping of the file's growing end is renewed once this many pages beyond it have been copied. */
 const copiesPerRemap = 256
+
+/** After a larger read the kernel reads ahead, and continues to do so on the thread that touches those pages. */
+const readBytesMax = 128 * KiB
+/** Only the page cache keeps what is read ahead, so all such reads share one target. */
+let discarded: Uint8Array | undefined
 
 export function u16(bytes: Uint8Array, at: number): number {
   return bytes[at]! | (bytes[at + 1]! << 8)
@@ -76,12 +82,17 @@ export class Pages {
   /** The location of the first page of the last load. */
   bytes: Uint8Array = new Uint8Array(0)
   start = 0
+  /** Whether a load of pages that are on the disk throws a miss. It requires a running attempt. */
+  mayMiss = false
   readonly #isMapped: boolean
   readonly #mappings: (Mapping | undefined)[] = []
   readonly #replaced: Mapping[] = []
   readonly #copies = new Map<number, Uint8Array>()
   #copiesSinceRemap = 0
   #fileBytes: number
+  /** The newest asynchronous read, until it starts. */
+  #queued: { first: number; end: number; readonly loaded: Promise<void> } | undefined
+  #failure: unknown
 
   /**
    * `isMapped` requires mappings that reflect writes. Otherwise pages are read, so that a bad sector is an error and not
@@ -96,9 +107,11 @@ export class Pages {
   /** Loads consecutive pages. False if the file ends before them. */
   load(first: number, count = 1): boolean {
     const index = (first / pagesPerMapping) | 0
-    const bytes = this.#mappings[index]?.bytes
+    const mapping = this.#mappings[index]
+    const bytes = mapping?.bytes
     this.start = (first & (pagesPerMapping - 1)) * pageBytes
     if (bytes !== undefined && this.start + count * pageBytes <= bytes.length) {
+      if (this.mayMiss && mapping?.isResident?.(this.start, count * pageBytes) === false) throw this.#miss(first, count)
       this.bytes = bytes
       return true
     }
@@ -122,6 +135,34 @@ export class Pages {
     for (const mapping of [...this.#replaced.splice(0), ...this.#mappings.splice(0)]) mapping?.release()
   }
 
+  /** Brings pages into the page cache, together with the adjacent ones that miss in this turn. */
+  #miss(first: number, count: number): unknown {
+    const failure = this.#failure
+    this.#failure = undefined
+    if (failure !== undefined) return failure
+    let queued = this.#queued
+    if (queued === undefined || first > queued.end || first + count < queued.first) {
+      const span = { first, end: first, loaded: Promise.resolve().then((): Promise<void> => this.#read(span)) }
+      this.#queued = queued = span
+    }
+    queued.first = Math.min(queued.first, first)
+    queued.end = Math.max(queued.end, first + count)
+    return Loads.missed(queued.loaded)
+  }
+
+  /** The next miss reports a failure, because touching an unreadable mapped page would end the process. */
+  async #read({ first, end }: { first: number; end: number }): Promise<void> {
+    this.#queued = undefined
+    discarded ??= new Uint8Array(readBytesMax)
+    try {
+      for (let at = first * pageBytes; at < end * pageBytes; at += readBytesMax) {
+        await this.file.readAsync(discarded, 0, Math.min(readBytesMax, end * pageBytes - at), at)
+      }
+    } catch (error) {
+      this.#failure = error
+    }
+  }
+
   #map(index: number): void {
     const offset = index * mappingBytes
     const before = this.#mappings[index]
@@ -134,7 +175,12 @@ export class Pages {
     let bytes = count === 1 ? this.#copies.get(first) : undefined
     if (bytes === undefined) {
       bytes = new Uint8Array(count * pageBytes)
-      if (this.file.read(bytes, 0, bytes.length, first * pageBytes) < bytes.length) return false
+      const offset = first * pageBytes
+      const readBytes = this.mayMiss
+        ? this.file.readResident(bytes, 0, bytes.length, offset)
+        : this.file.read(bytes, 0, bytes.length, offset)
+      if (readBytes < 0) throw this.#miss(first, count)
+      if (readBytes < bytes.length) return false
       if (this.#copies.size >= copiesMax) this.#copies.clear()
       if (count === 1) this.#copies.set(first, bytes)
     }

@@ -2,7 +2,7 @@
 
 import { engineErrors, faultOf, type Table, type TableContext } from '@orbitkv/engine'
 import { readOnlyTable } from '@orbitkv/engine-table'
-import type { DiskFile } from '@orbitkv/runtime'
+import { type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
 import { assertHolds, dataName, isCreated, type Meta, metaOf, openExisting, readMeta, readRoot } from './root-file.ts'
 import { TreeReader, verifyTree } from './tree-reader.ts'
 
@@ -17,7 +17,7 @@ export async function openReadOnly(context: TableContext): Promise<Table> {
       {
         get: (key, start, end) => reader.get(key, start, end),
         cursor: (range) => reader.cursor(range),
-        verify: (pace = () => clock.turn()) => verifyTree(data, () => meta, pace),
+        verify: (pace = () => clock.turn()) => verifyTree(data, () => meta, pace, mappingsSeeWrites(disk)),
         close: async () => data.close(),
       },
       data.size(),

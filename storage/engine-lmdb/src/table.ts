@@ -10,8 +10,10 @@ import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import {
   engineErrors,
+  MissGate,
   type OpenTable,
   type Pace,
+  readEach,
   type Table,
   type TableBatch,
   type TableCheckpoint,
@@ -125,7 +127,11 @@ class LmdbTable implements Table {
         const reason = `its file has LMDB's data version ${meta.layout.version}; install ${build}`
         throw engineErrors.table_failed({ backend: 'btree', path: directory, reason })
       }
-      const reader = new TreeReader(data, meta, { isMapped: mappingsSeeWrites(disk) })
+      // Only where reads use a mapping can the kernel tell which pages are in memory.
+      const isMapped = mappingsSeeWrites(disk)
+      const isLarge = (cacheBytes: number): boolean => reader.fileBytes > cacheBytes
+      const gate = isMapped ? new MissGate(disk, isLarge) : undefined
+      const reader: TreeReader = new TreeReader(data, meta, { isMapped, gate })
       if (!isNew) restoreRoot(readRoot(disk, directory), data)
       dataForBlockingSyncs = disk.open(dataPath, 'write')
       table = new LmdbTable(binding, context, { data, dataForBlockingSyncs, root, reader })
@@ -162,6 +168,10 @@ class LmdbTable implements Table {
     this.#flushed = this.#db.useReadTransaction()
   }
 
+  get mayMiss(): boolean {
+    return this.#reader.mayMiss
+  }
+
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
     return this.#reader.get(key, start, end)
   }
@@ -173,9 +183,9 @@ class LmdbTable implements Table {
   write(batch: TableBatch): void {
     if (this.#failure !== undefined) throw this.#failure
     if (this.#unflushed >= unflushedOperations.max) this.#saveRootNow()
-    // Check the path first: LMDB would follow a damaged page and copy it.
+    // Check the path first: LMDB would follow a damaged page and copy it, and would wait for one that is on the disk.
     const { bytes, spans } = batch
-    for (let i = 0; i < batch.count; i++) this.#reader.checkPath(bytes, spans[3 * i]!, spans[3 * i + 1]!)
+    readEach(batch.count, (i) => this.#reader.checkPath(bytes, spans[3 * i]!, spans[3 * i + 1]!))
     try {
       this.#db.transactionSync(() => {
         for (let i = 0; i < batch.count; i++) {
@@ -232,7 +242,7 @@ class LmdbTable implements Table {
       reader.done()
       disk.remove(path)
     }
-    return { files, release, verify: async (_names, pace) => (await verifyTree(this.#data, () => meta, pace)).faults }
+    return { files, release, verify: async (_names, pace) => (await this.#verifyTree(() => meta, pace)).faults }
   }
 
   async verify(pace: Pace = () => this.#context.clock.turn()): Promise<VerifyReport> {
@@ -240,7 +250,11 @@ class LmdbTable implements Table {
     // Check the files that the next open needs. Open descriptors would not reveal that they are gone.
     openExisting(disk, this.#data.path, 'read').close()
     assertHolds(this.#data, readRoot(disk, directory))
-    return verifyTree(this.#data, () => this.#meta, pace)
+    return this.#verifyTree(() => this.#meta, pace)
+  }
+
+  #verifyTree(meta: () => Meta, pace: Pace): Promise<VerifyReport> {
+    return verifyTree(this.#data, meta, pace, mappingsSeeWrites(this.#context.disk))
   }
 
   /** LMDB reuses freed pages and never shrinks its file. A flush frees them. */

@@ -7,8 +7,9 @@
  * 2. A key is absent only if two intact entries around it are adjacent. Damaged keys, in leaves or branches, cannot fake that.
  */
 
+import { KiB } from '@orbitkv/base'
 import { compareBytes, crc32c } from '@orbitkv/bytes'
-import { engineErrors, type TableLoss } from '@orbitkv/engine'
+import { engineErrors, Loads, readEach, type TableLoss, type TableRange } from '@orbitkv/engine'
 import {
   beforeSlots,
   type Layout,
@@ -28,6 +29,9 @@ import type { Tree } from './root-file.ts'
 
 /** Ends every value: the CRC-32C of its key and itself. */
 export const checksumBytes = 4
+
+/** A larger value is read only when a scan reaches it. */
+const valueAheadBytesMax = 64 * KiB
 
 export interface TreeSource {
   readonly layout: Layout
@@ -125,6 +129,10 @@ export class TreeCursor {
   readonly #frames: Frame[] = []
   #depth = 0
   #transaction = 0
+  /** The level of the page that was requested last, or the depth if that was a value. */
+  #level = 0
+  /** The number of entries in the last leaf that was entered. */
+  #leafEntries = 0
   /** Where `#checkEntry` found the value. */
   #valueBytes = this.value
   #valueStart = 0
@@ -203,6 +211,39 @@ export class TreeCursor {
     return true
   }
 
+  /** Loads the first overflow page of the entry, which LMDB reads in order to free them. */
+  requireValueHeader(): void {
+    const overflow = this.#overflowPage()
+    if (overflow !== undefined) this.#source.pages.load(overflow)
+  }
+
+  /**
+   * Runs a move of a scan. If it misses a value or a leaf, the values or leaves that the scan reaches next are loaded with
+   * it, as far as the page above them lists them.
+   */
+  scan<Result>({ start, end, reverse, entries = 0 }: TableRange, move: () => Result): Result {
+    try {
+      return move()
+    } catch (error) {
+      const isValue = this.#level === this.#depth
+      const above = this.#frames[this.#level - 1]
+      if (!Loads.gathers(error) || above === undefined || this.#level < this.#depth - 1) throw error
+      const { layout, pages } = this.#source
+      const perPage = isValue ? 1 : this.#leafEntries || Number.POSITIVE_INFINITY
+      const [direction, bound] = reverse ? [-1, start] : [1, end]
+      const isInRange = (): boolean => above.compare(above.slot, bound, 0, bound.length) * direction < 0
+      readEach(Math.ceil(Math.max(entries, Loads.readAhead) / perPage), () => {
+        if (!hasSlot(above, direction) || (above.slot > 0 && !isInRange())) return
+        above.slot += direction
+        const page = isValue ? this.#overflowPage() : this.#child(this.#level - 1)
+        const valueBytes = isValue ? u32(above.bytes, above.node(above.slot) + nodeField.valueBytes) : 0
+        if (page !== undefined && valueBytes <= valueAheadBytesMax)
+          pages.load(page, Math.ceil((layout.headerBytes + valueBytes) / pageBytes))
+      })
+      throw error
+    }
+  }
+
   #checkEntry(): boolean {
     const { layout, pages, checked, isRaw = false } = this.#source
     const leaf = this.#leaf
@@ -268,6 +309,7 @@ export class TreeCursor {
     frame.count = 0
     if (number === undefined) return frame
     frame.number = number
+    this.#level = level
     if (!pages.load(number)) {
       this.#lostPage(level, 'it is beyond the end of the file')
       return frame
@@ -278,6 +320,7 @@ export class TreeCursor {
     frame.origin = pages.start + layout.origin
     frame.count = Math.max(0, frame.offsetAt(beforeSlots.slotsEnd) - frame.slots) >>> 1
     const kind = level === this.#depth - 1 ? pageKind.leaf : pageKind.branch
+    if (kind === pageKind.leaf) this.#leafEntries = frame.count
     if (!checked.has(number) || u16(frame.bytes, frame.slots + beforeSlots.kind) !== kind) this.#check(level, kind)
     return frame
   }
@@ -325,6 +368,7 @@ export class TreeCursor {
   #loadOverflow(first: number, valueBytes: number): boolean {
     const { layout, pages, checked } = this.#source
     const count = Math.ceil((layout.headerBytes + valueBytes) / pageBytes)
+    this.#level = this.#depth
     if (!pages.load(first, count)) return false
     if (checked.has(first)) return true
     const transaction = this.#transactionOf(pages)

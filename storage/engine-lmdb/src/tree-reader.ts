@@ -4,12 +4,15 @@
  */
 
 import { KiB } from '@orbitkv/base'
-import { compareKeys, keyAfter, ownBytes } from '@orbitkv/bytes'
+import { compareKeys, keyAfter } from '@orbitkv/bytes'
 import {
   engineErrors,
   type Fault,
   faultOf,
+  Loads,
+  type MissGate,
   type Pace,
+  retryCold,
   type TableCursor,
   type TableLoss,
   type TableRange,
@@ -21,12 +24,16 @@ import type { Meta } from './root-file.ts'
 import { TreeCursor, type TreeSource } from './tree-cursor.ts'
 
 const noKey = new Uint8Array(0)
+const lastKey = new Uint8Array(pageBytes).fill(255)
 const verifiedBytesPerSlice = 256 * KiB
+const verifiedEntriesAhead = 1024
 /** Verification stops after this many errors. */
 const faultsMax = 100
 
 export interface TreeReaderOptions {
   readonly isMapped: boolean
+  /** Without a gate, reads never miss. */
+  readonly gate?: MissGate | undefined
   readonly onLoss?: ((loss: TableLoss) => void) | undefined
 }
 
@@ -34,8 +41,9 @@ export class TreeReader {
   #meta: Meta
   readonly #source: TreeSource
   readonly #lookUp: TreeCursor
+  readonly #gate: MissGate | undefined
 
-  constructor(data: DiskFile, meta: Meta, { isMapped, onLoss }: TreeReaderOptions) {
+  constructor(data: DiskFile, meta: Meta, { isMapped, gate, onLoss }: TreeReaderOptions) {
     let free = { pages: new PageSet(), transaction: 0 }
     try {
       free = readFreePages(data, meta)
@@ -44,8 +52,17 @@ export class TreeReader {
       if (onLoss === undefined || faultOf(error) === undefined) throw error
     }
     this.#meta = meta
+    this.#gate = gate
     this.#source = { layout: meta.layout, pages: new Pages(data, isMapped), checked: new PageSet(), free, onLoss }
     this.#lookUp = new TreeCursor(this.#source)
+  }
+
+  get fileBytes(): number {
+    return (this.#meta.lastPage + 1) * pageBytes
+  }
+
+  get mayMiss(): boolean {
+    return this.#gate?.isOpen === true
   }
 
   /** Switches to the state after a write. No cursor may be open. */
@@ -56,6 +73,7 @@ export class TreeReader {
 
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
     const entry = this.#lookUp
+    this.#beginRead()
     if (entry.seek(this.#meta.tree, this.#meta.transaction, key, start, end))
       return entry.load() ? entry.value : undefined
     entry.assertAbsent(key, start, end)
@@ -64,41 +82,48 @@ export class TreeReader {
 
   /** Checks the structure of the pages that lead to a key. */
   checkPath(key: Uint8Array, start: number, end: number): void {
-    this.#lookUp.seek(this.#meta.tree, this.#meta.transaction, key, start, end)
+    this.#beginRead()
+    const isFound = this.#lookUp.seek(this.#meta.tree, this.#meta.transaction, key, start, end)
+    if (isFound && this.#source.pages.mayMiss) this.#lookUp.requireValueHeader()
   }
 
-  cursor({ start, end, reverse }: TableRange): TableCursor {
+  cursor(range: TableRange): TableCursor {
+    const { start, end, reverse } = range
     const entries = new TreeCursor(this.#source)
     const from = reverse ? end : start
+    this.#beginRead()
     const isFound = entries.seek(this.#meta.tree, this.#meta.transaction, from, 0, from.length)
     if (!isFound) entries.assertAbsent(from, 0, from.length)
     else if (reverse) entries.load()
     if (!reverse) entries.stepBack()
-    const cursor = {
-      key: start,
-      value: start,
-      next(): boolean {
-        while (entries.step(reverse ? -1 : 1)) {
-          // The entry that ends the range is checked too: its key may be damaged.
-          if (!entries.load()) continue
-          cursor.key = entries.key
-          cursor.value = entries.value
-          return reverse ? compareKeys(cursor.key, start) >= 0 : compareKeys(cursor.key, end) < 0
-        }
-        return false
-      },
-      close() {},
+    const next = (): boolean => {
+      while (entries.step(reverse ? -1 : 1)) {
+        // The entry that ends the range is checked too: its key may be damaged.
+        if (!entries.load()) continue
+        cursor.key = entries.key
+        cursor.value = entries.value
+        return reverse ? compareKeys(cursor.key, start) >= 0 : compareKeys(cursor.key, end) < 0
+      }
+      return false
     }
+    const cursor = { key: start, value: start, next: () => entries.scan(range, next), close() {} }
     return cursor
   }
 
   close(): void {
     this.#source.pages.close()
   }
+
+  #beginRead(): void {
+    this.#source.pages.mayMiss = Loads.mayMiss && this.mayMiss
+  }
 }
 
-/** Reads every page and entry from the file. Each slice seeks again in the state of `meta()`, so no old pages are pinned. */
-export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace): Promise<VerifyReport> {
+/**
+ * Reads every page and entry from the file, and with `mayMiss` off the event loop. Each slice seeks again in the state of
+ * `meta()`, so no old pages are pinned.
+ */
+export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, mayMiss = false): Promise<VerifyReport> {
   const faults = new Map<number, Fault>()
   const onLoss = ({ file, offset, problem }: Fault): void => void faults.set(offset, { file, offset, problem })
   let free = { pages: new PageSet(), transaction: 0 }
@@ -112,22 +137,35 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace): 
   const checked = new PageSet()
   let recordsChecked = 0
   let bytesChecked = 0
-  for (let from: Uint8Array | undefined = noKey; from !== undefined && faults.size < faultsMax; ) {
+  let from: Uint8Array | undefined = noKey
+  /** A slice that misses continues after its last entry. */
+  const readSlice = (endBytes: number): void => {
     const { layout, tree, transaction } = meta()
-    const entries = new TreeCursor({ layout, pages: new Pages(data, false), checked, free, onLoss })
-    const start: Uint8Array = from
+    const pages = new Pages(data, false)
+    pages.mayMiss = mayMiss && Loads.mayMiss
+    const entries = new TreeCursor({ layout, pages, checked, free, onLoss })
+    const start = from as Uint8Array
     entries.seek(tree, transaction, start, 0, start.length)
     entries.stepBack()
-    let bytes = 0
-    for (from = undefined; from === undefined && entries.step(1); recordsChecked++) {
-      if (!entries.load()) continue
-      const { key, value } = entries
-      bytes += key.length + value.length
-      // A damaged branch may lead back to earlier keys.
-      if (bytes >= verifiedBytesPerSlice && compareKeys(key, start) >= 0) from = keyAfter(ownBytes(key))
-    }
-    bytesChecked += bytes
-    await pace(bytes)
+    entries.scan({ start, end: lastKey, reverse: false, entries: verifiedEntriesAhead }, () => {
+      while (entries.step(1)) {
+        const isIntact = entries.load()
+        recordsChecked++
+        if (!isIntact) continue
+        const { key, value } = entries
+        bytesChecked += key.length + value.length
+        // A damaged branch may lead back to earlier keys.
+        if (compareKeys(key, start) < 0) continue
+        from = keyAfter(key)
+        if (bytesChecked >= endBytes) return
+      }
+      from = undefined
+    })
+  }
+  while (from !== undefined && faults.size < faultsMax) {
+    const startBytes = bytesChecked
+    await retryCold(() => readSlice(startBytes + verifiedBytesPerSlice))
+    await pace(bytesChecked - startBytes)
   }
   return { faults: [...faults.values()], batchesChecked: 0, recordsChecked, bytesChecked }
 }

@@ -51,4 +51,9 @@ export const lsmConfig = config({
 export type LsmConfig = Values<typeof lsmConfig.settings>
 
 /** The current sizes, which a memory budget may keep below the configured ones. */
-export type LsmSizes = Readonly<Pick<LsmConfig, 'lsmMemtableBytes' | 'lsmCacheBytes'>>
+export interface LsmSizes extends Readonly<Pick<LsmConfig, 'lsmMemtableBytes' | 'lsmCacheBytes'>> {
+  /** The limit on the files' indexes and filters in memory. Default: none. */
+  readonly indexBytesMax?: number
+  /** The tree keeps this up to date, so that the other sizes can leave room for its indexes and filters. */
+  indexBytes?: number
+}

@@ -3,7 +3,9 @@
 import {
   type Fault,
   faultOf,
+  MissGate,
   type Pace,
+  retryCold,
   type TableCheckpoint,
   type TableContext,
   type TableFiles,
@@ -11,11 +13,12 @@ import {
   type TierFile,
   type VerifyReport,
 } from '@orbitkv/engine'
-import { filesOf } from './compaction/policy.ts'
+import { bytesOf, filesOf } from './compaction/policy.ts'
 import { Block } from './files/block.ts'
-import type { BlockCache } from './files/block-cache.ts'
+import { OpenFiles } from './files/file-bytes.ts'
+import type { FileCache } from './files/file-cache.ts'
 import { endsBefore, findFile } from './files/run-source.ts'
-import { OpenFiles, SortedFile } from './files/sorted-file.ts'
+import { restOfFile, SortedFile } from './files/sorted-file.ts'
 import { type FileMeta, type Manifest, manifestName, readManifest, writeManifest } from './manifest.ts'
 import type { Entry } from './merge.ts'
 import { SalvagedFile } from './salvage.ts'
@@ -24,10 +27,14 @@ import { SalvagedFile } from './salvage.ts'
 const blocksPerTurn = 128
 
 export class LiveFiles implements TableFiles {
-  readonly cache: BlockCache
+  readonly cache: FileCache
+  readonly gate: MissGate
   manifest: Manifest
   /** In the order of the manifest. */
   runs: readonly (readonly SortedFile[])[] = []
+  bytes = 0
+  /** Each run's part of all entries. */
+  shares: readonly number[] = []
   readonly #context: TableContext
   readonly #openFiles: OpenFiles
   #byName = new Map<string, SortedFile>()
@@ -37,9 +44,10 @@ export class LiveFiles implements TableFiles {
   #checkpoints = 0
   #isClosed = false
 
-  constructor(context: TableContext, manifest: Manifest, cache: BlockCache) {
+  constructor(context: TableContext, manifest: Manifest, cache: FileCache) {
     this.#context = context
-    this.#openFiles = new OpenFiles(context.disk, context.directory)
+    this.gate = new MissGate(context.disk, (cacheBytes) => this.bytes > cacheBytes)
+    this.#openFiles = new OpenFiles(context.disk, context.directory, this.gate)
     this.cache = cache
     this.manifest = manifest
     const { onLoss } = context
@@ -66,6 +74,10 @@ export class LiveFiles implements TableFiles {
     this.runs = manifest.runs.map(({ files }) =>
       files.map((meta) => before.get(meta.name) ?? new SortedFile(meta, this.#openFiles, this.cache)),
     )
+    this.bytes = bytesOf(filesOf(manifest.runs))
+    const entries = manifest.runs.map(({ files }) => files.reduce((sum, file) => sum + file.entries, 0))
+    const total = entries.reduce((sum, count) => sum + count, 0)
+    this.shares = entries.map((count) => count / total)
     this.#byName = new Map(this.runs.flat().map((file) => [file.meta.name, file]))
     for (const [name, file] of before) {
       if (this.#byName.has(name)) continue
@@ -120,7 +132,7 @@ export class LiveFiles implements TableFiles {
     return this.#verifyFiles(files, pace)
   }
 
-  /** Reads every block, bypassing the cache. Reports the first corruption in each file. */
+  /** Reads every block off the event loop, bypassing the cache. Reports the first corruption in each file. */
   async #verifyFiles(files: readonly FileMeta[], pace: Pace): Promise<VerifyReport> {
     const faults: Fault[] = []
     const block = new Block()
@@ -131,12 +143,16 @@ export class LiveFiles implements TableFiles {
       const release = this.#hold([meta.name])
       const file = new SortedFile(meta, this.#openFiles)
       try {
-        for (let index = 0; index < file.blockCount && !this.#isClosed; index++) {
-          file.loadBlock(index, block, false)
-          recordsChecked += block.count
-          const blocksDone = (index % blocksPerTurn) + 1
-          if (blocksDone < blocksPerTurn && index + 1 < file.blockCount) continue
-          await pace(Math.round((blocksDone * meta.bytes) / file.blockCount))
+        const blockCount = await retryCold(() => file.blockCount)
+        for (let index = 0; index < blockCount && !this.#isClosed; ) {
+          const [first, end] = [index, Math.min(index + blocksPerTurn, blockCount)]
+          await retryCold(() => {
+            for (; index < end; index++) {
+              file.loadBlock(index, block, false, restOfFile)
+              recordsChecked += block.count
+            }
+          })
+          await pace(Math.round(((end - first) * meta.bytes) / blockCount))
         }
         bytesChecked += meta.bytes
       } catch (error) {
@@ -159,7 +175,7 @@ export class LiveFiles implements TableFiles {
   async close(): Promise<void> {
     this.#isClosed = true
     for (const file of this.#byName.values()) file.close()
-    this.cache.close()
+    this.cache.blocks.close()
     await this.settle()
   }
 
@@ -168,6 +184,7 @@ export class LiveFiles implements TableFiles {
       files.map((meta) => new SalvagedFile(meta, this.#openFiles, onLoss)),
     )
     this.#byName = new Map(runs.flat().map((file) => [file.meta.name, file]))
+    this.bytes = bytesOf(filesOf(this.manifest.runs))
     this.runs = runs.map((files) => files.filter(({ blockCount }) => blockCount > 0))
   }
 

@@ -1,6 +1,7 @@
 /** Sorted sources of entries, and the merge of several in which the newest entry of each key wins. */
 
 import { compareBytes } from '@orbitkv/bytes'
+import { readEach } from '@orbitkv/engine'
 
 /** A reusable view of one entry. */
 export class Entry {
@@ -37,11 +38,11 @@ export class Merge implements Source {
   seek(key: Uint8Array): boolean {
     const order = this.#order
     order.length = 0
-    for (let index = 0; index < this.#sources.length; index++) {
-      if (!this.#sources[index]!.seek(key)) continue
+    readEach(this.#sources.length, (index) => {
+      if (!this.#sources[index]!.seek(key)) return
       order.unshift(index)
       this.#sink(0)
-    }
+    })
     return this.#settle()
   }
 

@@ -3,7 +3,8 @@
 import { keyAfter } from '@orbitkv/bytes'
 import { type Fault, faultOf, type TableContext, type TableLoss } from '@orbitkv/engine'
 import { Block } from './files/block.ts'
-import { type OpenFiles, SortedFile } from './files/sorted-file.ts'
+import type { OpenFiles } from './files/file-bytes.ts'
+import { restOfFile, SortedFile } from './files/sorted-file.ts'
 import { type FileMeta, type Manifest, manifestCopyName, manifestName, readManifest } from './manifest.ts'
 import { Entry } from './merge.ts'
 
@@ -39,7 +40,7 @@ export class SalvagedFile extends SortedFile {
     let start = meta.smallest
     const block = new Block()
     for (let index = 0; index < blockCount; index++) {
-      const damage = damageOf(() => super.loadBlock(index, block, false))
+      const damage = damageOf(() => super.loadBlock(index, block, false, restOfFile))
       if (damage !== undefined) {
         fault ??= damage
         bytes += Math.round(meta.bytes / blockCount)

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
+import { retryCold } from '@orbitkv/engine'
 import { realClock } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { LsmConfig } from './config.ts'
@@ -40,7 +41,8 @@ for (const seed of seedsFor('lsm', { kept: [1, 4], fresh: 1 })) {
       applyTo(model, batch)
       unflushed.push(batch)
       const key = keyOf(random.below(3000))
-      assert.equal(get(tree, key), model.get(key))
+      disk.readsAreResident = step % 100 < 50
+      assert.equal(await retryCold(() => get(tree, key)), model.get(key))
       if (random.chance(6)) {
         const range = {
           start: key,
@@ -49,7 +51,10 @@ for (const seed of seedsFor('lsm', { kept: [1, 4], fresh: 1 })) {
           limit: random.below(200),
         }
         const expected = sorted(model).filter(([key]) => key >= range.start && key < range.end)
-        assert.deepEqual(scan(tree, range), (range.reverse ? expected.reverse() : expected).slice(0, range.limit))
+        assert.deepEqual(
+          await retryCold(() => scan(tree, range)),
+          (range.reverse ? expected.reverse() : expected).slice(0, range.limit),
+        )
       }
       await realClock.turn()
       if (random.chance(60)) {

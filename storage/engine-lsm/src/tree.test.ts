@@ -10,8 +10,10 @@ import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { KiB, Random } from '@orbitkv/base'
 import { encodeText, largeBufferPlacement } from '@orbitkv/bytes'
+import { loadCounts, retryCold } from '@orbitkv/engine'
 import { realClock, realDisk } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { lsmTable } from './open.ts'
 import { applyTo, get, type Operation, openTree, scan, sorted, untilIdle, write } from './tree-suite.ts'
 
 const keyOf = (number: number) => `key:${String(number).padStart(7, '0')}`
@@ -142,6 +144,68 @@ for (const lsmTuning of ['mixed', 'write_heavy', 'read_heavy'] as const) {
     await tree.close()
   })
 }
+
+test('a section that is appended to and trimmed is written about once', async () => {
+  const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 64 * KiB, lsmCompression: 'none' })
+  const value = 'v'.repeat(1000)
+  for (let i = 0; i < 4000; i++) {
+    const trimmed: Operation[] = i < 2000 ? [] : [[keyOf(i - 2000), undefined]]
+    write(tree, [['a', `${i}`], [keyOf(i), value], ...trimmed, [`z${i % 7}`, `${i}`]])
+    await tree.ready?.()
+  }
+  await untilIdle(tree)
+  const { diskBytes, details } = tree.stats()
+  assert.ok(Number(details.writtenBytes) < 1.8 * 4000 * 1000, JSON.stringify(details))
+  assert.ok(diskBytes < 1.3 * 2000 * 1000, JSON.stringify(details))
+  assert.deepEqual(scan(tree, { start: 'k', end: 'l' }), puts(2000, 2000, value))
+  await tree.close()
+})
+
+test('compaction and verification read in large pieces, past the block cache and without blocking', async () => {
+  const disk = new SimulatedDisk()
+  const tree = await openTree(disk, '/tree', { lsmMemtableBytes: 4096 * KiB, lsmCompression: 'none' })
+  for (const value of ['a', 'b']) {
+    write(tree, puts(0, 2000, value.repeat(1000)))
+    await tree.flush()
+  }
+  disk.readsAreResident = false
+  const [readsBefore, blockedBefore] = [disk.counts.reads, loadCounts.blocked]
+  await tree.compact()
+  assert.equal((await tree.verify?.())?.recordsChecked, 2000)
+  assert.ok(disk.counts.reads - readsBefore < 60, `${disk.counts.reads - readsBefore} reads for 6 MB`)
+  assert.deepEqual([loadCounts.blocked, tree.stats().details.blockCacheBytes], [blockedBefore, 0])
+  await tree.close()
+})
+
+test('indexes stay within their limit, and are read again when needed', async () => {
+  const disk = new SimulatedDisk()
+  const sizes = { lsmMemtableBytes: 16 * KiB, lsmCacheBytes: 64 * KiB, indexBytesMax: 1 * KiB, indexBytes: 0 }
+  disk.makeDirectory('/tree')
+  const open = lsmTable({ lsmMemtableBytes: 16 * KiB, lsmCompression: 'none' }, sizes)
+  const tree = await open({ disk, directory: '/tree', clock: realClock })
+  write(tree, puts(0, 4000))
+  await untilIdle(tree)
+  disk.readsAreResident = false
+  for (let i = 0; i < 8000; i += 37) {
+    assert.equal(await retryCold(() => get(tree, keyOf(i % 4000))), 'v'.repeat(50))
+    assert.ok(sizes.indexBytes > 0 && sizes.indexBytes <= sizes.indexBytesMax)
+  }
+  assert.equal(tree.stats().details.fileIndexBytes, sizes.indexBytes)
+  assert.deepEqual(scan(tree), puts(0, 4000))
+  await tree.close()
+})
+
+test('a failed load is reported to the read that waited for it, and is tried again', async () => {
+  const disk = new SimulatedDisk()
+  const tree = await openTree(disk, '/tree')
+  write(tree, puts(0, 100))
+  await tree.flush()
+  disk.readsAreResident = false
+  disk.fail({ operation: 'read', error: 'failed' })
+  await assert.rejects(async () => retryCold(() => get(tree, keyOf(1))), { code: 'disk.failed' })
+  assert.equal(await retryCold(() => get(tree, keyOf(1))), 'v'.repeat(50))
+  await tree.close()
+})
 
 for (const reverse of [false, true]) {
   test(`popping a queue from its ${reverse ? 'tail' : 'head'} does not rescan earlier deletes`, async () => {

@@ -13,6 +13,7 @@ import {
   EmptyRanges,
   engineErrors,
   hasRoomFor,
+  Loads,
   type Pace,
   type Table,
   type TableBatch,
@@ -26,13 +27,13 @@ import {
 } from '@orbitkv/engine'
 import type { Timer } from '@orbitkv/runtime'
 import { hashKey } from './bloom.ts'
-import { type Channel, openChannel } from './compaction/channel.ts'
-import { bytesOf, filesOf, pickJob } from './compaction/policy.ts'
+import { type Channel, type Listener, openChannel } from './compaction/channel.ts'
+import { pickJob } from './compaction/policy.ts'
 import { type Report, type Request, toError } from './compaction/protocol.ts'
 import type { LsmConfig, LsmSizes } from './config.ts'
 import { LiveCursor } from './cursor.ts'
 import { lsmErrors } from './errors.ts'
-import { BlockCache } from './files/block-cache.ts'
+import { FileCache } from './files/file-cache.ts'
 import { RunSource } from './files/run-source.ts'
 import { LiveFiles } from './live-files.ts'
 import type { Manifest } from './manifest.ts'
@@ -80,7 +81,7 @@ export class LsmTree implements Table {
     this.#config = config
     this.#sizes = sizes
     this.#tuning = tuningOf(config)
-    this.#files = new LiveFiles(context, manifest, new BlockCache(config.lsmCacheBytes, () => sizes.lsmCacheBytes))
+    this.#files = new LiveFiles(context, manifest, new FileCache(config.lsmCacheBytes, sizes))
     this.#memtables = [new Memtable(sizes.lsmMemtableBytes)]
     if (context.readOnly === true) return
     this.#scheduleSnapshot()
@@ -90,6 +91,10 @@ export class LsmTree implements Table {
 
   get files(): TableFiles {
     return this.#files
+  }
+
+  get mayMiss(): boolean {
+    return this.#files.bytes > 0 && this.#files.gate.isOpen
   }
 
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
@@ -107,7 +112,8 @@ export class LsmTree implements Table {
     this.#assertOpen()
     const sources: Source[] = []
     for (const memtable of this.#memtables) sources.push(new MemtableSource(memtable, range.reverse))
-    for (const run of this.#files.runs) sources.push(new RunSource(run, range.reverse))
+    const { runs, shares } = this.#files
+    for (let i = 0; i < runs.length; i++) sources.push(new RunSource(runs[i]!, range, shares[i]))
     return new LiveCursor(new Merge(sources, range.reverse), range, this.#emptyRanges, this.#counters)
   }
 
@@ -146,7 +152,7 @@ export class LsmTree implements Table {
 
   async compact(garbageBytes = Number.POSITIVE_INFINITY): Promise<boolean> {
     await this.flush()
-    if (!hasRoomFor(this.#context, bytesOf(filesOf(this.#files.manifest.runs)) - garbageBytes)) return false
+    if (!hasRoomFor(this.#context, this.#files.bytes - garbageBytes)) return false
     while (this.#outstanding.has('compact-all')) await this.#outstanding.get('compact-all')?.promise
     this.#assertOpen()
     await this.#request({ kind: 'compact-all' })
@@ -163,17 +169,17 @@ export class LsmTree implements Table {
 
   stats(): TableStats {
     const { cache, manifest, all } = this.#files
-    const indexBytes = all.reduce((sum, file) => sum + file.memoryBytes, 0)
+    const { blocks, indexBytes, pieceBytes } = cache
     const memtableBytes = this.#memtables.reduce(
       (sum, { usedBytes }) => sum + usedBytes,
       this.#spare?.bytes.length ?? 0,
     )
-    const diskBytes = bytesOf(filesOf(manifest.runs))
+    const diskBytes = this.#files.bytes
     const unflushedBytes = this.#memtables.reduce((sum, { contentBytes }) => sum + contentBytes, 0)
     return {
       diskBytes,
       headroomBytes: unflushedBytes + Math.min(diskBytes, this.#tuning.jobBytesMax),
-      memoryBytes: memtableBytes + cache.usedBytes + indexBytes,
+      memoryBytes: memtableBytes + blocks.usedBytes + indexBytes + pieceBytes,
       details: {
         ...this.#counters,
         compactionStrategy: this.#tuning.strategy,
@@ -183,9 +189,9 @@ export class LsmTree implements Table {
         runs: manifest.runs.map(({ level, files }) => `L${level}:${files.length}`).join(' '),
         memtableBytes,
         fileIndexBytes: indexBytes,
-        blockCacheBytes: cache.usedBytes,
-        blockCacheHits: cache.hits,
-        blockCacheMisses: cache.misses,
+        blockCacheBytes: blocks.usedBytes,
+        blockCacheHits: blocks.hits,
+        blockCacheMisses: blocks.misses,
       },
     }
   }
@@ -227,16 +233,18 @@ export class LsmTree implements Table {
   }
 
   #recycle(memtable: Memtable): void {
-    if (Math.abs(memtable.bytes.length - this.#sizes.lsmMemtableBytes) > 3) return
-    memtable.clear()
-    this.#spare = memtable
+    if (Math.abs(memtable.bytes.length - this.#sizes.lsmMemtableBytes) > 3) discardPages(memtable.bytes)
+    else {
+      memtable.clear()
+      this.#spare = memtable
+    }
   }
 
   /** Flushes the oldest memtable, unless a flush is in progress. */
   #startFlush(): Promise<void> | undefined {
     if (this.#memtables.length === 1) return undefined
-    const { buffer, leaves } = this.#memtables.at(-1)!
-    return this.#outstanding.get('flush')?.promise ?? this.#request({ kind: 'flush', image: { buffer, leaves } })
+    const { buffer, leaves, contentBytes: bytes } = this.#memtables.at(-1)!
+    return this.#outstanding.get('flush')?.promise ?? this.#request({ kind: 'flush', image: { buffer, leaves }, bytes })
   }
 
   /** Blocks until no memtable is waiting to be flushed. Without a worker it cannot block, so they queue up. */
@@ -267,7 +275,8 @@ export class LsmTree implements Table {
       this.#outstanding.set(request.kind, pending)
       const channel = this.#connect()
       channel.keepAlive(true)
-      channel.send(request)
+      // A compactor on this thread may start to read at once.
+      Loads.outside(() => channel.send(request))
     }
     return pending.promise
   }
@@ -275,13 +284,14 @@ export class LsmTree implements Table {
   /** The worker starts when it is first needed. */
   #connect(): Channel {
     const setup = { directory: this.#context.directory, tuning: this.#tuning, manifest: this.#files.manifest }
-    this.#channel ??= openChannel(this.#context, setup, {
+    const listener: Listener = {
       report: (report) => this.#receive(report),
       died: (error) => {
         this.#workerFailure = error
         this.#failOutstanding(error)
       },
-    })
+    }
+    this.#channel ??= Loads.outside(() => openChannel(this.#context, setup, listener))
     return this.#channel
   }
 

@@ -17,6 +17,8 @@ export interface Tuning {
   /** The approximate maximum output of one routine compaction. */
   readonly jobBytesMax: number
   readonly fileBytes: number
+  /** A smaller file is merged with its neighbours even if it overlaps none, and a smaller run is not split by section. */
+  readonly keptBytesMin: number
   /** 0: no filter. */
   readonly bloomBitsPerKey: number
   readonly compresses: boolean
@@ -32,6 +34,7 @@ export function tuningOf(config: LsmConfig): Tuning {
   const preset = presets[config.lsmTuning]
   const strategy = config.lsmCompaction === 'auto' ? preset.strategy : config.lsmCompaction
   const baseLevelBytes = preset.runsPerMerge * config.lsmMemtableBytes
+  const fileBytes = Math.min(64 * MiB, Math.max(8 * KiB, config.lsmMemtableBytes / 4))
   return {
     strategy,
     runsPerMerge: preset.runsPerMerge,
@@ -41,7 +44,8 @@ export function tuningOf(config: LsmConfig): Tuning {
     baseLevelBytes,
     // Enough for level 0 and the level below it, even if both are behind.
     jobBytesMax: strategy === 'leveled' ? 4 * baseLevelBytes : Number.POSITIVE_INFINITY,
-    fileBytes: Math.min(64 * MiB, Math.max(8 * KiB, config.lsmMemtableBytes / 4)),
+    fileBytes,
+    keptBytesMin: fileBytes / 8,
     bloomBitsPerKey: config.lsmBloomFilter ? preset.bloomBitsPerKey : 0,
     compresses: config.lsmCompression === 'lz4',
   }

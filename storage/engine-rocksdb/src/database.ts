@@ -69,6 +69,7 @@ export function iterate(
   db: RocksDatabase,
   { start, end, reverse }: TableRange,
   code: (error: unknown) => Error,
+  fillsCache = false,
 ): Entries {
   const attempt = <Result>(run: () => Result): Result => {
     try {
@@ -80,7 +81,7 @@ export function iterate(
   const [low, high] = [start, end].map((bytes) => ({ bytes, start: 0, end: bytes.length }) as never)
   // In reverse, the binding swaps the bounds but not their inclusive flags.
   const bounds = reverse ? { start: high, end: low, reverse } : { start: low, end: high }
-  const options = { ...bounds, exclusiveStart: false, inclusiveEnd: false }
+  const options = { ...bounds, exclusiveStart: false, inclusiveEnd: false, ...(fillsCache && { fillCache: true }) }
   const entries = attempt(() => db.getRange(options)[Symbol.iterator]())
   return {
     next: () => {

@@ -6,6 +6,7 @@ import {
   EmptyRanges,
   engineErrors,
   hasRoomFor,
+  Loads,
   type OpenTable,
   type Pace,
   type Table,
@@ -33,6 +34,7 @@ import {
   type SharedValue,
   trimmed,
 } from './database.ts'
+import { Loader } from './loader.ts'
 import { openReadOnly, verifyFiles } from './read-only-table.ts'
 import { openForSalvage } from './salvage.ts'
 
@@ -72,9 +74,11 @@ class RocksdbTable implements Table {
   readonly #context: TableContext
   readonly #config: RocksdbConfig
   readonly #db: RocksDatabase
+  readonly #loader: Loader
   readonly #key: KeyWindow = { bytes: new Uint8Array(0), start: 0, end: 0 }
   readonly #emptyRanges = new EmptyRanges()
   #checkpoints = 0
+  #hadFiles = false
 
   constructor(binding: Binding, context: TableContext, config: RocksdbConfig) {
     this.#binding = binding
@@ -90,7 +94,7 @@ class RocksdbTable implements Table {
       if (name.startsWith(checkpointPrefix)) removeDatabase(binding, { disk, directory: `${directory}/${name}` })
     }
     binding.RocksDatabase.config({ blockCacheSize: config.rocksdbBlockCacheBytes })
-    this.#db = openDatabase(binding, directory, {
+    const options = {
       compression: config.rocksdbCompression,
       writeBufferSize: config.rocksdbWriteBufferBytes,
       maxWriteBufferNumber: config.rocksdbWriteBuffersMax,
@@ -101,21 +105,31 @@ class RocksdbTable implements Table {
       maxLogFileSize: 1 * MiB,
       enableStats: config.rocksdbStatistics,
       noBlockCache: config.rocksdbBlockCacheBytes === 0,
-    })
+    }
+    this.#db = openDatabase(binding, directory, options)
+    this.#loader = new Loader(context, options, () => this.#diskBytes)
+  }
+
+  get mayMiss(): boolean {
+    return this.#loader.gate.isOpen && this.#hasFiles
   }
 
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined {
     try {
+      if (Loads.mayMiss && this.mayMiss && !this.#isCached(key, start, end))
+        this.#loader.requireKey(key.subarray(start, end))
       const value = this.#db.getBinaryFastSync(this.#window(key, start, end)) as SharedValue | undefined
       return value === undefined ? undefined : trimmed(value)
     } catch (error) {
-      throw this.#error(error)
+      throw Loads.isMiss(error) ? error : this.#error(error)
     }
   }
 
   cursor(range: TableRange): TableCursor {
     const entriesOf = (part: TableRange): Entries => iterate(this.#db, part, (error) => this.#error(error))
-    return new SkippingCursor({ emptyRanges: this.#emptyRanges, clock: this.#context.clock, iterate: entriesOf }, range)
+    const source = { emptyRanges: this.#emptyRanges, clock: this.#context.clock, iterate: entriesOf }
+    const open = (part: TableRange): TableCursor => new SkippingCursor(source, part)
+    return Loads.mayMiss && this.mayMiss ? this.#loader.cursor(range, open) : open(range)
   }
 
   write(batch: TableBatch): void {
@@ -181,10 +195,9 @@ class RocksdbTable implements Table {
   }
 
   stats(): TableStats {
-    const sum = (...names: string[]): number =>
-      names.reduce((total, name) => total + (this.#db.getDBIntProperty(`rocksdb.${name}`) ?? 0), 0)
+    const sum = (...names: string[]): number => this.#sum(names)
     const counted = this.#config.rocksdbStatistics ? Object.entries(counters) : []
-    const diskBytes = sum('total-sst-files-size', 'total-blob-file-size')
+    const diskBytes = this.#diskBytes
     return {
       diskBytes,
       // A routine compaction may run beside the flush of as many undo entries.
@@ -199,6 +212,7 @@ class RocksdbTable implements Table {
   }
 
   async close(): Promise<void> {
+    await this.#loader.close()
     try {
       this.#db.close()
     } catch (error) {
@@ -206,6 +220,28 @@ class RocksdbTable implements Table {
       const coded = rocksdbError(this.#context.directory, error)
       if (!hasCode(coded, 'engine.full')) throw coded
     }
+  }
+
+  get #diskBytes(): number {
+    return this.#sum(['total-sst-files-size', 'total-blob-file-size'])
+  }
+
+  /** A table that has only memtables needs no reader thread. */
+  get #hasFiles(): boolean {
+    this.#hadFiles ||= this.#diskBytes > 0
+    return this.#hadFiles
+  }
+
+  #sum(properties: readonly string[]): number {
+    return properties.reduce((total, name) => total + (this.#db.getDBIntProperty(`rocksdb.${name}`) ?? 0), 0)
+  }
+
+  /** Whether the memtables and the block cache can answer a lookup. The binding's own `get` would start a read if not. */
+  #isCached(key: Uint8Array, start: number, end: number): boolean {
+    const { ONLY_IF_IN_MEMORY_CACHE_FLAG, NOT_IN_MEMORY_CACHE_FLAG } = this.#binding.constants
+    const { store } = this.#db
+    store.encodeKey(this.#window(key, start, end))
+    return (store.db.getSync(end - start, ONLY_IF_IN_MEMORY_CACHE_FLAG) as unknown) !== NOT_IN_MEMORY_CACHE_FLAG
   }
 
   #assertSpaceToFlush(): void {

@@ -4,10 +4,11 @@
  * Invariants:
  * 1. A table write ends at a batch boundary, unless that batch is durable in the log. A crash never shows part of one.
  * 2. The metadata is written with the entries that it counts.
+ * 3. A step that throws a miss (loads.ts of @orbitkv/engine) has written nothing, and can be repeated.
  */
 
 import { compareBytes, copyBytes, keyAfter } from '@orbitkv/bytes'
-import { TableBatch } from '@orbitkv/engine'
+import { readEach, TableBatch } from '@orbitkv/engine'
 import {
   idOf,
   parseUndoKey,
@@ -19,13 +20,15 @@ import {
   undoPrefixBytes,
   undoStart,
 } from './keys.ts'
-import type { Overlay, PendingRange, PendingVersion } from './overlay.ts'
+import type { Overlay, Pending, PendingRange, PendingVersion } from './overlay.ts'
 import type { Sources } from './scan.ts'
 import { copyMeta, countsOf, type Meta, type StoredVersions } from './stored.ts'
 import { putVersion, type Version } from './version.ts'
 
 /** Keys processed per step of a large range delete, or of dropping history. */
 const keysPerStep = 512
+/** One step drains the logged batches that hold this many changes, since it must first load what each replaces. */
+const changesPerStep = 1024
 /** A batch buffer that has grown beyond this is not kept. */
 const keptBatchBytesMax = 8 * 1024 * 1024
 
@@ -35,6 +38,16 @@ export interface LogMarks {
   readonly publishedTime: number
   readonly durablePosition: number
   readonly oldestRevision: number
+}
+
+/** Looks up the versions that pending changes replace. No range delete may be pending before them. */
+export function link({ stored, overlay }: Sources, changes: readonly Pending[]): void {
+  readEach(changes.length, (index) => {
+    const pending = changes[index] as PendingVersion
+    if (pending.isLinked) return
+    const { keyspace, bytes, keyStart, valueStart } = pending.version
+    overlay.link(pending, stored.newest(keyspace, bytes, keyStart, valueStart))
+  })
 }
 
 export class Applier {
@@ -85,12 +98,20 @@ export class Applier {
     const meta = this.#begin()
     const { queue } = this.#overlay
     let count = range === undefined ? this.backlog : queue.indexOf(range)
-    for (let i = 0; i < count; i++) {
-      const { version, previous } = queue[i] as PendingVersion
+    const last = count > changesPerStep ? (queue[changesPerStep - 1] as PendingVersion) : undefined
+    const isPartial = last?.time !== undefined && last.position < (range?.position ?? publishedPosition)
+    if (isPartial) count = this.#overlay.countUpTo(last.position)
+    const changes = queue.slice(0, count) as PendingVersion[]
+    link({ stored: this.#stored, overlay: this.#overlay }, changes)
+    for (const { version, previous, time } of changes) {
+      // The skips of a logged change were computed before it, or an earlier change of its key, was linked.
+      if (time !== undefined && previous !== undefined) version.skipFrom(previous)
       this.#replace(meta, previous, version)
     }
     let rangeResume: string | undefined
-    if (range === undefined) {
+    if (isPartial) {
+      Object.assign(meta, { position: last.position, revision: last.revision, time: last.time, resumeIndex: undefined })
+    } else if (range === undefined) {
       Object.assign(meta, { position: publishedPosition, revision: publishedRevision, time: publishedTime })
       meta.resumeIndex = undefined
     } else {
@@ -105,7 +126,7 @@ export class Applier {
     this.droppedBytes += this.#batchDroppedBytes
     this.#rangeResume = rangeResume
     if (count > 0) this.#overlay.shift(count)
-    return range === undefined
+    return range === undefined && !isPartial
   }
 
   /** Drops some of the undo entries and tombstones that no retained state needs. True if none is left. */
@@ -186,7 +207,7 @@ export class Applier {
     let bytes = 0
     const start = this.#undoResume
     if (Buffer.compare(start, end) >= 0) return { keys, bytes }
-    const cursor = this.#stored.table.cursor({ start, end, reverse: false })
+    const cursor = this.#stored.table.cursor({ start, end, reverse: false, entries: keysPerStep })
     try {
       while (keys.length < keysPerStep && cursor.next()) {
         keys.push(Buffer.from(cursor.key))
@@ -202,13 +223,14 @@ export class Applier {
     const meta = this.#begin()
     meta.undoBytes = Math.max(0, meta.undoBytes - undoBytes)
     const tombstones = new Map<string, Version>()
-    for (const key of undoKeys) {
+    readEach(undoKeys.length, (index) => {
+      const key = undoKeys[index]
       const { revision, kind, keyspace } = parseUndoKey(key)
       this.#batch.delete(key)
       if (kind === undoKind.version) meta.undoVersions--
       const tombstone = this.#stored.find(section.deleted, keyspace, key, undoPrefixBytes, key.length)
       if (tombstone?.revision === revision) tombstones.set(key.toString('latin1', undoPrefixBytes - 4), tombstone)
-    }
+    })
     for (const tombstone of tombstones.values()) {
       this.#addScratchKey(setKeyOf(section.deleted, tombstone), -1)
       countsOf(meta, tombstone.keyspace).deleted--

@@ -12,9 +12,11 @@ import {
   deleteRangeChange,
   type Engine,
   engineErrors,
+  Loads,
   latest,
   type OpenTable,
   putChange,
+  retryCold,
 } from '@orbitkv/engine'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { fileTable } from './file-table-suite.ts'
@@ -26,18 +28,28 @@ const keyOf = (index: number) => String(index).padStart(6, '0')
 const put = (key: string, value: string) => putChange(0, encodeText(key), encodeText(value))
 const puts = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => put(keyOf(from + i), 'v'))
 
+/** While `table.isCold` is set, each key and each range is on the disk until an attempt has loaded it. */
 function setUp(settings = {}) {
   const disk = new SimulatedDisk()
-  const table = { gets: 0, steps: 0, failure: undefined as Error | undefined }
+  const table = { gets: 0, steps: 0, blocked: 0, isCold: false, failure: undefined as Error | undefined }
   const openTable: OpenTable = async (context) => {
     const inner = await fileTable(context)
+    const loaded = new Set<string>()
+    const require = (key: Uint8Array): void => {
+      const id = key.join()
+      if (!table.isCold || loaded.has(id)) return
+      if (Loads.mayMiss) throw Loads.missed(context.clock.turn().then(() => void loaded.add(id)))
+      table.blocked++
+    }
     return {
       ...inner,
-      get(...args) {
+      get(key, start, end) {
         table.gets++
-        return inner.get(...args)
+        require(key.subarray(start, end))
+        return inner.get(key, start, end)
       },
       cursor(range) {
+        require(range.start)
         const cursor = inner.cursor(range)
         const next = cursor.next.bind(cursor)
         cursor.next = () => {
@@ -200,6 +212,60 @@ test('corruption in unapplied log fails the reads that it may affect', async () 
   await engine.close()
 })
 
+test('replay leaves the records that it replaces to be loaded after opening', async () => {
+  const { open, cutPower, table } = setUp({ segmentBytes: 1024 * KiB, checkpointBytes: 0 })
+  const first = await open()
+  const before = commit(first, puts(0, 5000))
+  await first.close()
+  const second = await open()
+  for (let i = 0; i < 5000; i += 100) {
+    const overwrites = puts(i, i + 90).map((change) => putChange(0, change.key, encodeText('new')))
+    commit(second, [
+      ...overwrites,
+      deleteChange(0, encodeText(keyOf(i + 90))),
+      put(`added${i}`, 'v'),
+      put('hot', `${i}`),
+    ])
+  }
+  await second.sync()
+  await cutPower(second)
+
+  Object.assign(table, { isCold: true, gets: 0 })
+  const engine = await open()
+  assert.ok(table.gets < 1100, `opening looked up ${table.gets} keys`)
+  table.blocked = 0
+  const check = () => [
+    engine.count(0, {}),
+    read(engine, keyOf(4901)),
+    read(engine, keyOf(4901), before),
+    read(engine, 'hot', before + 7),
+  ]
+  assert.equal(engine.stats().keysLive, 5001)
+  assert.deepEqual(await retryCold(check), [5001, 'new', 'v', '600'])
+  while (engine.stats().details.overlayChanges !== 0) await new Promise(setImmediate)
+  assert.deepEqual(await retryCold(check), [5001, 'new', 'v', '600'])
+  while (!(await retryCold(() => engine.retain(engine.publishedRevision))));
+  assert.deepEqual([engine.versionsRetained, table.blocked], [0, 0])
+  await engine.close()
+})
+
+test('a table that implements warm is read only after its fetch', async () => {
+  const fetched = new Set<string>()
+  const openTable: OpenTable = async (context) => ({
+    ...(await fileTable(context)),
+    warm: ({ start }) =>
+      fetched.has(start.join()) ? undefined : Promise.resolve().then(() => void fetched.add(start.join())),
+  })
+  const engine = await openTableEngine('/store', { disk: new SimulatedDisk(), backend: 'file', openTable, config })
+  commit(engine, puts(0, 600))
+  fetched.clear()
+  assert.equal((await engine.getAsync(0, encodeText(keyOf(1))))?.valueBytes, 1)
+  assert.equal(fetched.size, 1)
+  for await (const record of engine.rangeAsync(0, { limit: 1 })) assert.equal(decodeText(copyKey(record)), keyOf(0))
+  assert.equal(fetched.size, 2)
+  await engine.close()
+})
+
 test('the error for a missing library includes its install command', async () => {
   const name = 'no-such-library'
   await assert.rejects(
@@ -211,10 +277,11 @@ test('the error for a missing library includes its install command', async () =>
 for (const seed of seedsFor('engine-table-power-cuts', { kept: [1, 2], fresh: 2 })) {
   test(`power cuts keep what was synced, and every retained state, seed ${seed}`, async () => {
     const random = new Random(seed)
-    const { open, cutPower } = setUp({ checkpointBytes: 32 * KiB })
+    const { open, cutPower, table } = setUp({ checkpointBytes: 32 * KiB })
     const states = [new Map<string, string>()]
     let synced = 0
     for (let cut = 0; cut < 8; cut++) {
+      table.isCold = cut % 2 === 1
       const engine = await open()
       const revision = engine.publishedRevision
       assert.ok(revision >= synced)

@@ -11,6 +11,7 @@ import {
   type Capabilities,
   type Change,
   type CommittedBatch,
+  coldFetchOf,
   type Engine,
   type EngineStats,
   type EngineTiers,
@@ -18,8 +19,10 @@ import {
   type Fault,
   type FilesHold,
   type Health,
+  Loads,
   type LogReplication,
   markCopied,
+  retryCold,
   type Space,
   type StatePlace,
   type VerifyReport,
@@ -40,7 +43,7 @@ import {
 import type { DiskLock } from '@orbitkv/runtime'
 import { Applier } from './applier.ts'
 import { Maintenance, type MaintenanceOptions } from './maintenance.ts'
-import { isRange, latestView } from './overlay.ts'
+import { isRange, latestView, replacesAny } from './overlay.ts'
 import { TableState } from './state.ts'
 import { TableTiers } from './tiers.ts'
 import { OverlayWriter } from './writer.ts'
@@ -49,8 +52,10 @@ import { OverlayWriter } from './writer.ts'
 const drainAt = { changes: 512, bytes: 1 * MiB }
 /** At this size it is drained even if the table stalls the event loop. */
 const overlayMax = { changes: 65_536, bytes: 64 * MiB }
-/** Above that size, a large range delete that blocks the overlay advances this many steps per write. */
-const rangeStepsPerWrite = 16
+/** Opening leaves at most this much of the replayed log in the overlay, and no more than two log segments' worth. */
+const replayedMax = { changes: 49_152, bytes: 48 * MiB }
+/** Above `overlayMax`, each write drains up to this many steps, which a large range delete needs. */
+const stepsPerWrite = 16
 /** Log time between two updates of the commit mark. */
 const commitMarkEveryMs = 100
 
@@ -83,6 +88,10 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   #readOnly: string | undefined
   /** Why the last table write failed, if it may succeed later: the disk is full, or too slow. */
   #refusal: Error | undefined
+  /** A drain that waits for the disk. Never rejects. */
+  #loading: Promise<void> | undefined
+  /** Whether replay has left its changes in the overlay, because the records that they replace are on the disk. */
+  #isReplayCold = false
   #commitMarkTime = 0
 
   constructor(options: TableEngineOptions) {
@@ -122,13 +131,31 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     this.appendedTime = this.publishedTime = time
   }
 
-  /** Applies a durable batch that recovery found. */
-  recover(segment: Segment, head: BatchHead, isPublished: boolean): void {
+  /**
+   * Applies a durable batch that recovery found. The caller awaits any result before the next batch. What the changes
+   * replace is loaded after opening, as far as the overlay has room for them.
+   */
+  recover(segment: Segment, head: BatchHead, isPublished: boolean): Promise<void> | undefined {
     this.#batches.adopt(segment, head, isPublished)
     this.#batches.durablePosition = head.position
-    if (head.position <= this.stored.meta.position) return
+    if (head.position <= this.stored.meta.position) return undefined
     this.#maintenance.noteReplayed(head.batchBytes)
-    if (this.#isOverlayAt(drainAt)) while (!this.#applier.drain());
+    if (!this.#isOverlayAt(drainAt)) return undefined
+    if (!this.#isReplayCold) {
+      const loads = new Loads()
+      try {
+        while (!loads.run(() => this.#applier.drain()));
+      } catch (error) {
+        if (loads.miss === undefined) throw error
+        this.#isReplayCold = true
+      }
+    }
+    const bytes = Math.min(replayedMax.bytes, 2 * this.#options.config.segmentBytes)
+    return this.#isReplayCold && this.#isOverlayAt({ ...replayedMax, bytes }) ? this.#catchUp() : undefined
+  }
+
+  async #catchUp(): Promise<void> {
+    while (!(await retryCold(() => this.#applier.drain())));
   }
 
   /** Completes opening. If there is corruption, the engine becomes read-only. */
@@ -141,6 +168,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
     this.retain(this.oldestRevision)
     this.#maintenance.start()
+    if (this.#isReplayCold && this.#isWritable) this.#loading = this.#drainLater()
   }
 
   // ---- the state that the log drives
@@ -149,7 +177,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     const { position, resumeIndex = 0 } = this.stored.meta
     if (head.position <= position) return
     try {
-      this.#writer.apply(segment, head, head.position === position + 1 ? resumeIndex : 0)
+      Loads.outside(() => this.#writer.apply(segment, head, head.position === position + 1 ? resumeIndex : 0))
     } catch (error) {
       // The batch is in the log already, and only recovery can apply it now.
       this.#log.poisonWith(error)
@@ -171,6 +199,11 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   get durablePosition(): number {
     return this.#batches.durablePosition
+  }
+
+  readForWrite(change: Change): void {
+    this.assertOpen()
+    this.#writer.read(change)
   }
 
   append(batch: Batch): number {
@@ -196,13 +229,14 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   async sync(): Promise<number> {
     this.assertWritable()
     const position = await this.#batches.sync()
-    if (this.#isTableBehind) await this.stored.table.ready?.()
+    const backlog = this.#tableBacklog
+    if (backlog !== undefined) await backlog
     return position
   }
 
   trySync(): number | undefined {
     this.assertWritable()
-    return this.#isTableBehind ? undefined : this.#batches.trySync()
+    return this.#tableBacklog === undefined ? this.#batches.trySync() : undefined
   }
 
   observeSyncs(observe: (ms: number) => void): void {
@@ -215,11 +249,13 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       this.#updateCommitMark()
     }
     if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
-    const isDue = this.#isOverlayAt(drainAt) && (this.#isOverlayAt(overlayMax) || this.#isTableReady)
-    if (!isDue || this.#refusal !== undefined) return
-    this.#drain()
-    for (let step = 1; step < rangeStepsPerWrite && this.#applier.range && this.#isOverlayAt(overlayMax); step++) {
-      this.#drain()
+    if (this.#refusal !== undefined || !this.#isOverlayAt(drainAt)) return
+    if (!this.#isOverlayAt(overlayMax)) {
+      if (this.#loading === undefined && this.#isTableReady) this.#startDrain()
+      return
+    }
+    for (let step = 0; step < stepsPerWrite && this.#isOverlayAt(overlayMax) && this.#refusal === undefined; step++) {
+      Loads.outside(() => this.#drain())
     }
   }
 
@@ -259,13 +295,14 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     this.oldestRevision = Math.max(this.oldestRevision, revision)
     if (this.closed || this.#readOnly !== undefined) return true
     const first = this.overlay.queue[0]
-    if (first !== undefined && first.revision <= this.oldestRevision) this.#drain()
+    const isDue = first !== undefined && first.revision <= this.oldestRevision
+    if (isDue && this.#drain() === false && this.#applier.range === undefined) return false
     return this.#writeTable(() => this.#applier.retire()) ?? true
   }
 
   get versionsRetained(): number {
     let pending = 0
-    for (const change of this.overlay.queue) if (isRange(change) || change.previous !== undefined) pending++
+    for (const change of this.overlay.queue) if (isRange(change) || replacesAny(change)) pending++
     // A tombstone that replaced nothing has no undo version, and must be dropped too.
     return Math.max(this.stored.meta.undoVersions, this.stored.total('deleted')) + pending
   }
@@ -280,27 +317,48 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   }
 
   /** Writers wait for the table once the overlay is a quarter full. */
-  get #isTableBehind(): boolean {
+  get #tableBacklog(): Promise<void> | undefined {
     const { queue, bytes } = this.overlay
     const isLarge = queue.length >= overlayMax.changes / 4 || bytes >= overlayMax.bytes / 4
-    return isLarge && !this.closed && this.stored.table.ready?.() !== undefined
+    return isLarge && !this.closed ? (this.stored.table.ready?.() ?? this.#loading) : undefined
   }
 
-  #drain(): void {
-    const drain = (): boolean => {
+  /** Drains one step without waiting for the disk. After a miss, the step and those that remain run in the background. */
+  #startDrain(): void {
+    const isDone = retryCold(() => (this.#isWritable && !this.closed ? this.#drain() : undefined))
+    if (isDone instanceof Promise) this.#loading = isDone.then((isDone) => this.#continueDrain(isDone))
+    else this.#continueDrain(isDone)
+  }
+
+  #continueDrain(isDone: boolean | undefined): void {
+    // Maintenance drains a large range delete.
+    this.#loading = isDone === false && this.#applier.range === undefined ? this.#drainLater() : undefined
+  }
+
+  async #drainLater(): Promise<void> {
+    await this.#options.clock.turn()
+    if (!this.closed) await this.stored.table.ready?.()
+    this.#startDrain()
+  }
+
+  /** Returns what `Applier.drain` does, or undefined if it failed. It throws only a miss. */
+  #drain(): boolean | undefined {
+    const isDone = this.#writeTable(() => {
       // Write the log first: after a process crash, it must hold everything that the table does.
       this.#batches.write()
       return this.#applier.drain()
-    }
-    if (this.#writeTable(drain) !== undefined) this.#refusal = undefined
+    })
+    if (isDone !== undefined) this.#refusal = undefined
+    return isDone
   }
 
-  /** For callers that must not throw. A transient error refuses later puts, and any other poisons the engine. */
+  /** For callers that may throw only a miss. A transient error refuses later puts, and any other poisons the engine. */
   #writeTable(write: () => boolean): boolean | undefined {
     if (this.#log.poison !== undefined) return undefined
     try {
       return write()
     } catch (error) {
+      if (coldFetchOf(error) !== undefined) throw error
       if (error instanceof OrbitError && error.retry === 'later') this.#refusal = error
       else this.#log.poisonWith(error)
       return undefined
@@ -309,7 +367,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   #admit(changes: readonly Change[]): void {
     const { config } = this.#options
-    if (this.#refusal !== undefined) this.#drain()
+    if (this.#refusal !== undefined) Loads.outside(() => this.#drain())
     if (this.#refusal !== undefined && (!mayUseReserve(changes) || this.#isOverlayAt(overlayMax))) throw this.#refusal
     if (config.storedBytesMax === 0 || mayUseReserve(changes)) return
     const bytes = this.#maintenance.tableBytes + this.storedBytes
@@ -367,7 +425,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     const { stored, overlay } = this
     const table = this.#maintenance.tableStats()
     const keysLive = stored.total('live') + this.pendingGrowth(latestView)
-    const newKeys = overlay.queue.filter((change) => !isRange(change) && change.previous === undefined).length
+    const newKeys = overlay.queue.filter((change) => !isRange(change) && !replacesAny(change)).length
     return {
       keysIndexed: stored.total('live') + stored.total('deleted') + newKeys,
       keysLive,

@@ -80,7 +80,13 @@ export function idOf(key: Uint8Array, start: number, end: number): string {
   return idBytes.toString('latin1', 0, end - start)
 }
 
-export function tableRange(first: KeySection, keyspace: number, ids: IdRange, reverse: boolean): TableRange {
+export function tableRange(
+  first: KeySection,
+  keyspace: number,
+  ids: IdRange,
+  reverse: boolean,
+  entries: number,
+): TableRange {
   const keyOf = (space: number, id: string): Buffer => {
     // No stored key is this long, so truncating a longer bound does not change the result.
     const key = Buffer.allocUnsafe(Math.min(keyPrefixBytes + id.length, tableKeyBytesMax))
@@ -90,5 +96,5 @@ export function tableRange(first: KeySection, keyspace: number, ids: IdRange, re
     return key
   }
   const end = ids.end === undefined ? keyOf(keyspace + 1, '') : keyOf(keyspace, ids.end)
-  return { start: keyOf(keyspace, ids.start), end, reverse }
+  return { start: keyOf(keyspace, ids.start), end, reverse, entries }
 }

@@ -15,6 +15,9 @@ const hashBytes = 32
 /** The table is given keys and bounds of at most 1,933 bytes. */
 export function withLongKeys(table: Table): Table {
   const wrapped: Table = {
+    get mayMiss() {
+      return table.mayMiss === true
+    },
     get(key, start, end) {
       if (end - start <= prefixBytes) return table.get(key, start, end)
       return table
@@ -95,11 +98,11 @@ class LongKeyCursor implements TableCursor {
 
   /** Long bounds are widened to whole groups. */
   get #storedRange(): TableRange {
-    const { start, end, reverse } = this.#range
+    const { start, end } = this.#range
     return {
+      ...this.#range,
       start: start.length > prefixBytes ? groupOf(start).start : start,
       end: end.length > prefixBytes ? groupOf(end).end : end,
-      reverse,
     }
   }
 

@@ -6,6 +6,7 @@ import {
   type Fault,
   type FilesHold,
   type Pace,
+  retryCold,
   type Space,
   type TableStats,
   type VerifyReport,
@@ -71,6 +72,8 @@ export class Maintenance {
   #isFlushQueued = false
   #isStopped = false
   #unflushedBytes = 0
+  /** The active segment when the sealed ones were last summarized. */
+  #summarizedBefore: Segment | undefined
   #tableBytes = 0
   #bytesSinceSize = sizeEveryBytes
 
@@ -109,8 +112,21 @@ export class Maintenance {
   noteLogged(bytes: number): void {
     this.#unflushedBytes += bytes
     this.#bytesSinceSize += bytes
-    const { checkpointBytes } = this.#options.config
-    if (checkpointBytes > 0 && this.#unflushedBytes >= checkpointBytes) this.flushSoon()
+    const { config, log } = this.#options
+    if (config.checkpointBytes === 0) return
+    this.#summarizedBefore ??= log.active
+    if (this.#unflushedBytes >= config.checkpointBytes) this.flushSoon()
+    else if (log.active !== this.#summarizedBefore) this.#summarizeSoon()
+  }
+
+  /** A table also flushes by itself. With the summaries in that flush, opening skips the segments that it holds. */
+  #summarizeSoon(): void {
+    this.#summarizedBefore = this.#options.log.active
+    // The next flush summarizes them too, and reports any error.
+    this.#exclusive(async () => {
+      await this.#drainSoon()
+      await this.#summarize()
+    }).catch(() => undefined)
   }
 
   flushSoon(): void {
@@ -140,8 +156,9 @@ export class Maintenance {
   /** Call it after `stop`, once the log is durable. A large range delete is left for the next open. */
   async flushAtClose(): Promise<void> {
     try {
-      await this.#options.log.space.reserveFile.spendOn(() => {
-        this.#parts.applier.drain()
+      await this.#options.log.space.reserveFile.spendOn(async () => {
+        const { applier } = this.#parts
+        while (!(await retryCold(() => applier.drain())) && applier.range === undefined);
         return this.#flushTable()
       })
     } catch (error) {
@@ -211,7 +228,7 @@ export class Maintenance {
     const { log } = this.#options
     await batches.keepSpaceForDeletes()
     await this.#drainAll(pause)
-    while (!engine.retain(engine.oldestRevision)) await this.#pause(pause)
+    while (!(await retryCold(() => engine.retain(engine.oldestRevision)))) await this.#pause(pause)
     if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
     await batches.idle()
     if (log.active.lastBatch.revision <= engine.oldestRevision) {
@@ -307,10 +324,14 @@ export class Maintenance {
   }
 
   async #flush(): Promise<number> {
+    await this.#drainSoon()
+    return this.#flushTable()
+  }
+
+  async #drainSoon(): Promise<void> {
     // Yield first: the caller may be in the middle of a write.
     await this.#pause(() => this.#options.clock.turn())
     await this.#drainAll(() => this.#options.clock.turn())
-    return this.#flushTable()
   }
 
   async #drainAll(pause: () => Promise<void>): Promise<void> {
@@ -319,21 +340,30 @@ export class Maintenance {
     for (;;) {
       if (applier.needsSync) await batches.sync()
       await stored.table.ready?.()
-      batches.write()
-      if (applier.drain()) return
+      const isDone = retryCold(() => {
+        batches.write()
+        return applier.drain()
+      })
+      if (isDone === true || (await isDone)) return
       await this.#pause(pause)
     }
   }
 
   /** Resolves to the position up to which the table is durable. */
   async #flushTable(): Promise<number> {
+    const position = await this.#summarize()
+    this.#unflushedBytes = 0
+    await this.#options.stored.table.flush()
+    return position
+  }
+
+  /** Makes the log durable as far as the table holds it, and resolves to that position. */
+  async #summarize(): Promise<number> {
     const { stored, summaries } = this.#options
     const { batches } = this.#parts
     const { position } = stored.meta
     if (batches.durablePosition < position) await batches.sync()
-    summaries.save(position)
-    this.#unflushedBytes = 0
-    await stored.table.flush()
+    await retryCold(() => summaries.save(position))
     return position
   }
 

@@ -73,8 +73,8 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
       for (const name of dataDirectoryNames) disk.makeDirectory(`${path}/${name}`)
       await syncStoreDirectories(disk, path)
     }
-    table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes).spendOn(() =>
-      options.openTable(context),
+    table ??= await new ReserveFile(disk, logDirectoryOf(path), config.reserveBytes, config.reserveDirectory).spendOn(
+      () => options.openTable(context),
     )
     const stored = new StoredVersions(table)
     const isReplica = readCommitMark(disk, logDirectoryOf(path)) !== undefined
@@ -158,7 +158,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   const positionMax = inspect ? Number.POSITIVE_INFINITY : undefined
   const { faults, gaps, cut, orphans, unsynced } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
     lastPosition = head.position
-    if (head.position <= meta.position) engine.recover(segment, head, true)
+    if (head.position <= meta.position) void engine.recover(segment, head, true)
     else {
       unapplied.add(segment.number, head)
       unappliedBytes += head.batchBytes
@@ -185,7 +185,8 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     await log.finish()
   } else if (engine.appendedPosition < meta.position) engine.recoverBase(meta)
 
-  if (!inspect) replay(engine, options, { unapplied, unappliedBytes, committedPosition, isDamaged: faults.length > 0 })
+  if (!inspect)
+    await replay(engine, options, { unapplied, unappliedBytes, committedPosition, isDamaged: faults.length > 0 })
   if (faults.length === 0 && options.replica && committedPosition === undefined) {
     await createCommitMark(disk, log.directory, engine.appendedPosition)
   }
@@ -205,7 +206,7 @@ interface Backlog {
 }
 
 /** Applies the batches that the table lacks, up to the first that is lost. */
-function replay(engine: TableEngine, { log, stored, progress }: Recovery, backlog: Backlog): void {
+async function replay(engine: TableEngine, { log, stored, progress }: Recovery, backlog: Backlog): Promise<void> {
   const { unapplied, unappliedBytes, committedPosition = Number.POSITIVE_INFINITY, isDamaged } = backlog
   const { meta } = stored
   const publishedPosition = Math.max(committedPosition, meta.position + Number(meta.resumeIndex !== undefined))
@@ -216,7 +217,9 @@ function replay(engine: TableEngine, { log, stored, progress }: Recovery, backlo
     if (isNewSegment) progress?.(doneBytes, unappliedBytes)
     doneBytes += head.batchBytes
     // The oldest retained revision was published, however stale the commit mark is.
-    engine.recover(segment, head, head.position <= publishedPosition || engine.appendedRevision < engine.oldestRevision)
+    const isPublished = head.position <= publishedPosition || engine.appendedRevision < engine.oldestRevision
+    const draining = engine.recover(segment, head, isPublished)
+    if (draining !== undefined) await draining
   }
   progress?.(unappliedBytes, unappliedBytes)
 }

@@ -23,6 +23,10 @@ export interface PendingVersion {
   version: Version
   /** The version that it replaces, here or in the table. */
   previous: Version | undefined
+  /** False until `previous` has been looked up in the table. Reads do not need it, so a logged batch applies without that. */
+  isLinked: boolean
+  /** The time of its batch, if the batch was complete when it was added. */
+  time: number | undefined
   /** The key's previous change, while that is pending. */
   older: PendingVersion | undefined
   /** The value's offset in its log segment, if this process appended it. */
@@ -138,11 +142,29 @@ export class Overlay {
     }
     const { revision } = version
     const older = keys.newest.get(id)
-    const pending = { id, sequence: ++this.#sequence, position, revision, version, previous, older, logValueStart: 0 }
+    const sequence = ++this.#sequence
+    const pending: PendingVersion = {
+      id,
+      sequence,
+      position,
+      revision,
+      version,
+      previous,
+      isLinked: true,
+      time: undefined,
+      older,
+      logValueStart: 0,
+    }
     keys.set(pending)
     this.queue.push(pending)
     this.bytes += bytesOf(pending)
     return pending
+  }
+
+  link(pending: PendingVersion, previous: Version | undefined): void {
+    pending.previous = previous
+    pending.isLinked = true
+    this.bytes += previous?.valueBytes ?? 0
   }
 
   addRange(range: Omit<PendingRange, 'sequence'>): void {
@@ -214,6 +236,17 @@ export class Overlay {
 
 export function isRange(pending: Pending): pending is PendingRange {
   return 'start' in pending
+}
+
+/** Whether a change replaces a version of its key. Until it is linked, its own lineage tells. */
+export function replacesAny({ isLinked, previous, version }: PendingVersion): boolean {
+  return isLinked ? previous !== undefined : version.previousRevision > 0
+}
+
+/** Whether a change replaces a put. For a delete that is not linked, this is an estimate. */
+export function replacesPut(pending: PendingVersion): boolean {
+  if (pending.isLinked) return pending.previous?.kind === 'put'
+  return pending.version.kind === 'put' ? pending.version.version > 1 : replacesAny(pending)
 }
 
 export function sees(view: View, { position, revision }: Pending): boolean {

@@ -11,7 +11,7 @@ import type { Entry, StoredVersions } from './stored.ts'
 import type { Version } from './version.ts'
 
 const chunkEntriesMin = 8
-export const chunkEntriesMax = 256
+const chunkEntriesMax = 256
 /** A scan of an old revision looks for a shortcut after this many earlier deletes, and again after four times as many. */
 const tombstonesWalkedMin = 16
 const noIds: IdRange = { start: '', end: '' }

@@ -3,7 +3,6 @@
 import { Random } from '@orbitkv/base'
 import {
   type At,
-  type Change,
   copyKey,
   engineErrors,
   type Fault,
@@ -15,14 +14,25 @@ import {
   type Range,
   type RecordView,
   randomKey,
+  readAsync,
+  scanAsync,
   steppedKeysMax,
   type Tiering,
-  withFetchedValue,
 } from '@orbitkv/engine'
 import type { Clock } from '@orbitkv/runtime'
-import { type IdRange, idOf, section, tableRange } from './keys.ts'
-import { isRange, latestView, Overlay, sees, type View } from './overlay.ts'
-import { chunkEntriesMax, idsOf, Scan, type Sources } from './scan.ts'
+import { link } from './applier.ts'
+import { idOf, section } from './keys.ts'
+import {
+  isRange,
+  latestView,
+  Overlay,
+  type Pending,
+  type PendingVersion,
+  replacesPut,
+  sees,
+  type View,
+} from './overlay.ts'
+import { idsOf, Scan, type Sources } from './scan.ts'
 import type { StoredVersions } from './stored.ts'
 
 export interface TableStateOptions {
@@ -69,11 +79,8 @@ export class TableState implements Sources {
   }
 
   get mayMiss(): boolean {
-    return false
-  }
-
-  readForWrite({ keyspace, key, keyStart, keyEnd }: Change): void {
-    this.get(keyspace, key, keyStart, keyEnd, latest)
+    const { table } = this.stored
+    return table.mayMiss ?? table.warm !== undefined
   }
 
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined {
@@ -88,14 +95,8 @@ export class TableState implements Sources {
   /** Tables ignore the prefetch hint. */
   prefetch(): void {}
 
-  warm(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
-    // The read that follows reports any error.
-    return this.#warmKey(keyspace, key, start, end)?.catch(() => undefined)
-  }
-
-  async getAsync(keyspace: Keyspace, key: Uint8Array, at: At = published): Promise<RecordView | undefined> {
-    await this.#warmKey(keyspace, key, 0, key.length)
-    return withFetchedValue(this.get(keyspace, key, 0, key.length, at))
+  getAsync(keyspace: Keyspace, key: Uint8Array, at?: At): Promise<RecordView | undefined> {
+    return readAsync(this, keyspace, key, at)
   }
 
   range(keyspace: Keyspace, range: Range): Iterable<RecordView> {
@@ -103,19 +104,8 @@ export class TableState implements Sources {
     return this.#records(this.#scan(keyspace, range), range)
   }
 
-  async *rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
-    const scan = this.#scan(keyspace, range)
-    const { reverse = false, at = published, offset = 0, limit = Number.POSITIVE_INFINITY } = range
-    this.#viewOf(at)
-    for (let index = 0; index < offset + limit; index++) {
-      if (index % chunkEntriesMax === 0) {
-        if (index > 0) await this.#options.clock.turn()
-        await this.#warmIds(keyspace, scan.remaining, reverse, 2 * chunkEntriesMax)
-      }
-      const entry = scan.next(this.#viewOf(at))
-      if (entry === undefined) return
-      if (index >= offset) yield (await withFetchedValue(handOut(entry.version, this.tiering))) as RecordView
-    }
+  rangeAsync(keyspace: Keyspace, range: Range): AsyncIterable<RecordView> {
+    return scanAsync(this, this.#options.clock, keyspace, range)
   }
 
   /** Constant time for a whole keyspace at a recent state; otherwise it scans the range. */
@@ -126,7 +116,7 @@ export class TableState implements Sources {
     const isRecent = view.revision >= this.stored.meta.revision && !this.overlay.hasRange(keyspace)
     let count = 0
     if (start === '' && end === undefined && isRecent) {
-      count = (this.stored.meta.keyspaces[keyspace]?.live ?? 0) + this.pendingGrowth(view, keyspace)
+      count = this.#liveCount(keyspace, view)
     } else {
       const scan = new Scan(this, keyspace, { start, end }, false, offset + limit)
       while (count < offset + limit && scan.next(view) !== undefined) count++
@@ -136,7 +126,7 @@ export class TableState implements Sources {
 
   /** Exactly uniform in a small keyspace, and approximately so in a large one. */
   sample(keyspace: Keyspace, fraction: number): RecordView | undefined {
-    const count = (this.stored.meta.keyspaces[keyspace]?.live ?? 0) + this.pendingGrowth(latestView, keyspace)
+    const count = this.#liveCount(keyspace, latestView)
     if (count <= steppedKeysMax && !this.overlay.hasRange(keyspace)) {
       const [record] = this.range(keyspace, { offset: Math.floor(fraction * count), limit: 1, at: latest })
       return record
@@ -158,7 +148,7 @@ export class TableState implements Sources {
     for (const pending of this.overlay.queue) {
       if (!sees(view, pending)) break
       if (isRange(pending) || (keyspace !== undefined && pending.version.keyspace !== keyspace)) continue
-      growth += Number(pending.version.kind === 'put') - Number(pending.previous?.kind === 'put')
+      growth += Number(pending.version.kind === 'put') - Number(replacesPut(pending))
     }
     return growth
   }
@@ -173,6 +163,19 @@ export class TableState implements Sources {
     }
     if (revision > this.publishedRevision)
       throw engineErrors.not_yet({ asked: revision, newest: this.publishedRevision })
+  }
+
+  #liveCount(keyspace: Keyspace, view: View): number {
+    const { stored, overlay } = this
+    if (overlay.touches(keyspace) && !overlay.hasRange(keyspace)) {
+      const isUnsure = (pending: Pending): pending is PendingVersion =>
+        !isRange(pending) &&
+        !pending.isLinked &&
+        pending.version.kind !== 'put' &&
+        pending.version.keyspace === keyspace
+      link(this, overlay.queue.filter(isUnsure))
+    }
+    return (stored.meta.keyspaces[keyspace]?.live ?? 0) + this.pendingGrowth(view, keyspace)
   }
 
   #viewOf(at: At): View {
@@ -196,20 +199,5 @@ export class TableState implements Sources {
       if (entry === undefined) return
       if (index >= offset) yield handOut(entry.version, this.tiering) as RecordView
     }
-  }
-
-  #warmKey(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined {
-    if (this.stored.table.warm === undefined) return undefined
-    const id = idOf(key, start, end)
-    return this.#warmIds(keyspace, { start: id, end: `${id}\0` }, false, 1)
-  }
-
-  #warmIds(keyspace: Keyspace, ids: IdRange, reverse: boolean, entries: number): Promise<void> | undefined {
-    const { table } = this.stored
-    if (table.warm === undefined || this.closed) return undefined
-    const fetches = [section.live, section.deleted]
-      .filter((first) => this.stored.has(first, keyspace))
-      .flatMap((first) => table.warm?.(tableRange(first, keyspace, ids, reverse), entries) ?? [])
-    return fetches.length === 0 ? undefined : Promise.all(fetches).then(() => undefined)
   }
 }

@@ -1,8 +1,17 @@
 /** Reads the versions in the table, and holds the metadata that describes them. Spec: docs/formats/table-v1.md */
 
 import { MiB } from '@orbitkv/base'
-import { decodeText, encodeText } from '@orbitkv/bytes'
-import { defaultLimits, type Fault, faultOf, type Table, type TableBatch } from '@orbitkv/engine'
+import { decodeText, encodeText, keyAfter, ownBytes } from '@orbitkv/bytes'
+import {
+  defaultLimits,
+  type Fault,
+  faultOf,
+  Loads,
+  type Table,
+  type TableBatch,
+  type TableCursor,
+  type TableRange,
+} from '@orbitkv/engine'
 import {
   type IdRange,
   idOf,
@@ -118,7 +127,7 @@ export class StoredVersions {
   scan(first: KeySection, keyspace: number, ids: IdRange, reverse: boolean, countMax: number): Entry[] {
     const entries: Entry[] = []
     if (!this.has(first, keyspace) || (ids.end !== undefined && ids.start >= ids.end)) return entries
-    const cursor = this.table.cursor(tableRange(first, keyspace, ids, reverse))
+    const cursor = this.#cursor(tableRange(first, keyspace, ids, reverse, countMax))
     try {
       for (let bytes = 0; entries.length < countMax && bytes < scanBytesMax && cursor.next(); ) {
         const { key, value } = cursor
@@ -137,7 +146,7 @@ export class StoredVersions {
   /** The ids in a keyspace that have changed after a revision. Undefined if the table has more changes than `changesMax`. */
   changedAfter(revision: number, keyspace: number, changesMax: number): string[] | undefined {
     const ids: string[] = []
-    const cursor = this.table.cursor({ start: undoStart(revision + 1), end: undoEnd, reverse: false })
+    const cursor = this.#cursor({ start: undoStart(revision + 1), end: undoEnd, reverse: false, entries: changesMax })
     try {
       for (let changes = 0; cursor.next(); changes++) {
         if (changes === changesMax) return undefined
@@ -161,7 +170,26 @@ export class StoredVersions {
     return Object.values(this.meta.keyspaces).reduce((sum, counts) => sum + counts[kind], 0)
   }
 
+  #cursor(range: TableRange): TableCursor {
+    this.#warm(range)
+    try {
+      return this.table.cursor(range)
+    } catch (error) {
+      throw this.#recordCorruption(error)
+    }
+  }
+
+  /** Turns the fetch of a table that implements `warm` into a miss. The read that follows reports any error. */
+  #warm(range: TableRange): void {
+    const fetched = Loads.mayMiss ? this.table.warm?.(range, range.entries ?? 1) : undefined
+    if (fetched !== undefined) throw Loads.missed(fetched.catch(() => {}))
+  }
+
   #getScratchKey(keyBytes: number): Uint8Array | undefined {
+    if (this.table.warm !== undefined) {
+      const start = ownBytes(scratchKey, keyBytes)
+      this.#warm({ start, end: keyAfter(start), reverse: false })
+    }
     try {
       return this.table.get(scratchKey, 0, keyBytes)
     } catch (error) {

@@ -3,8 +3,6 @@
  * version is stored again with a pointer as its value. That changes no state, so it needs no log record.
  */
 
-import { MiB } from '@orbitkv/base'
-import { keyAfter } from '@orbitkv/bytes'
 import {
   type ColdReader,
   type ColdWriter,
@@ -13,15 +11,19 @@ import {
   encodePointer,
   type Pause,
   pointerOf,
+  readEach,
+  retryCold,
   TableBatch,
+  type TableCursor,
   type TableFiles,
   type TierFile,
 } from '@orbitkv/engine'
 import { keyPrefixBytes, scratchKey, section, setKeyOf } from './keys.ts'
+import { slicesOf } from './slices.ts'
 import { copyMeta, type StoredVersions } from './stored.ts'
 import { decodeVersion, putVersion, Version } from './version.ts'
 
-const slice = { versions: 256, bytes: 1 * MiB }
+const versionsPerWrite = 256
 /** Pointers are too small to trigger routine compaction, so the table is compacted once they replace this fraction of it. */
 const replacedShareMax = 1 / 8
 
@@ -61,8 +63,8 @@ export class TableTiers implements EngineTiers {
     const pointers: Version[] = []
     const upload = async (): Promise<void> => {
       await writer.upload()
-      for (let start = 0; start < pointers.length; start += slice.versions) {
-        await this.#replace(pointers.slice(start, start + slice.versions))
+      for (let start = 0; start < pointers.length; start += versionsPerWrite) {
+        await this.#replace(pointers.slice(start, start + versionsPerWrite))
         await pause()
       }
       pointers.length = 0
@@ -110,23 +112,13 @@ export class TableTiers implements EngineTiers {
 
   /** The versions of a section. Those of `undo` have no usable key. */
   async *#slices(first: number, pause: Pause): AsyncIterable<Version[]> {
-    const { table } = this.#options.stored
-    for (let start: Uint8Array | undefined = Uint8Array.of(first); start !== undefined; await pause()) {
-      const versions: Version[] = []
-      const cursor = table.cursor({ start, end: Uint8Array.of(first + 1), reverse: false })
-      start = undefined
-      try {
-        for (let count = 1, bytes = 0; start === undefined && cursor.next(); count++) {
-          const { key, value } = cursor
-          const keyspace = new DataView(key.buffer, key.byteOffset).getUint32(1)
-          if (value.length > 0) versions.push(decodeVersion(keyspace, key, keyPrefixBytes, key.length, value))
-          bytes += value.length
-          if (count === slice.versions || bytes >= slice.bytes) start = keyAfter(key)
-        }
-      } finally {
-        cursor.close()
-      }
-      yield versions
+    const take = ({ key, value }: Pick<TableCursor, 'key' | 'value'>): Version[] => {
+      const keyspace = new DataView(key.buffer, key.byteOffset).getUint32(1)
+      return value.length === 0 ? [] : [decodeVersion(keyspace, key, keyPrefixBytes, key.length, value)]
+    }
+    for await (const { items } of slicesOf(this.#options.stored.table, { first, last: first }, take)) {
+      yield items.flat()
+      await pause()
     }
   }
 
@@ -134,14 +126,17 @@ export class TableTiers implements EngineTiers {
   async #replace(versions: readonly Version[]): Promise<void> {
     const { stored, assertWritable } = this.#options
     await stored.table.ready?.()
-    assertWritable()
-    const batch = new TableBatch()
-    for (const version of versions) {
-      const current = stored.find(section.live, version.keyspace, version.bytes, version.keyStart, version.valueStart)
-      if (current?.revision !== version.revision || current.version !== version.version) continue
-      putVersion(batch, scratchKey, setKeyOf(section.live, version), version)
-    }
-    stored.write(batch, copyMeta(stored.meta))
+    await retryCold(() => {
+      assertWritable()
+      const batch = new TableBatch()
+      readEach(versions.length, (index) => {
+        const version = versions[index]
+        const current = stored.find(section.live, version.keyspace, version.bytes, version.keyStart, version.valueStart)
+        if (current?.revision !== version.revision || current.version !== version.version) return
+        putVersion(batch, scratchKey, setKeyOf(section.live, version), version)
+      })
+      stored.write(batch, copyMeta(stored.meta))
+    })
   }
 
   async #flush(): Promise<void> {

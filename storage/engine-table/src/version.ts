@@ -66,8 +66,13 @@ export class Version implements RecordView {
     }
     if (previous === undefined) return this
     this.previousRevision = previous.revision
-    this.skips = [skipOf(previous, revision, 0), skipOf(previous, revision, 1), skipOf(previous, revision, 2)]
+    this.skipFrom(previous)
     return this
+  }
+
+  skipFrom(previous: Version): void {
+    const { revision } = this
+    this.skips = [skipOf(previous, revision, 0), skipOf(previous, revision, 1), skipOf(previous, revision, 2)]
   }
 
   /** The oldest known revision of this key above `at`. This version must be above `at`. */

@@ -14,7 +14,7 @@ import {
   type Segment,
 } from '@orbitkv/log'
 import { noteProgress } from '@orbitkv/runtime'
-import { idOf } from './keys.ts'
+import { type IdRange, idOf } from './keys.ts'
 import { latestView, type PendingRange } from './overlay.ts'
 import { Scan, type Sources } from './scan.ts'
 import type { Entry } from './stored.ts'
@@ -90,9 +90,9 @@ export class OverlayWriter implements RecordWriter {
     return this.#append(batch, batch.segment.end, change, id, this.#options.appendedPosition(), version, previous)
   }
 
-  /** Adds the records of an encoded batch, starting at an index. */
+  /** Adds the records of an encoded batch, starting at an index. Only a range delete reads the table. */
   apply(segment: Segment, head: BatchHead, firstIndex: number): void {
-    const { position, revision } = head
+    const { position, revision, time } = head
     const change = new Change()
     let index = -1
     forEachRecord(segment.bytes, segment.words, head, this.#record, (record) => {
@@ -113,12 +113,25 @@ export class OverlayWriter implements RecordWriter {
       change.expiresAt = record.expiresAt
       change.lease = record.lease
       change.tag = record.tag
-      const previous = this.#previous(keyspace, id, this.#lookUp(change, id))
+      const previous = this.#previous(keyspace, id, undefined)
       const version = newVersion(change).follow(previous, revision)
       // The batch's writer may have retained different tombstones than this table has.
       inheritLineage(version, record)
-      this.#options.overlay.add(id, position, version, previous)
+      const pending = this.#options.overlay.add(id, position, version, previous)
+      pending.isLinked = previous !== undefined
+      pending.time = time
     })
+  }
+
+  /** Reads what `write` would read for a change. */
+  read(change: Change): void {
+    const id = idOf(change.key, change.keyStart, change.keyEnd)
+    if (change.kind !== 'delete-range') this.#lookUp(change, id)
+    else
+      this.#entriesOf(change.keyspace, {
+        start: id,
+        end: idOf(change.value, change.valueStart, change.valueEnd) || undefined,
+      })
   }
 
   /** The key's newest version in the table, unless the overlay has a newer one. */
@@ -171,17 +184,22 @@ export class OverlayWriter implements RecordWriter {
 
   #deleteRange(range: Omit<PendingRange, 'sequence'>): void {
     const { overlay } = this.#options
-    const scan = new Scan(this.#options, range.keyspace, range, false)
+    const entries = this.#entriesOf(range.keyspace, range)
+    if (entries === undefined) overlay.addRange(range)
+    for (const { id, version } of entries ?? [])
+      overlay.add(id, range.position, version.deletedAt(range.revision), version)
+  }
+
+  /** The entries that a range delete removes, or undefined if they are too many to expand. */
+  #entriesOf(keyspace: number, ids: IdRange): Entry[] | undefined {
+    const scan = new Scan(this.#options, keyspace, ids, false)
     const entries: Entry[] = []
     let bytes = 0
     for (let entry = scan.next(latestView); entry !== undefined; entry = scan.next(latestView)) {
       bytes += entry.version.valueBytes
-      if (entries.push(entry) > expandedKeysMax || bytes > expandedBytesMax) {
-        overlay.addRange(range)
-        return
-      }
+      if (entries.push(entry) > expandedKeysMax || bytes > expandedBytesMax) return undefined
     }
-    for (const { id, version } of entries) overlay.add(id, range.position, version.deletedAt(range.revision), version)
+    return entries
   }
 }
 

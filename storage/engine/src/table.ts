@@ -9,10 +9,13 @@
  *    `flush`. The caller stores the applied log position under a key in each batch, and replays the log from there.
  * 2. Memory is bounded by the table's settings, even if the event loop does not turn between writes.
  * 3. Corruption is reported as `engine.corrupt` and a full disk as `engine.full`. Corrupt bytes are never returned.
+ * 4. Inside an attempt (loads.ts), `get`, `cursor`, a cursor's `next` and `write` do not wait for a read from the disk. They
+ *    start it, change nothing, and throw the miss. A cursor that has missed can only be closed.
  */
 
 import type { Clock, Disk } from '@orbitkv/runtime'
 import type { Fault, Pace, VerifyReport } from './contract.ts'
+import { Loads } from './loads.ts'
 import type { TierFile } from './tiers.ts'
 
 /** The maximum key length. A key cannot be empty. A value may be empty, or slightly longer than `valueBytesMaxMax`. */
@@ -87,6 +90,8 @@ export interface TableRange {
   readonly start: Uint8Array
   readonly end: Uint8Array
   readonly reverse: boolean
+  /** A hint of how many entries the caller will read, so that a miss loads them together. */
+  readonly entries?: number
 }
 
 /**
@@ -146,6 +151,8 @@ export interface TableFiles {
 export interface Table {
   /** Absent if the table does not support tiers. */
   readonly files?: TableFiles
+  /** False or absent while the table expects all of its data to be in memory, so that writers can skip loading. */
+  readonly mayMiss?: boolean
   /** The value of `key[start, end)`, valid until the next call on the table or on one of its cursors. */
   get(key: Uint8Array, start: number, end: number): Uint8Array | undefined
   cursor(range: TableRange): TableCursor
@@ -159,6 +166,8 @@ export interface Table {
   /**
    * Fetches any remote data needed to read the first `entries` entries of a range. Returns undefined if there is
    * nothing to fetch.
+   *
+   * @deprecated Throw a miss from `get` and the cursor instead.
    */
   warm?(range: TableRange, entries: number): Promise<void> | undefined
   /** Makes every batch written before the call durable. Reads and writes continue meanwhile. Only one may run at a time. */
@@ -202,6 +211,20 @@ export interface TableLoss extends Fault {
 /** Whether the disk has room for a flush or compaction that writes `outputBytes`, with a margin left for the log. */
 export function hasRoomFor({ disk, directory }: TableContext, outputBytes: number): boolean {
   return disk.freeBytes(directory) >= (9 / 8) * outputBytes
+}
+
+/** Calls `read` with each index below `count`. After a miss it goes on, so that the loads run together, and then throws it. */
+export function readEach(count: number, read: (index: number) => void): void {
+  let miss: unknown
+  for (let index = 0; index < count; index++) {
+    try {
+      read(index)
+    } catch (error) {
+      if (!Loads.gathers(error)) throw error
+      miss = error
+    }
+  }
+  if (miss !== undefined) throw miss
 }
 
 export type OpenTable = (context: TableContext) => Promise<Table>

@@ -11,19 +11,33 @@
 import { assert, hasCode, KiB, Mutex, second } from '@orbitkv/base'
 import { engineErrors } from '@orbitkv/engine'
 import { type Clock, commitFile, type Disk, stagedPathOf, type Timer } from '@orbitkv/runtime'
+import { OpenFiles } from '../files/file-bytes.ts'
 import { FileWriter } from '../files/file-writer.ts'
 import { RunSource } from '../files/run-source.ts'
-import { OpenFiles, SortedFile } from '../files/sorted-file.ts'
+import { SortedFile } from '../files/sorted-file.ts'
 import { copyManifest, type FileMeta, type Manifest, manifestName, type Run, writeManifest } from '../manifest.ts'
-import { type MemtableImage, MemtableSource, SortedEntries } from '../memtable.ts'
-import { Merge, type Source } from '../merge.ts'
-import { applyJob, bytesOf, filesOf, fullJob, isBottommost, type Job, pickJob } from './policy.ts'
+import { MemtableSource, SortedEntries } from '../memtable.ts'
+import { type Entry, Merge, type Source } from '../merge.ts'
+import { applyJob, bytesOf, filesOf, fullJob, isBottommost, type Job, partsOf, pickJob } from './policy.ts'
 import { type CompactorSetup, type Report, type Request, toFailure } from './protocol.ts'
 
 /** A merge yields after reading this many bytes, so that a flush or stop request can run. */
 const sliceBytes = 1024 * KiB
 const retryMs = 10 * second
 const firstKey = new Uint8Array(0)
+
+type Flush = Extract<Request, { kind: 'flush' }>
+type SliceEnd = 'slice' | 'file' | 'source'
+
+/** The entries of a new run. */
+interface RunInput {
+  readonly source: Source
+  /** Their approximate size. */
+  readonly bytes: number
+  readonly writtenAt: number
+  readonly dropsTombstones: boolean
+  readonly pause: () => Promise<void>
+}
 
 export class Compactor {
   readonly #disk: Disk
@@ -37,7 +51,7 @@ export class Compactor {
   #flushing: Promise<void> | undefined
   #compacting: Promise<void> | undefined
   /** A flush that waits for compaction to shrink level 0. */
-  #stalledImage: MemtableImage | undefined
+  #stalledFlush: Flush | undefined
   #isFullWanted = false
   #retry: Timer | undefined
   #isStopping = false
@@ -53,7 +67,7 @@ export class Compactor {
   }
 
   handle(request: Request): void {
-    if (request.kind === 'flush') this.#stalledImage = request.image
+    if (request.kind === 'flush') this.#stalledFlush = request
     else if (request.kind === 'compact-all') this.#isFullWanted = true
     else void this.#stop()
     this.#schedule()
@@ -69,11 +83,11 @@ export class Compactor {
       if (job !== undefined || this.#isFullWanted) this.#compacting = this.#run(kind, () => this.#compact(job))
       this.#isFullWanted = false
     }
-    const image = this.#stalledImage
+    const flush = this.#stalledFlush
     const isBackedUp = runs.filter(({ level }) => level === 0).length >= tuning.runsMax
-    if (image === undefined || (isBackedUp && this.#compacting !== undefined)) return
-    this.#stalledImage = undefined
-    this.#flushing = this.#run('flush', () => this.#flush(image))
+    if (flush === undefined || (isBackedUp && this.#compacting !== undefined)) return
+    this.#stalledFlush = undefined
+    this.#flushing = this.#run('flush', () => this.#flush(flush))
   }
 
   async #run(kind: Report['kind'], work: () => Promise<void>): Promise<void> {
@@ -108,10 +122,11 @@ export class Compactor {
     this.#report('stop')
   }
 
-  async #flush(image: MemtableImage): Promise<void> {
+  async #flush({ image, bytes }: Flush): Promise<void> {
     const source = new MemtableSource(new SortedEntries(image), false)
     const dropsTombstones = this.#manifest.runs.length === 0
-    const files = await this.#writeRun(source, this.#clock.now(), dropsTombstones, () => this.#clock.turn())
+    const pause = (): Promise<void> => this.#clock.turn()
+    const files = await this.#writeRun({ source, bytes, writtenAt: this.#clock.now(), dropsTombstones, pause })
     if (files.length === 0) return
     await this.#commit(files, (runs) => {
       assert(!dropsTombstones || runs.length === 0, 'a flush drops tombstones only if no run is older')
@@ -121,52 +136,64 @@ export class Compactor {
 
   async #compact(job: Job | undefined): Promise<void> {
     if (job === undefined) return
-    const inputs = filesOf(job.inputs)
     const dropsTombstones = isBottommost(this.#manifest.runs, job)
-    if (job.inputs.length === 1 && !(dropsTombstones && inputs.some(({ tombstones }) => tombstones > 0))) {
-      // Nothing overlaps, so the files change level without being rewritten.
-      return this.#commit([], (runs) => applyJob(runs, job, inputs))
-    }
-    const openFiles = new OpenFiles(this.#disk, this.#setup.directory)
-    const runs = job.inputs.map(({ files }) => files.map((meta) => new SortedFile(meta, openFiles)))
-    const sources = runs.map((files) => new RunSource(files, false))
-    const writtenAt = inputs.reduce((newest, file) => Math.max(newest, file.writtenAt), 0)
-    // Flushes go first: writers may be waiting for them.
-    const pause = (): Promise<void> => this.#flushing ?? this.#clock.turn()
+    const kept: FileMeta[] = []
+    const written: FileMeta[] = []
     try {
-      const outputs = await this.#writeRun(new Merge(sources, false), writtenAt, dropsTombstones, pause)
-      await this.#commit(outputs, (current) => {
-        assert(!dropsTombstones || isBottommost(current, job), 'tombstones are dropped only where they hide nothing')
-        return applyJob(current, job, outputs)
+      for (const part of partsOf(job, this.#setup.tuning)) {
+        const files = filesOf(part)
+        // Files of one run do not overlap, so they can change level without being rewritten.
+        const isKept = job.inputs.length === 1 || files.length === 1
+        if (isKept && !(dropsTombstones && files.some(({ tombstones }) => tombstones > 0))) kept.push(...files)
+        else written.push(...(await this.#merge(part, dropsTombstones)))
+      }
+    } catch (error) {
+      this.#remove(written.map(({ name }) => name))
+      throw error
+    }
+    await this.#commit(written, (current) => {
+      assert(!dropsTombstones || isBottommost(current, job), 'tombstones are dropped only where they hide nothing')
+      return applyJob(current, job, [...kept, ...written])
+    })
+  }
+
+  async #merge(inputs: readonly Run[], dropsTombstones: boolean): Promise<FileMeta[]> {
+    const openFiles = new OpenFiles(this.#disk, this.#setup.directory)
+    const runs = inputs.map(({ files }) => files.map((meta) => new SortedFile(meta, openFiles)))
+    const sources = runs.map((files) => new RunSource(files))
+    try {
+      return await this.#writeRun({
+        source: new Merge(sources, false),
+        bytes: bytesOf(filesOf(inputs)),
+        writtenAt: filesOf(inputs).reduce((newest, file) => Math.max(newest, file.writtenAt), 0),
+        dropsTombstones,
+        // Flushes go first: writers may be waiting for them.
+        pause: () => this.#flushing ?? this.#clock.turn(),
       })
     } finally {
       for (const file of runs.flat()) file.close()
     }
   }
 
-  async #writeRun(
-    source: Source,
-    writtenAt: number,
-    dropsTombstones: boolean,
-    pause: () => Promise<void>,
-  ): Promise<FileMeta[]> {
+  async #writeRun({ source, bytes, writtenAt, dropsTombstones, pause }: RunInput): Promise<FileMeta[]> {
     const { directory, tuning } = this.#setup
     const files: FileMeta[] = []
     const names: string[] = []
+    const sections = bytes >= tuning.keptBytesMin ? new Sections() : undefined
     try {
-      let hasMore = source.seek(firstKey)
-      while (hasMore) {
+      let end: SliceEnd = source.seek(firstKey) ? 'file' : 'source'
+      while (end !== 'source') {
         const number = this.#nextFileNumber++
         // The timestamp keeps names unique after a restore, which reuses file numbers.
         const name = `${String(number).padStart(8, '0')}-${this.#clock.now().toString(36)}.sst`
         const writer = new FileWriter(this.#disk, directory, { number, name, writtenAt }, tuning)
         names.push(name)
         try {
-          while (hasMore && writer.bytes < tuning.fileBytes) {
-            hasMore = copySlice(source, writer, tuning.fileBytes, dropsTombstones)
+          do {
+            end = copySlice(source, writer, { fileBytes: tuning.fileBytes, dropsTombstones, sections })
             await pause()
             if (this.#isStopping) throw engineErrors.closed({ path: directory })
-          }
+          } while (end === 'slice')
           if (!writer.isEmpty) files.push(await writer.finish())
         } finally {
           writer.close()
@@ -210,13 +237,38 @@ export class Compactor {
   }
 }
 
-/** Copies entries until a slice is done or the file is full. Returns whether the source has more. */
-function copySlice(source: Source, writer: FileWriter, fileBytes: number, dropsTombstones: boolean): boolean {
-  for (let readBytes = 0; readBytes < sliceBytes && writer.bytes < fileBytes; ) {
+/**
+ * Finds where a file should end so that it overlaps few others. A key's first byte names its section. A section that is
+ * appended to at one end and deleted from at the other, as history is, then never has to be rewritten.
+ */
+class Sections {
+  #section = -1
+  #hasPut = false
+
+  /** Whether an entry is the first of its section, or the first put after the tombstones with which the section begins. */
+  startsFile({ bytes, keyStart, valueEnd }: Entry): boolean {
+    const isPut = valueEnd >= 0
+    if (bytes[keyStart] === this.#section && (this.#hasPut || !isPut)) return false
+    this.#section = bytes[keyStart]!
+    this.#hasPut = isPut
+    return true
+  }
+}
+
+interface SliceRules {
+  readonly fileBytes: number
+  readonly dropsTombstones: boolean
+  readonly sections: Sections | undefined
+}
+
+/** Copies entries until the slice, the file or the source ends, and returns which. */
+function copySlice(source: Source, writer: FileWriter, { fileBytes, dropsTombstones, sections }: SliceRules): SliceEnd {
+  for (let readBytes = 0; readBytes < sliceBytes; ) {
     const { entry } = source
+    if (writer.bytes >= fileBytes || (sections?.startsFile(entry) === true && !writer.isEmpty)) return 'file'
     if (entry.valueEnd >= 0 || !dropsTombstones) writer.add(entry)
     readBytes += entry.keyEnd - entry.keyStart + Math.max(0, entry.valueEnd - entry.valueStart)
-    if (!source.next()) return false
+    if (!source.next()) return 'source'
   }
-  return true
+  return 'slice'
 }

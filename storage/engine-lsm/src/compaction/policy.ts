@@ -76,6 +76,33 @@ function pickUniversal(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job 
   return isBackedUp ? { inputs: runs.slice(0, tuning.runsPerMerge), level: 0 } : undefined
 }
 
+/**
+ * Divides a job into parts that can be merged separately, in key order. A large file that overlaps no other is a part of
+ * its own, so it need not be rewritten. Small files are merged with their neighbours, so that they do not accumulate.
+ */
+export function partsOf({ inputs }: Job, { keptBytesMin }: Tuning): Run[][] {
+  const files = filesOf(inputs).sort((a, b) => compareKeys(a.smallest, b.smallest))
+  const parts: Set<FileMeta>[] = []
+  let largest: Uint8Array | undefined
+  let wasAlone = true
+  for (const [index, file] of files.entries()) {
+    const next = files[index + 1]
+    const isAlone =
+      file.bytes >= keptBytesMin &&
+      (largest === undefined || compareKeys(largest, file.smallest) < 0) &&
+      (next === undefined || compareKeys(file.largest, next.smallest) < 0)
+    if (isAlone || wasAlone) parts.push(new Set())
+    parts.at(-1)!.add(file)
+    wasAlone = isAlone
+    if (largest === undefined || compareKeys(largest, file.largest) < 0) largest = file.largest
+  }
+  return parts.map((part) =>
+    inputs
+      .map(({ level, files }) => ({ level, files: files.filter((file) => part.has(file)) }))
+      .filter(({ files }) => files.length > 0),
+  )
+}
+
 /** Whether no older file can hold a key of the job, so that its tombstones hide nothing. */
 export function isBottommost(runs: readonly Run[], { inputs }: Job): boolean {
   const files = filesOf(inputs)

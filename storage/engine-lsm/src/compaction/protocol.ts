@@ -14,7 +14,7 @@ export interface CompactorSetup {
 
 /** The tree has at most one request of each kind outstanding. */
 export type Request =
-  | { readonly kind: 'flush'; readonly image: MemtableImage }
+  | { readonly kind: 'flush'; readonly image: MemtableImage; readonly bytes: number }
   | { readonly kind: 'compact-all' }
   | { readonly kind: 'stop' }
 

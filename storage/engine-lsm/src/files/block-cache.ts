@@ -51,14 +51,16 @@ export class BlockCache {
     return true
   }
 
-  add(map: SlotMap, index: number, bytes: Uint8Array): void {
-    if (bytes.length > blockBytesMax) return
+  /** False if the block is too large to cache. */
+  add(map: SlotMap, index: number, bytes: Uint8Array): boolean {
+    if (bytes.length > blockBytesMax) return false
     const slot = this.#takeSlot()
     this.#pages[Math.floor(slot / slotsPerPage)]!.set(bytes, (slot % slotsPerPage) * blockBytesMax)
     this.#maps[slot] = map
     this.#blockIndexes[slot] = index
     this.#lengths[slot] = bytes.length
     map[index] = slot + 1
+    return true
   }
 
   close(): void {

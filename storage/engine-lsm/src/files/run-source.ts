@@ -1,10 +1,11 @@
 /** Reads a run: sorted files in key order whose ranges do not overlap. */
 
 import { compareBytes } from '@orbitkv/bytes'
+import { Loads, type TableRange } from '@orbitkv/engine'
 import { Entry, type Source } from '../merge.ts'
 import { Block } from './block.ts'
 import { blockBytesMax } from './format.ts'
-import type { SortedFile } from './sorted-file.ts'
+import { type ReadAhead, restOfFile, type SortedFile } from './sorted-file.ts'
 
 /** Buffers of closed sources, kept for reuse because allocating one costs more than a short scan. */
 const spareBuffers: Uint8Array[] = []
@@ -26,9 +27,11 @@ export function endsBefore({ meta }: SortedFile, key: Uint8Array, start: number,
   return compareBytes(meta.largest, 0, meta.largest.length, key, start, end) < 0
 }
 
-export class RunSource implements Source {
+export class RunSource implements Source, ReadAhead {
   readonly entry = new Entry()
   readonly #files: readonly SortedFile[]
+  readonly #range: TableRange | undefined
+  readonly #share: number
   readonly #step: number
   readonly #block = new Block()
   /** A copy of the current block, which other reads may evict from the cache. */
@@ -36,10 +39,28 @@ export class RunSource implements Source {
   #fileIndex = 0
   #blockIndex = 0
   #slot = 0
+  #isSeeking = false
 
-  constructor(files: readonly SortedFile[], reverse: boolean) {
+  /**
+   * Without a range, the source reads the whole run once, in large pieces, and closes each file that it leaves. `share` is
+   * the run's part of the tree's entries.
+   */
+  constructor(files: readonly SortedFile[], range?: TableRange, share = 1) {
     this.#files = files
-    this.#step = reverse ? -1 : 1
+    this.#range = range
+    this.#share = share
+    this.#step = range?.reverse ? -1 : 1
+  }
+
+  /** A scan is expected to take its share of entries from each run, until it has used up what was read for it. */
+  lastBlock(file: SortedFile, index: number): number {
+    const { start, end, reverse, entries = 0 } = this.#range!
+    const expected = Math.max(entries, Loads.readAhead) * (this.#isSeeking ? this.#share : 1)
+    const blocks = Math.ceil((expected * file.blockCount) / file.meta.entries)
+    const bound = reverse ? start : end
+    const blocksInRange = this.#step * (file.findBlock(bound, 0, bound.length) - index)
+    // The block after the range shows the scan that it has ended.
+    return index + this.#step * Math.min(blocks, Math.max(0, blocksInRange + 1))
   }
 
   seek(key: Uint8Array): boolean {
@@ -72,20 +93,22 @@ export class RunSource implements Source {
     const isForward = this.#step > 0
     this.#blockIndex += this.#step
     if (this.#blockIndex < 0 || this.#blockIndex >= this.#files[this.#fileIndex]!.blockCount) {
+      if (this.#range === undefined) this.#files[this.#fileIndex]!.close()
       this.#fileIndex += this.#step
       const file = this.#files[this.#fileIndex]
       if (file === undefined) return false
       this.#blockIndex = isForward ? 0 : file.blockCount - 1
     }
-    // A long scan must not evict the blocks that point reads use.
     this.#loadBlock(false)
     this.#slot = isForward ? 0 : this.#block.count - 1
     return true
   }
 
-  #loadBlock(fillsCache: boolean): void {
+  /** Only a seek fills the cache, so that a long scan does not evict the blocks that point reads use. */
+  #loadBlock(isSeeking: boolean): void {
     const block = this.#block
-    this.#files[this.#fileIndex]!.loadBlock(this.#blockIndex, block, fillsCache)
+    this.#isSeeking = isSeeking
+    this.#files[this.#fileIndex]!.loadBlock(this.#blockIndex, block, isSeeking, this.#range ? this : restOfFile)
     const length = block.end - block.start
     if (length > blockBytesMax) return
     this.#buffer ??= spareBuffers.pop() ?? new Uint8Array(blockBytesMax)

@@ -1,48 +1,32 @@
 /**
- * Reads a sorted file. The index and filter are loaded on first use and then stay in memory.
- * Every byte is verified against a checksum before it is used; damage is `engine.corrupt`.
+ * Reads a sorted file. The index and filter are loaded on first use, and stay in memory while the cache has room for them.
+ * Every byte is verified against a checksum before it is used; damage is `engine.corrupt`. Any read may throw a miss.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { KiB } from '@orbitkv/base'
 import { compareBytes, crc32c } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
 import lz4 from 'lz4-wasm-nodejs'
 import { mayContain } from '../bloom.ts'
 import type { FileMeta } from '../manifest.ts'
 import type { Entry } from '../merge.ts'
 import { Block } from './block.ts'
-import type { BlockCache, SlotMap } from './block-cache.ts'
-import { blockBytesMax, blockSeed, blockTrailerBytes, codec, footerBytes, footerWord } from './format.ts'
+import type { SlotMap } from './block-cache.ts'
+import { FileBytes, type OpenFiles } from './file-bytes.ts'
+import type { Evictable, FileCache } from './file-cache.ts'
+import { blockSeed, blockTrailerBytes, codec, footerBytes, footerWord } from './format.ts'
 
-const openFilesMax = 512
+/** The most that one read takes ahead of a scan. */
+export const readAheadBytesMax = 512 * KiB
 
-/** The open files of a directory. At the limit, the one opened first is closed. */
-export class OpenFiles {
-  readonly disk: Disk
-  readonly directory: string
-  readonly #files = new Set<SortedFile>()
-  readonly #countMax: number
-
-  constructor(disk: Disk, directory: string) {
-    this.disk = disk
-    this.directory = directory
-    this.#countMax = Math.max(8, Math.min(openFilesMax, disk.openFilesLeft() / 4))
-  }
-
-  open(file: SortedFile): DiskFile {
-    if (this.#files.size >= this.#countMax) this.#files.values().next().value?.close()
-    const opened = this.disk.open(file.path, 'read')
-    this.#files.add(file)
-    return opened
-  }
-
-  closed(file: SortedFile): void {
-    this.#files.delete(file)
-  }
+/** Says what else to read when a block is on the disk. */
+export interface ReadAhead {
+  /** The furthest block, in either direction, that the reader expects to need. It may lie beyond the file. */
+  lastBlock(file: SortedFile, index: number): number
 }
 
-interface Index {
+export const restOfFile: ReadAhead = { lastBlock: () => Number.POSITIVE_INFINITY }
+
+interface Index extends Evictable {
   /** The offsets of the blocks and of their end, followed by those of the separators. */
   readonly offsets: Uint32Array
   readonly blockCount: number
@@ -51,30 +35,26 @@ interface Index {
   readonly slots: SlotMap
 }
 
-const scratch = new Uint8Array(blockBytesMax + blockTrailerBytes)
 const block = new Block()
 
 export class SortedFile {
   readonly meta: FileMeta
   readonly path: string
-  readonly #openFiles: OpenFiles
-  readonly #cache: BlockCache | undefined
-  #file: DiskFile | undefined
+  readonly #bytes: FileBytes
+  readonly #cache: FileCache | undefined
+  #footer: Uint32Array | undefined
   #index: Index | undefined
 
-  constructor(meta: FileMeta, openFiles: OpenFiles, cache?: BlockCache) {
+  /** A file without a cache is for reading once, in order. */
+  constructor(meta: FileMeta, openFiles: OpenFiles, cache?: FileCache) {
     this.meta = meta
     this.path = `${openFiles.directory}/${meta.name}`
-    this.#openFiles = openFiles
+    this.#bytes = new FileBytes(this.path, meta.bytes, openFiles, cache)
     this.#cache = cache
   }
 
   get blockCount(): number {
     return this.#loadedIndex.blockCount
-  }
-
-  get memoryBytes(): number {
-    return this.#index === undefined ? 0 : this.#index.offsets.buffer.byteLength + this.#index.slots.byteLength
   }
 
   /** The entry is valid until the next block of any file is read. */
@@ -101,77 +81,88 @@ export class SortedFile {
   }
 
   /** A block of up to `blockBytesMax` is valid until the next one is read. A larger one gets its own buffer. */
-  loadBlock(index: number, into: Block, fillsCache: boolean): void {
-    const { slots } = this.#loadedIndex
-    if (this.#cache?.find(slots, index, into)) return
-    const bytes = this.#readBlock(index)
-    if (fillsCache) this.#cache?.add(slots, index, bytes)
+  loadBlock(index: number, into: Block, fillsCache: boolean, ahead?: ReadAhead): void {
+    const { slots, offsets } = this.#loadedIndex
+    if (this.#cache?.blocks.find(slots, index, into)) return
+    const offset = offsets[index]!
+    const length = offsets[index + 1]! - offset
+    const stored = this.#bytes.find(offset, length) ?? this.#bytes.read(offset, length, this.#pieceAt(index, ahead))
+    this.#verify(stored, offset, 'block')
+    const payload = stored.subarray(0, length - blockTrailerBytes)
+    const bytes = stored[payload.length] === codec.lz4 ? lz4.decompress(payload) : payload
+    if (fillsCache && this.#cache?.blocks.add(slots, index, bytes)) this.#bytes.forget(offset)
     into.moveTo(bytes, 0, bytes.length)
   }
 
-  /** Closes the descriptor. The next read reopens the file. */
+  /** Closes the descriptor and frees the file's memory. The next read reopens it. */
   close(): void {
-    this.#file?.close()
-    this.#file = undefined
-    this.#openFiles.closed(this)
+    this.#bytes.release()
+    if (this.#index !== undefined) this.#cache?.deleteIndex(this.#index)
+    this.#index = this.#footer = undefined
   }
 
-  #readBlock(index: number): Uint8Array {
-    const { offsets } = this.#loadedIndex
-    const offset = offsets[index]!
-    const length = offsets[index + 1]! - offset
-    const bytes = length <= scratch.length ? scratch : new Uint8Array(length)
-    this.#read(bytes, length, offset)
-    this.#verify(bytes, length, offset, 'block')
-    const payload = bytes.subarray(0, length - blockTrailerBytes)
-    return bytes[payload.length] === codec.lz4 ? lz4.decompress(payload) : payload
+  /** The offsets that delimit the blocks to read together with one. */
+  #pieceAt(index: number, ahead: ReadAhead | undefined): Uint32Array {
+    const { offsets, blockCount } = this.#loadedIndex
+    const wanted = Math.max(0, Math.min(ahead?.lastBlock(this, index) ?? index, blockCount - 1))
+    let [first, last] = [index, index]
+    while (last < wanted && offsets[last + 2]! - offsets[first]! <= readAheadBytesMax) last++
+    while (first > wanted && offsets[last + 1]! - offsets[first - 1]! <= readAheadBytesMax) first--
+    return offsets.subarray(first, last + 2)
   }
 
   get #loadedIndex(): Index {
-    this.#index ??= this.#readIndex()
+    if (this.#index === undefined) {
+      this.#index = this.#readIndex()
+      this.#cache?.addIndex(this.#index)
+    }
+    this.#index.isUsed = true
     return this.#index
   }
 
   #readIndex(): Index {
-    const footer = new Uint32Array(footerBytes / 4)
     const footerOffset = this.meta.bytes - footerBytes
-    this.#read(new Uint8Array(footer.buffer), footerBytes, footerOffset)
+    this.#footer ??= new Uint32Array(this.#readOwn(footerOffset).buffer)
+    const footer = this.#footer
     const offset = footer[footerWord.indexOffset]!
-    if (offset > footerOffset) throw this.#corrupt(footerOffset, 'its footer is invalid')
-    const bytes = new Uint8Array(this.meta.bytes - offset)
-    this.#read(bytes, bytes.length, offset)
-    this.#verify(bytes, bytes.length, offset, 'index')
-    const blockCount = footer[footerWord.blockCount]!
+    if (offset > footerOffset) throw this.#bytes.corrupt(footerOffset, 'its footer is invalid')
+    const bytes = this.#readOwn(offset)
+    this.#verify(bytes, offset, 'index')
+    const verified = new Uint32Array(bytes.slice(-footerBytes).buffer)
+    const blockCount = verified[footerWord.blockCount]!
     const filterStart = 8 * (blockCount + 1)
-    const filterEnd = filterStart + footer[footerWord.filterBytes]!
+    const filterEnd = filterStart + verified[footerWord.filterBytes]!
+    const slots = new Int32Array(this.#cache === undefined ? 0 : blockCount)
     return {
       offsets: new Uint32Array(bytes.buffer, 0, filterStart / 4),
       blockCount,
       filter: bytes.subarray(filterStart, filterEnd),
       separators: bytes.subarray(filterEnd),
-      slots: new Int32Array(this.#cache === undefined ? 0 : blockCount),
+      slots,
+      memoryBytes: bytes.length + slots.byteLength,
+      isUsed: true,
+      evict: () => {
+        this.#index = undefined
+      },
     }
   }
 
-  #read(target: Uint8Array, length: number, offset: number): void {
-    try {
-      this.#file ??= this.#openFiles.open(this)
-    } catch (error) {
-      throw hasCode(error, 'disk.not_found') ? this.#corrupt(0, 'it is missing') : error
-    }
-    if (this.#file.read(target, 0, length, offset) === length) return
-    throw this.#corrupt(this.#file.size(), `it should have ${this.meta.bytes} bytes`)
+  /** A copy of the file from an offset to its end. */
+  #readOwn(offset: number): Uint8Array {
+    const length = this.meta.bytes - offset
+    const bytes = (this.#bytes.find(offset, length) ?? this.#bytes.read(offset, length)).slice()
+    this.#bytes.forget(offset)
+    return bytes
   }
 
   /** Blocks and the index both end with their checksum. */
-  #verify(bytes: Uint8Array, length: number, offset: number, what: string): void {
-    const at = length - 4
+  #verify(bytes: Uint8Array, offset: number, what: string): void {
+    const at = bytes.length - 4
     const stored = (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
     if (stored === crc32c(blockSeed(this.meta.number, offset), bytes, 0, at)) return
-    throw this.#corrupt(offset, `the checksum of the ${what} does not match`)
-  }
-
-  #corrupt(offset: number, problem: string): Error {
-    return engineErrors.corrupt({ file: this.path, offset, problem })
+    // Damaged bytes are not kept, so the next read goes to the file again.
+    this.#bytes.release()
+    this.#footer = undefined
+    throw this.#bytes.corrupt(offset, `the checksum of the ${what} does not match`)
   }
 }

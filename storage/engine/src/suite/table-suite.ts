@@ -2,8 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { Random } from '@orbitkv/base'
-import { type OpenTable, type Table, TableBatch, type TableContext, tableKeyBytesMax } from '../table.ts'
+import { KiB, Random } from '@orbitkv/base'
+import { threadDiskReads } from '@orbitkv/runtime'
+import { Loads, loadCounts, retryCold } from '../loads.ts'
+import { blockedReads } from '../miss-gate.ts'
+import { type OpenTable, readEach, type Table, TableBatch, type TableContext, tableKeyBytesMax } from '../table.ts'
 
 type Model = Map<string, string>
 
@@ -46,6 +49,69 @@ export function tableSuite(
       })
     }
 
+    for (const valueBytes of [1000, 6000]) {
+      test(`attempts load values of ${valueBytes} bytes together, and their thread reads nothing`, async (t) => {
+        const context = newContext()
+        const keyOf = (index: number): Uint8Array => bytesOf(`k${String(index).padStart(5, '0')}`)
+        const valueOf = (index: number): Uint8Array => new Random(index).bytes(valueBytes)
+        const count = 3_000_000 / valueBytes
+        const [stride, first, scanned] = [count / 50, count / 2, Math.floor(count / 15)]
+        let table = await open(context)
+        const batch = new TableBatch()
+        for (let i = 0; i < count; i++) batch.put(keyOf(i), valueOf(i))
+        table.write(batch)
+        await table.flush()
+
+        /** Runs a request on a table that is not cached, and returns how often it waited and how many loads it began. */
+        const runCold = async (request: () => void): Promise<{ retries: number; misses: number }> => {
+          await table.close()
+          await evict(context)
+          table = await open(context)
+          await evict(context)
+          assert.equal(table.mayMiss, true)
+          const loads = new Loads()
+          const before = { blocked: blockedReads(), bytes: threadDiskReads().bytes, misses: loadCounts.misses }
+          await retryCold(request, undefined, loads)
+          assert.equal(blockedReads(), before.blocked)
+          assert.ok(threadDiskReads().bytes - before.bytes <= 16 * KiB, 'bytes that the thread read')
+          return { retries: loads.retries, misses: loadCounts.misses - before.misses }
+        }
+
+        try {
+          if (!(await evict(context))) return t.skip('needs the addon, and a file system that can drop cached pages')
+          const lookups = await runCold(() =>
+            readEach(50, (i) => assert.equal(textOf(table.get(keyOf(stride * i), 0, 6)!), textOf(valueOf(stride * i)))),
+          )
+          assert.ok(lookups.misses >= 10 && lookups.retries <= 6, JSON.stringify(lookups))
+          for (const reverse of [false, true]) {
+            const scan = await runCold(() => {
+              const cursor = table.cursor({
+                start: keyOf(first),
+                end: keyOf(first + scanned),
+                reverse,
+                entries: scanned,
+              })
+              let found = 0
+              try {
+                for (; cursor.next(); found++)
+                  assert.deepEqual([...cursor.key], [...keyOf(first + (reverse ? scanned - 1 - found : found))])
+              } finally {
+                cursor.close()
+              }
+              assert.equal(found, scanned)
+            })
+            assert.ok(scan.retries > 0 && scan.retries <= 12, JSON.stringify(scan))
+          }
+          batch.clear()
+          for (let i = 0; i < 50; i++) batch.put(keyOf(stride * i), bytesOf('new'))
+          await runCold(() => table.write(batch))
+          assert.equal(textOf(table.get(keyOf(stride), 0, 6)!), 'new')
+        } finally {
+          await table.close()
+        }
+      })
+    }
+
     test('a checkpoint keeps its state while the table changes', async () => {
       const random = new Random(1)
       const [source, target] = [newContext(), newContext()]
@@ -72,6 +138,24 @@ export function tableSuite(
       await copy.close()
     })
   })
+}
+
+/** Drops a table's files from the page cache. False if the largest one stays in memory, or the disk cannot tell. */
+async function evict({ disk, directory }: TableContext): Promise<boolean> {
+  let largest = { bytes: 0, isCold: false }
+  for (const name of disk.list(directory)) {
+    const file = disk.open(`${directory}/${name}`, 'read')
+    const bytes = file.size()
+    await file.sync()
+    await file.dropCached(0, bytes)
+    if (bytes > largest.bytes) {
+      const mapping = file.map(0, bytes)
+      largest = { bytes, isCold: mapping.residentBytes() < bytes / 2 }
+      mapping.release()
+    }
+    file.close()
+  }
+  return largest.isCold
 }
 
 /** Makes a random key. Keys often collide or are prefixes of each other, and some reach the maximum length. */

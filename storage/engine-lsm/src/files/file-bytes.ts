@@ -1,0 +1,192 @@
+/**
+ * The bytes of a sorted file, read as loads.ts of @orbitkv/engine requires: inside an attempt, a read that would wait for
+ * the disk starts loading a piece of the file and throws the miss.
+ *
+ * A file without a cache is read once and in order. It keeps only its latest piece.
+ */
+
+import { hasCode } from '@orbitkv/base'
+import { engineErrors, Loads, loadCounts, type MissGate } from '@orbitkv/engine'
+import type { Disk, DiskFile, Mapping } from '@orbitkv/runtime'
+import type { Evictable, FileCache } from './file-cache.ts'
+import { blockBytesMax, blockTrailerBytes } from './format.ts'
+
+const openFilesMax = 512
+
+/** The open files of a directory. At the limit, the one opened first is closed. */
+export class OpenFiles {
+  readonly disk: Disk
+  readonly directory: string
+  readonly gate: MissGate | undefined
+  readonly #files = new Set<FileBytes>()
+  readonly #countMax: number
+
+  constructor(disk: Disk, directory: string, gate?: MissGate) {
+    this.gate = gate
+    this.disk = disk
+    this.directory = directory
+    this.#countMax = Math.max(8, Math.min(openFilesMax, disk.openFilesLeft() / 4))
+  }
+
+  open(file: FileBytes): DiskFile {
+    if (this.#files.size >= this.#countMax) this.#files.values().next().value?.close()
+    const opened = this.disk.open(file.path, 'read')
+    this.#files.add(file)
+    return opened
+  }
+
+  closed(file: FileBytes): void {
+    this.#files.delete(file)
+  }
+}
+
+/** Adjacent blocks that were read together. */
+class Piece implements Evictable {
+  readonly offsets: ArrayLike<number>
+  readonly bytes: Uint8Array
+  /** Less than the size of `bytes` if the file ended early. */
+  readBytes = 0
+  loading: Promise<void> | undefined
+  failure: unknown
+  isUsed = false
+  readonly #pieces: Map<number, Piece>
+
+  /** `offsets` has the start of each block, and the end of the last. The piece enters itself in `pieces` under each start. */
+  constructor(offsets: ArrayLike<number>, pieces: Map<number, Piece>) {
+    this.offsets = offsets
+    this.bytes = new Uint8Array(offsets[offsets.length - 1]! - offsets[0]!)
+    this.#pieces = pieces
+    for (let i = 0; i < offsets.length - 1; i++) pieces.set(offsets[i]!, this)
+  }
+
+  get memoryBytes(): number {
+    return this.bytes.length
+  }
+
+  evict(): void {
+    const { offsets } = this
+    for (let i = 0; i < offsets.length - 1; i++) {
+      if (this.#pieces.get(offsets[i]!) === this) this.#pieces.delete(offsets[i]!)
+    }
+  }
+}
+
+const scratch = new Uint8Array(blockBytesMax + blockTrailerBytes)
+
+export class FileBytes {
+  readonly path: string
+  readonly #sizeBytes: number
+  readonly #openFiles: OpenFiles
+  readonly #cache: FileCache | undefined
+  readonly #pieces = new Map<number, Piece>()
+  #file: DiskFile | undefined
+  /** Used only to ask which pages are in memory. */
+  #mapping: Mapping | undefined
+
+  constructor(path: string, sizeBytes: number, openFiles: OpenFiles, cache: FileCache | undefined) {
+    this.path = path
+    this.#sizeBytes = sizeBytes
+    this.#openFiles = openFiles
+    this.#cache = cache
+  }
+
+  /** Returns bytes that are in memory, or undefined. The size of a block or less is valid until the next read of any file. */
+  find(offset: number, length: number): Uint8Array | undefined {
+    const piece = this.#pieces.get(offset)
+    if (piece !== undefined) return piece.loading === undefined ? this.#take(piece, offset, length) : undefined
+    if (this.#cache === undefined) return undefined
+    const bytes = length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length)
+    return this.#readIfResident(bytes, offset) === length ? bytes : undefined
+  }
+
+  /** Reads the bytes that `find` did not, together with the other blocks that `offsets` delimits. */
+  read(offset: number, length: number, offsets: ArrayLike<number> = [offset, offset + length]): Uint8Array {
+    const file = this.#opened
+    const cache = this.#cache
+    const loading = this.#pieces.get(offset)?.loading
+    if (loading !== undefined && Loads.mayMiss) throw Loads.missed(loading)
+    if (cache === undefined) this.#pieces.clear()
+    const piece = new Piece(offsets, this.#pieces)
+    if (Loads.mayMiss) {
+      piece.loading = this.#load(file, piece)
+      throw Loads.missed(piece.loading)
+    }
+    if (cache !== undefined) loadCounts.blocked++
+    try {
+      piece.readBytes = file.read(piece.bytes, 0, piece.bytes.length, offsets[0]!)
+    } catch (error) {
+      piece.failure = error
+    }
+    cache?.addPiece(piece)
+    return this.#take(piece, offset, length)
+  }
+
+  /** Forgets the piece of a single block or index, which the caller keeps by itself. */
+  forget(offset: number): void {
+    const piece = this.#pieces.get(offset)
+    if (piece?.offsets.length === 2) this.#drop(piece)
+  }
+
+  /** Closes the descriptor. The next read reopens the file. */
+  close(): void {
+    this.#mapping?.release()
+    this.#file?.close()
+    this.#file = this.#mapping = undefined
+    this.#openFiles.closed(this)
+  }
+
+  release(): void {
+    this.close()
+    for (const piece of this.#pieces.values()) this.#drop(piece)
+  }
+
+  corrupt(offset: number, problem: string): Error {
+    return engineErrors.corrupt({ file: this.path, offset, problem })
+  }
+
+  #readIfResident(bytes: Uint8Array, offset: number): number {
+    const { disk, gate } = this.#openFiles
+    const file = this.#opened
+    // A failed `readResident` makes this thread submit the read, so while misses are likely the file is asked first.
+    if (disk.kind === 'native' && gate?.isOpen === true) {
+      this.#mapping ??= file.size() === this.#sizeBytes ? file.map(0, this.#sizeBytes) : undefined
+      if (this.#mapping?.isResident?.(offset, bytes.length) === false) return -1
+      return file.read(bytes, 0, bytes.length, offset)
+    }
+    // The plain JavaScript disk cannot tell what is in memory, so only an attempt treats its reads as misses.
+    if (disk.kind === 'javascript' && !Loads.mayMiss) return file.read(bytes, 0, bytes.length, offset)
+    return file.readResident(bytes, 0, bytes.length, offset)
+  }
+
+  async #load(file: DiskFile, piece: Piece): Promise<void> {
+    try {
+      piece.readBytes = await file.readAsync(piece.bytes, 0, piece.bytes.length, piece.offsets[0]!)
+    } catch (error) {
+      piece.failure = error
+    }
+    piece.loading = undefined
+    this.#cache?.addPiece(piece)
+  }
+
+  /** A failed read is reported once, and then tried again. */
+  #take(piece: Piece, offset: number, length: number): Uint8Array {
+    const start = offset - piece.offsets[0]!
+    if (start + length <= piece.readBytes) return piece.bytes.subarray(start, start + length)
+    this.#drop(piece)
+    throw piece.failure ?? this.corrupt(this.#opened.size(), `it should have ${this.#sizeBytes} bytes`)
+  }
+
+  #drop(piece: Piece): void {
+    piece.evict()
+    this.#cache?.deletePiece(piece)
+  }
+
+  get #opened(): DiskFile {
+    try {
+      this.#file ??= this.#openFiles.open(this)
+    } catch (error) {
+      throw hasCode(error, 'disk.not_found') ? this.corrupt(0, 'it is missing') : error
+    }
+    return this.#file
+  }
+}

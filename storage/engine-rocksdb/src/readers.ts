@@ -1,0 +1,96 @@
+/**
+ * Threads that read from RocksDB, so that the event loop then finds the data in memory. The binding has no asynchronous
+ * iterator, and each of its asynchronous lookups occupies one of libuv's four threads.
+ *
+ * All tables of one thread share the readers. Another reader starts only while all are busy with the disk, and they end with the last table.
+ */
+
+import { Worker } from 'node:worker_threads'
+import type { RocksDatabaseOptions } from '@harperfast/rocksdb-js'
+import { MiB } from '@orbitkv/base'
+import type { TableRange } from '@orbitkv/engine'
+import { memoryBytes } from '@orbitkv/runtime'
+
+/** A reader takes about 15 MiB, so a small container gets few. */
+const memoryBytesPerReader = 128 * MiB
+const readersMax = 8
+
+export interface Task {
+  readonly directory: string
+  readonly options: RocksDatabaseOptions
+  /** A key or a range. Without one, the reader closes the database. */
+  readonly read?: Uint8Array | TableRange
+}
+
+export interface Answer {
+  /** The bound up to which a range was read, unless that was all of it. */
+  readonly reached?: Uint8Array | undefined
+  readonly hasReadDisk: boolean
+}
+
+const readers = new Set<Reader>()
+
+class Reader {
+  readonly directories = new Set<string>()
+  /** In the order of the tasks. */
+  readonly waiting: ((answer: Answer) => void)[] = []
+  hasReadDisk = false
+  readonly #worker: Worker
+
+  constructor() {
+    this.#worker = new Worker(
+      new URL(import.meta.url.endsWith('.ts') ? './reader-thread.ts' : './reader-thread.js', import.meta.url),
+      {
+        // Do not inherit the program's options, such as --input-type or --import.
+        execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
+        resourceLimits: { maxYoungGenerationSizeMb: 2 },
+      },
+    )
+    this.#worker.on('message', (answer: Answer) => this.#answer(answer))
+    // If a reader fails, the reads that waited for it run on the event loop, and report their own errors.
+    this.#worker.on('error', () => {})
+    this.#worker.on('exit', () => {
+      readers.delete(this)
+      while (this.waiting.length > 0) this.#answer({ hasReadDisk: false })
+    })
+  }
+
+  run(task: Task): Promise<Answer> {
+    this.directories.add(task.directory)
+    this.#worker.ref()
+    this.#worker.postMessage(task)
+    return new Promise((resolve) => this.waiting.push(resolve))
+  }
+
+  async close(task: Task): Promise<void> {
+    if (!this.directories.has(task.directory)) return
+    await this.run(task)
+    this.directories.delete(task.directory)
+    if (this.directories.size > 0) return
+    readers.delete(this)
+    await this.#worker.terminate()
+  }
+
+  #answer(answer: Answer): void {
+    this.hasReadDisk = answer.hasReadDisk
+    this.waiting.shift()?.(answer)
+    if (this.waiting.length === 0) this.#worker.unref()
+  }
+}
+
+/** Never rejects. */
+export function readOnThread(task: Task): Promise<Answer> {
+  let reader: Reader | undefined
+  for (const other of readers) if (reader === undefined || other.waiting.length < reader.waiting.length) reader = other
+  const isBusy = reader?.hasReadDisk === true && reader.waiting.length > 0
+  if (reader === undefined || (isBusy && readers.size < Math.min(readersMax, memoryBytes() / memoryBytesPerReader))) {
+    reader = new Reader()
+    readers.add(reader)
+  }
+  return reader.run(task)
+}
+
+/** Waits for the reads of a database, and closes it on every reader. */
+export async function closeOnThreads(database: Omit<Task, 'read'>): Promise<void> {
+  await Promise.all([...readers].map((reader) => reader.close(database)))
+}
