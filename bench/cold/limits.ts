@@ -12,10 +12,32 @@ export interface ColdGroup extends MemoryGroup {
   throttle(readsPerSecond: number): void
 }
 
+const exitMsMax = 3000
 let groupsMade = 0
 
 /** Makes a cgroup for processes whose data is in `folder`. Throws if the system does not allow it. */
 export function makeColdGroup(limitBytes: number, folder: string): ColdGroup {
+  const group = makeGroup(limitBytes, folder)
+  if (groupsMade === 1) for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+  // An interrupted benchmark must not leave its processes and groups behind.
+  const end = (): void => {
+    const members = (): string[] => readFileSync(join(group.path, 'cgroup.procs'), 'utf8').split('\n').slice(0, -1)
+    group.throttle(0)
+    for (const pid of members()) process.kill(Number(pid), 'SIGKILL')
+    for (const untilMs = performance.now() + exitMsMax; members().length > 0 && performance.now() < untilMs; );
+    group.remove()
+  }
+  process.prependOnceListener('exit', end)
+  return {
+    ...group,
+    remove() {
+      process.off('exit', end)
+      group.remove()
+    },
+  }
+}
+
+function makeGroup(limitBytes: number, folder: string): ColdGroup {
   const name = `orbit-bench-${process.pid}-${groupsMade++}`
   const memory = makeMemoryGroup(limitBytes, name)
   if ('problem' in memory) throw new Error(memory.problem)

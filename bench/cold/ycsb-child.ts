@@ -71,7 +71,7 @@ async function openRocksdb(limitBytes: number): Promise<Database> {
       }),
     get: (key) => db.getBinary(key) as Value | Promise<Value>,
     put: (key, value) => db.put(key, value),
-    scan: (start, limit) => db.getRange({ start, limit }).take(limit),
+    scan: (start, limit) => db.getRange({ start, limit }),
     close: () => db.close(),
   }
 }
@@ -118,10 +118,11 @@ async function operate({ read, write, writeShare }: Mix, number: number, keys: n
       throw new Error(`key ${number} has the wrong value`)
   } else {
     let bytes = 0
-    const entries = database.scan(keyOf(number), random.between(1, scanKeysMax))
+    const limit = random.between(1, scanKeysMax)
+    const entries = database.scan(keyOf(number), limit)
     if (Symbol.iterator in entries) for (const { value } of entries) bytes += value.length
     else for await (const { value } of entries) bytes += value.length
-    if (bytes === 0 || bytes % valueBytes !== 0) throw new Error(`the scan from key ${number} has ${bytes} bytes`)
+    if (bytes === 0 || bytes > limit * valueBytes) throw new Error(`the scan from key ${number} has ${bytes} bytes`)
   }
 }
 
