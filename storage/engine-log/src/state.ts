@@ -101,7 +101,7 @@ export abstract class LogState {
   get(keyspace: Keyspace, key: Uint8Array, start: number, end: number, at: At = published): RecordView | undefined {
     this.assertOpen()
     if (at >= 0) this.assertKept(at)
-    const record = this.#isGuarded
+    const record = this.#isGuarded()
       ? this.#getGuarded(keyspace, key, start, end, at)
       : this.#reader.get(keyspace, key, start, end, at)
     return handOut(record, this.tiering)
@@ -117,12 +117,12 @@ export abstract class LogState {
   }
 
   /** Whether a read must miss instead of faulting. */
-  get #isGuarded(): boolean {
+  #isGuarded(): boolean {
     return Loads.mayMiss && this.#gate.isOpen
   }
 
   #guarded<Result>(read: () => Result): Result {
-    return this.#isGuarded ? this.#guard.run('records', read) : read()
+    return this.#isGuarded() ? this.#guard.run('records', read) : read()
   }
 
   readForWrite({ kind, keyspace, key, keyStart, keyEnd, value, valueStart, valueEnd }: Change): void {
@@ -171,7 +171,7 @@ export abstract class LogState {
     const space = this.index.existing(keyspace)
     if (space === undefined) return []
     const cursor = new RangeCursor(this.index, space, range.offset ? this.#skipOffset(space, range) : range)
-    return this.#isGuarded ? this.#guard.steps(cursor) : cursor
+    return this.#isGuarded() ? this.#guard.steps(cursor) : cursor
   }
 
   #skipOffset(space: KeyspaceIndex, range: Range): Range {
@@ -231,7 +231,7 @@ export abstract class LogState {
     // A running checkpoint needs the versions retained at its start. A later call will drop them.
     if (this.isCheckpointing) return true
     const { history } = this.index
-    if (this.#isGuarded) this.#guard.run('keys', () => history.readRetired(this.oldestRevision, retiredPerCall))
+    if (this.#isGuarded()) this.#guard.run('keys', () => history.readRetired(this.oldestRevision, retiredPerCall))
     return history.retire(this.oldestRevision, retiredPerCall)
   }
 

@@ -16,11 +16,11 @@ export async function readAsync(
   key: Uint8Array,
   at?: At,
 ): Promise<RecordView | undefined> {
-  const record = await retryCold(() => {
+  const record = retryCold(() => {
     const found = state.get(keyspace, key, 0, key.length, at)
     return found && owned(found)
   })
-  return withFetchedValue(record)
+  return withFetchedValue(record instanceof Promise ? await record : record)
 }
 
 /**

@@ -95,12 +95,14 @@ export class Loads {
   /** Waits for `fetched` and for all loads that the last attempt started. Never rejects. */
   async wait(fetched: Promise<void> | undefined = coldFetchOf(this.miss)): Promise<void> {
     const bytes = this.#tier?.bytes ?? 0
-    const loads = [fetched, ...(this.#started ?? []), ...(this.#tier?.takeFetches() ?? [])]
+    const loads = this.#started ?? []
+    if (fetched !== undefined && fetched !== loads[0]) loads.push(fetched)
+    if (this.#tier !== undefined) loads.push(...this.#tier.takeFetches())
     const startedMs = performance.now()
     this.#started = undefined
     this.retries++
     waitingBytes += bytes
-    await Promise.all(loads)
+    await (loads.length === 1 ? loads[0] : Promise.all(loads))
     waitingBytes -= bytes
     loadCounts.observeWait?.(performance.now() - startedMs)
   }
@@ -134,7 +136,7 @@ export class Loads {
       running.#started.push(loaded)
       loadCounts.misses++
     }
-    running.miss ??= Object.create(diskMiss, { fetched: { value: loaded } }) as Error
+    running.miss ??= Object.assign(Object.create(diskMiss) as Error, { fetched: loaded })
     return running.miss
   }
 

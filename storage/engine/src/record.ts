@@ -49,7 +49,9 @@ export function copyValue(record: RecordView): Uint8Array {
 export function copyRecord(record: RecordView): RecordView {
   const { keyStart, keyBytes, valueStart, valueBytes, keyspace, kind, revision, createRevision, version } = record
   const { previousRevision, expiresAt, lease, tag, expired } = record
-  const bytes = new Uint8Array(keyBytes + valueBytes)
+  // A small copy shares Node's pool, because a buffer of its own would cost more than the rest of a read.
+  const { buffer, byteOffset, length } = Buffer.allocUnsafe(keyBytes + valueBytes)
+  const bytes = new Uint8Array(buffer, byteOffset, length)
   copyBytes(bytes, 0, record.bytes, keyStart, keyStart + keyBytes)
   copyBytes(bytes, keyBytes, record.bytes, valueStart, valueStart + valueBytes)
   return {
