@@ -96,6 +96,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
   deferred: Arguments | undefined
   retry: Session['retry']
   reportsLoads = false
+  /** The unfinished rounds of server/load-ahead.ts. */
+  loadRounds = 0
   lockWait: LockWait | undefined
   /** The version of the hash slot map that was used to route the commands now in flight. */
   slotMapVersion = 0

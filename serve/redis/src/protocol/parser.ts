@@ -122,6 +122,10 @@ export class RequestParser {
     return true
   }
 
+  restartLookAhead(): void {
+    this.#aheadCount = 0
+  }
+
   /** The bytes that are being parsed. */
   get bytes(): Uint8Array {
     return this.#bytes

@@ -99,6 +99,21 @@ for (const [name, commands] of Object.entries(together)) {
   })
 }
 
+test('the elements of pipelined commands load together after their headers', async () => {
+  const setup = await startTestServer()
+  const client = await setup.connect()
+  await client.say(keys.map((key) => encode(['HSET', key, 'cold', 'x'])).join(''), 1000)
+  const disk = new SlowDisk(setup.store)
+  await client.say(keys.map((key) => encode(['HGET', key, 'cold'])).join(''), 1000)
+  for (let round = 0; round < 2; round++) {
+    assert.equal(disk.reads.size, 64)
+    disk.finish()
+    await setup.pass(100)
+  }
+  assert.equal(client.received, '$1\r\nx\r\n'.repeat(64))
+  await setup.close()
+})
+
 test('a long pipeline loads a bounded number of commands ahead', async () => {
   const setup = await startTestServer()
   const client = await setup.connect()

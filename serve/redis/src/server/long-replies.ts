@@ -168,7 +168,7 @@ class LongReply {
     const { arguments: args, databases, session } = this.#call
     const first = 1 + this.#stepCount
     let count = loadedAhead.records
-    if (this.#shard.owner.mayMiss === true) {
+    if (databases.mayMiss) {
       const keyspace = databases.keyspaceOf(session.database)
       const readKey = (i: number): unknown =>
         this.#state.get(keyspace, args.bytes, args.start(first + i), args.end(first + i))

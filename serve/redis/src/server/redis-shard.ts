@@ -4,7 +4,7 @@
  */
 
 import type { Shard } from '@orbitkv/shard'
-import type { CommittedReads, Loader, Owner, StoreStats } from '@orbitkv/store'
+import type { CommittedReads, Owner, StoreStats } from '@orbitkv/store'
 import type { RedisLimits } from '../config.ts'
 import { Blocking } from '../core/blocking.ts'
 import { Conditions } from '../core/conditions.ts'
@@ -45,7 +45,7 @@ export class RedisShard implements LocalShard {
   readonly epoch: number
   readonly isLeader: boolean
   readonly source: ShardSource
-  readonly owner: Owner & Partial<CommittedReads & Loader>
+  readonly owner: Owner & Partial<CommittedReads>
   readonly databases: Databases
   readonly scans: ScanPositions
   readonly blocking: Blocking

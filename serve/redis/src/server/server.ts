@@ -353,8 +353,7 @@ export class Server implements RedisServer, ServerView {
     client.defer(call.arguments, activity)
     if (activity === 'loading') {
       if (client.reportsLoads) call.reply.raw(Uint8Array.of(loadingByte))
-      // Waiting for the commands behind too lets them all run in one turn, without a miss each.
-      until = Promise.all([until, ...this.#turns.loadAhead(client)])
+      this.#turns.loadAhead(client)
     }
     void until.then(() => this.#turns.exchange.release(client))
   }

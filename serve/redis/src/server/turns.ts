@@ -291,7 +291,7 @@ export class Turns implements ClientHost, ExchangeHost {
     reply.begin(client)
     try {
       parser.begin(bytes, start, end)
-      if (client.activity === 'loading') void this.loadAhead(client)
+      if (client.activity === 'loading') this.loadAhead(client)
       else if (!client.isBlocked && !client.isFinished) this.#runHeld(client)
       reply.end()
       if (!client.isFinished) parser.finish()
@@ -355,8 +355,8 @@ export class Turns implements ClientHost, ExchangeHost {
     }
   }
 
-  loadAhead(client: Client): (Promise<void> | undefined)[] {
-    return loadAhead(client, this.executor, this.shards, this.#options.placement)
+  loadAhead(client: Client): void {
+    loadAhead(client, this, this.#options.placement)
   }
 
   #rejectStream(client: Client): void {
