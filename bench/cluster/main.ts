@@ -8,6 +8,7 @@ import { latency, mixed } from './latency.ts'
 import { atMost, compare, type Part } from './parts.ts'
 import { failover, reads, rebuild, stall, writes } from './replication.ts'
 import { restore } from './restore.ts'
+import { shards } from './shards.ts'
 import { split } from './split.ts'
 import { bytesForOpen, runTransactions, transactionSenders } from './transactions.ts'
 import { workers } from './workers.ts'
@@ -26,7 +27,7 @@ const transactions: Part = async (scope, { quick, rounds = quick ? 1 : 3 }) => {
   return { comparisons, limits: [atMost('transactions', 'memory for 10,000 open transactions', openMiB, 200, 'MiB')] }
 }
 
-const parts = { writes, reads, latency, failover, rebuild, stall, mixed, transactions, split, workers, restore }
+const parts = { writes, reads, latency, failover, rebuild, stall, mixed, transactions, split, shards, workers, restore }
 
 export const cluster: Bench = {
   name: 'cluster',

@@ -52,6 +52,8 @@ const retryTicks = electionTicks / 4
 /** How long a suspect node leaves a necessary election to a sound one. It outlasts that node's backoff. */
 const deferralTicks = (backoffFactorMax + 1) * electionTicks
 const copyPollMs = 10
+/** A shard that has its leader and is as planned is compared with its record only this often, unless either changes. */
+const restTicks = electionTicks / 4
 
 export interface SupervisorOptions {
   readonly seed: Seed | undefined
@@ -91,6 +93,8 @@ export class Supervisor implements ShardScope {
   #transfer: { readonly to: string; readonly factor: number } | undefined
   #obstacleTicks = 0
   #ticksUntilRepair = 0
+  /** What the last step found in order, and for how many more ticks that is trusted. */
+  #rest: { readonly record: ShardRecord; readonly planned: readonly string[]; ticks: number } | undefined
 
   constructor(client: ClusterClient, context: ReplicaContext, options: SupervisorOptions) {
     this.client = client
@@ -139,7 +143,7 @@ export class Supervisor implements ShardScope {
     this.replica.tick()
     if (leader?.progress.hasQuorum === false) this.#options.health.noteLostQuorum()
     this.#watchLeader()
-    if (this.#isStopping) return
+    if (this.#isStopping || (this.replica.leader === undefined && this.#rests())) return
     this.#step ??= this.#reconcile()
       .catch(this.#context.onError)
       .finally(() => {
@@ -169,6 +173,16 @@ export class Supervisor implements ShardScope {
   #open(): Promise<void> {
     this.#hasFiles = true
     return this.replica.open()
+  }
+
+  /** Counts a tick of rest, if the shard may have one. */
+  #rests(): boolean {
+    const rest = this.#rest
+    if (rest === undefined) return false
+    const isUnchanged = rest.record === this.#record && rest.planned === this.#planned
+    if (isUnchanged && this.#leaderlessTicks === 0 && this.replica.isHealthy && rest.ticks-- > 0) return true
+    this.#rest = undefined
+    return false
   }
 
   #watchLeader(): void {
@@ -229,6 +243,7 @@ export class Supervisor implements ShardScope {
     await replica.settleLoss()
     if (replica.leader?.fence.election === record.election) return this.#lead(record, replica.leader)
     if (this.lostElection !== undefined) throw this.lostElection
+    if (this.#leaderlessTicks === 0) this.#rest = { record, planned: this.#planned, ticks: restTicks }
     await this.#replaceLeader(record)
   }
 
@@ -335,14 +350,15 @@ export class Supervisor implements ShardScope {
   }
 
   async #lead(record: ShardRecord, leader: Leader): Promise<void> {
-    leader.setLearners(record.learners)
+    const rests = this.#rests()
+    if (!rests) leader.setLearners(record.learners)
     if (!leader.isEstablished) return
     // A restored coordinator may have this epoch's record from before its election ended.
     if (record.leader === undefined)
       return void (await this.client.metadata.swap('shards', this.shard, record, { ...record, leader: leader.id }))
     // A frozen shard must thaw whatever else is to be done, and a failing split must not hold up a repair.
     await this.#options.splitter.step(record).catch(this.#context.onError)
-    if (leader !== this.replica.leader) return
+    if (rests || leader !== this.replica.leader) return
     const { client, shard } = this
     const planned = this.#planned
     const inSync = [
@@ -355,6 +371,8 @@ export class Supervisor implements ShardScope {
     if (step !== undefined && !step.needsEpoch)
       return void (await client.metadata.swap('shards', shard, record, { ...record, ...step.change }))
     const needsEpoch = step !== undefined || leader.isEpochContested
+    const isAsPlanned = planned[0] === this.#context.node && record.learners.length === 0
+    if (isAsPlanned && !needsEpoch) this.#rest = { record, planned, ticks: restTicks }
     const factor = this.#transfer?.to === planned[0] ? (this.#transfer?.factor ?? 1) : 1
     // A new leader would have to start a learner's snapshot again.
     if (!needsEpoch && (this.#preferredReadyTicks <= factor * transferTicks || record.learners.length > 0)) return

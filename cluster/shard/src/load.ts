@@ -22,6 +22,7 @@ const keysTrackedMax = 32
 
 class Window {
   readonly startedMs: number
+  /** Absent while the shard is idle. */
   bySlot: Uint32Array | undefined
   /** Misra-Gries counters: a key with more than 1 / `keysTrackedMax` of the samples is always among them. */
   readonly byKey = new Map<string, number>()
@@ -75,9 +76,13 @@ export class LoadMeter {
   report(): LoadReport {
     const [older, newer] = [this.#previous, this.#current]
     const measuredMs = this.#clock.monotonic() - older.startedMs
-    const bySlot = Array.from({ length: slotCount }, (_, i) => (older.bySlot?.[i] ?? 0) + (newer.bySlot?.[i] ?? 0))
-    const total = bySlot.reduce((sum, count) => sum + count, 0)
-    const slot = bySlot.reduce((best, count, i) => (count > bySlot[best] ? i : best), 0)
+    const bySlot = new Uint32Array((older.bySlot ?? newer.bySlot)?.length ?? 0)
+    let [total, slot] = [0, 0]
+    for (let i = 0; i < bySlot.length; i++) {
+      bySlot[i] = (older.bySlot?.[i] ?? 0) + (newer.bySlot?.[i] ?? 0)
+      total += bySlot[i]
+      if (bySlot[i] > bySlot[slot]) slot = i
+    }
     const byKey = new Map(older.byKey)
     for (const [key, count] of newer.byKey) byKey.set(key, count + (byKey.get(key) ?? 0))
     const [top] = [...byKey].sort((a, b) => b[1] - a[1])
@@ -91,7 +96,7 @@ export class LoadMeter {
   }
 }
 
-function medianOf(bySlot: readonly number[], total: number): number {
+function medianOf(bySlot: Uint32Array, total: number): number {
   let slot = 0
   for (let below = 0; below + bySlot[slot] / 2 < total / 2; slot++) below += bySlot[slot]
   return slot

@@ -26,6 +26,14 @@ export function isQuorum(set: ReplicaSet, replicas: readonly ReplicaId[]): boole
   return quorumValue(set, (replica) => Number(replicas.includes(replica))) === 1
 }
 
+/** It runs several times for each round, and counting among a few values is cheaper than sorting them. */
 function majorityValue(replicas: readonly ReplicaId[], valueOf: (replica: ReplicaId) => number): number {
-  return replicas.map(valueOf).sort((a, b) => b - a)[replicas.length >> 1] ?? 0
+  const values = replicas.map(valueOf)
+  let highest = 0
+  for (const value of values) {
+    let count = 0
+    for (const other of values) if (other >= value) count++
+    if (2 * count > values.length) highest = Math.max(highest, value)
+  }
+  return highest
 }
