@@ -7,7 +7,7 @@
  */
 
 import { OrbitError } from '@orbitkv/base'
-import type { Clock, Disk, Timer } from '@orbitkv/runtime'
+import { type Clock, type Disk, every, type Timer } from '@orbitkv/runtime'
 import type { Log, LogAddress } from '../log.ts'
 import { updateMode, WatermarkWriter } from './published-watermark.ts'
 import { countReaders } from './registration.ts'
@@ -53,6 +53,7 @@ export class WatermarkPublisher {
   start(position: number, { segment, bytes }: LogAddress): void {
     this.#published = { position, segment, end: bytes }
     this.#updateMode = updateMode.periodic
+    this.#timer = every(this.#options.clock, readerPollMs, () => this.#poll())
     this.#poll()
   }
 
@@ -74,7 +75,6 @@ export class WatermarkPublisher {
   }
 
   #poll(): void {
-    this.#timer = this.#options.clock.after(readerPollMs, () => this.#poll())
     this.#countReaders()
     const before = this.#updateMode
     this.#updateMode = this.readers > 0 ? updateMode.immediate : updateMode.periodic
