@@ -6,9 +6,13 @@
  */
 
 import { registerHooks } from 'node:module'
+import { KiB } from '@orbitkv/base'
 import type { Coordinator } from '@orbitkv/coordination'
+import { openLogEngine } from '@orbitkv/engine-log'
 import { place } from '@orbitkv/placement'
+import { MemoryDisk } from '@orbitkv/runtime'
 import type { SimulatedCluster } from '@orbitkv/simulation'
+import { EngineStore, storeConfig } from '@orbitkv/store'
 
 // Every node computes the same plan from the same inputs. Here they share one processor, so they share the result too.
 registerHooks({
@@ -25,6 +29,8 @@ const simulation = await import('@orbitkv/simulation')
 const zoneOf = (index: number): string => `z${index % 3}`
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index)
 const joinsSampled = 10
+// Elections raise many errors, whose stacks are a good part of the run time.
+Error.stackTraceLimit = 0
 
 function placementRow(nodeCount: number, shardCount: number, workers = 1): object {
   const nodes = range(nodeCount).map((index) => ({ id: `n${index + 1}`, zone: zoneOf(index), workers }))
@@ -53,6 +59,15 @@ function placementRow(nodeCount: number, shardCount: number, workers = 1): objec
     movedByJoin: meanMoved((index) => [...nodes, { id: `new${index}`, zone: zoneOf(index), workers }]),
     movedByLoss: meanMoved((index) => nodes.toSpliced(index, 1)),
   }
+}
+
+const engineConfig = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, scrubBytesPerSecond: 0 }
+
+/** No node restarts, so the stores need no disk that can lose writes, and one in memory is much cheaper. */
+const openStore: SimulatedCluster['openStore'] = async (path, options) => {
+  const { clock, randomUint32 } = options
+  const engine = await openLogEngine(path, { ...options, disk: new MemoryDisk(), config: engineConfig })
+  return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
 }
 
 /** Counts what all clients ask of the coordinator. */
@@ -88,14 +103,20 @@ function meter({ coordinator }: SimulatedCluster): () => Record<string, number> 
 }
 
 async function simulate(nodeCount: number, shards: number, workers: number): Promise<void> {
-  const cluster = new simulation.SimulatedCluster({ seed: 1, services: [simulation.registerService], nodes: 0, shards })
+  const cluster = new simulation.SimulatedCluster({
+    seed: 1,
+    services: [simulation.registerService],
+    nodes: 0,
+    shards,
+    openStore,
+  })
   const { clock, admin, machines } = cluster
   cluster.workers = [workers]
   // These checks compare every log at every election, which would take longer than all the rest.
   cluster.checksInvariants = false
   const takeCounts = meter(cluster)
   const initial = { size: nodeCount, shards, replicas: 3 }
-  const add = (index: number): unknown => cluster.addMachine({ zone: zoneOf(index), initial, replaceAfterMs: 10_000 })
+  const add = (index: number): unknown => cluster.addMachine({ zone: zoneOf(index), initial, replaceAfterMs: 1000 })
   const members = (): string[] =>
     [...admin.metadata.all('shards')].flatMap(([id, record]) => record.members.map((replica) => `${id} ${replica}`))
   const until = async (isDone: () => boolean): Promise<void> => {
@@ -115,7 +136,8 @@ async function simulate(nodeCount: number, shards: number, workers: number): Pro
     const replicasCreated = members().filter((replica) => !before.has(replica)).length
     const seconds = (clock.monotonic() - startedMs) / 1000
     const cpuSeconds = Math.round(process.cpuUsage(cpu).user / 1e5) / 10
-    console.log(JSON.stringify({ phase: name, seconds, cpuSeconds, replicasCreated, ...takeCounts() }))
+    const residentMiB = Math.round(process.memoryUsage.rss() / 2 ** 20)
+    console.log(JSON.stringify({ phase: name, seconds, cpuSeconds, residentMiB, replicasCreated, ...takeCounts() }))
   }
   const writeAll = (value: string): Promise<unknown> =>
     Promise.all(
@@ -128,8 +150,8 @@ async function simulate(nodeCount: number, shards: number, workers: number): Pro
     await admin.metadata.watch()
     range(nodeCount).forEach(add)
     await phase('formation', () => until(isSettled))
-    await phase('leaders settle', () => writeAll('before').then(() => clock.sleep(6000)))
-    await phase('idle', () => clock.sleep(10_000))
+    await phase('every shard takes a write', () => writeAll('before'))
+    await phase('idle', () => clock.sleep(1000))
     await phase('join', async () => {
       add(nodeCount)
       await until(() => admin.metadata.all('nodes').size > nodeCount && isSettled())

@@ -159,7 +159,7 @@ export class ClusterNode implements Locator {
       storeClock: this.storeClock,
       tickMs: this.#tickMs,
       candidates: () => this.#membership.neighbours(),
-      unreachable: () => (this.#ticks === 0 ? undefined : this.leaderlessShards()),
+      unreachable: () => (this.#ticks === 0 ? undefined : this.reach.lastUnreachable),
       vitals: () => this.health.vitals,
     })
     this.reach = new Reach({
@@ -469,14 +469,16 @@ export class ClusterNode implements Locator {
   #addSupervisors(): void {
     const { plan, config, metadata } = this.client
     const { seed } = this.#options
+    // No empty shard is created until enough nodes have joined, and the first of them are planned for every shard.
+    const isComplete = config.seed !== undefined || metadata.all('nodes').size >= config.size
     for (const shard of plan === this.#supervisedPlan ? this.#changedShards : plan.keys()) {
       if (!this.workers.owns(shard)) continue
       const record = metadata.get('shards', shard)
       const isNamed = record === undefined ? seed !== undefined : isNamedIn(record, this.nodeId)
-      if (isNamed || plan.get(shard)?.includes(this.nodeId)) this.#supervisor(shard)
+      if (isNamed || (isComplete && plan.get(shard)?.includes(this.nodeId))) this.#supervisor(shard)
     }
     this.#changedShards.clear()
-    this.#supervisedPlan = plan
+    this.#supervisedPlan = isComplete ? plan : undefined
     if (config.split !== undefined && this.workers.owns(config.split.child)) this.#supervisor(config.split.child)
   }
 

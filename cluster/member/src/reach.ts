@@ -45,6 +45,11 @@ export class Reach {
     this.#wasCutOff = isCutOff
   }
 
+  /** As of the last check, which saves going through every shard for each peer that asks. */
+  get lastUnreachable(): number[] {
+    return [...this.#lostAtTick.keys()]
+  }
+
   /** Runs each time `isCutOff` becomes true. */
   onCutOff(listener: () => void): void {
     this.#listeners.push(listener)
@@ -52,9 +57,10 @@ export class Reach {
 
   unreachableShards(): number[] {
     const { node, client, watch, leaderOf, hasLeader, isHosted } = this.#options
-    const { reports, isInMinority } = watch
+    const { isInMinority } = watch
+    const reports = new Map(Array.from(watch.reports, ([peer, shards]) => [peer, new Set(shards)]))
     const isServedBy = (other: string, shard: number): boolean => {
-      if (watch.answers(other)) return !reports.get(other)?.includes(shard)
+      if (watch.answers(other)) return !reports.get(other)?.has(shard)
       return client.isLive(other) && !watch.isSilent(other) && !isInMinority
     }
     const isReachable = (shard: number): boolean => {
@@ -83,16 +89,17 @@ export class Reach {
   notReady(): string | undefined {
     const { client, watch } = this.#options
     if (this.isCutOff) return 'it is cut off from a majority of the nodes'
-    const unreachable = this.unreachableShards()
+    const unreachable = new Set(this.unreachableShards())
     const isOverdue = (shard: number): boolean =>
       this.#ticks === 0 || this.#ticks - (this.#lostAtTick.get(shard) ?? this.#ticks) > graceTicks
-    const missing = unreachable.filter(isOverdue)
+    const missing = [...unreachable].filter(isOverdue)
     if (missing.length === client.plan.size) return 'no shard has a leader that it can reach'
     const forming = missing.find((shard) => shard < serviceShardMin && client.metadata.get('shards', shard)?.forming)
     if (forming !== undefined) return `shard ${forming} is still forming`
     for (const [peer, theirs] of watch.reports) {
-      const shard = missing.find((one) => !theirs.includes(one))
-      if (shard === undefined || theirs.some((one) => !unreachable.includes(one))) continue
+      const theirSet = new Set(theirs)
+      const shard = missing.find((one) => !theirSet.has(one))
+      if (shard === undefined || theirs.some((one) => !unreachable.has(one))) continue
       return `it cannot reach the leader of shard ${shard}, which ${peer} reaches`
     }
     return undefined
