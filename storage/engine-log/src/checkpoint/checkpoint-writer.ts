@@ -42,6 +42,11 @@ export class CheckpointWriter {
     this.#file = disk.open(path, 'create')
   }
 
+  /** Bytes written so far. */
+  get bytes(): number {
+    return this.#fileBytes + 4 * this.#at
+  }
+
   /** Starts an item of `words` words, which the caller pushes next. An item never spans blocks. */
   item(kind: BlockKind, words: number): void {
     assert(words <= blockWordsMax, 'an item fits in a block')

@@ -321,6 +321,28 @@ describe('checkpoints', () => {
     await engine.close()
   })
 
+  test('the checkpoint of a store that is slow to open keeps up with a fast writer', async () => {
+    let nowMs = 0
+    let batches = 0
+    const random = new Random(1)
+    let engine: LogEngine | undefined
+    // A slice ends after one step unless it is extended, and a batch of 4 KB is written in each pause.
+    const writing = slicingClock(() => {
+      if (engine?.stats().details.checkpointing !== true) return
+      overwrite(engine, random)
+      batches++
+    })
+    engine = await open(new SimulatedDisk(), small, { ...writing, monotonic: () => (nowMs += 0.3) })
+    while (engine.storedBytes < 600 * KiB) overwrite(engine, random)
+    await engine.verify()
+    const { checkpointBytes } = engine.stats().details
+    assert.ok(
+      batches > 0 && batches * 4 * KiB <= 2.5 * Number(checkpointBytes),
+      `${batches} batches, ${checkpointBytes} bytes`,
+    )
+    await engine.close()
+  })
+
   test('with small values, an aged checkpoint partly counts as garbage until compaction removes it', async () => {
     const engine = await open(new SimulatedDisk(), { ...small, checkpointBytes: 72 * KiB })
     const random = new Random(1)

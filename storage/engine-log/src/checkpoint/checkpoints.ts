@@ -63,6 +63,8 @@ export interface KnownCheckpoint {
 
 /** The next checkpoint is due once the store has written this many times the size of the last checkpoint. */
 const writtenPerByte = 3
+/** An essential checkpoint keeps up with the log, which grows by at most this many times its size while it is written. */
+const loggedPerByte = 2
 /**
  * Replaying a delete may take a random read (recovery/replay.ts). In a store larger than its memory, a delete therefore
  * counts as this many written bytes.
@@ -201,7 +203,7 @@ export class Checkpoints {
   becomesDue(isCoolingDown: boolean): boolean {
     const { checkpointBytes } = this.#options.config
     if (this.#isWanted || checkpointBytes === 0) return false
-    this.#isWanted = this.isCommitDue || (this.#writtenBytes >= this.#dueBytes && (!isCoolingDown || this.isEssential))
+    this.#isWanted = this.#isCommitDue || (this.#writtenBytes >= this.#dueBytes && (!isCoolingDown || this.isEssential))
     return this.#isWanted
   }
 
@@ -211,7 +213,7 @@ export class Checkpoints {
   }
 
   /** Whether pending compactions hold so much disk space that a checkpoint should commit them. */
-  get isCommitDue(): boolean {
+  get #isCommitDue(): boolean {
     const { log, pending } = this.#options
     if (pending.bytes === 0 || pending.bytes < pendingMax.perByteMin * (this.#last?.bytes ?? 0)) return false
     return pending.bytes >= log.storedBytes * pendingMax.share
@@ -281,9 +283,11 @@ export class Checkpoints {
       const [writtenBytes, replayBytes] = [this.#writtenBytes, this.#replayBytes]
       this.#shouldYield = false
       this.#isReading = true
+      const owedPerByte = this.isEssential ? 1 / loggedPerByte : 0
       const written = await writeCheckpoint({
         ...options,
         isStopping: () => this.#shouldYield || options.isStopping(),
+        bytesOwed: () => (this.#writtenBytes - writtenBytes) * owedPerByte,
         parts: index.parts,
         folder,
         number: (this.#last?.number ?? 0) + 1,

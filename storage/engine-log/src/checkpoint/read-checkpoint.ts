@@ -4,6 +4,7 @@
  */
 
 import { hasCode } from '@orbitkv/base'
+import { freeBuffer } from '@orbitkv/bytes'
 import { BatchDirectory, checkpointPath, type Log, type LogBase, type Steps, type Tail } from '@orbitkv/log'
 import type { Disk } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
@@ -173,6 +174,8 @@ class CheckpointLoader {
     insertLateEntries(parts, this.#lateEntries)
     if (parts.point.isSparse) restoreTombstones(parts)
     else if (this.#reader.version === 1) upgradeVersion1(parts)
+    // Recovery is about to read the same segment, and a small container has no room for both.
+    freeBuffer(tailImage as Uint8Array<ArrayBuffer>)
   }
 
   *#readBlocks(): Steps<void> {

@@ -44,6 +44,8 @@ export interface WriteCheckpointOptions {
   readonly settledPosition: () => number
   /** Polled at each time slice. Returning true abandons the checkpoint and leaves no trace. */
   readonly isStopping: () => boolean
+  /** How many bytes should have been written by now. While fewer have, time slices are longer. */
+  readonly bytesOwed: () => number
   /** Yields to the event loop between time slices. */
   readonly pause: () => Promise<void>
 }
@@ -57,6 +59,8 @@ const entriesPerStep = 2048
  * A checkpoint's time slices last this fraction of `sliceMs`. They are short because incoming requests wait for them.
  */
 const sliceShare = 1 / 4
+/** A checkpoint that has fallen behind the writers extends a slice by up to this many times `sliceMs`. */
+const catchUpFactor = 8
 /** The file's blocks are filled with items, which cannot span blocks. This many hash table entries form one item. */
 const entriesPerItem = 4096
 const marksPerItem = 16_384
@@ -341,7 +345,9 @@ class CheckpointTask {
   }
 
   #hasTimeLeft(): boolean {
-    return this.#options.clock.monotonic() < this.#sliceEndMs
+    const { clock, config, bytesOwed } = this.#options
+    const overMs = clock.monotonic() - this.#sliceEndMs
+    return overMs < 0 || (overMs < catchUpFactor * config.sliceMs && this.#writer.bytes < bytesOwed())
   }
 
   /** Yields to the event loop, then starts the next time slice. */

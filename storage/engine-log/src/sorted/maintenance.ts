@@ -241,7 +241,7 @@ export class Maintenance {
     const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
     let freedBytes = 0
     for (const pass of fits ? [inputs] : inPasses(inputs, shareBytes * passShare)) {
-      if (this.#checkpoints.isCommitDue) await this.#checkpoint()
+      if (this.#checkpoints.isWanted) await this.#checkpoint()
       while (!retain()) await clock.turn()
       const compacted = await this.#compactInputs(pass, how)
       if (compacted.inputs.length === 0) break
@@ -299,7 +299,7 @@ export class Maintenance {
     this.#options.directory.forgetBefore(log.contents.logStart)
     this.#compactions++
     this.#compactedBytes += compacted.writtenBytes
-    this.#checkpoints.wroteSorted(compacted.writtenBytes)
+    if (!defers) this.#checkpoints.wroteSorted(compacted.writtenBytes)
     this.#startCooldown()
     this.#checkpointIfDue()
     await this.#pending.removeInputs()

@@ -6,7 +6,7 @@
  * could record nothing, so every opening for writing assumes the worst. See docs/decisions/failed-syncs.md
  */
 
-import { align8 } from '@orbitkv/bytes'
+import { align8, freeBuffer } from '@orbitkv/bytes'
 import { diskErrors } from '@orbitkv/runtime'
 import type { Log, LogAddress } from '../log.ts'
 import { segmentHeaderBytes } from '../segments/format.ts'
@@ -30,6 +30,7 @@ export function rewriteTail(log: Log, { durable, replayedFrom }: UnsyncedTail): 
     const bytes = segment.mapping === undefined ? segment.bytes : readAgain(segment, checkedFrom)
     // A copy-on-write file system needs space even for an overwrite.
     log.space.allocate(true, () => segment.file.write(bytes, from, segment.end - from, from))
+    if (segment.mapping !== undefined) freeBuffer(bytes as Uint8Array<ArrayBuffer>)
   }
 }
 
