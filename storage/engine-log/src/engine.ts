@@ -186,7 +186,7 @@ export class LogEngine extends LogState implements Engine {
   }
 
   observeSyncs(observe: (ms: number) => void): void {
-    this.#log.onSync = observe
+    this.#log.observeSyncs(observe)
   }
 
   publish(position: number): void {

@@ -19,7 +19,7 @@ import {
 import { realClock, realRandomUint32 } from '@orbitkv/runtime'
 import { keepCheckpoint } from './checkpoint/read-checkpoint.ts'
 import { type LogConfig, logConfig } from './config.ts'
-import { configureBuffers } from './memory/memory.ts'
+import { configureBuffers, segmentIndexOf } from './memory/memory.ts'
 import { prefaultSegments } from './memory/prefault.ts'
 import { loadEngine } from './recovery/load.ts'
 import { findLeftovers } from './recovery/sorted-recovery.ts'
@@ -69,7 +69,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
       await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
       await keepCheckpoint(disk, shard, checkpointFile)
-      await log.start(cut, unsynced)
+      await log.start(cut, unsynced, segmentIndexOf(engine.index, memory))
       await log.finish()
       if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
     }

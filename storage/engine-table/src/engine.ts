@@ -240,7 +240,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   }
 
   observeSyncs(observe: (ms: number) => void): void {
-    this.#log.onSync = observe
+    this.#log.observeSyncs(observe)
   }
 
   publish(position: number): void {

@@ -5,7 +5,7 @@ export { type AppliedState, BatchLog, type RecordWriter } from './batch-log.ts'
 export { type LogSettings, logSettings } from './config.ts'
 export { dropsCopied, HeldFiles } from './held-files.ts'
 export * from './layout.ts'
-export { Log, type LogAddress } from './log.ts'
+export { Log, type LogAddress, type SegmentIndex } from './log.ts'
 export {
   backendOf,
   type Manifest,

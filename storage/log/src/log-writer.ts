@@ -24,7 +24,7 @@ const blockingSyncBytesMax = 512 * KiB
  */
 const bufferedPerWait = 100
 
-type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher' | 'onSync'>
+type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher'>
 
 export class LogWriter {
   durable: LogAddress = { segment: 0, bytes: 0 }
@@ -37,6 +37,7 @@ export class LogWriter {
   readonly #log: WrittenLog
   /** Present if the active segment can be written directly. */
   #direct: DirectAppender | undefined
+  #observeSync: ((ms: number) => void) | undefined
   #bufferedUntilMs = 0
   /** Whether commits are direct as a rule. If not, new space is zeroed in the page cache, as buffered ones need. */
   #expectsDirect = true
@@ -52,6 +53,10 @@ export class LogWriter {
   /** Whether new space is only allocated, and left for direct writes to fill. */
   get isDirect(): boolean {
     return this.#direct !== undefined && this.#expectsDirect
+  }
+
+  observeSyncs(observe: (ms: number) => void): void {
+    this.#observeSync = observe
   }
 
   /** Prepares to write to a segment that has become the active one, or has been truncated. */
@@ -233,7 +238,7 @@ export class LogWriter {
 
   #recordSync(startedMs: number): void {
     this.syncs++
-    this.#log.onSync(this.#options.clock.monotonic() - startedMs)
+    this.#observeSync?.(this.#options.clock.monotonic() - startedMs)
   }
 
   /** The end of the last batch written, which is in an earlier segment while the active one is empty. */

@@ -1,7 +1,8 @@
 /**
  * The log: an ordered list of segments, of which the active one receives appends. The active segment is built in an
  * image, an in-memory copy of its file. It starts, seals and truncates segments. It leaves writing and syncing to
- * log-writer.ts, the policy for disk space to log-space.ts, and the meaning of batches to the engine.
+ * log-writer.ts, the policy for disk space to log-space.ts and for memory to sealed-images.ts, and the meaning of batches to
+ * the engine.
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
@@ -20,11 +21,11 @@ import { LogSpace } from './log-space.ts'
 import { LogWriter } from './log-writer.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
 import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
+import { SealedImages } from './sealed-images.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
 import { Blocks } from './segments/blocks.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
 import { Images } from './segments/images.ts'
-import { ReadBack } from './segments/read-back.ts'
 import { createSegment, type Segment } from './segments/segment.ts'
 
 export interface LogOptions {
@@ -36,6 +37,16 @@ export interface LogOptions {
   readonly storeId: string
   /** Returns a random unsigned 32-bit integer, for checksum seeds. */
   readonly randomUint32: () => number
+}
+
+/** An index that points into the segments. It is built from the recovered log, so the log receives it in `start`. */
+export interface SegmentIndex {
+  /** Called with each new segment, before anything is appended to it. */
+  begin(segment: Segment): void
+  /** How many bytes of a segment belong to the newest put of a key. */
+  liveBytes(segment: number): number
+  /** The memory that the index leaves for the images of sealed segments. */
+  imageRoomBytes(): number
 }
 
 /** An address in the log. It covers the first `bytes` of segment `segment` and all earlier segments. */
@@ -70,16 +81,10 @@ export class Log {
   /** Cache of the decompressed blocks of sorted segments. */
   readonly blocks: Blocks
   readonly space: LogSpace
-  /** Called when a segment that may hold compressed blocks is added. Readers must check for them from then on. */
-  onBlocks = (): void => {}
-  /** Called with each new segment of the log, before anything is appended to it. */
-  onStart = (_segment: Segment): void => {}
-  /** Called with the duration of each sync of a segment. */
-  onSync = (_ms: number): void => {}
-  /** Returns how many bytes of a segment belong to records that have since been overwritten. */
-  deadBytesOf: (segment: number) => number = () => 0
   /** Whether to prefault new mappings, for an engine that reads sealed segments randomly. */
   prefaults = false
+  /** Whether any segment added so far may hold compressed blocks. */
+  mayHaveBlocks = false
   /** Whether any segment added so far may hold pointers to cold values. */
   mayHaveColdValues = false
   /** Whether scans may outlive `close`, which then leaves the segments' memory to the garbage collector. */
@@ -96,7 +101,8 @@ export class Log {
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
   publisher: WatermarkPublisher | undefined
   readonly #writer: LogWriter
-  readonly #readBack = new ReadBack()
+  readonly #sealed: SealedImages
+  #index: SegmentIndex | undefined
   #isFreed = false
   #nextNumber = 1
   #cuts = 0
@@ -112,6 +118,17 @@ export class Log {
     this.images = new Images(align8(segmentBytes), keepsImages ? imageBytesMax : 0, options.clock)
     this.images.writtenBytes = () => this.#writer.writtenBytes
     this.images.active = () => this.#active
+    this.images.roomBytes = () => this.#index?.imageRoomBytes() ?? Number.POSITIVE_INFINITY
+    this.#sealed = new SealedImages({
+      clock: options.clock,
+      images: this.images,
+      deadBytesOf: (number) => this.#deadBytesOf(number),
+      map: (segment) => {
+        this.map(segment)
+        // A compaction's output has not been added to the log yet.
+        if (this.segments[segment.number] === segment) this.#publishImage(segment)
+      },
+    })
     this.windows = new Images(align8(Math.max(windowBytesMin[compression], segmentBytes / windowsPerSegment)))
     this.blocks = new Blocks({ bytesMax: unpackedBytesMax, checksReads: checksums === 'always' })
   }
@@ -146,6 +163,11 @@ export class Log {
   /** Number of segment file syncs since the log was opened. */
   get syncs(): number {
     return this.#writer.syncs
+  }
+
+  /** Registers the callback that receives the duration of each sync of a segment. */
+  observeSyncs(observe: (ms: number) => void): void {
+    this.#writer.observeSyncs(observe)
   }
 
   /** Truncations since the log was opened. */
@@ -186,7 +208,7 @@ export class Log {
     this.segments[segment.number] = undefined
     this.bytesOf[segment.number] = noBytes
     this.wordsOf[segment.number] = noWords
-    this.#forgetImage(segment)
+    this.#sealed.forget(segment)
     if (releases) {
       if (segment.mapping === undefined) this.images.giveBack(segment.bytes)
       else segment.mapping.release()
@@ -218,7 +240,7 @@ export class Log {
 
   /** Adds an existing segment to the log. The last one found by recovery may become the active one. */
   adopt(segment: Segment): void {
-    if (segment.mayHaveBlocks) this.onBlocks()
+    this.mayHaveBlocks ||= segment.mayHaveBlocks
     this.mayHaveColdValues ||= segment.mayHaveColdValues
     this.segments[segment.number] = segment
     this.#publishImage(segment)
@@ -228,7 +250,8 @@ export class Log {
    * Completes recovery: makes the batches that it found durable, truncates a torn tail, then continues in the newest segment
    * if it can be appended to, or else in a new one.
    */
-  async start(tornAt: LogAddress | undefined, unsynced?: UnsyncedTail): Promise<void> {
+  async start(tornAt: LogAddress | undefined, unsynced?: UnsyncedTail, index?: SegmentIndex): Promise<void> {
+    this.#index = index
     this.space.reserveFile.take()
     this.#active = this.newestLog
     if (unsynced !== undefined) rewriteTail(this, unsynced)
@@ -359,7 +382,7 @@ export class Log {
       const later = this.segments[number]
       if (later === undefined || later.kind === 'sorted') continue
       later.close()
-      this.#forgetImage(later)
+      this.#sealed.forget(later)
       laterPaths.push(later.file.path)
       this.segments[number] = undefined
       this.bytesOf[number] = noBytes
@@ -375,7 +398,7 @@ export class Log {
       segment.unverifiedEnd = address.bytes
       this.#publishImage(segment)
     }
-    this.#forgetImage(segment)
+    this.#sealed.forget(segment)
     segment.end = address.bytes
     segment.unverifiedEnd = Math.min(segment.unverifiedEnd, address.bytes)
     this.#active = segment
@@ -419,7 +442,7 @@ export class Log {
   close(): void {
     this.#isFreed = !this.isReadAfterClose
     this.#writer.close()
-    this.#readBack.close()
+    this.#sealed.close()
     this.publisher?.close()
     for (const segment of this.inOrder()) {
       if (this.isReadAfterClose) segment.mapping = undefined
@@ -450,7 +473,7 @@ export class Log {
       createSegment(disk, path, { kind: 'log', number, image, createdAt: clock.now(), storeId, seed: randomUint32() }),
     )
     this.segments[number] = segment
-    this.onStart(segment)
+    this.#index?.begin(segment)
     this.#publishImage(segment)
     this.#active = segment
     this.#writer.begin(segment, true)
@@ -482,30 +505,13 @@ export class Log {
    */
   seal(segment: Segment): void {
     if (!this.#maps || segment.mapping !== undefined) return
-    const evicted = this.#active === undefined ? segment : this.images.keep(segment, this.deadBytesOf)
-    if (evicted !== undefined) this.#releaseImage(evicted)
+    if (this.#active === undefined) this.#sealed.release(segment)
+    else this.#sealed.keep(segment)
   }
 
-  /** Releases the images that are mostly overwritten or exceed the budget. Returns whether any segment still has one. */
-  trimImages(): boolean {
-    return this.images.trim(this.deadBytesOf, (segment) => this.#releaseImage(segment))
-  }
-
-  /** Switches a sealed segment to a mapping, once its file is in the page cache. */
-  #releaseImage(segment: Segment): void {
-    this.#readBack.run(segment, segment.isUncached ? this.deadBytesOf(segment.number) : 0, () => {
-      const image = segment.bytes
-      this.map(segment)
-      // A compaction's output has not been added to the log yet.
-      if (this.segments[segment.number] === segment) this.#publishImage(segment)
-      // New reads use the mapping. Views handed out earlier are valid only until the next write.
-      this.images.giveBack(image)
-    })
-  }
-
-  #forgetImage(segment: Segment): void {
-    this.images.forget(segment)
-    this.#readBack.cancel(segment)
+  /** A segment that a compaction is still writing is not in `segments` yet, and counts as having no dead bytes. */
+  #deadBytesOf(number: number): number {
+    return this.#index === undefined ? 0 : (this.segments[number]?.end ?? 0) - this.#index.liveBytes(number)
   }
 
   /** Maps a segment's file. Unlike `seal`, this does not return the segment's in-memory image to the pool. */

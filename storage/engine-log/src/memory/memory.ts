@@ -5,12 +5,11 @@
 
 import { MiB } from '@orbitkv/base'
 import { largeBufferPlacement, placeLargeBuffers } from '@orbitkv/bytes'
-import type { Log } from '@orbitkv/log'
+import type { Log, SegmentIndex } from '@orbitkv/log'
 import { type Clock, comfortBytes, type Disk, hugePageBytes, type MemoryShare, numaNodeCount } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import type { Accesses } from './accesses.ts'
-import { ImageTrimmer } from './image-trimmer.ts'
 import { Residency } from './residency.ts'
 
 export interface MemoryOptions {
@@ -63,32 +62,35 @@ export function indexBudgetOf(memoryBytesMax: number): number {
   return Math.max(indexBudget.bytesMin, Math.floor((memoryBytesMax || usableBytesOf(undefined)) * indexBudget.share))
 }
 
+/** The index as the log sees it. */
+export function segmentIndexOf(index: VersionIndex, memory: MemoryShare | undefined): SegmentIndex {
+  return {
+    begin: ({ number, capacity }) => index.parts.references.begin(number, capacity),
+    liveBytes: (number) => index.parts.superseded.liveBytes(number),
+    imageRoomBytes: () => shareBytesOf(memory) * indexAndImagesFraction - index.bytes,
+  }
+}
+
 export class Memory {
   readonly #options: MemoryOptions
   readonly #residency: Residency
-  readonly #trimmer: ImageTrimmer
   #hugeBytes: number | undefined
   #refreshedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: MemoryOptions) {
     this.#options = options
     this.#residency = new Residency(options)
-    this.#trimmer = new ImageTrimmer(options.log, options.clock, options.index.parts.superseded)
-    const { log, index, memory } = options
-    log.images.roomBytes = () => shareBytesOf(memory) * indexAndImagesFraction - index.bytes
   }
 
   start(): void {
     // Prefault mapped segments only if there is no `residentBytesMax`. With one, residency.ts decides which pages stay
     // in memory.
     this.#options.log.prefaults = this.#options.config.residentBytesMax === 0
-    this.#trimmer.start()
     this.#residency.start()
     this.#refreshHugePages()
   }
 
   stop(): Promise<void> {
-    this.#trimmer.stop()
     return this.#residency.stop()
   }
 

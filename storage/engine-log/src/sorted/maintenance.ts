@@ -96,8 +96,7 @@ export class Maintenance {
     this.#options = options
     this.held = new HeldFiles(options)
     this.#pending = new PendingCommit(options, this.held)
-    const { log, index, clock, config, horizon } = options
-    log.onStart = ({ number, capacity }) => index.parts.references.begin(number, capacity)
+    const { log, clock, config, horizon } = options
     const publishedPosition = (): number => horizon().position
     // Bypasses `exclusive`, which would ask the scrub to yield to itself.
     this.#scrub = new Scrub({ log, clock, config, publishedPosition, exclusive: (run) => this.#runExclusive(run) })

@@ -64,9 +64,6 @@ export class VersionReader {
     this.#aliases = parts.aliases
     this.#superseded = parts.superseded
     this.#accesses = accesses
-    log.onBlocks = () => {
-      this.#hasSlowPath = true
-    }
   }
 
   checkEveryRead(): void {
@@ -181,7 +178,7 @@ export class VersionReader {
     // The disk may have damaged a record since it was verified and evicted.
     if (this.#records.guard !== undefined && Loads.isRepeat) this.#checkLoaded(segment, offset8, into)
     this.#accesses.read(segment)
-    if (this.#hasSlowPath) this.#finishRead(segment, offset8, at, into)
+    if (this.#hasSlowPath || this.#log.mayHaveBlocks) this.#finishRead(segment, offset8, at, into)
     return into
   }
 

@@ -42,8 +42,6 @@ export class Images {
   readonly #spares: Uint8Array[] = []
   /** Sealed segments that still have their image, oldest first. */
   readonly #kept: Segment[] = []
-  /** Called when a sealed segment keeps its image. */
-  onKeep = (): void => {}
   /** Bytes of the memory budget that are currently available for images of sealed segments. */
   roomBytes = (): number => Number.POSITIVE_INFINITY
   /** Bytes appended to the log so far. */
@@ -119,7 +117,6 @@ export class Images {
   keep(segment: Segment, deadBytesOf: (segment: number) => number = () => 0): Segment | undefined {
     if (!this.areKept || segment.capacity !== this.#bytes) return segment
     this.#kept.push(segment)
-    this.onKeep()
     totalHeldBytes += this.#bytes
     this.#dropSpares()
     let victim = this.#kept[0]
