@@ -5,19 +5,20 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { TestCluster } from '../../tests/cluster/harness.ts'
 import { compile } from '../harness/compile.ts'
+import { PauseLog } from '../harness/pauses.ts'
 import { cpuSeconds } from '../harness/process-stats.ts'
 import { median, ratiosOf } from '../harness/statistics.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
 import { type Floor, startFloor } from './floor.ts'
 import { quantile } from './load.ts'
-import { type Latencies, PacedLoad, percentileMs } from './paced-load.ts'
+import { type Latencies, newLatencies, PacedLoad, percentileMs } from './paced-load.ts'
 import { atMost, leaderPorts, type Part } from './parts.ts'
 
 const defaultPerSecond = 20_000
 const slowSyncUs = 2000
 const columns = ['read p50', 'read p99', 'read p99.9', 'write p50', 'write p99', 'write p99.9']
 /** The highest allowed latency, as a multiple of the floor's. */
-const floorFactors = { 'read p50': 2, 'read p99': 1.5, 'write p50': 1.5, 'write p99': 1.5 }
+const floorFactors = { 'read p50': 1.5, 'read p99': 1.3, 'write p50': 1.3, 'write p99': 1.3 }
 const slowDiskFactor = 1.2
 
 interface Side {
@@ -76,20 +77,36 @@ export const latency: Part = async (scope, options) => {
   }
 }
 
-export const mixed: Part = async (scope, { quick, rate = defaultPerSecond / 2 }) => {
-  const cluster = await new TestCluster(scope).start()
-  const load = await filledLoad(scope, await leaderPorts(cluster))
-  const durationMs = quick ? 10_000 : 600_000
-  await load.run(rate, quick ? 5000 : 30_000)
-  const running = load.run(rate, durationMs)
+/** With a floor, the two sides take turns of a minute, so that each gets ten minutes. */
+export const mixed: Part = async (scope, { quick, rate = defaultPerSecond / 2, floor: command }) => {
+  const floor = command === undefined ? undefined : await startFloor(scope, command)
+  const folder = temporaryFolder('orbit-pauses-')
+  scope.after(async () => folder.remove())
+  const pauses = new PauseLog(folder.path)
+  const cluster = await new TestCluster(scope, { env: pauses.env }).start()
+  const sides = [{ name: 'OrbitKV', load: await filledLoad(scope, await leaderPorts(cluster)), all: newLatencies() }]
+  if (floor !== undefined)
+    sides.push({ name: 'floor', load: await filledLoad(scope, floor.ports), all: newLatencies() })
+  const [turns, turnMs] = quick ? [2, 5000] : [10, 60_000]
+  for (const { load } of sides) await load.run(rate, quick ? 5000 : 30_000)
+  pauses.clear()
   const lagsMs: number[] = []
-  while ((await Promise.race([running, sleep(1000)])) === undefined) {
-    for (const { replicas } of (await cluster.status()).shards)
-      lagsMs.push(...replicas.flatMap(({ lagMs }) => lagMs ?? []))
+  for (let turn = 0; turn < turns; turn++) {
+    for (const { load, all } of sides) {
+      const running = load.run(rate, turnMs)
+      while ((await Promise.race([running, sleep(1000)])) === undefined && load === sides[0].load) {
+        for (const { replicas } of (await cluster.status()).shards)
+          lagsMs.push(...replicas.flatMap(({ lagMs }) => lagMs ?? []))
+      }
+      const { get, set } = await running
+      all.get.add(get)
+      all.set.add(set)
+    }
   }
-  const rows = [{ name: `${durationMs / 1000} s`, values: valuesOf(await running) }]
+  const rows = sides.map(({ name, all }) => ({ name, values: valuesOf(all) }))
+  const title = `70% reads at ${rate}/s for ${(turns * turnMs) / 1000} s, in ms`
   return {
-    grids: [{ part: 'mixed', title: `70% reads at ${rate}/s, in ms`, columns, rows }],
+    grids: [{ part: 'mixed', title, columns, rows }, pauses.grid('mixed')],
     limits: [atMost('mixed', 'replication lag p99', quantile(lagsMs, 0.99), 100, 'ms')],
   }
 }
@@ -105,7 +122,7 @@ async function filledLoad(scope: Parameters<Part>[0], ports: readonly number[]):
   return load
 }
 
-/** In processes started with `env`, each sync takes at least the time given to `setSyncUs`. */
+/** In processes started with `env`, each sync is delayed by the time given to `setSyncUs`. */
 function slowDisk(scope: Parameters<Part>[0]): { env: Record<string, string>; setSyncUs(us: number): void } {
   const folder = temporaryFolder('orbit-slow-sync-')
   scope.after(async () => folder.remove())
@@ -113,7 +130,7 @@ function slowDisk(scope: Parameters<Part>[0]): { env: Record<string, string>; se
     path: join(folder.path, 'slow-sync.so'),
     sources: [join(import.meta.dirname, 'slow-sync.c')],
     compiler: 'gcc',
-    flags: ['-shared', '-fPIC'],
+    flags: ['-shared', '-fPIC', '-pthread'],
     debian: 'gcc libc6-dev',
   })
   if ('missing' in built) throw new Error(built.missing)

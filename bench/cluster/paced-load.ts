@@ -100,7 +100,7 @@ export function percentileMs(histogram: RecordableHistogram, percent: number): n
   return histogram.percentile(percent) / 1000
 }
 
-function newLatencies(): Latencies {
+export function newLatencies(): Latencies {
   return { get: createHistogram(), set: createHistogram() }
 }
 

@@ -29,7 +29,7 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
   const puts = { ...writing, url, requests, path: rpc.put.path }
   await runGrpcLoad({ ...puts, durationMs: warmUpMs })
   await runLoad({ ...writing, ports, durationMs: warmUpMs })
-  const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', target: 6 }, rounds, [
+  const comparison = await compare({ part: 'writes', name: 'quorum writes', other: 'etcd', target: 7 }, rounds, [
     () => runLoad({ ...writing, ports }),
     () => runGrpcLoad(puts),
   ])
@@ -38,7 +38,7 @@ export const writes: Part = async (scope, { quick, rounds = quick ? 1 : 5, floor
     await runLoad({ ...writing, ports: floor.ports, durationMs: warmUpMs })
     const runs = [ports, floor.ports].map((ports) => () => runLoad({ ...writing, ports }))
     comparisons.push(
-      await compare({ part: 'writes', name: 'quorum writes', other: 'floor', target: 0.8 }, rounds, runs),
+      await compare({ part: 'writes', name: 'quorum writes', other: 'floor', target: 0.85 }, rounds, runs),
     )
   }
   const { latenciesMs } = await runLoad({ ...writing, ports, durationMs: 4000, perSecond: comparison.ours.median / 2 })

@@ -58,11 +58,19 @@ const parts: Readonly<Record<string, (options: PartOptions) => Promise<Findings>
       await runSuite({ part: 'logged', title: '100 B', valueBytes, ...logged }, options),
       await runSuite({ part: 'logged', title: '1 KB', valueBytes: 1000, ...logged }, options),
     ]),
-  durable: (options) =>
-    runSuite(
-      { part: 'durable', valueBytes, durable: true, tests: testsOf(['set'], { 1: 0.85, 16: 1.4 }, 0.6) },
-      options,
-    ),
+  durable: async (options) => {
+    const synced = { part: 'durable', durable: true }
+    return joinFindings([
+      await runSuite(
+        { ...synced, title: '100 B', valueBytes, tests: testsOf(['set'], { 1: 1, 16: 1.3 }, 0.6) },
+        options,
+      ),
+      await runSuite(
+        { ...synced, title: '1 KB', valueBytes: 1000, tests: testsOf(['set'], { 16: 1.2 }, 0.6) },
+        options,
+      ),
+    ])
+  },
   collections: (options) =>
     runSuite({ part: 'collections', valueBytes, tests: testsOf(collections, { 1: 0.7, 16: undefined }, 0.7) }, options),
   tls: (options) =>

@@ -57,6 +57,8 @@ describe('metrics', () => {
     assert.ok(value('orbit_storage_used_bytes') < value('orbit_storage_total_bytes'))
     assert.equal(value('orbit_durable_lag_batches'), 0)
     assert.ok(value('orbit_event_loop_lag_seconds_bucket{le="+Inf"}') >= 0)
+    assert.ok(value('orbit_event_loop_busy_seconds_total') > 0)
+    assert.ok(value('orbit_gc_pause_seconds_count{kind="minor"}') >= 0)
   })
 
   test('promtool reports no problems', { skip: missing('promtool') }, async () => {

@@ -62,14 +62,14 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const steps = loadEngine({ ...loading, memory, indexBudgetBytes: options.indexBudgetBytes })
     // A replica shares the event loop with other shards, whose peers would declare a blocked node dead.
     const loaded = replica ? await runInSlices(steps, { clock, sliceMs: 2 }) : runAtOnce(steps)
-    const { engine, faults, gaps, cut, orphans, unsynced, checkpointFile, opening } = loaded!
+    const { engine, index, faults, gaps, cut, orphans, unsynced, checkpointFile, opening } = loaded!
     const shard = shardDirectoryOf(path)
     const leftovers = findLeftovers({ disk, log, storeId, directory: shard }, faults)
     if (faults.length === 0) {
       await syncStoreDirectories(disk, path)
       for (const orphan of [...leftovers, ...orphans]) disk.remove(orphan)
       await keepCheckpoint(disk, shard, checkpointFile)
-      await log.start(cut, unsynced, segmentIndexOf(engine.index, memory))
+      await log.start(cut, unsynced, segmentIndexOf(index, memory))
       await log.finish()
       if (replica && committedPosition === undefined) await createCommitMark(disk, directory, engine.appendedPosition)
     }

@@ -52,6 +52,7 @@ export interface LoadOptions
 
 export interface Loaded {
   readonly engine: LogEngine
+  readonly index: VersionIndex
   readonly faults: Fault[]
   readonly gaps: Gap[]
   /** If a crash left the last writes incomplete, where they start. `orphans` are the segment files after that point. */
@@ -142,7 +143,7 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
     problem: 'problem' in checkpoint ? checkpoint.problem : '',
     replayedBytes: log.storedBytes - (loaded?.coveredBytes ?? 0),
   })
-  return { engine, faults, gaps, cut, orphans, unsynced, checkpointFile: loaded?.path, opening }
+  return { engine, index, faults, gaps, cut, orphans, unsynced, checkpointFile: loaded?.path, opening }
 }
 
 function bytesToRead(disk: Disk, log: Log, tail: Tail | undefined): number {

@@ -6,6 +6,7 @@ import type { ComponentModule } from '../component.ts'
 export function loadComponents(config: Configuration): Promise<ComponentModule[]> {
   const modules: (Promise<ComponentModule> | false)[] = [
     config.get('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
+    import('./event-loop.ts'),
     import('./store-warnings.ts'),
     import('./verify.ts'),
     import('../monitoring/problems.ts'),
