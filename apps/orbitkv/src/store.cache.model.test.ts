@@ -10,6 +10,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { hasCode, Random, seedsFor } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { type CacheKeys, type CachePolicy, cachedBytes, type Snapshot, type Watcher } from './index.ts'
 import { entriesOf, type Setup, storeTest, turn } from './store-suite.ts'
 
@@ -241,6 +242,7 @@ describe('a cache against a model', () => {
       storeTest(
         `${cachePolicy}, ${cacheKeys} keys, seed ${seed}`,
         async (setup) => {
+          if (seed % 2 === 1) injectMisses(setup.store, { seed })
           const history = new History(setup, new Random(seed), cacheKeys)
           for (let step = 0; step < 250; step++) await history.step()
           assert.equal(history.evictions > 0, cachePolicy !== 'none', `${history.evictions} evictions`)

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { hasCode, Random, seedsFor } from '@orbitkv/base'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import {
   jsonOf,
@@ -75,6 +76,7 @@ class History {
 
   async open(): Promise<void> {
     this.store = await open('/store', { ...smallSegments, disk: this.disk, clock: this.clock, durability: 'interval' })
+    if (this.random.chance(2)) injectMisses(this.store, { seed: this.random.uint32() })
     this.declare()
   }
 

@@ -10,6 +10,7 @@ import assert from 'node:assert/strict'
 import { describe } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes'
+import { injectMisses } from '@orbitkv/engine/suite'
 import type { Watcher } from './index.ts'
 import { entriesOf, type Setup, storeTest } from './store-suite.ts'
 
@@ -210,6 +211,7 @@ class Model {
 describe('leases against a model', () => {
   for (const seed of seedsFor('store-leases', { kept: [], fresh: 30 })) {
     storeTest(`they end on time, with their keys, seed ${seed}`, async (setup) => {
+      if (seed % 2 === 1) injectMisses(setup.store, { seed })
       const model = new Model(setup, new Random(seed))
       for (let step = 0; step < 150; step++) await model.step()
     })

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { utf8 } from '@orbitkv/codecs'
-import { putChange } from '@orbitkv/engine'
+import { putChange, retryCold } from '@orbitkv/engine'
 import { installSnapshot } from '@orbitkv/log'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { AckLevel, CommitPolicy } from '@orbitkv/store'
@@ -293,4 +293,28 @@ test('an epoch that is not an integer and an option that is not a boolean are re
   for (const replica of ['yes', 'false', 1, null])
     await assert.rejects(openAt('/b', replica as never), { code: 'store.bad_argument', message: /replica/ })
   assert.equal(disk.exists('/b'), false)
+})
+
+test('a leader loads the log that it ships, and a follower the records that a batch replaces', async (t) => {
+  const { disk, openAt } = machine(t, { imageBytesMax: 0 })
+  const [leader, follower] = [await openAt('/a'), await openAt('/b')]
+  leader.lead(1)
+  const putAll = async (): Promise<void> => {
+    for (let i = 0; i < 60; i++) await leader.put(`key-${i}`, new Uint8Array(900))
+  }
+  await putAll()
+  await ship(leader, follower)
+  await putAll()
+  const expected = leader.log.read(follower.log.head, 8 * KiB)
+  assert.ok(expected !== undefined)
+  disk.readsAreResident = false
+  const reading = retryCold(() => leader.log.read(follower.log.head, 8 * KiB))
+  assert.ok(reading instanceof Promise)
+  assert.deepEqual(await reading, expected)
+
+  const loading = follower.log.load?.(expected.bytes)
+  assert.ok(loading instanceof Promise)
+  await loading
+  assert.equal(follower.log.load?.(expected.bytes), undefined)
+  for (const length of [0, 3, 9, 100]) assert.equal(follower.log.load?.(expected.bytes.subarray(1, length)), undefined)
 })

@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { open, type RangeOptions, type Transaction } from './index.ts'
 import { entriesOf, smallSegments, turn } from './store-suite.ts'
@@ -69,6 +70,7 @@ test(`${runs} runs of transactions agree with a sorted map`, async () => {
     const random = new Random(seed)
     const disk = new SimulatedDisk({ seed })
     const store = await open('/store', { ...smallSegments, disk, clock: new SimulatedClock(), durability: 'none' })
+    if (seed % 2 === 1) injectMisses(store, { seed })
     let model = new Map<string, string>()
     for (let i = 0; i < 12; i++) {
       const next = new Map(model)

@@ -207,3 +207,38 @@ test('load reads a record that was paged out, and returns nothing for one in mem
     undefined,
   )
 })
+
+test('a load that fails gives its readers the error of the disk', async (t) => {
+  const disk = new SimulatedDisk()
+  const mapFile = t.mock.method(Segment.prototype, 'mapFile')
+  const engine = await openLogEngine('/store', { disk, config })
+  appendNumbered(engine, 1, 59)
+  engine.publish(await engine.sync())
+  disk.readsAreResident = false
+  const failure = new Error('unreadable sector')
+  t.mock.method((mapFile.mock.calls[0].this as Segment).file, 'readAsync', () => Promise.reject(failure))
+  await Promise.all(Array.from({ length: 40 }, () => assert.rejects(engine.getAsync(0, nthKey(1)), failure)))
+  await assert.rejects(firstOf(engine.rangeAsync(0, {})), failure)
+  assert.equal((await engine.getAsync(0, nthKey(30)))?.revision, 30)
+  await engine.close()
+})
+
+test('a scan loads adjacent records in few reads, and no further than its limit', async () => {
+  const disk = new SimulatedDisk()
+  const engine = await openLogEngine('/store', { disk, config: { ...config, segmentBytes: 1024 * KiB } })
+  appendNumbered(engine, 1, 2000)
+  engine.publish(await engine.sync())
+  for (const [limit, readsMax] of [
+    [10, 3],
+    [900, 20],
+  ]) {
+    disk.readsAreResident = false
+    disk.counts.reads = disk.counts.readBytes = 0
+    let count = 0
+    for await (const _ of engine.rangeAsync(0, { limit })) count++
+    assert.equal(count, limit)
+    assert.ok(disk.counts.reads <= readsMax, `${disk.counts.reads} reads`)
+    assert.ok(disk.counts.readBytes <= limit * 1200 + 8 * KiB, `${disk.counts.readBytes} bytes`)
+  }
+  await engine.close()
+})

@@ -322,8 +322,6 @@ export interface State {
   prefetch(keyspace: Keyspace, bytes: Uint8Array, spans: Uint32Array, count: number): void
   /** The revision that deleted a key, while that is its newest change and history retains it. */
   deletedAt?(keyspace: Keyspace, key: Uint8Array): number | undefined
-  /** Loads the key's pages off the event loop. Returns undefined if `get` would not wait for the disk. Never rejects. */
-  warm?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /** Like `get`, but reads from disk without blocking the event loop. The caller owns the record. */
   getAsync(keyspace: Keyspace, key: Uint8Array, at?: At): Promise<RecordView | undefined>
   /**

@@ -1,8 +1,8 @@
-/** How often `retryCold` runs an operation again. */
+/** The rules of attempts, and how often `retryCold` runs an operation again. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { coldMiss, coldRetriesMax, retryCold } from './index.ts'
+import { coldMiss, coldRetriesMax, gather, gatheredMissesMax, Loads, load, retryCold } from './index.ts'
 
 test('a number as the third argument counts as retries that were already made', async () => {
   assert.equal(
@@ -16,4 +16,68 @@ test('a number as the third argument counts as retries that were already made', 
   }
   await assert.rejects(async () => retryCold(miss, undefined, coldRetriesMax - 2), { code: 'engine.cold' })
   assert.equal(runs, 3)
+})
+
+/** A disk whose numbered pages stay in memory once they are loaded. */
+function pages(): { read: (page: number) => void; blocked: number[] } {
+  const [resident, blocked] = [new Set<number>(), [] as number[]]
+  const read = (page: number): void => {
+    if (resident.has(page)) return
+    if (Loads.mayMiss) throw Loads.missed(Promise.resolve().then(() => void resident.add(page)))
+    blocked.push(page)
+  }
+  return { read, blocked }
+}
+
+test('an attempt that has caught its miss can have no effect, and runs again', async () => {
+  const { read } = pages()
+  let [runs, effects] = [0, 0]
+  await retryCold(() => {
+    runs++
+    try {
+      read(1)
+    } catch {}
+    Loads.beforeEffect()
+    effects++
+  })
+  assert.deepEqual({ runs, effects }, { runs: 2, effects: 1 })
+})
+
+test('after an effect, reads block, also in the attempt around it', () => {
+  const { read, blocked } = pages()
+  new Loads().run(() => {
+    new Loads().run(() => Loads.beforeEffect())
+    read(1)
+  })
+  assert.deepEqual(blocked, [1])
+})
+
+test('a probe ends at its first effect', () => {
+  let effects = 0
+  Loads.probe(() => {
+    Loads.beforeEffect()
+    effects++
+  })
+  assert.equal(effects, 0)
+})
+
+test('one round gathers many misses, up to a limit', async () => {
+  const { read, blocked } = pages()
+  const loads = new Loads()
+  await retryCold(() => gather(2 * gatheredMissesMax + 1, read), undefined, loads)
+  assert.deepEqual({ retries: loads.retries, blocked }, { retries: 3, blocked: [] })
+})
+
+test('a load neither affects the running attempt nor rejects', async () => {
+  const { read } = pages()
+  const loads = new Loads()
+  const loaded = loads.run(() =>
+    load(1, () => {
+      read(1)
+      throw new Error('damaged')
+    }),
+  )
+  assert.equal(loads.miss, undefined)
+  assert.ok(loaded instanceof Promise)
+  await loaded
 })

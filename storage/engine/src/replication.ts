@@ -53,7 +53,8 @@ export interface LogReplication {
   startEpoch(epoch: number): number
   /**
    * Reads the batches after position `after`, published or not. Returns at least one batch, and more while they fit in
-   * `bytesMax`, or undefined at the end of the log. Throws `engine.compacted` if they are no longer retained.
+   * `bytesMax`, or undefined at the end of the log. Throws `engine.compacted` if they are no longer retained, and inside an
+   * attempt (loads.ts) a miss if they are on disk.
    */
   read(after: number, bytesMax: number): EncodedBatches | undefined
   /**

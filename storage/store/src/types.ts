@@ -302,6 +302,7 @@ export interface Owner {
   /**
    * Loads a key's pages from disk in the background, so that a later `get` does not block. Returns undefined if `get`
    * would not wait for the disk anyway. The promise never rejects.
+   * @deprecated Use `ShardOwner.load`.
    */
   warm?(keyspace: Keyspace, key: Uint8Array, start: number, end: number): Promise<void> | undefined
   /** Iterates over live records in key order. Each is valid until the next step or write. */

@@ -21,6 +21,7 @@ import type { Disk } from '@orbitkv/runtime'
 import type { BatchLog } from '../batch-log.ts'
 import type { Log } from '../log.ts'
 import { NewestBatch, RecordSpans } from '../newest-batch.ts'
+import { requireBatch } from '../segments/pages.ts'
 import { LogRecord } from '../segments/record.ts'
 import { type BatchHead, forEachRecord, loadBatchHead, newBatchHead, readBatchHead } from '../segments/scan.ts'
 import type { Segment } from '../segments/segment.ts'
@@ -90,6 +91,7 @@ export class Shipping implements LogReplication {
     let end = start
     let last = after
     while (end < segment.end && (end === start || shippedPrefixBytes + end - start < bytesMax)) {
+      requireBatch(segment, end)
       if (!this.#loadHead(segment, end, last + 1, head))
         throw engine.reportDamage({ file: segment.file.path, offset: end, problem: 'batch checksum mismatch' })
       if (end > start && shippedPrefixBytes + end + head.batchBytes - start > bytesMax) break

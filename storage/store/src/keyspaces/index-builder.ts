@@ -9,7 +9,7 @@
  */
 
 import { isError, OrbitError } from '@orbitkv/base'
-import { copyKey, latest } from '@orbitkv/engine'
+import { copyKey, latest, retryCold } from '@orbitkv/engine'
 import { pause } from '@orbitkv/runtime'
 import { storeErrors } from '../errors.ts'
 import { type IndexRecord, indexChange } from './directory.ts'
@@ -65,7 +65,8 @@ export class IndexBuilder {
     while (isWanted() && index.record.builtAt === undefined) {
       try {
         this.#writePending(keyspace)
-        const record = this.#slice(index)
+        const record = await retryCold(() => (isWanted() ? this.#slice(index) : undefined))
+        if (record === undefined) return
         // A slice lost in a power cut is redone, so only the last one needs to wait for a sync.
         await this.#host.settle(record.builtAt === undefined ? { durability: 'interval' } : {})
         index.record = record
