@@ -160,8 +160,18 @@ function toResponse({ status, headers, body, events }: Outgoing, isHead = false)
   return new Response(events === undefined ? body : ReadableStream.from(serverSentEvents(events)), { status, headers })
 }
 
+/** Streams that send the same event one after the other share its bytes. */
+let newest: { readonly encoded: EncodedEvent; readonly bytes: Uint8Array } | undefined
+
 async function* serverSentEvents(events: AsyncIterable<EncodedEvent>): AsyncGenerator<Uint8Array> {
-  for await (const { event, id, data } of events) {
-    yield Buffer.from(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${data}\n\n`)
+  for await (const encoded of events) {
+    if (newest?.encoded !== encoded) {
+      const { event, id, data } = encoded
+      newest = {
+        encoded,
+        bytes: Buffer.from(`event: ${event}\n${id === undefined ? '' : `id: ${id}\n`}data: ${data}\n\n`),
+      }
+    }
+    yield newest.bytes
   }
 }

@@ -72,6 +72,9 @@ export class EventStreams {
 let newest: { readonly event: ServerEvent; readonly encoded: EncodedEvent } | undefined
 
 function encode(event: ServerEvent): EncodedEvent {
-  if (newest?.event !== event) newest = { event, encoded: { ...event, data: JSON.stringify(event.data) } }
+  if (newest?.event === event) return newest.encoded
+  const data =
+    newest !== undefined && newest.event.data === event.data ? newest.encoded.data : JSON.stringify(event.data)
+  newest = { event, encoded: { ...event, data } }
   return newest.encoded
 }

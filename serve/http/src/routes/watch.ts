@@ -1,6 +1,6 @@
 /** Changes as server-sent events. The id of an event is the cursor that resumes after it. */
 
-import { parsePosition, toKeyRange, type WatchStep, watchRange } from '@orbitkv/kv'
+import { type Change, parsePosition, toKeyRange, type WatchStep, watchRange } from '@orbitkv/kv'
 import { clusterVersions, type Router } from '@orbitkv/routing'
 import { realRandomUint32 } from '@orbitkv/runtime'
 import * as v from 'valibot'
@@ -38,9 +38,22 @@ export function watchRoute(router: Router): Route {
 async function* toEvents(steps: AsyncIterable<WatchStep>): AsyncIterable<ServerEvent> {
   for await (const { change, cursor } of steps) {
     if (change === undefined) yield { event: 'progress', id: cursor, data: {} }
-    else {
-      const value = change.type === 'string' && change.value !== undefined ? toJsonBytes(change.value) : undefined
-      yield { event: change.kind, id: cursor, data: { ...change, key: toJsonBytes(change.key), value } }
-    }
+    else yield eventOf(change, cursor)
   }
+}
+
+/** The watches of a shard in this thread get the same bytes one after the other, so they share the event and its encoding. */
+let newest: { readonly change: Change; readonly event: ServerEvent } | undefined
+
+function eventOf(change: Change, id: string | undefined): ServerEvent {
+  if (
+    newest?.change.key === change.key &&
+    newest.change.revision === change.revision &&
+    newest.change.last === change.last
+  ) {
+    return newest.event.id === id ? newest.event : { ...newest.event, id }
+  }
+  const value = change.type === 'string' && change.value !== undefined ? toJsonBytes(change.value) : undefined
+  newest = { change, event: { event: change.kind, id, data: { ...change, key: toJsonBytes(change.key), value } } }
+  return newest.event
 }
