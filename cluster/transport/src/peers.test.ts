@@ -127,3 +127,16 @@ test('from cluster version 3 a reply may exceed a frame, and later replies pass 
   await Promise.all([17, 18].map((size) => read(size * 2 ** 20)))
   await assert.rejects(tool.call(address, 'read', large.length), { code: 'peer.bad_message' })
 })
+
+test('a flood of waiting calls leaves room for other methods', async (t) => {
+  const world = { secret: '', clock: realClock, network: realNetwork, randomUint32: realRandomUint32 }
+  const peers = new Peers({ ...world, timeoutMs: 600_000 })
+  t.after(() => peers.close())
+  const never = new Promise(() => {})
+  peers.handle('wait', () => never)
+  peers.handle('echo', (body) => body)
+  const address = await peers.listen({ host: '127.0.0.1', port: 0 })
+  for (let i = 0; i < 60_000; i++) peers.call(address, 'wait').catch(() => {})
+  await assert.rejects(peers.call(address, 'wait'), { code: 'routing.overloaded' })
+  assert.equal(await peers.call(address, 'echo', 1), 1)
+})

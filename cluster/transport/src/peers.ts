@@ -33,10 +33,14 @@ type Request = readonly [method: string, body: unknown]
 interface Session {
   readonly link: Link
   readonly channel: Channel<Request, unknown>
+  /** The calls in flight, by method. */
+  readonly inFlight: Map<string, number>
 }
 
 /** Calls are refused while this much is queued for their node. */
 const backlogBytesMax = 32 * MiB
+/** Below a channel's own limit, so that clients' calls, such as the polls of many watches, leave room for replication. */
+const inFlightPerMethodMax = 60_000
 const silentPeerWaitShare = 1 / 8
 const linksMax = 8192
 /** A node of cluster version 1 sends no busy notices, and closes the connection that asks for them. */
@@ -96,9 +100,16 @@ export class Peers {
   async call<Result>(peer: Peer, method: string, body?: unknown): Promise<Result> {
     const key = peer.lane === undefined ? sessionKey(peer) : `${sessionKey(peer)}/${peer.lane}`
     const session = this.#session(peer, key)
-    const { link, channel } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
+    const { link, channel, inFlight } = await (this.#silent.has(key) ? this.#impatiently(session, peer) : session)
     if (link.backlogBytes > backlogBytesMax) throw routingErrors.disconnected({ reason: 'its send queue is full' })
-    return (await channel.call([method, body])) as Result
+    const count = inFlight.get(method) ?? 0
+    if (count >= inFlightPerMethodMax) throw routingErrors.overloaded({ max: inFlightPerMethodMax })
+    inFlight.set(method, count + 1)
+    try {
+      return (await channel.call([method, body])) as Result
+    } finally {
+      inFlight.set(method, inFlight.get(method)! - 1)
+    }
   }
 
   /** Runs a function at the end of this turn of the event loop. The calls that it makes need not wait for the next turn. */
@@ -175,7 +186,7 @@ export class Peers {
         })
         link.isPeerBusy = () => this.isBusy(peer)
         if (this.name.node !== undefined && peer.lane === undefined) void this.#subscribe(peer, link)
-        return { link, channel: this.#openChannel(link) }
+        return { link, channel: this.#openChannel(link), inFlight: new Map() }
       })
       session.catch(forget)
       this.#sessions.set(key, session)
