@@ -42,6 +42,12 @@ test('no write happens twice and no watch has a gap', { skip: missingEtcd }, asy
   }
 
   await progress()
+  // Through one node, close the connections to another, which carry the watch.
+  const viaLast = await connect(cluster.nodes[2].url, { discover: false, timeout: 120_000 })
+  t.after(() => viaLast.close())
+  const kill = { method: 'POST', path: '/v1/clients/kill', body: { node: 'n1', protocol: 'websocket' } } as const
+  await eventually(async () => (await viaLast.api.call<{ count: number }>(kill)).count > 0)
+  await progress()
   const killed = await cluster.leaderOf(0)
   await killed.kill()
   await progress()

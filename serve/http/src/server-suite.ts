@@ -9,7 +9,7 @@ import { AccessRegistry, type AccessSettings, Catalogue } from '@orbitkv/access'
 import { logConfig, openLogEngine } from '@orbitkv/engine-log'
 import { kvService } from '@orbitkv/kv'
 import { Router, SlotMap } from '@orbitkv/routing'
-import { realClock as clock, MemoryDisk, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
+import { realClock as clock, MemoryDisk, type Network, realNetwork, realRandomUint32 } from '@orbitkv/runtime'
 import { ShardHost } from '@orbitkv/shard'
 import { EngineStore, type Store, type StoreConfig, storeConfig } from '@orbitkv/store'
 import { transactionService } from '@orbitkv/transactions'
@@ -72,6 +72,7 @@ interface ServeOptions {
   readonly nodes?: readonly ClusterNode[]
   readonly routes?: readonly Route[]
   readonly info?: Partial<ServerInfo>
+  readonly network?: Network
 }
 
 /** The commands that the standard routes count as. */
@@ -87,7 +88,7 @@ const catalogue = new Catalogue(
 )
 
 export async function serve(t: TestContext, { router }: Shards, options: ServeOptions = {}): Promise<TestServer> {
-  const { limits = {}, nodes = [], routes = [] } = options
+  const { limits = {}, nodes = [], routes = [], network = realNetwork } = options
   const access = new AccessRegistry(catalogue, options.access)
   const internalErrors: unknown[] = []
   const replies: string[] = []
@@ -101,7 +102,7 @@ export async function serve(t: TestContext, { router }: Shards, options: ServeOp
     ...options.info,
   })
   api.add(...routes)
-  const { host, port } = await api.listen({ network: realNetwork, address: { host: '127.0.0.1', port: 0 } })
+  const { host, port } = await api.listen({ network, address: { host: '127.0.0.1', port: 0 } })
   t.after(() => api.close())
   const send: TestServer['send'] = async (line, body, headers = {}) => {
     const [method, path] = line.split(' ')

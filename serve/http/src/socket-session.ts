@@ -28,7 +28,8 @@ import { errorBody, httpErrors } from './errors.ts'
 import type { EncodedEvent } from './event-streams.ts'
 import type { Login } from './login.ts'
 
-export const exchangesMax = 10_000
+/** Twice the 10,000 watches that one client may keep open, so that its calls still run. */
+export const exchangesMax = 20_000
 /** The total size of the bodies of the requests in progress. */
 const requestBytesMax = 64 * MiB
 /** Past this backlog, the large replies of requests that had started are dropped. */

@@ -2,29 +2,42 @@
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { get, type IncomingMessage } from 'node:http'
+import { mkdtempSync, rmSync } from 'node:fs'
+import http, { type IncomingMessage } from 'node:http'
+import https from 'node:https'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { type TestContext, test } from 'node:test'
 import { KiB, MiB } from '@orbitkv/base'
+import { createTlsNetwork } from '@orbitkv/runtime'
+import { makeAuthority, missingOpenssl } from '@orbitkv/runtime/certificates'
 import { openShards, serve, until } from './server-suite.ts'
 
 const value = 'v'.repeat(100 * KiB)
 
-async function stalledWatch(t: TestContext, url: string): Promise<IncomingMessage> {
-  const request = get(`${url}/v1/watch?key=k`, { agent: false }).on('error', () => {})
+async function stalledWatch(t: TestContext, url: string, ca = ''): Promise<IncomingMessage> {
+  const request = (ca === '' ? http : https).get(`${url}/v1/watch?key=k`, { agent: false, ca }).on('error', () => {})
   t.after(() => request.destroy())
   return (await once(request, 'response'))[0].on('error', () => {})
 }
 
-test('a stalled watch buffers a few pages, and then gets every change from the log', async (t) => {
+test('over TLS, a stalled watch buffers a few pages, and then gets every change from the log', {
+  skip: missingOpenssl(),
+}, async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'orbit-watch-'))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const authority = makeAuthority(folder, 'test')
+  const network = createTlsNetwork({ ...authority.issue('server'), clients: 'none' })
   const shards = await openShards(t, 1, { historyMs: 0 })
-  const { url, access } = await serve(t, shards)
-  const watch = await stalledWatch(t, url)
+  const { port, access } = await serve(t, shards, { network })
+  const watch = await stalledWatch(t, `https://127.0.0.1:${port}`, authority.certificate)
   const count = 300
   for (let i = 0; i < count; i++) {
     await shards.stores[0].put('k', `${i}:${value}`)
     assert.ok(access.clients.bufferedBytes < 2 * MiB)
   }
+  assert.ok(access.clients.bufferedBytes > 0, 'what waits for the client is counted')
   let expected = 0
   const lines = createInterface({ input: watch }).on('error', () => {})
   for await (const line of lines) {
