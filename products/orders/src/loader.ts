@@ -68,10 +68,10 @@ export class Loader {
   async #finish(steps: Steps): Promise<void> {
     const { clock, signal } = this.#shard
     try {
-      do {
-        await clock.turn()
+      for (let step: ReturnType<Steps['next']> | undefined; !step?.done; step = steps.next()) {
+        await (step?.value instanceof Promise ? step.value : clock.turn())
         signal.throwIfAborted()
-      } while (!steps.next().done)
+      }
       this.pending = undefined
     } finally {
       steps.return()
@@ -99,9 +99,9 @@ export class Loader {
     // A follower's store changes during the load, so it reads from a snapshot.
     const snapshot = role === 'follower' ? store.snapshot({ name: 'orders' }) : undefined
     try {
-      for (const instrument of loadOrders(this.book, snapshot?.revision)) {
-        if (role === 'leader') this.#indexLoaded(instrument!)
-        yield
+      for (const step of loadOrders(this.book, snapshot?.revision, true)) {
+        if (role === 'leader' && !(step instanceof Promise)) this.#indexLoaded(step!)
+        yield step
       }
     } catch (error) {
       if (snapshot !== undefined && hasCode(error, 'engine.compacted')) return

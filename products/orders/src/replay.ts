@@ -4,6 +4,9 @@
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
+import { keyAfter } from '@orbitkv/bytes'
+import { copyKey } from '@orbitkv/engine'
+import { attempts } from '@orbitkv/shard'
 import type { Book } from './book.ts'
 import { endOf, finishesOrder, firstEvent, isBatchMarker, isKept, orderOf, sequenceOf } from './chunks.ts'
 import { asUnreadable, ordersErrors } from './errors.ts'
@@ -16,7 +19,7 @@ import { chunkOf, visitPage } from './v1.ts'
 /**
  * A long task that yields wherever it can pause for the event loop. A load yields the instrument that it is reading.
  */
-export type Steps<Result = void> = Generator<Instrument | undefined, Result>
+export type Steps<Result = void> = Generator<Instrument | Promise<void> | undefined, Result>
 
 const stepBytes = 256 * KiB
 /** The fixed cost of a seek or a batch, expressed in bytes. */
@@ -41,14 +44,15 @@ export function loadInstruments({ owner, instruments }: Book): void {
 
 /**
  * Loads the open orders into an empty book, as of revision `at`. Without `at`, the store's orders must not change
- * during the load. An unreadable instrument is skipped entirely and recorded in `instruments.unloaded`.
+ * during the load. An unreadable instrument is skipped entirely and recorded in `instruments.unloaded`. With `mayWait`,
+ * the steps yield a promise instead of blocking on the disk.
  */
-export function* loadOrders(book: Book, at?: number): Steps {
+export function* loadOrders(book: Book, at?: number, mayWait = false): Steps {
   const { instruments } = book
   const budget = new Budget()
   for (const instrument of instruments.stored()) {
     try {
-      yield* loadInstrument(book, instrument, at, budget)
+      yield* loadInstrument(book, instrument, { at, budget, mayWait })
     } catch (error) {
       instruments.unloaded.set(instrument, asUnreadable(instrument.name, error))
       unload(instrument)
@@ -63,7 +67,11 @@ function unload({ open, index }: Instrument): void {
   index.dropAfter(0)
 }
 
-function* loadInstrument({ owner }: Book, instrument: Instrument, at: number | undefined, budget: Budget): Steps {
+function* loadInstrument(
+  { owner }: Book,
+  instrument: Instrument,
+  { at, budget, mayWait }: { at: number | undefined; budget: Budget; mayWait: boolean },
+): Steps {
   const { number, open, index } = instrument
   const { checkpointed, checkpointParts, archived, outboxed } = instrument.counters
   /** Visits a range in steps. No cursor stays open from one step to the next. */
@@ -73,17 +81,17 @@ function* loadInstrument({ owner }: Book, instrument: Instrument, at: number | u
     visit: (record: Stored) => void,
   ): Steps {
     if (budget.spend(overheadBytes)) yield instrument
-    for (let next: Uint8Array | undefined = gte; next !== undefined; ) {
-      const range = owner.range(keyspace, { gte: next, lt, ...(at !== undefined && { at }) })
-      next = undefined
-      for (const record of range) {
+    let next = gte
+    /** Returns whether more remain. After a miss, it goes on behind the last record that it has visited. */
+    const visitSome = (): boolean => {
+      for (const record of owner.range(keyspace, { gte: next, lt, ...(at !== undefined && { at }) })) {
         visit(record)
-        if (!budget.spend(record.valueBytes)) continue
-        next = Uint8Array.of(...record.bytes.subarray(record.keyStart, record.keyStart + record.keyBytes), 0)
-        break
+        next = keyAfter(copyKey(record))
+        if (budget.spend(record.valueBytes)) return true
       }
-      if (next !== undefined) yield instrument
+      return false
     }
+    while (mayWait ? yield* attempts(visitSome) : visitSome()) yield instrument
   }
 
   const settings = owner.get(keyspaces.settings, keyOf(number), 0, manifestKeyBytes, at)
