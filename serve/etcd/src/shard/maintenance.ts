@@ -2,7 +2,7 @@
 
 import { crc32 } from 'node:zlib'
 import { TimeSlice } from '@orbitkv/runtime'
-import type { Shard } from '@orbitkv/shard'
+import { loadAndRun, type Shard } from '@orbitkv/shard'
 import { dataBytesOf } from '@orbitkv/store'
 import { allKeys } from '../key-range.ts'
 import { failures } from '../wire/failures.ts'
@@ -81,19 +81,19 @@ export class Maintenance {
     await this.#shard.commit()
     const slice = new TimeSlice(this.#shard.clock, this)
     let hash = 0
-    for (let key: Uint8Array | undefined = allKeys.key; key !== undefined; ) {
-      await slice.next()
-      this.#shard.signal.throwIfAborted()
+    let key: Uint8Array = allKeys.key
+    /** Returns whether more remain. After a miss, it goes on behind the last key that it has hashed. */
+    const hashSome = (): boolean => {
       state.assertReadable(revision)
-      const kvs: Iterable<KeyValue> = state.scan({ ...allKeys, key }, { revision, withValues: true })
-      key = undefined
-      for (const kv of kvs) {
+      for (const kv of state.scan({ ...allKeys, key }, { revision, withValues: true })) {
         hash = crc32(KeyValue.encode(kv), hash)
-        if (!slice.isOver(kv.value.length)) continue
         key = Buffer.concat([kv.key, Buffer.of(0)])
-        break
+        if (slice.isOver(kv.value.length)) return true
       }
+      return false
     }
+    do await slice.next()
+    while (await loadAndRun(this.#shard, hashSome))
     return { hash, hash_revision: revision, compact_revision: state.metadata.compactRevision }
   }
 
