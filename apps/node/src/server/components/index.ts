@@ -8,6 +8,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     config.get('cluster.coordinator') === '' ? import('./shards.ts') : import('./cluster.ts'),
     import('./event-loop.ts'),
     import('./store-warnings.ts'),
+    import('./loads.ts'),
     import('./verify.ts'),
     import('../monitoring/problems.ts'),
     import('../monitoring/thresholds.ts'),
