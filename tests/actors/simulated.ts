@@ -35,7 +35,12 @@ export function simulatedActors(
 /** Resolves to the number of operations. */
 export async function runSeed(seed: number): Promise<number> {
   const random = new Random(~seed)
-  const world = simulatedActors({ seed, nodes: random.pick([3, 3, 4]), shards: random.pick([1, 2, 3]) })
+  const world = simulatedActors({
+    seed,
+    nodes: random.pick([3, 3, 4]),
+    shards: random.pick([1, 2, 3]),
+    missShare: seed % 3 === 0 ? 0 : 0.2,
+  })
   const { cluster } = world
   const workload = new Workload(world)
   await cluster.run(async () => {

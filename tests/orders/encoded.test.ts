@@ -123,7 +123,7 @@ test('while the cluster has old nodes, a stream sends objects, one batch at a ti
 
 for (const seed of seedsFor('order stream', { kept: [1251497034], fresh: 0 })) {
   test(`a stream keeps its order through failovers and a split, seed ${seed}`, async () => {
-    const cluster = new SimulatedCluster({ seed, services: [ordersService({ instruments })] })
+    const cluster = new SimulatedCluster({ seed, services: [ordersService({ instruments })], missShare: 0.2 })
     const { machines, clock } = cluster
     await cluster.run(async () => {
       await cluster.untilHealthy()

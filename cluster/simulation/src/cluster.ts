@@ -8,7 +8,7 @@ import type { ServiceDefinition } from '@orbitkv/shard'
 import { BitFlips } from './bit-flips.ts'
 import { SimulatedCoordinator } from './coordinator.ts'
 import { Invariants } from './invariants.ts'
-import { clientSettings, Machine, type OpenStore, openLogStore, type World } from './machine.ts'
+import { clientSettings, Machine, type OpenStore, openLogStore, type World, withMisses } from './machine.ts'
 
 export interface SimulationOptions {
   readonly seed: number
@@ -24,6 +24,8 @@ export interface SimulationOptions {
   readonly node?: Partial<NodeOptions>
   /** Default: the log engine, with small files. */
   readonly openStore?: OpenStore
+  /** The share of reads that miss as if their data were on a slow disk. Default: none. */
+  readonly missShare?: number
   /** Starts a protocol's server on a worker that has joined, before the worker opens its shards. */
   readonly onWorker?: World['onWorker']
 }
@@ -64,6 +66,7 @@ export class SimulatedCluster implements World {
     workers = [1],
     node,
     openStore = openLogStore,
+    missShare = 0,
     onWorker,
   }: SimulationOptions) {
     const { clock } = this
@@ -74,7 +77,7 @@ export class SimulatedCluster implements World {
     this.services = services
     this.split = split
     this.workers = workers
-    this.openStore = openStore
+    this.openStore = missShare === 0 ? openStore : withMisses(openStore, missShare)
     this.onWorker = onWorker
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)

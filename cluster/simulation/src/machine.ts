@@ -2,6 +2,7 @@
 
 import { hasCode, KiB, MiB, type Random } from '@orbitkv/base'
 import { ClusterNode, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
+import { injectMisses } from '@orbitkv/engine/suite'
 import { openLogEngine, repairStore } from '@orbitkv/engine-log'
 import { installSnapshot } from '@orbitkv/log'
 import { type CallOptions, type Reply, Router, routingErrors, SlotMap } from '@orbitkv/routing'
@@ -40,6 +41,15 @@ export const openLogStore: OpenStore = async (path, options) => {
   const directCommits = randomUint32() % 4 === 0 ? 'off' : 'on'
   const engine = await openLogEngine(path, { ...options, config: { ...engineSettings, directCommits } })
   return new EngineStore(engine, { path, clock, randomUint32, config: storeConfig.parse({}) })
+}
+
+/** A load takes about as long as a commit, so that faults and other requests fall into it. */
+export function withMisses(openStore: OpenStore, share: number): OpenStore {
+  return async (path, options) => {
+    const store = await openStore(path, options)
+    injectMisses(store, { seed: options.randomUint32(), share, clock: options.clock, delayMsMax: 10 })
+    return store
+  }
 }
 
 export interface World {

@@ -26,6 +26,7 @@ export async function randomRun(seed: number, options: Partial<SimulationOptions
     replicas,
     shards: random.pick([1, 1, 1, 2]),
     node: { readLeases: !random.chance(4) },
+    missShare: random.pick([0, 0.3]),
     ...options,
   })
   const workload = new RegisterWorkload(cluster)

@@ -22,6 +22,7 @@ export const registerService: ServiceDefinition = {
   name: 'registers',
   onFollowers: true,
   start: ({ store }) => ({
+    isRestartable: () => true,
     isRead: ({ value }: RegisterRequest) => value === undefined,
     call({ key, value, expected }: RegisterRequest, { consistency }): string {
       if (consistency !== 'strong') return Buffer.from(store.get(key) ?? []).toString()

@@ -34,6 +34,7 @@ export async function transactionRun(seed: number, options: Partial<SimulationOp
     services: [transactionService({ randomUint32: () => random.uint32() }), kvService(), lockCheck(unlocked)],
     nodes: random.pick([3, 3, 4]),
     shards: random.pick([1, 2, 2]),
+    missShare: seed % 3 === 0 ? 0 : 0.2,
     ...options,
   })
   const workload = new TransactionWorkload(cluster)

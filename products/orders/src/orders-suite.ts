@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
+import { injectMisses, type MissOptions } from '@orbitkv/engine/suite'
 import { type LogConfig, openLogEngine } from '@orbitkv/engine-log'
 import { type Clock, type Disk, realClock, realDisk } from '@orbitkv/runtime'
 import { EngineStore, type Store, storeConfig } from '@orbitkv/store'
@@ -21,16 +22,18 @@ export interface StoreOptions extends Partial<LogConfig> {
   readonly clock?: Clock
   readonly disk?: Disk
   readonly replica?: boolean
+  readonly misses?: MissOptions
 }
 
 export async function openStore(path: string, options: StoreOptions): Promise<Store> {
-  const { clock = realClock, disk = realDisk(), replica = false, ...log } = options
+  const { clock = realClock, disk = realDisk(), replica = false, misses, ...log } = options
   const engine = await openLogEngine(path, {
     disk,
     clock,
     replica,
     config: { zeroAhead: false, reserveBytes: 0, ...log },
   })
+  if (misses !== undefined) injectMisses(engine, misses)
   const config = storeConfig.parse({ durability: replica ? 'always' : 'none' })
   return new EngineStore(engine, {
     path,

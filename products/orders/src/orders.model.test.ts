@@ -1,4 +1,4 @@
-/** Compares the order store with a reference model under random batches, rule changes, archiving, pruning and reopening. */
+/** Compares the order store with a reference model under random batches, rule changes, archiving, pruning, reopening and misses. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -31,7 +31,7 @@ for (const seed of seedsFor('orders', { kept: [1], fresh: 1 })) {
     const options = { instruments, archive, clock, archiveIntervalMs: 3_600_000, onError: assert.ifError, settle }
     // The first half of the rounds settles funds.
     let current: EmbeddedOptions = options
-    const embedded = await Embedded.open(t, current, { clock, disk: new MemoryDisk() })
+    const embedded = await Embedded.open(t, current, { clock, disk: new MemoryDisk(), misses: { seed, share: 0.05 } })
     const model = new Model()
     const trial = () => ({ orders: embedded.orders, model, random })
     let prunedExecutions = 0
