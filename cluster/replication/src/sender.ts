@@ -6,7 +6,7 @@
  */
 
 import { assert, hasCode, MiB, type OrbitError } from '@orbitkv/base'
-import type { EncodedBatches, LogSnapshot } from '@orbitkv/engine'
+import { type EncodedBatches, Loads, type LogSnapshot } from '@orbitkv/engine'
 import { clusterVersions } from '@orbitkv/routing'
 import type { ReplicaLog } from '@orbitkv/store'
 import { markSelfChecked } from '@orbitkv/transport'
@@ -45,6 +45,9 @@ interface Session {
   bytesInFlight: number
   messagesInFlight: number
   isInstalling: boolean
+  /** For batches that are not in memory. While they load, the follower gets only empty rounds. */
+  readonly loads: Loads
+  isLoading: boolean
   transfer?: Transfer | undefined
 }
 
@@ -162,6 +165,8 @@ export class Sender {
         bytesInFlight: 0,
         messagesInFlight: 0,
         isInstalling: false,
+        loads: new Loads(),
+        isLoading: false,
       }
       this.#onReply(this.#session, position, 0)
     } catch (error) {
@@ -178,12 +183,31 @@ export class Sender {
       if (session.sent >= this.#source.roundHead) return
       const isThrottled = session.sent < session.throttledUntil
       if (isThrottled && throttle.delayMs > 0) return
-      const batches = this.#source.read(session.sent)
+      const batches = this.#read(session)
       if (batches === undefined) return
       if (isThrottled) throttle.charge(batches.bytes.length)
       session.sent = batches.last
       markSelfChecked(batches.bytes)
       this.#append(session, batches.bytes)
+    }
+  }
+
+  /** The next batches. If they are on disk, it returns none, and sends again once they are loaded. */
+  #read(session: Session): EncodedBatches | undefined {
+    const { loads } = session
+    if (session.isLoading) return undefined
+    try {
+      const batches = loads.run(() => this.#source.read(session.sent))
+      loads.advanced()
+      return batches
+    } catch (error) {
+      if (error !== loads.miss) throw error
+      session.isLoading = true
+      void loads.wait().then(() => {
+        session.isLoading = false
+        if (session === this.#session) this.send()
+      })
+      return undefined
     }
   }
 

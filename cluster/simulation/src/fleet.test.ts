@@ -5,6 +5,7 @@ import { mock, test } from 'node:test'
 import { hasCode, Random } from '@orbitkv/base'
 import { requestSplit } from '@orbitkv/cluster'
 import { Metadata } from '@orbitkv/coordination'
+import { Loads } from '@orbitkv/engine'
 import { clusterVersions, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { SimulatedCluster } from './cluster.ts'
@@ -47,6 +48,24 @@ scenario(
   },
   { node: { clusterVersionMax: clusterVersions.second } },
 )
+
+scenario('a leader loads old log for a lagging follower without blocking', async (cluster, leader, behind) => {
+  behind.crash('keep-all')
+  for (let batch = 0; batch < 20; batch++) await put(leader, [`${batch}`.padEnd(4000, '.')])
+  const { log } = leader.running!.node.replica(0).store
+  const read = log.read.bind(log)
+  let [misses, isLoaded] = [0, false]
+  mock.method(log, 'read', (after: number, bytesMax: number) => {
+    isLoaded = !isLoaded
+    if (!isLoaded) return read(after, Math.min(bytesMax, 10_000))
+    misses++
+    throw Loads.missed(cluster.clock.sleep(5))
+  })
+  behind.start()
+  await cluster.verify()
+  assert.ok(misses > 5)
+  assert.ok(!cluster.trace.some((line) => /engine\.cold|sending a snapshot/.test(line)))
+})
 
 /** Whether a change that another node makes reaches all these workers of a machine in time. */
 async function seesChange(cluster: SimulatedCluster, workers: Machine['workers']): Promise<boolean> {
