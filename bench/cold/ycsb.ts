@@ -63,7 +63,8 @@ async function run(options: ColdOptions): Promise<Partial<Findings>> {
       }
       await evictFiles(path)
       const group = makeColdGroup(limitBytesFor(keys), path)
-      const child = new StepChild(childFile, [name, path])
+      // V8 sizes its young generation when it starts, before the process has joined the group.
+      const child = new StepChild(childFile, [name, path], ['--max-semi-space-size=2'])
       contestants.push({ name, child, group })
       // Compiling the sources takes memory that an installed package does not need.
       await child.run('import')

@@ -17,7 +17,7 @@ import {
   type Keyspace,
   Loads,
   latest,
-  MissGate,
+  MappingGate,
   noTiering,
   published,
   type Range,
@@ -79,7 +79,7 @@ export abstract class LogState {
   readonly #rangeCount: RangeCount
   #hasGaps = false
   #lostKeys: LostKeys | undefined
-  readonly #gate: MissGate
+  readonly #gate: MappingGate
   readonly #guard: RecordGuard
   readonly #record = new LogRecord()
 
@@ -90,7 +90,10 @@ export abstract class LogState {
     this.#reader = options.index.reader
     this.#rangeCount = new RangeCount(this.index, (at) => (this.#isLatest(at) ? undefined : this.#unseenBatches(at)))
     const budgetBytes = options.config.residentBytesMax || Number.POSITIVE_INFINITY
-    this.#gate = new MissGate(options.disk, (cacheBytes) => this.#log.storedBytes > Math.min(cacheBytes, budgetBytes))
+    this.#gate = new MappingGate(
+      options.disk,
+      (cacheBytes) => this.#log.storedBytes > Math.min(cacheBytes, budgetBytes),
+    )
     this.#guard = new RecordGuard(this.#log, this.index.records)
     if (options.config.checksums === 'always') this.#reader.checkEveryRead()
   }
@@ -128,7 +131,7 @@ export abstract class LogState {
   readForWrite({ kind, keyspace, key, keyStart, keyEnd, value, valueStart, valueEnd }: Change): void {
     this.assertOpen()
     const space = this.index.existing(keyspace)
-    if (space === undefined || !Loads.mayMiss) return
+    if (space === undefined || !this.#isGuarded()) return
     if (kind === 'delete-range') {
       const end = valueEnd === valueStart ? {} : { lt: value.subarray(valueStart, valueEnd) }
       const cursor = new RangeCursor(this.index, space, { gte: key.subarray(keyStart, keyEnd), ...end, at: latest })

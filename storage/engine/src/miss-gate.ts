@@ -41,13 +41,25 @@ export class MissGate {
     return this.#isOpen
   }
 
-  #review(): void {
+  /** A count that grows when a read of the thread waits for the disk. */
+  protected blockedSoFar(): number {
     const { faults, bytes } = threadDiskReads()
-    const diskUse = this.#misses() + faults + bytes
+    return faults + bytes
+  }
+
+  #review(): void {
+    const diskUse = this.#misses() + this.blockedSoFar()
     this.#quietReviews = diskUse === this.#diskUse ? this.#quietReviews + 1 : 0
     this.#diskUse = diskUse
     this.#usesLeft = usesPerReview
     this.#isOpen = this.#quietReviews < quietReviewsMax || this.#isLarge(cacheShare * memoryBytesPerStore())
+  }
+}
+
+/** The gate of an engine that reads only through mappings. It ignores the metadata that the file system reads for writes. */
+export class MappingGate extends MissGate {
+  protected override blockedSoFar(): number {
+    return threadDiskReads().faults
   }
 }
 
