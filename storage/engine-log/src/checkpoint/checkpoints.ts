@@ -159,10 +159,11 @@ export class Checkpoints {
    */
   async forget(): Promise<void> {
     this.#replayBytes = this.#options.log.storedBytes
-    if (!this.#isOnDisk) return
     this.#isOnDisk = false
+    // A failed checkpoint or removal may have left the file, and an outdated one would mislead opening.
     const { disk, path } = this.#options
-    await disk.discard(checkpointPath(shardDirectoryOf(path)))
+    const file = checkpointPath(shardDirectoryOf(path))
+    if (disk.exists(file)) await disk.discard(file)
   }
 
   /** Asks a checkpoint in progress to yield to compaction. If it does, it stops soon and is due again. */

@@ -82,7 +82,7 @@ export class Maintenance {
   readonly #pending: PendingCommit
   readonly held: HeldFiles
   #running: Promise<void> | undefined
-  /** Number of tasks waiting for the running one. */
+  /** Number of tasks waiting for the running one, or for their own checkpoint. */
   #waiting = 0
   #isStopping = false
   /** Set during the delay after a compaction. */
@@ -238,15 +238,20 @@ export class Maintenance {
     const shareBytes = shareBytesOf(memory)
     const fits = log.storedBytes <= shareBytes
     const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
+    const checkpoint = async (): Promise<void> => {
+      this.#waiting++
+      await this.#checkpoint()
+      this.#waiting--
+    }
     let freedBytes = 0
     for (const pass of fits ? [inputs] : inPasses(inputs, shareBytes * passShare)) {
-      if (this.#checkpoints.isWanted) await this.#checkpoint()
+      if (this.#checkpoints.isWanted && this.#checkpoints.isEssential) await checkpoint()
       while (!retain()) await clock.turn()
       const compacted = await this.#compactInputs(pass, how)
       if (compacted.inputs.length === 0) break
       freedBytes += compacted.freedBytes
     }
-    if (this.#pending.bytes > 0) await this.#checkpoint()
+    if (this.#pending.bytes > 0) await checkpoint()
     return freedBytes
   }
 
