@@ -31,6 +31,15 @@ test('a synced write is one direct write, unless the setting or the disk rules t
   }
 })
 
+test('large commits write their bytes once, without zeros ahead of them', async () => {
+  const { disk, open } = machine({ segmentBytes: 4096 * KiB, zeroAheadBytes: 4096 * KiB })
+  const store = await open()
+  await store.put('first', 'v'.repeat(100 * KiB))
+  disk.counts.writtenBytes = 0
+  for (let i = 0; i < 10; i++) await store.put(`key-${i}`, 'v'.repeat(100 * KiB))
+  assert.ok(disk.counts.writtenBytes < 1100 * KiB, `${disk.counts.writtenBytes}`)
+})
+
 for (const backend of ['mmap', 'lsm_tree'] as const) {
   test(`${backend}: nothing acknowledged is lost when direct, buffered and failing writes alternate`, async () => {
     let directWrites = 0

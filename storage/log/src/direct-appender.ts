@@ -19,6 +19,8 @@ const writeBytesMax = 4 * MiB
  * writes this many zeros after its data, and the commits that follow only overwrite.
  */
 const fillBytes = 512 * KiB
+/** After a larger commit, the zeros would double the bytes written and spare few commits. */
+const fillingBytesMax = fillBytes / 8
 
 /** Where this thread assembles the blocks of a write. */
 let scratch: Uint8Array | undefined
@@ -63,7 +65,8 @@ export class DirectAppender {
     assert(!this.isRunning, 'commits do not overlap')
     assert(segment.durableEnd === writtenEnd, 'a direct write does not sync what the page cache holds')
     const [from, to] = [blockStart(writtenEnd), blockEnd(end)]
-    const zeroBytes = to > this.#filledEnd ? Math.min(fillBytes, blockStart(zeroedEnd) - to) : 0
+    const fills = to > this.#filledEnd && to - from <= fillingBytesMax
+    const zeroBytes = fills ? Math.min(fillBytes, blockStart(zeroedEnd) - to) : 0
     this.#filledEnd = Math.max(this.#filledEnd, to + zeroBytes)
     const written = this.#file.write(this.#takeBlocks(), to - from, from, zeroBytes)
     this.#runningEnd = end
