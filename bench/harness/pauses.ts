@@ -30,7 +30,8 @@ export class PauseLog {
 
   constructor(directory: string) {
     this.#path = join(directory, 'pauses.jsonl')
-    this.env = { NODE_OPTIONS: `--import=${import.meta.resolve('./pause-probe.ts')}`, PAUSE_FILE: this.#path }
+    const options = `${process.env.NODE_OPTIONS ?? ''} --import=${import.meta.resolve('./pause-probe.ts')}`
+    this.env = { NODE_OPTIONS: options, PAUSE_FILE: this.#path }
     this.clear()
   }
 

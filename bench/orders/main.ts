@@ -93,6 +93,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
     const cpuMicros = ((served.cpuSeconds() - before.cpuSeconds) * 1e6) / (workload.state.placed - before.placed)
     note(`server CPU per placement, including its cancels and archiving: ${formatNumber(cpuMicros)} µs`)
     const rows = []
+    served.pauses.clear()
     for (const perSecond of [targetPerSecond / 4, targetPerSecond / 2]) {
       const { p50, p99 } = await served.latencyMs(perSecond, run.quick ? 0.5 : 5)
       const name = `${perSecond} placements/s`
@@ -100,6 +101,7 @@ async function network(run: Run): Promise<Partial<Findings>> {
       if (perSecond === targetPerSecond / 2) record(run, `batch latency at ${name}, p99`, 'ms', p99, 10)
       else note(`batch latency at ${name}, p99: ${formatNumber(p99)} ms`)
     }
+    const pauses = served.pauses.grid(part)
     const isWanted = run.peers?.includes('mariadb') ?? true
     if (isWanted)
       installDebianPackages(note, [{ command: 'mariadbd', debian: 'mariadb-server', why: 'a peer of the order store' }])
@@ -108,8 +110,11 @@ async function network(run: Run): Promise<Partial<Findings>> {
     const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
     // The archive's work must not fall into the peer's round.
     const alone = (seconds: number): Promise<number> => round(seconds).finally(() => served.archived())
-    const comparisons = peer ? [compare(run, await takeTurns(run, alone, peer), 'mariadb', 8)] : []
-    const grids = [{ part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms'], rows }]
+    const comparisons = peer ? [compare(run, await takeTurns(run, alone, peer), 'mariadb', 6)] : []
+    const grids = [
+      { part, title: 'Latency of a batch, from when it was due', columns: ['p50 ms', 'p99 ms'], rows },
+      pauses,
+    ]
     return {
       settings: { network: `gRPC on loopback, ${inFlight} batches in flight, Parquet archive` },
       comparisons,

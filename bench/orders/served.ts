@@ -11,6 +11,7 @@ import { GrpcClient, type Message } from '@orbitkv/grpc'
 import { ordersMethods } from '@orbitkv/orders-api'
 import type { Command } from 'orbitkv/orders'
 import { sourceFlags } from '../../tools/toolchain.mjs'
+import { PauseLog } from '../harness/pauses.ts'
 import { cpuSeconds } from '../harness/process-stats.ts'
 import { decodeIds, encodeBatch } from './request.ts'
 import { batchPlacements, measure, percentile, rules, type Workload } from './workload.ts'
@@ -20,6 +21,7 @@ const encoded = { decode: (bytes) => bytes } as Message<Uint8Array>
 
 export interface Served {
   readonly recoverySeconds: number
+  readonly pauses: PauseLog
   round(seconds: number, inFlight: number): Promise<number>
   /** Sends at a fixed rate, and times each batch from when it was due. */
   latencyMs(perSecond: number, seconds: number): Promise<{ p50: number; p99: number }>
@@ -43,9 +45,11 @@ export async function serve(folder: string, data: string, workload: Workload): P
     '--metrics-port=0',
   ]
   const main = fileURLToPath(new URL('../../apps/node/src/main.ts', import.meta.url))
+  const pauses = new PauseLog(folder)
   const start = performance.now()
   const child = spawn(process.execPath, [...sourceFlags, main, 'serve', ...flags], {
     stdio: ['ignore', 'pipe', 'inherit'],
+    env: { ...process.env, ...pauses.env },
   })
   process.once('exit', () => child.kill('SIGKILL'))
   const [line] = await once(createInterface({ input: child.stdout }), 'line')
@@ -58,6 +62,7 @@ export async function serve(folder: string, data: string, workload: Workload): P
   }
   return {
     recoverySeconds,
+    pauses,
     round: (seconds, inFlight) => measure(workload, seconds, inFlight, run),
     async latencyMs(perSecond, seconds) {
       const intervalMs = (batchPlacements * 1000) / perSecond
