@@ -8,9 +8,12 @@ import { test } from 'node:test'
 import { KiB, Random } from '@orbitkv/base'
 import { Segment } from '@orbitkv/log'
 import { realDisk, threadDiskReads } from '@orbitkv/runtime'
+import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { jsonOf, open, type Store, utf8 } from './index.ts'
 
 const keys = 3000
+/** The thread may also fault on the pages of Node's own program. Each kind of call needs at least ten pages of the store. */
+const strayFaultsMax = 3
 /** The keys share a long prefix, so that the ordered index must compare some of them in their files. */
 const keyOf = (number: number): string => `user:${'0'.repeat(20)}:${(number * 7919) % keys}:profile`
 const numbersFrom = (first: number, count: number): number[] => Array.from({ length: count }, (_, i) => first + 13 * i)
@@ -42,6 +45,11 @@ async function fill(store: Store): Promise<{ revision: number; lease: number }> 
   return { revision, lease }
 }
 
+/** Makes ten calls in turn, with numbers whose keys are on different pages. */
+async function tenTimes(call: (number: number) => Promise<unknown>): Promise<void> {
+  for (const number of numbersFrom(0, 10)) await call(number)
+}
+
 async function take(items: AsyncIterable<unknown>, count: number): Promise<void> {
   let left = count
   for await (const _ of items) if (--left === 0) return
@@ -52,7 +60,8 @@ test('asynchronous calls on cold data read nothing from disk on the event loop',
   const path = mkdtempSync(join(tmpdir(), 'orbit-cold-'))
   const mapFile = t.mock.method(Segment.prototype, 'mapFile')
   const settings = { segmentBytes: 256 * KiB, zeroAheadBytes: 16 * KiB, reserveBytes: 0, imageBytesMax: 0 }
-  const store = await open(path, { ...settings, backend: 'mmap', durability: 'none' })
+  // The clock stands still, so that no background work reads the disk.
+  const store = await open(path, { ...settings, backend: 'mmap', durability: 'none', clock: new SimulatedClock() })
   t.after(() => store.close().then(() => rmSync(path, { recursive: true })))
   const { revision, lease } = await fill(store)
   const users = usersOf(store)
@@ -78,12 +87,13 @@ test('asynchronous calls on cold data read nothing from disk on the event loop',
     return threadDiskReads().faults - before
   }
 
-  // These faults also show the store that its pages are being evicted.
   if ((await faultsOf(() => store.getMany(numbersFrom(1, 100).map(keyOf)))) < 50) {
     return t.skip('this system does not evict pages on request, or does not count the faults of a thread')
   }
+  // The store fitted in memory until now, and takes up to 64 reads to notice the faults.
+  await store.getManyAsync(numbersFrom(1, 100).map(keyOf))
   const calls: Record<string, () => Promise<unknown>> = {
-    getAsync: () => store.getAsync(keyOf(1)),
+    getAsync: () => tenTimes((i) => store.getAsync(keyOf(1 + i))),
     getManyAsync: () => store.getManyAsync(numbersFrom(2, 200).map(keyOf)),
     rangeAsync: () => take(store.rangeAsync({ gte: keyOf(3) }), 500),
     'rangeAsync in reverse': () => take(store.rangeAsync({ reverse: true }), 500),
@@ -93,21 +103,23 @@ test('asynchronous calls on cold data read nothing from disk on the event loop',
     watch: () => take(store.watch({ from: revision - 20, previous: true }), 1100),
     'a watch that matches little': () => take(store.watch({ from: revision - 20, prefix: 'filler' }), 1),
     put: () => Promise.all(numbersFrom(4, 100).map((number) => store.put(keyOf(number), 'x', { ttl: 1e9 }))),
-    'put if absent': () => assert.rejects(store.put(keyOf(5), 'x', { ifAbsent: true }), { code: 'store.conflict' }),
+    'put if absent': () =>
+      tenTimes((i) => assert.rejects(store.put(keyOf(5 + i), 'x', { ifAbsent: true }), { code: 'store.conflict' })),
     delete: () => Promise.all(numbersFrom(6, 100).map((number) => store.delete(keyOf(number)))),
     batch: () =>
       numbersFrom(7, 100)
         .reduce((batch, number) => batch.put(keyOf(number), 'x'), store.batch())
         .commit(),
-    'put with an index': () => users.put('user 100', 'changed'),
-    merge: () => users.merge('user 200', (text) => `merged ${text}`),
-    transact: () => store.transact(async (tx) => tx.put(keyOf(8), (await tx.getAsync(keyOf(9))) ?? '')),
+    'put with an index': () => tenTimes((i) => users.put(`user ${10 * i}`, 'changed')),
+    merge: () => tenTimes((i) => users.merge(`user ${10 * i + 50}`, (text) => `merged ${text}`)),
+    transact: () =>
+      tenTimes((i) => store.transact(async (tx) => tx.put(keyOf(8 + i), (await tx.getAsync(keyOf(1009 + i))) ?? ''))),
     'revoke of a lease': () => store.leases.revoke(lease),
   }
   const faults: Record<string, number> = {}
   for (const [name, call] of Object.entries(calls)) faults[name] = await faultsOf(call)
   assert.deepEqual(
-    Object.entries(faults).filter(([, count]) => count > 0),
+    Object.entries(faults).filter(([, count]) => count > strayFaultsMax),
     [],
   )
 })
