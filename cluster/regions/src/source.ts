@@ -6,7 +6,7 @@
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
 import type { ClusterNode } from '@orbitkv/cluster'
-import type { LogSnapshot } from '@orbitkv/engine'
+import { type LogSnapshot, retryCold } from '@orbitkv/engine'
 import { commonPosition, nodeOf } from '@orbitkv/replication'
 import { routingErrors, serviceShardMin } from '@orbitkv/routing'
 import type { Timer } from '@orbitkv/runtime'
@@ -107,15 +107,14 @@ export class Source {
   async #read(store: Store, request: ReadRequest): Promise<ReadReply> {
     const { head, epochs } = request
     const { log } = store
-    if (commonPosition(log.epochs(), epochs, head) < head) {
-      await confirm(store)
-      return this.#offerSnapshot(store, request, 'it has writes that the primary lacks')
-    }
     try {
-      const batches = log.read(head, replyBytesMax)
-      const isCaughtUp = (batches?.last ?? head) === log.head
+      const reply = await retryCold((): ReadReply | undefined => {
+        if (commonPosition(log.epochs(), epochs, head) < head) return undefined
+        const batches = log.read(head, replyBytesMax)
+        return { kind: 'log', batches: batches?.bytes, isCaughtUp: (batches?.last ?? head) === log.head }
+      })
       await confirm(store)
-      return { kind: 'log', batches: batches?.bytes, isCaughtUp }
+      return reply ?? this.#offerSnapshot(store, request, 'it has writes that the primary lacks')
     } catch (error) {
       if (!hasCode(error, 'engine.compacted')) throw error
       return this.#offerSnapshot(store, request, 'the primary has compacted the log that it needs')
