@@ -46,8 +46,8 @@ class ScriptStopped extends Error {
  */
 const compileTicksMax = 20_000
 const reportMs = 5
-/** A script that has run for longer is too costly to repeat after a miss, so its further reads wait for the disk. */
-const repeatedMsMax = 10
+/** A script that has run more instructions is too costly to repeat after a miss, so its further reads wait for the disk. */
+const repeatedInstructionsMax = 1_000_000
 const compileMode = Buffer.from('compile')
 const runMode = Buffer.from('run')
 const logLevels = ['debug', 'debug', 'info', 'warn'] as const
@@ -222,7 +222,8 @@ export class Scripts implements LuaHost {
     }
     const nowMs = run.call.server.clock.monotonic()
     if (--run.ticksLeft <= 0 || nowMs > run.endsAtMs) throw new ScriptStopped()
-    if (nowMs > run.endsAtMs - this.#limits.scriptMs + repeatedMsMax) Loads.beforeEffect()
+    if (this.#limits.scriptInstructionsMax - run.ticksLeft * instructionsPerTick > repeatedInstructionsMax)
+      Loads.beforeEffect()
     if (nowMs - this.#reportedAtMs < reportMs) return
     this.#reportedAtMs = nowMs
     this.onBusy(run.endsAtMs - nowMs)

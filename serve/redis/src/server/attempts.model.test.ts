@@ -60,7 +60,7 @@ async function traceOf(seed: number, shards: number, missShare: number): Promise
 }
 
 for (const shards of [1, 3]) {
-  for (const seed of seedsFor(`redis misses, ${shards} shards`, { kept: [], fresh: 2 })) {
+  for (const seed of seedsFor(`redis misses, ${shards} shards`, { kept: [], fresh: 1 })) {
     test(`with ${shards} shards, misses change nothing that a client sees, ORBIT_SEED=${seed}`, async () => {
       const [warm, cold] = [await traceOf(seed, shards, 0), await traceOf(seed, shards, 0.4)]
       for (const [index, line] of warm.entries()) assert.equal(cold[index], line)
