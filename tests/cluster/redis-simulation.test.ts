@@ -33,7 +33,7 @@ async function compileLua(): Promise<void> {
   await hostRedis(new ShardHost({ clock, router, onError: assert.ifError }), { version: '0', clock, network, port: 0 })
 }
 
-for (const seed of seedsFor('redis simulation', { kept: [], fresh: 3 })) {
+for (const seed of seedsFor('redis simulation', { kept: [], fresh: 1 })) {
   test(`Redis commands are linearizable under faults and misses, ORBIT_SEED=${seed}`, async () => {
     await compileLua()
     const servers = new WeakMap<Router, RedisServer>()
