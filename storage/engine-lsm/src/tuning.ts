@@ -33,7 +33,7 @@ const presets = {
 export function tuningOf(config: LsmConfig): Tuning {
   const preset = presets[config.lsmTuning]
   const strategy = config.lsmCompaction === 'auto' ? preset.strategy : config.lsmCompaction
-  const baseLevelBytes = preset.runsPerMerge * config.lsmMemtableBytes
+  const mergedBytes = preset.runsPerMerge * config.lsmMemtableBytes
   const fileBytes = Math.min(64 * MiB, Math.max(8 * KiB, config.lsmMemtableBytes / 4))
   return {
     strategy,
@@ -41,9 +41,10 @@ export function tuningOf(config: LsmConfig): Tuning {
     runsMax: 4 * preset.runsPerMerge,
     lastLevel: config.lsmLevelsMax,
     ratio: (strategy === 'leveled' ? config.lsmLevelPercent : config.lsmUniversalPercent) / 100,
-    baseLevelBytes,
-    // Enough for level 0 and the level below it, even if both are behind.
-    jobBytesMax: strategy === 'leveled' ? 4 * baseLevelBytes : Number.POSITIVE_INFINITY,
+    // A level much smaller than one merge of level 0 would only add a rewrite.
+    baseLevelBytes: 2 * mergedBytes,
+    // Enough for level 0 and the level below it, even if level 0 is behind.
+    jobBytesMax: strategy === 'leveled' ? 4 * mergedBytes : Number.POSITIVE_INFINITY,
     fileBytes,
     keptBytesMin: fileBytes / 8,
     bloomBitsPerKey: config.lsmBloomFilter ? preset.bloomBitsPerKey : 0,

@@ -43,7 +43,7 @@ function pickLeveled(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job | 
   while (baseLevel > 1 && targetBytes(baseLevel) > tuning.baseLevelBytes) baseLevel--
 
   const youngShare = weigh(filesOf(young)) / Math.max(1, bytesOf(filesOf(levels)))
-  let bestScore = Math.max(young.length / tuning.runsPerMerge, Math.min(1, 2 * youngShare))
+  let bestScore = Math.max(runsToRewrite(young, tuning) / tuning.runsPerMerge, Math.min(1, 2 * youngShare))
   let best: Run | undefined
   for (const run of levels) {
     const score = run.level === lastLevel ? 0 : weigh(run.files) / Math.max(1, targetBytes(run.level))
@@ -55,6 +55,17 @@ function pickLeveled(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job | 
   const costs = best.files.map((file) => bytesOf(overlapping(below, [file])) / weigh([file]))
   const cheapest = costs.reduce((found, cost, index) => (cost < costs[found]! ? index : found), 0)
   return mergeInto(runs, [{ level: best.level, files: [best.files[cheapest]!] }], best.level + 1)
+}
+
+/**
+ * Counts runs of level 0 by their share of files that overlap, and each as at least half. History fills half of a memtable
+ * under overwrites, and would otherwise double how often the level below is rewritten.
+ */
+function runsToRewrite(young: readonly Run[], tuning: Tuning): number {
+  if (young.length < tuning.runsPerMerge) return young.length
+  const merged = partsOf({ inputs: young, level: 0 }, tuning).filter((part) => part.length > 1)
+  const share = bytesOf(filesOf(merged.flat())) / bytesOf(filesOf(young))
+  return Math.max(young.length / 2, Math.round(young.length * share))
 }
 
 function mergeInto(runs: readonly Run[], inputs: readonly Run[], level: number): Job {
