@@ -4,7 +4,7 @@
  */
 
 import type { RocksDatabase } from '@harperfast/rocksdb-js'
-import { GiB, KiB } from '@orbitkv/base'
+import { GiB, KiB, MiB } from '@orbitkv/base'
 import { compareKeys, keyAfter, ownBytes } from '@orbitkv/bytes'
 import {
   engineErrors,
@@ -28,7 +28,12 @@ import {
   rocksdbError,
   sizeOf,
 } from './database.ts'
+import { closeOnThreads, readOnThread } from './readers.ts'
 
+/** Without the block cache, which would hide damage on the disk. */
+const readOnlyOptions = { readOnly: true, noBlockCache: true }
+/** Verification reads this much by itself, which costs less than starting a reader thread. */
+const unloadedBytesMax = 1 * MiB
 const verifiedBytesPerSlice = 256 * KiB
 /** An open database pins files that a writer has compacted away, so verification reopens it after this many bytes. */
 const verifiedBytesPerOpening = 1 * GiB
@@ -52,12 +57,11 @@ export function openReadOnly(binding: Binding, context: TableContext): Table {
   )
 }
 
-/** Without the block cache, which would hide damage on the disk. */
 export function openFiles(binding: Binding, files: DatabaseFiles): RocksDatabase {
   const { directory } = files
   assertManifestReadable(files)
   try {
-    return openDatabase(binding, directory, { readOnly: true, noBlockCache: true })
+    return openDatabase(binding, directory, readOnlyOptions)
   } catch (error) {
     throw rocksdbError(directory, error)
   }
@@ -98,6 +102,14 @@ export async function verifyFiles(binding: Binding, files: DatabaseFiles, pace: 
   const report = { batchesChecked: 0, recordsChecked: 0, bytesChecked: 0 }
   let start: Uint8Array | undefined = allKeys.start
   let attempts = 0
+  const database = { directory, options: readOnlyOptions }
+  /** A reader thread stays ahead of the scan, so that the scan finds the files in memory. */
+  let loadedEnd = allKeys.start
+  const loadFrom = async (key: Uint8Array): Promise<void> => {
+    if (report.bytesChecked < unloadedBytesMax || compareKeys(key, loadedEnd) < 0) return
+    const read = { ...allKeys, start: key, entries: Number.POSITIVE_INFINITY }
+    loadedEnd = (await readOnThread({ ...database, read })).reached ?? allKeys.end
+  }
   const readFrom = async (db: RocksDatabase, from: Uint8Array): Promise<void> => {
     const entries = iterate(db, { ...allKeys, start: from }, (error) => rocksdbError(directory, error))
     const bytesMax = report.bytesChecked + verifiedBytesPerOpening
@@ -106,11 +118,14 @@ export async function verifyFiles(binding: Binding, files: DatabaseFiles, pace: 
       for (start = from; start !== undefined && report.bytesChecked < bytesMax; ) {
         const { done, value: entry } = entries.next()
         if (done !== true) [records, bytes] = [records + 1, bytes + entry.key.length + entry.value.length]
-        if (done !== true && bytes < verifiedBytesPerSlice) continue
+        const isLoaded =
+          done !== true && (report.bytesChecked < unloadedBytesMax || compareKeys(entry.key, loadedEnd) < 0)
+        if (isLoaded && bytes < verifiedBytesPerSlice) continue
         start = done === true ? undefined : keyAfter(entry.key)
         report.recordsChecked += records
         report.bytesChecked += bytes
         await pace(bytes)
+        if (start !== undefined) await loadFrom(start)
         records = bytes = attempts = 0
       }
     } finally {
@@ -134,6 +149,7 @@ export async function verifyFiles(binding: Binding, files: DatabaseFiles, pace: 
         }
       }
     } finally {
+      await closeOnThreads(database)
       db?.close()
     }
   }

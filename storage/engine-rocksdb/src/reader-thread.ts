@@ -7,7 +7,7 @@ import { keyAfter, ownBytes } from '@orbitkv/bytes'
 import type { TableRange } from '@orbitkv/engine'
 import { threadDiskReads } from '@orbitkv/runtime'
 import { iterate, loadRocksdb, openDatabase } from './database.ts'
-import type { Answer, Task } from './readers.ts'
+import { type Answer, idOf, type Task } from './readers.ts'
 
 const scanBytesMax = 4 * MiB
 /** A longer scan leaves its blocks to the page cache, so that it does not evict the blocks that point reads use. */
@@ -27,16 +27,17 @@ parentPort?.on('message', (task: Task) => {
   parentPort?.postMessage({ reached, hasReadDisk: threadDiskReads().bytes > bytesBefore } satisfies Answer)
 })
 
-function run({ directory, options, read }: Task): Uint8Array | undefined {
-  let db = databases.get(directory)
+function run(task: Task): Uint8Array | undefined {
+  const { directory, options, read } = task
+  let db = databases.get(idOf(task))
   if (read === undefined) {
-    databases.delete(directory)
+    databases.delete(idOf(task))
     db?.close()
     return undefined
   }
   // The binding shares one database among all threads that open its path.
   db ??= openDatabase(binding, directory, options)
-  databases.set(directory, db)
+  databases.set(idOf(task), db)
   if (!(read instanceof Uint8Array)) return scan(db, read)
   db.getBinaryFastSync({ bytes: read, start: 0, end: read.length } as never)
   return undefined

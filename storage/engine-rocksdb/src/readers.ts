@@ -28,10 +28,16 @@ export interface Answer {
   readonly hasReadDisk: boolean
 }
 
+/** A directory may be open for writing and, separately, for reading. */
+export function idOf({ directory, options }: Task): string {
+  return `${options.readOnly === true} ${directory}`
+}
+
 const readers = new Set<Reader>()
 
 class Reader {
-  readonly directories = new Set<string>()
+  /** The ids of the databases that it has open. */
+  readonly #databases = new Set<string>()
   /** In the order of the tasks. */
   readonly waiting: ((answer: Answer) => void)[] = []
   hasReadDisk = false
@@ -56,17 +62,17 @@ class Reader {
   }
 
   run(task: Task): Promise<Answer> {
-    this.directories.add(task.directory)
+    this.#databases.add(idOf(task))
     this.#worker.ref()
     this.#worker.postMessage(task)
     return new Promise((resolve) => this.waiting.push(resolve))
   }
 
   async close(task: Task): Promise<void> {
-    if (!this.directories.has(task.directory)) return
+    if (!this.#databases.has(idOf(task))) return
     await this.run(task)
-    this.directories.delete(task.directory)
-    if (this.directories.size > 0) return
+    this.#databases.delete(idOf(task))
+    if (this.#databases.size > 0) return
     readers.delete(this)
     await this.#worker.terminate()
   }
