@@ -4,10 +4,11 @@ import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings } from '../harness/report.ts'
 import { type ColdOptions, type ColdParts, limitBytesFor, valueBytes } from './data.ts'
 import { servedParts } from './served.ts'
+import { tableParts } from './tables.ts'
 import { upkeepParts } from './upkeep.ts'
 import { contestantNames, ycsbParts } from './ycsb.ts'
 
-const subjects: readonly ColdParts[] = [ycsbParts, servedParts, upkeepParts]
+const subjects: readonly ColdParts[] = [ycsbParts, servedParts, upkeepParts, tableParts]
 
 export const cold: Bench = {
   name: 'cold',
