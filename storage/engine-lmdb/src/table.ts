@@ -161,6 +161,8 @@ class LmdbTable implements Table {
       noSubdir: false,
       noSync: true,
       overlappingSync: false,
+      // LMDB reads only single pages, for its writes. The package's types omit this option.
+      ...{ noReadAhead: true },
       pageSize: pageBytes,
       encoding: 'binary',
       keyEncoding: 'binary',

@@ -345,7 +345,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   #drain(): boolean | undefined {
     const isDone = this.#writeTable(() => {
       // Write the log first: after a process crash, it must hold everything that the table does.
-      this.#batches.write()
+      this.#batches.writePublished()
       return this.#applier.drain()
     })
     if (isDone !== undefined) this.#refusal = undefined

@@ -341,7 +341,7 @@ export class Maintenance {
       if (applier.needsSync) await batches.sync()
       await stored.table.ready?.()
       const isDone = retryCold(() => {
-        batches.write()
+        batches.writePublished()
         return applier.drain()
       })
       if (isDone === true || (await isDone)) return

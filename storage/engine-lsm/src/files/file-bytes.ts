@@ -5,13 +5,15 @@
  * A file without a cache is read once and in order. It keeps only its latest piece.
  */
 
-import { hasCode } from '@orbitkv/base'
+import { hasCode, KiB } from '@orbitkv/base'
 import { engineErrors, Loads, loadCounts, type MissGate } from '@orbitkv/engine'
 import type { Disk, DiskFile, Mapping } from '@orbitkv/runtime'
 import type { Evictable, FileCache } from './file-cache.ts'
 import { blockBytesMax, blockTrailerBytes } from './format.ts'
 
 const openFilesMax = 512
+/** After a larger read the kernel reads ahead, and continues to do so on the thread that reads those pages. */
+const partBytesMax = 128 * KiB
 
 /** The open files of a directory. At the limit, the one opened first is closed. */
 export class OpenFiles {
@@ -159,8 +161,14 @@ export class FileBytes {
   }
 
   async #load(file: DiskFile, piece: Piece): Promise<void> {
+    const { bytes, offsets } = piece
+    const partBytes = this.#cache === undefined ? bytes.length : partBytesMax
     try {
-      piece.readBytes = await file.readAsync(piece.bytes, 0, piece.bytes.length, piece.offsets[0]!)
+      const parts: Promise<number>[] = []
+      for (let at = 0; at < bytes.length; at += partBytes) {
+        parts.push(file.readAsync(bytes, at, Math.min(partBytes, bytes.length - at), offsets[0]! + at))
+      }
+      for (const readBytes of await Promise.all(parts)) piece.readBytes += readBytes
     } catch (error) {
       piece.failure = error
     }

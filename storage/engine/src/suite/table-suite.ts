@@ -63,7 +63,7 @@ export function tableSuite(
         await table.flush()
 
         /** Runs a request on a table that is not cached, and returns how often it waited and how many loads it began. */
-        const runCold = async (request: () => void): Promise<{ retries: number; misses: number }> => {
+        const runCold = async (request: () => void, tries = 3): Promise<{ retries: number; misses: number }> => {
           await table.close()
           await evict(context)
           table = await open(context)
@@ -72,8 +72,11 @@ export function tableSuite(
           const loads = new Loads()
           const before = { blocked: blockedReads(), bytes: threadDiskReads().bytes, misses: loadCounts.misses }
           await retryCold(request, undefined, loads)
-          assert.equal(blockedReads(), before.blocked)
-          assert.ok(threadDiskReads().bytes - before.bytes <= 16 * KiB, 'bytes that the thread read')
+          const [blocked, bytes] = [blockedReads() - before.blocked, threadDiskReads().bytes - before.bytes]
+          const isClean = blocked === 0 && bytes <= 16 * KiB
+          // The counts include pages of the program itself that the system has evicted, which a repeat finds in memory.
+          if (!isClean && tries > 1) return runCold(request, tries - 1)
+          assert.ok(isClean, `the thread blocked ${blocked} times, and read ${bytes} bytes`)
           return { retries: loads.retries, misses: loadCounts.misses - before.misses }
         }
 
