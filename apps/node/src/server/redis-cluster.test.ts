@@ -12,7 +12,7 @@ import { Router, SlotMap } from '@orbitkv/routing'
 import { SimulatedClock, SimulatedNetwork } from '@orbitkv/runtime/simulated'
 import { type ServiceDefinition, ShardHost } from '@orbitkv/shard'
 import { assertLinearizable, injectFaults, type RegisterOperation, SimulatedCluster } from '@orbitkv/simulation'
-import { redisCluster } from '../../apps/node/src/server/redis-cluster.ts'
+import { redisCluster } from './redis-cluster.ts'
 
 const keys = ['string:0', 'string:1', 'string:2', 'hash:0', 'hash:1']
 const clientCount = 6
