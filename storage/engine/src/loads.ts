@@ -12,6 +12,7 @@
  */
 
 import { assert, formatBytes, GiB, isError, MiB } from '@orbitkv/base'
+import { realClock } from '@orbitkv/runtime'
 import type { ColdPointer, ColdReader } from './cold.ts'
 import { engineErrors } from './errors.ts'
 
@@ -98,13 +99,13 @@ export class Loads {
     const loads = this.#started ?? []
     if (fetched !== undefined && fetched !== loads[0]) loads.push(fetched)
     if (this.#tier !== undefined) loads.push(...this.#tier.takeFetches())
-    const startedMs = performance.now()
+    const startedMs = realClock.monotonic()
     this.#started = undefined
     this.retries++
     waitingBytes += bytes
     await (loads.length === 1 ? loads[0] : Promise.all(loads))
     waitingBytes -= bytes
-    loadCounts.observeWait?.(performance.now() - startedMs)
+    loadCounts.observeWait?.(realClock.monotonic() - startedMs)
   }
 
   /**

@@ -1,3 +1,5 @@
+/** Records as engines return them, and copies of them. */
+
 import { copyBytes } from '@orbitkv/bytes'
 
 /**

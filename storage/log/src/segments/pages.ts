@@ -8,6 +8,7 @@
 
 import { KiB, MiB } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
+import { realClock } from '@orbitkv/runtime'
 import { batchHeaderBytes } from './format.ts'
 import { loadBatchHead, newBatchHead } from './scan.ts'
 import type { Segment } from './segment.ts'
@@ -73,7 +74,7 @@ function pageEnd({ bytes }: Segment, offset: number): number {
 function throwFailure(segment: Segment, start: number, end: number): void {
   const failure = failures.get(segment)
   if (failure === undefined || start >= failure.end || end <= failure.start) return
-  if (performance.now() < failure.untilMs) throw failure.error
+  if (realClock.monotonic() < failure.untilMs) throw failure.error
 }
 
 /** Starts loading in a microtask, so that the rest of the turn can add adjacent pages. */
@@ -98,7 +99,7 @@ async function read({ segment, start, end }: Span): Promise<void> {
   try {
     await (reads.length === 1 ? reads[0] : Promise.all(reads))
   } catch (error) {
-    const untilMs = performance.now() + failureMs
+    const untilMs = realClock.monotonic() + failureMs
     const earlier = failures.get(segment)
     const isRecent = earlier !== undefined && earlier.untilMs > untilMs - failureMs
     const span = isRecent ? { start: Math.min(start, earlier.start), end: Math.max(end, earlier.end) } : { start, end }
