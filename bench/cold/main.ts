@@ -17,7 +17,7 @@ export const cold: Bench = {
   keysMin: 500_000,
   peers: contestantNames,
   async run(options: BenchOptions) {
-    const keys = options.keys ?? (options.quick ? 650_000 : 1_300_000)
+    const keys = options.keys ?? 1_300_000
     const found: Partial<Findings>[] = []
     const cold: ColdOptions = { ...options, keys, rounds: options.rounds ?? (options.quick ? 1 : 3) }
     for (const { names, run } of subjects) {
