@@ -41,6 +41,8 @@ const slicesOwedToDisk = 8
 const writerSleepMs = 1
 /** Records written between two waits of a throttled writer. */
 const recordsPerWait = 512
+/** An embedded write of more records waits longer in proportion, up to this many times. */
+const waitsPerWriteMax = 4
 /** The delay before retrying after a transient failure, such as a full disk. */
 const retryMs = 30_000
 
@@ -122,7 +124,8 @@ export class Compactor {
 
   /** Throttles a writer until compaction has run the required slices, or the time limit has passed. */
   async wait(isServer = false): Promise<void> {
-    const slicesOwed = isServer ? this.#pace.serverSlicesOwed : this.#pace.slicesOwed
+    const waits = Math.min(Math.max(1, Math.floor(this.#recordsSinceWait / recordsPerWait)), waitsPerWriteMax)
+    const slicesOwed = isServer ? this.#pace.serverSlicesOwed : waits * this.#pace.slicesOwed
     this.#recordsSinceWait = 0
     const { clock } = this.#options
     const endsAtMs = clock.monotonic() + waitMsPerSlice * slicesOwed

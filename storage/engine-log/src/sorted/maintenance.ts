@@ -20,7 +20,7 @@ import {
 import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, type Timer } from '@orbitkv/runtime'
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
 import type { LogConfig } from '../config.ts'
-import { shareBytesOf } from '../memory/memory.ts'
+import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
@@ -41,10 +41,10 @@ const cooldownMs = 5000
 /** Compactions stay pending only while the free disk space is this many times the size of their inputs and the index. */
 const freeSpaceFactor = 4
 /**
- * A pass reads at most this fraction of the store's share of memory. Its inputs are read in order and then copied in key
+ * A pass reads at most this fraction of the memory that the index leaves. Its inputs are read in order and then copied in key
  * order, so they must stay in the page cache in between.
  */
-const passShare = 1 / 4
+const passShare = 1 / 8
 /**
  * The checkpoint file counts as garbage, but only up to this fraction of the garbage in segments. The store starts
  * compaction at 24% garbage, and a sorted segment is worth rewriting from 15%, so the checkpoint may add at most the
@@ -147,6 +147,11 @@ export class Maintenance {
     return { freeBytes: log.space.budget().freeBytes, deadBytes }
   }
 
+  get #passBytesMax(): number {
+    const { memory, index } = this.#options
+    return (usableBytesOf(memory) - index.bytes) * passShare
+  }
+
   get #isShortOfSpace(): boolean {
     const { freeBytes, deadBytes } = this.space()
     return deadBytes > freeBytes
@@ -235,8 +240,7 @@ export class Maintenance {
   /** Rewrites all `inputs`: in one key order if they fit in memory, and otherwise in passes that each do. */
   async #compactAll(inputs: readonly Segment[], pause: () => Promise<void>): Promise<number> {
     const { clock, log, memory, retain } = this.#options
-    const shareBytes = shareBytesOf(memory)
-    const fits = log.storedBytes <= shareBytes
+    const fits = log.storedBytes <= shareBytesOf(memory)
     const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
     const checkpoint = async (): Promise<void> => {
       this.#waiting++
@@ -244,7 +248,7 @@ export class Maintenance {
       this.#waiting--
     }
     let freedBytes = 0
-    for (const pass of fits ? [inputs] : inPasses(inputs, shareBytes * passShare)) {
+    for (const pass of fits ? [inputs] : inPasses(inputs, this.#passBytesMax)) {
       if (this.#checkpoints.isWanted && this.#checkpoints.isEssential) await checkpoint()
       while (!retain()) await clock.turn()
       const compacted = await this.#compactInputs(pass, how)
@@ -306,7 +310,7 @@ export class Maintenance {
     if (!defers) this.#checkpoints.wroteSorted(compacted.writtenBytes)
     this.#startCooldown()
     this.#checkpointIfDue()
-    await this.#pending.removeInputs()
+    await (defers ? this.#pending.dropCached(compacted.inputs) : this.#pending.removeInputs())
     return compacted
   }
 
@@ -346,7 +350,7 @@ export class Maintenance {
       packs: config.compression === 'zstd',
       segmentBytes: config.segmentBytes,
       isShort: this.#isShortOfSpace,
-      passBytesMax: shareBytesOf(this.#options.memory) * passShare,
+      passBytesMax: this.#passBytesMax,
     }
     return pickInputs(log, index.relocation, horizon(), scope, limits)
   }

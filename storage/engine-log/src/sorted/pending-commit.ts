@@ -71,6 +71,14 @@ export class PendingCommit {
     this.bytes = 0
   }
 
+  /** Takes kept input files out of the page cache, where they would outlast the inputs of the next pass. */
+  async dropCached(inputs: readonly Segment[]): Promise<void> {
+    for (const { file, end } of inputs) {
+      const reopened = this.#options.disk.open(file.path, 'read')
+      await reopened.dropCached(0, end).finally(() => reopened.close())
+    }
+  }
+
   /** Removes the input files, unless the manifest on disk lists them. */
   async removeInputs(): Promise<void> {
     if (this.bytes > 0) return
