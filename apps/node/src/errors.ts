@@ -227,6 +227,7 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: '{source}, key {key}: {problem}; change it in the source, or skip such keys with --on-error skip',
   },
+  bundle_exists: { retry: 'no', text: '{directory} already exists; name a new directory with --to' },
   // Plans
   plan_faults: { retry: 'no', text: 'invalid plan: {faults}; correct the inputs, or start with `orbit plan init`' },
   plan_syntax: { retry: 'no', text: '{file} is not {language}: {problem}; correct the file' },

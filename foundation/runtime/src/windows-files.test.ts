@@ -4,20 +4,20 @@ import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { link, list, locate, readLink, remove, rename } from './windows-files.ts'
 
-function folderWith(t, files) {
+function folderWith(t: TestContext, files: Record<string, string>) {
   const folder = fs.mkdtempSync(join(tmpdir(), 'orbit-windows-'))
   t.after(() => fs.rmSync(folder, { recursive: true }))
   for (const [name, text] of Object.entries(files)) fs.writeFileSync(join(folder, name), text)
   return folder
 }
 
-const textOf = (path) => fs.readFileSync(locate(path), 'utf8')
+const textOf = (path: string) => fs.readFileSync(locate(path), 'utf8')
 
 test('a crash at each step of a replacement leaves the old file or the new one', (t) => {
-  const steps = [
+  const steps: [Record<string, string>, string, string[]][] = [
     [{ 'a.orbit-replaced': 'old', staged: 'new' }, 'old', ['a', 'staged']],
     [{ 'a.orbit-replaced': 'old', a: 'new' }, 'new', ['a']],
     [{ 'x.orbit-removed': 'old', a: 'new' }, 'new', ['a']],
@@ -30,7 +30,8 @@ test('a crash at each step of a replacement leaves the old file or the new one',
 })
 
 test('what a crash left of a replacement does not come back after a removal or a renaming', (t) => {
-  for (const files of [{ 'a.orbit-replaced': 'kept' }, { 'a.orbit-replaced': 'old', a: 'kept' }]) {
+  const states: Record<string, string>[] = [{ 'a.orbit-replaced': 'kept' }, { 'a.orbit-replaced': 'old', a: 'kept' }]
+  for (const files of states) {
     const removed = folderWith(t, files)
     remove(join(removed, 'a'))
     assert.deepEqual(fs.readdirSync(removed), [])

@@ -9,6 +9,7 @@ import { backupCommand, restoreCommand } from './commands/backup/command.ts'
 import { clientsCommand } from './commands/clients/command.ts'
 import { clusterCommand } from './commands/cluster/command.ts'
 import { convertCommand } from './commands/convert/command.ts'
+import { debugCommand } from './commands/debug/command.ts'
 import { demoCommand } from './commands/demo/command.ts'
 import { ordersCommand } from './commands/orders/command.ts'
 import { planCommand } from './commands/plan/command.ts'
@@ -339,6 +340,7 @@ export const commands: readonly Command[] = [
   clusterCommand,
   regionCommand,
   clientsCommand,
+  debugCommand,
   actorsCommand,
   ordersCommand,
   get,

@@ -160,6 +160,7 @@ export const exitCodes = {
       'cli.target_not_empty',
       'cli.file_missing',
       'cli.file_exists',
+      'cli.bundle_exists',
       'cli.file_changed',
       'cli.file_failed',
       'cli.not_utf8_file',

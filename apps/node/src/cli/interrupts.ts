@@ -4,9 +4,10 @@
  *
  * The launcher (bin/orbit.js) forwards its signals as IPC messages. Ctrl-C on a terminal reaches both processes, so for
  * each signal the larger of the two counts is used, not their sum. A closed IPC channel means that the launcher died,
- * and counts as SIGTERM. SIGHUP is not handled, since a handler would defeat `nohup`.
+ * and counts as SIGTERM. Only a command that asks for it handles SIGHUP.
  */
 
+import { isatty } from 'node:tty'
 import type { OrbitError } from '@orbitkv/base'
 import { cliErrors } from '../errors.ts'
 import { exitCodes } from './exit-codes.ts'
@@ -24,6 +25,7 @@ export class Interrupts {
   readonly #direct: Record<InterruptKind, number> = { SIGINT: 0, SIGTERM: 0 }
   readonly #forwarded: Record<InterruptKind, number> = { SIGINT: 0, SIGTERM: 0 }
   #first: InterruptKind | undefined
+  #source: SignalSource | undefined
 
   /** Aborts at the first interrupt. */
   get signal(): AbortSignal {
@@ -41,6 +43,7 @@ export class Interrupts {
 
   /** Listens for the lifetime of the process. `stopNow` is called for every interrupt after the first. */
   attach(source: SignalSource, stopNow: () => void): void {
+    this.#source = source
     for (const kind of kinds) {
       source.on(kind, () => {
         this.#direct[kind]++
@@ -54,6 +57,12 @@ export class Interrupts {
       this.#settle(kind, stopNow)
     })
     source.on('disconnect', () => this.abandon())
+  }
+
+  /** Calls `reload` for each SIGHUP. One that comes because the terminal has closed counts as SIGTERM instead. */
+  onHangup(reload: () => void): void {
+    const terminals = [0, 1, 2].filter((fd) => isatty(fd))
+    this.#source?.on('SIGHUP', () => (terminals.every((fd) => isatty(fd)) ? reload() : this.abandon()))
   }
 
   /** Treats the parent's exit as SIGTERM, unless there was an earlier interrupt. */

@@ -32,16 +32,18 @@ export interface Host {
 /** Runs a command line and resolves to its exit code. Never rejects. */
 export async function runOrbit(argv: readonly string[], host: Host): Promise<number> {
   const json = argv.includes('--json')
+  const report: Reporting = { notes: host.notes, env: host.env, json }
   try {
-    const code = await dispatch(argv, host, json)
+    const code = await dispatch(argv, host, report)
     await host.output.flush()
     return code
   } catch (error) {
-    return reportError(error, { notes: host.notes, env: host.env, json })
+    return reportError(error, report)
   }
 }
 
-async function dispatch(argv: readonly string[], host: Host, json: boolean): Promise<number> {
+async function dispatch(argv: readonly string[], host: Host, report: Reporting): Promise<number> {
+  const { json } = report
   const [name, ...rest] = argv
   if (name === undefined) {
     host.notes.write(overviewHelp(commands, version, host.notes.styles))
@@ -58,7 +60,7 @@ async function dispatch(argv: readonly string[], host: Host, json: boolean): Pro
   const args = parseArguments(command, rest, host.env)
   if (args.on('help')) return help(command, host)
   if (command.name === 'help') return help(args.operand(0), host)
-  return runCommand(command, args, host, json)
+  return runCommand(command, args, host, report)
 }
 
 async function help(wanted: Command | string | undefined, { output }: Host): Promise<number> {
@@ -71,8 +73,10 @@ async function help(wanted: Command | string | undefined, { output }: Host): Pro
   return exitCodes.ok.code
 }
 
-async function runCommand(command: Command, args: Arguments, host: Host, json: boolean): Promise<number> {
+async function runCommand(command: Command, args: Arguments, host: Host, report: Reporting): Promise<number> {
+  const { json } = report
   const config = loadConfig({ env: host.env, folder: host.folder, args })
+  if (command.name === 'serve' && config.effective('log.format').value === 'json') report.logClock = host.clock
   if (config.faults.length > 0 && command.needsNoConfig !== true)
     throw cliErrors.config_faults({ faults: faultsLine(config.faults) })
   const run = await runners[command.name]()
@@ -94,12 +98,19 @@ export interface ReportOptions {
   readonly json: boolean
 }
 
+/** `logClock` is set once it is known that standard error is a server's log of JSON lines. */
+type Reporting = ReportOptions & { logClock?: Clock }
+
 /** Prints the error as one line or JSON document and returns the exit code. ORBIT_DEBUG adds the stack trace. */
-export function reportError(error: unknown, { notes, env, json }: ReportOptions): number {
+export function reportError(error: unknown, { notes, env, json, logClock }: Reporting): number {
   const { code, retry, message } = errorInfo(error)
   const exit = exitCodeOf(code)
   if (code === 'cli.output_closed') return exit
-  if (json) notes.line(JSON.stringify({ error: { code, message, retry, exit } }))
+  const document = json ? { error: { code, message, retry, exit } } : {}
+  if (logClock !== undefined) {
+    const time = new Date(logClock.now()).toISOString()
+    notes.line(JSON.stringify({ time, level: 'error', message, code, ...document }))
+  } else if (json) notes.line(JSON.stringify(document))
   else notes.line(`${notes.styles.bad('orbit:')} ${escapeText(message)} (${code})`)
   if ((env.ORBIT_DEBUG ?? '') !== '' && error instanceof Error) notes.line(withoutSecrets(describe(error)))
   return exit

@@ -9,6 +9,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   serve: async () => (await import('./commands/serve/run.ts')).serve,
   cluster: async () => (await import('./commands/cluster/run.ts')).cluster,
   demo: async () => (await import('./commands/demo/run.ts')).demo,
+  debug: async () => (await import('./commands/debug/run.ts')).debug,
   clients: async () => (await import('./commands/clients/run.ts')).clients,
   actors: async () => (await import('./commands/actors/run.ts')).actors,
   orders: async () => (await import('./commands/orders/run.ts')).orders,

@@ -7,6 +7,7 @@ import { assert } from '@orbitkv/base'
 import { actorSchemas } from './commands/actors/schemas.ts'
 import { clientSchemas } from './commands/clients/command.ts'
 import { clusterSchemas } from './commands/cluster/schemas.ts'
+import { debugSchemas } from './commands/debug/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
 
@@ -115,6 +116,7 @@ export const schemas = {
   },
   ...clusterSchemas,
   ...clientSchemas,
+  ...debugSchemas,
   ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,

@@ -143,6 +143,14 @@ const ownKeys = [
     'log.format',
     choice({ default: 'human', choices: ['human', 'json'], why: 'json writes one document per line' }),
   ),
+  configKey(
+    'log.level',
+    choice({
+      default: 'info',
+      choices: ['debug', 'info', 'warn', 'error'],
+      why: 'the least important lines that are logged',
+    }),
+  ),
 ]
 
 const s3Keys = [

@@ -9,6 +9,7 @@ import { accessSettings } from '../config/keys.ts'
 import type { Configuration } from '../config/load.ts'
 import { auditFile } from './audit-file.ts'
 import type { WorkerContext } from './component.ts'
+import { onReload } from './reload.ts'
 import { usersFile } from './users-file.ts'
 
 /** `redis.buffers_bytes_max` may be set lower, for Redis alone, but the other protocols need room for their largest requests. */
@@ -32,9 +33,22 @@ export function accessRegistry(worker: WorkerContext): AccessRegistry {
     if (path !== undefined && !existsSync(path))
       logger.log('warn', `the ACL file ${path} does not exist, so there is only the default user; ACL SAVE creates it`)
     warn()
+    onReload(worker, () => reloadUsers(registry, worker))
     registry.users.subscribe((user) => user === registry.users.default && warn())
   }
   return registry
+}
+
+/** Does what ACL LOAD does. */
+function reloadUsers(registry: AccessRegistry, { logger }: WorkerContext): void {
+  const { file } = registry
+  if (file === undefined) return
+  registry
+    .update((users) => users.load(file.read()))
+    .then(
+      () => logger.tell('info', 'reloaded the users', { file: file.path }),
+      (error: unknown) => logger.log('warn', 'cannot reload the users; the previous ones stay in use', error),
+    )
 }
 
 function clientTableOptions({ config, clock, logger, workerCount, clientCounters }: WorkerContext): ClientTableOptions {

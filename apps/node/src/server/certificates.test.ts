@@ -38,9 +38,11 @@ test('only usable certificates replace those in use, and each failure is logged 
     },
   }
   const logger = { log: (_: string, __: string, error: Error) => logged.push(error.message), tell() {} }
-  const worker = { clock, logger, onStop() {} } as unknown as WorkerContext
+  const expiries = new Map<string, number>()
+  const worker = { clock, logger, onStop() {}, shared: () => expiries } as unknown as WorkerContext
   const use = ({ certificate = '' }) => void used.push(certificate)
   new CertificateRenewal(worker, { name: 'certificates', paths: () => [path], read, use }, read())
+  assert.ok(expiries.get('certificates')! > Date.now())
   const assertRefused = (reason: RegExp) => {
     poll()
     poll()

@@ -12,6 +12,7 @@ import { createTlsNetwork, type Timer, type TlsOptions } from '@orbitkv/runtime'
 import { whyUnreadable } from '../config/operator-file.ts'
 import { cliErrors } from '../errors.ts'
 import type { WorkerContext } from './component.ts'
+import { onReload } from './reload.ts'
 
 const pollMs = 2 * second
 
@@ -22,6 +23,11 @@ export interface CertificateSource {
   paths(): readonly string[]
   read(): TlsOptions
   use(options: TlsOptions): void
+}
+
+/** When each of a worker's certificates expires, by name. Get it with `worker.shared(certificatesInUse)`. */
+export function certificatesInUse(): Map<string, number> {
+  return new Map()
 }
 
 export class CertificateRenewal {
@@ -42,6 +48,12 @@ export class CertificateRenewal {
     if (this.#hasExpired(current)) worker.logger.log('warn', `the ${source.name} have expired; renew them`)
     this.#timer = worker.clock.after(pollMs, () => this.#poll())
     worker.onStop(() => this.#timer.cancel())
+    this.#noteExpiry()
+    onReload(worker, () => {
+      this.#timer.cancel()
+      this.#fingerprint = this.#loggedFailure = ''
+      this.#poll()
+    })
   }
 
   /** Throws unless `next` may replace the certificates in use. */
@@ -56,6 +68,11 @@ export class CertificateRenewal {
     this.#current = next
     this.#fingerprint = fingerprint
     this.#loggedFailure = ''
+    this.#noteExpiry()
+  }
+
+  #noteExpiry(): void {
+    this.#worker.shared(certificatesInUse).set(this.#source.name, Date.parse(validTo(this.#current)))
   }
 
   /** A failed reload is tried again at each poll, because a correction need not change the files themselves. */

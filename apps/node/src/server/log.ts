@@ -13,7 +13,11 @@ export interface LoggerOptions {
   readonly format: LogFormat
   /** Enables `debug` lines and stack traces. */
   readonly debug: boolean
+  /** The least important level that is written, unless `debug` is set. Default: `info`. */
+  readonly level?: LogLevel
 }
+
+const levels: readonly LogLevel[] = ['debug', 'info', 'warn', 'error']
 
 /** The structured fields of a log line. */
 export type LogFields = Readonly<Record<string, string | number | boolean>>
@@ -29,8 +33,9 @@ export interface Logger {
 }
 
 export function makeLogger(options: LoggerOptions): Logger {
+  const leastRank = options.debug ? 0 : levels.indexOf(options.level ?? 'info')
   const tell = (level: LogLevel, message: string, fields: LogFields = {}): void => {
-    if (level === 'debug' && !options.debug) return
+    if (levels.indexOf(level) < leastRank) return
     const safe = Object.entries(fields).map(([name, value]) => [
       name,
       typeof value === 'string' ? withoutSecrets(value) : value,

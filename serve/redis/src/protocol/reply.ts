@@ -57,13 +57,32 @@ export interface ErrorStats {
 /** The maximum number of distinct error prefixes that are counted. Scripts can return arbitrary ones. */
 const errorNamesMax = 128
 
+/** The prefixes of the server's own errors. They are always counted, and only they may appear in the metrics. */
+export const ownErrorNames: ReadonlySet<string> = new Set([
+  ...['ERR', 'WRONGTYPE', 'EXECABORT', 'NOPROTO', 'INVALIDOBJ', 'NOGROUP', 'BUSYGROUP', 'BUSYKEY', 'UNBLOCKED'],
+  ...[
+    'NOAUTH',
+    'WRONGPASS',
+    'NOPERM',
+    'DENIED',
+    'NOSCRIPT',
+    'BUSY',
+    'NOTBUSY',
+    'UNKILLABLE',
+    'OOM',
+    'MISCONF',
+    'IOERR',
+  ],
+  ...['MOVED', 'ASK', 'CROSSSLOT', 'CLUSTERDOWN', 'TRYAGAIN', 'UNCERTAIN', 'NOREPLICAS', 'READONLY', 'LOADING'],
+])
+
 function countError(stats: ErrorStats, text: string): void {
   stats.errorReplies++
   const { errors } = stats
   if (errors === undefined) return
   const name = text.split(' ', 1)[0]
   const known = errors.get(name)
-  if (known !== undefined || errors.size < errorNamesMax) errors.set(name, (known ?? 0) + 1)
+  if (known !== undefined || errors.size < errorNamesMax || ownErrorNames.has(name)) errors.set(name, (known ?? 0) + 1)
 }
 
 export class ReplyWriter<Owner extends ReplyOwner> {

@@ -7,6 +7,7 @@ import type { MachineResources } from '@orbitkv/metrics'
 import { type Family, histogramOf, type Sample } from '@orbitkv/metrics'
 import { processMemory } from '../core/process-memory.ts'
 import type { ServerView } from '../core/view.ts'
+import { ownErrorNames } from '../protocol/reply.ts'
 
 const gauge = (name: string, help: string, value: number): Family => ({
   name,
@@ -118,10 +119,17 @@ function commandFamilies(server: ServerView): Family[] {
     {
       name: 'orbit_errors_total',
       type: 'counter',
-      help: 'Error replies, by prefix.',
-      samples: [...server.stats.errors].map(([error, value]) => ({ labels: { error }, value })),
+      help: 'Error replies, by prefix. Prefixes that scripts invent count as OTHER.',
+      samples: errorSamples(server),
     },
   ]
+}
+
+function errorSamples({ stats }: ServerView): Family['samples'] {
+  const counts = [...stats.errors].filter(([error]) => ownErrorNames.has(error))
+  const others = counts.reduce((left, [, count]) => left - count, stats.errorReplies)
+  if (others > 0) counts.push(['OTHER', others])
+  return counts.map(([error, value]) => ({ labels: { error }, value }))
 }
 
 function storeFamilies(server: ServerView): Family[] {

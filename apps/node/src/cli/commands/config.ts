@@ -82,7 +82,7 @@ function configJson(config: Configuration): unknown {
 }
 
 /** The supported keys as commented TOML, which loads as the same configuration. */
-function configToml(config: Configuration): string {
+export function configToml(config: Configuration): string {
   const sections = new Map<string, EffectiveValue[]>()
   for (const value of config.values.values()) {
     if (value.key.later !== undefined) continue

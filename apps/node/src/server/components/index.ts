@@ -9,6 +9,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./event-loop.ts'),
     import('./store-warnings.ts'),
     import('./loads.ts'),
+    import('./diagnostics.ts'),
     import('./verify.ts'),
     import('../monitoring/problems.ts'),
     import('../monitoring/thresholds.ts'),

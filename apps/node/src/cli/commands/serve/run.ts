@@ -6,6 +6,7 @@ import type { NodeOptions } from '../../../server/component.ts'
 import { openDataDirectory } from '../../../server/data-directory.ts'
 import { makeLogger } from '../../../server/log.ts'
 import { prioritizeEventLoops } from '../../../server/loop-priority.ts'
+import { requestReload } from '../../../server/reload.ts'
 import { startServer } from '../../../server/server.ts'
 import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
@@ -19,8 +20,10 @@ export async function serve(context: Context): Promise<number> {
     notes,
     clock,
     format: config.get('log.format'),
+    level: config.get('log.level'),
     debug: (env.ORBIT_DEBUG ?? '') !== '',
   })
+  interrupts.onHangup(requestReload)
   await prioritizeEventLoops()
   const options = {
     config,
