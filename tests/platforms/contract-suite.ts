@@ -1,4 +1,4 @@
-/** The disk, engine and table contracts on the real disk, and the golden files. run.ts bundles this for each platform. */
+/** The disk, engine and table contracts on the real disk. run.ts bundles this with the tests of the golden files. */
 
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -12,10 +12,7 @@ import { lsmTable } from '@orbitkv/engine-lsm'
 import { openTableEngine } from '@orbitkv/engine-table'
 import { native } from '@orbitkv/native'
 import { realClock, realDisk } from '@orbitkv/runtime'
-import { diskSuite } from '../../foundation/runtime/src/disk-suite.ts'
-import '../../storage/backup/src/golden.test.ts'
-import '../../storage/engine-log/src/checkpoint/golden.test.ts'
-import '../../storage/engine-log/src/golden.test.ts'
+import { diskSuite } from '@orbitkv/runtime/disk-suite'
 
 const disk = realDisk({ native: true })
 const folder = mkdtempSync(join(tmpdir(), 'orbit platforms é '))

@@ -9,14 +9,17 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { closeSync, cpSync, existsSync, mkdirSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
+import { buildPrebuilds } from '@orbitkv/native/build'
 import { build } from 'esbuild'
-import { buildPrebuilds } from '../../foundation/native/build.mjs'
 import { onPath } from '../../tools/debian.mjs'
 import { npmOutput } from '../packages/npm.ts'
 import { root } from '../support/files.ts'
 import { installWithOtherManagers } from './managers.ts'
 import { cache, type Platform, platforms, project } from './platforms.ts'
 
+const goldenTests = ['backup/src', 'engine-log/src', 'engine-log/src/checkpoint'].map(
+  (at) => `storage/${at}/golden.test.ts`,
+)
 const suiteMsMax = 30 * 60_000
 const { values, positionals } = parseArgs({ options: { tarball: { type: 'string' } }, allowPositionals: true })
 const names = positionals.length > 0 ? positionals : Object.keys(platforms)
@@ -67,6 +70,7 @@ async function install(tarball: string): Promise<void> {
 async function bundleContractSuite(): Promise<void> {
   await build({
     entryPoints: [join(import.meta.dirname, 'contract-suite.ts')],
+    inject: goldenTests.map((file) => join(root, file)),
     outfile: join(project, 'contract-suite.mjs'),
     bundle: true,
     format: 'esm',

@@ -11,7 +11,6 @@
 
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, posix, relative } from 'node:path'
-import { isUpToDate, outputFile, prebuildFile, prebuildTargets } from '../../foundation/native/build.mjs'
 import { filesBelow, libc, platform, readJson, root, ToolError, workspacePackages } from '../toolchain.mjs'
 
 const library = 'apps/orbitkv'
@@ -64,11 +63,12 @@ export async function writeBundle() {
       if (typed.has(folder) || !declaration.test(file)) copy(file, destination + file.slice(folder.length))
     }
   }
-  copyAddons()
+  await copyAddons()
 }
 
 /** Copies the addons that `npm run prebuilds` made from the present sources. Without one for this platform, it copies the local build. */
-function copyAddons() {
+async function copyAddons() {
+  const { isUpToDate, outputFile, prebuildFile, prebuildTargets } = await import('@orbitkv/native/build')
   const own = [platform, libc()].filter(Boolean).join('-')
   for (const name of new Set([...Object.keys(prebuildTargets), own])) {
     const addon = [prebuildFile(name), ...(name === own ? [outputFile] : [])].find((file) => isUpToDate(file))

@@ -6,8 +6,8 @@
 import { realClock } from '@orbitkv/runtime'
 import { Interrupts } from './cli/interrupts.ts'
 import { reportError, runOrbit } from './cli/run.ts'
-import { onStopRequest } from './cli/stop-request.ts'
 import { Notes, Output } from './cli/terminal/output.ts'
+import { onStopRequest } from './server/stop-request.ts'
 
 const parentCheckMs = 250
 

@@ -1,9 +1,8 @@
 /** `orbit config check` and `orbit config show`. */
 
 import { formatBytes, formatDuration } from '@orbitkv/base'
-import { stringify } from 'smol-toml'
-import type { ConfigKey } from '../../config/key.ts'
 import { type Configuration, type EffectiveValue, faultLine } from '../../config/load.ts'
+import { configToml } from '../../config/to-toml.ts'
 import { valueWithoutSecrets } from '../../secrets.ts'
 import { escapeText, table } from '../../text.ts'
 import type { Context } from '../context.ts'
@@ -79,32 +78,4 @@ function configJson(config: Configuration): unknown {
       acts: key.later === undefined,
     })),
   }
-}
-
-/** The supported keys as commented TOML, which loads as the same configuration. */
-export function configToml(config: Configuration): string {
-  const sections = new Map<string, EffectiveValue[]>()
-  for (const value of config.values.values()) {
-    if (value.key.later !== undefined) continue
-    const section = sectionOf(value.key)
-    sections.set(section, [...(sections.get(section) ?? []), value])
-  }
-  const blocks = [...sections].map(([section, values]) => {
-    const lines = values.flatMap((value) => [`# ${value.key.setting.why} (${value.origin.label})`, tomlLine(value)])
-    return [`[${section}]`, ...lines].join('\n')
-  })
-  return `${blocks.join('\n\n')}\n`
-}
-
-function sectionOf(key: ConfigKey): string {
-  return key.path.slice(0, key.path.lastIndexOf('.'))
-}
-
-function tomlLine({ key, value }: EffectiveValue): string {
-  // Emit a comment for a secret, so that the output never sets a masked value.
-  const hasSecret = key.isSecret ? value !== '' : valueWithoutSecrets(String(value)) !== String(value)
-  if (hasSecret) return `# ${key.path.slice(key.path.lastIndexOf('.') + 1)} is set, and not shown`
-  // Always include the unit, because some durations read a bare number as seconds.
-  const shown = key.setting.kind === 'duration' ? `${value}ms` : value
-  return stringify({ [key.path.slice(key.path.lastIndexOf('.') + 1)]: shown }).trim()
 }

@@ -14,7 +14,6 @@ import {
   type Topology,
 } from '@orbitkv/redis'
 import { supportsSharedPorts } from '@orbitkv/runtime'
-import { requestStop } from '../../cli/stop-request.ts'
 import { redisSettings } from '../../config/keys.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
@@ -24,6 +23,7 @@ import type { Component, Listeners, WorkerContext, WorkerShare } from '../compon
 import { listenerAt } from '../listener.ts'
 import { redisCluster, shareInCluster } from '../redis-cluster.ts'
 import { shareAmongWorkers } from '../shared-users.ts'
+import { requestStop } from '../stop-request.ts'
 import { sharedTls } from '../tls.ts'
 import { verifyRequests } from '../verify-requests.ts'
 import { type PeerPorts, portMesh } from '../workers/ports.ts'
