@@ -150,12 +150,12 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         this.#isReplayCold = true
       }
     }
-    const bytes = Math.min(replayedMax.bytes, 2 * this.#options.config.segmentBytes)
-    return this.#isReplayCold && this.#isOverlayAt({ ...replayedMax, bytes }) ? this.#catchUp() : undefined
+    const limit = { ...replayedMax, bytes: Math.min(replayedMax.bytes, 2 * this.#options.config.segmentBytes) }
+    return this.#isReplayCold && this.#isOverlayAt(limit) ? this.#drainBelow(limit) : undefined
   }
 
-  async #catchUp(): Promise<void> {
-    while (!(await retryCold(() => this.#applier.drain())));
+  async #drainBelow(limit: typeof drainAt): Promise<void> {
+    while (this.#isOverlayAt(limit) && !(await retryCold(() => this.#applier.drain())));
   }
 
   /** Completes opening. If there is corruption, the engine becomes read-only. */
