@@ -2,7 +2,8 @@
  * The bytes of a sorted file, read as loads.ts of @orbitkv/engine requires: inside an attempt, a read that would wait for
  * the disk starts loading a piece of the file and throws the miss.
  *
- * A file without a cache is read once and in order. It keeps only its latest piece.
+ * Where the kernel tells which pages are in memory, only the page cache keeps a piece: buffers that await garbage collection
+ * would count against no budget. A file without a cache is read once and in order. It keeps only its latest piece.
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
@@ -42,6 +43,9 @@ export class OpenFiles {
   }
 }
 
+/** The target of the reads that only fill the page cache. */
+const discarded = new Uint8Array(partBytesMax)
+
 /** Adjacent blocks that were read together. */
 class Piece implements Evictable {
   readonly offsets: ArrayLike<number>
@@ -54,9 +58,9 @@ class Piece implements Evictable {
   readonly #pieces: Map<number, Piece>
 
   /** `offsets` has the start of each block, and the end of the last. The piece enters itself in `pieces` under each start. */
-  constructor(offsets: ArrayLike<number>, pieces: Map<number, Piece>) {
+  constructor(offsets: ArrayLike<number>, pieces: Map<number, Piece>, isKept: boolean) {
     this.offsets = offsets
-    this.bytes = new Uint8Array(offsets[offsets.length - 1]! - offsets[0]!)
+    this.bytes = isKept ? new Uint8Array(offsets[offsets.length - 1]! - offsets[0]!) : discarded
     this.#pieces = pieces
     for (let i = 0; i < offsets.length - 1; i++) pieces.set(offsets[i]!, this)
   }
@@ -74,6 +78,10 @@ class Piece implements Evictable {
 }
 
 const scratch = new Uint8Array(blockBytesMax + blockTrailerBytes)
+
+function bufferOf(length: number): Uint8Array {
+  return length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length)
+}
 
 export class FileBytes {
   readonly path: string
@@ -97,7 +105,7 @@ export class FileBytes {
     const piece = this.#pieces.get(offset)
     if (piece !== undefined) return piece.loading === undefined ? this.#take(piece, offset, length) : undefined
     if (this.#cache === undefined) return undefined
-    const bytes = length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length)
+    const bytes = bufferOf(length)
     return this.#readIfResident(bytes, offset) === length ? bytes : undefined
   }
 
@@ -108,7 +116,14 @@ export class FileBytes {
     const loading = this.#pieces.get(offset)?.loading
     if (loading !== undefined && Loads.mayMiss) throw Loads.missed(loading)
     if (cache === undefined) this.#pieces.clear()
-    const piece = new Piece(offsets, this.#pieces)
+    const usesPageCache = cache !== undefined && this.#mapping?.isResident !== undefined
+    if (usesPageCache && !Loads.mayMiss) {
+      loadCounts.blocked++
+      const bytes = bufferOf(length)
+      if (file.read(bytes, 0, length, offset) === length) return bytes
+      throw this.#truncated()
+    }
+    const piece = new Piece(offsets, this.#pieces, !usesPageCache)
     if (Loads.mayMiss) {
       piece.loading = this.#load(file, piece)
       throw Loads.missed(piece.loading)
@@ -162,18 +177,22 @@ export class FileBytes {
 
   async #load(file: DiskFile, piece: Piece): Promise<void> {
     const { bytes, offsets } = piece
-    const partBytes = this.#cache === undefined ? bytes.length : partBytesMax
+    const length = offsets[offsets.length - 1]! - offsets[0]!
+    const isKept = bytes !== discarded
+    const partBytes = this.#cache === undefined ? length : partBytesMax
     try {
       const parts: Promise<number>[] = []
-      for (let at = 0; at < bytes.length; at += partBytes) {
-        parts.push(file.readAsync(bytes, at, Math.min(partBytes, bytes.length - at), offsets[0]! + at))
+      for (let at = 0; at < length; at += partBytes) {
+        parts.push(file.readAsync(bytes, isKept ? at : 0, Math.min(partBytes, length - at), offsets[0]! + at))
       }
-      for (const readBytes of await Promise.all(parts)) piece.readBytes += readBytes
+      const counts = await Promise.all(parts)
+      if (isKept) piece.readBytes = counts.reduce((sum, count) => sum + count)
     } catch (error) {
       piece.failure = error
     }
     piece.loading = undefined
-    this.#cache?.addPiece(piece)
+    if (isKept || piece.failure !== undefined) this.#cache?.addPiece(piece)
+    else piece.evict()
   }
 
   /** A failed read is reported once, and then tried again. */
@@ -181,7 +200,11 @@ export class FileBytes {
     const start = offset - piece.offsets[0]!
     if (start + length <= piece.readBytes) return piece.bytes.subarray(start, start + length)
     this.#drop(piece)
-    throw piece.failure ?? this.corrupt(this.#opened.size(), `it should have ${this.#sizeBytes} bytes`)
+    throw piece.failure ?? this.#truncated()
+  }
+
+  #truncated(): Error {
+    return this.corrupt(this.#opened.size(), `it should have ${this.#sizeBytes} bytes`)
   }
 
   #drop(piece: Piece): void {
