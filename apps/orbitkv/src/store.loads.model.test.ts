@@ -7,6 +7,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes'
+import { deleteRangeChange } from '@orbitkv/engine'
 import { injectMisses } from '@orbitkv/engine/suite'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { jsonOf, open, type Store, utf8, type WatchOptions } from './index.ts'
@@ -88,3 +89,20 @@ for (const seed of seedsFor('store-loads', { kept: [], fresh: 4 })) {
     assert.ok(cold.misses > steps / 10, `${cold.misses} misses`)
   })
 }
+
+test('a watch reports each key of a large range delete once, however often it misses', async () => {
+  const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock(), durability: 'none' })
+  const keys = Array.from({ length: 3000 }, (_, i) => `k${String(i).padStart(4, '0')}`)
+  const revision = await keys.reduce((batch, key) => batch.put(key, 'value'), store.batch()).commit()
+  store.owner.write([deleteRangeChange(0, Buffer.from('k'))])
+  await store.flush()
+  const injected = injectMisses(store, { seed: 1, share: 0.02 })
+  const deleted: string[] = []
+  for await (const { key, last } of store.watch({ from: revision + 1 })) {
+    deleted.push(decodeText(key))
+    if (last) break
+  }
+  assert.deepEqual(deleted, keys)
+  assert.ok(injected.count > 3, `${injected.count} misses`)
+  await store.close()
+})

@@ -4,9 +4,20 @@
  *
  * Invariants: only copies are kept between two steps, because the log's memory is reused; and the revision before the
  * current batch stays readable, because the watcher pins it.
+ *
+ * A miss is thrown only before a batch's first event. Later in a batch, the reader yields `missed` and can be continued.
  */
 
-import { type CommittedBatch, copyKey, type Engine, Loads, type RecordView } from '@orbitkv/engine'
+import { keyAfter } from '@orbitkv/bytes'
+import {
+  type CommittedBatch,
+  copyKey,
+  type Engine,
+  type Keyspace,
+  Loads,
+  type Range,
+  type RecordView,
+} from '@orbitkv/engine'
 import { asPrevious, type PendingEvent, previousOf, removal, toPendingEvent, toPrevious } from './changes.ts'
 import { covers, intersect, type KeyInterval } from './key-interval.ts'
 import type { WatchChange } from './types.ts'
@@ -24,6 +35,12 @@ export interface Reading {
   readonly meter: { records: number }
 }
 
+/** The reader has met a miss. Its next step repeats the read. */
+export const missed: unique symbol = Symbol('missed')
+
+/** A change, the revision of a batch without a match, or a miss. */
+export type ReadStep = WatchChange | number | typeof missed
+
 /** A range delete within a batch. `after` is the number of single-key changes that precede it. */
 interface RangeDelete {
   readonly start: Uint8Array
@@ -35,13 +52,16 @@ interface RangeDelete {
  * Yields the matching changes in order. For a batch with no match, it yields the batch's revision instead, so that the
  * caller can pause there.
  */
-export function* readChanges(reading: Reading): Generator<WatchChange | number, void> {
+export function* readChanges(reading: Reading): Generator<ReadStep, void> {
   for (const batch of reading.changes) {
     let held: PendingEvent | undefined
     if (batch.revision >= reading.from) {
       for (const change of changesOf(reading, batch)) {
-        if (held !== undefined) yield held as WatchChange
-        held = change
+        if (change === missed) yield missed
+        else {
+          if (held !== undefined) yield held as WatchChange
+          held = change
+        }
       }
     }
     if (held === undefined) yield batch.revision
@@ -52,7 +72,7 @@ export function* readChanges(reading: Reading): Generator<WatchChange | number, 
   }
 }
 
-function changesOf(reading: Reading, batch: CommittedBatch): Iterable<PendingEvent> {
+function changesOf(reading: Reading, batch: CommittedBatch): Iterable<PendingEvent | typeof missed> {
   const { engine, interval, previous, meter } = reading
   const events: PendingEvent[] = []
   const deletes: RangeDelete[] = []
@@ -91,7 +111,7 @@ function* withDeletes(
   { revision, time }: CommittedBatch,
   events: readonly PendingEvent[],
   deletes: readonly RangeDelete[],
-): Generator<PendingEvent> {
+): Generator<PendingEvent | typeof missed> {
   const { engine, interval, previous } = reading
   /** The latest event for each key that this batch has changed so far. */
   const within = new Map<string, PendingEvent>()
@@ -109,7 +129,11 @@ function* withDeletes(
     const overlap = intersect(interval, start, end)
     if (overlap === undefined) continue
     const alreadyDeleted = deletes.slice(0, index).map((earlier) => ({ ...interval, ...earlier }))
-    for (const record of engine.range(interval.keyspace, { ...overlap, at: revision - 1 })) {
+    for (const record of resumedRange(engine, interval.keyspace, { ...overlap, at: revision - 1 })) {
+      if (record === missed) {
+        yield missed
+        continue
+      }
       const key = copyKey(record)
       if (within.has(nameOf(key)) || alreadyDeleted.some((range) => covers(range, key, 0, key.length))) continue
       const { expiresAt } = record
@@ -125,6 +149,21 @@ function* withDeletes(
     }
   }
   while (done < events.length) yield next()
+}
+
+/** Scans a range in ascending order. After a miss, it continues behind the last record. */
+function* resumedRange(engine: Engine, keyspace: Keyspace, range: Range): Generator<RecordView | typeof missed> {
+  for (let last: Uint8Array | undefined; ; yield missed) {
+    try {
+      for (const record of engine.range(keyspace, last === undefined ? range : { ...range, gte: keyAfter(last) })) {
+        last = copyKey(record)
+        yield record
+      }
+      return
+    } catch (error) {
+      if (!Loads.isMiss(error)) throw error
+    }
+  }
 }
 
 function nameOf(key: Uint8Array): string {

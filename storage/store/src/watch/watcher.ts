@@ -14,7 +14,7 @@ import { storeErrors } from '../errors.ts'
 import type { History, Pin } from '../history.ts'
 import { eventBytes, fetchPrevious, type PendingEvent, previousOf, toPendingEvent } from './changes.ts'
 import type { KeyInterval } from './key-interval.ts'
-import { readChanges } from './reading.ts'
+import { missed, type ReadStep, readChanges } from './reading.ts'
 import type { ScanMember, SharedScan } from './shared-scan.ts'
 import type { WatchChange, WatchEvent, Watcher } from './types.ts'
 
@@ -72,7 +72,7 @@ export class StoreWatcher implements Watcher, ScanMember {
   #nextRevision: number
   #resumeFrom: number
   /** The log reader. Undefined while the watcher is live, and after it has ended. */
-  #reading: Iterator<WatchChange | number> | undefined
+  #reading: Iterator<ReadStep> | undefined
   /** Records read since the last match. */
   readonly #unmatched = { records: 0 }
   /** Whether this watcher is waiting for `SharedScan` to find its next match. */
@@ -330,7 +330,7 @@ export class StoreWatcher implements Watcher, ScanMember {
     this.#readLater()
   }
 
-  *#changesFrom(from: number): Generator<WatchChange | number, void> {
+  *#changesFrom(from: number): Generator<ReadStep, void> {
     const { engine } = this.#hub
     const changes = engine.changes(engine.placeAt(from - 1).position)
     const { previous } = this.#options
@@ -356,7 +356,7 @@ export class StoreWatcher implements Watcher, ScanMember {
   #readSlice(): void {
     if (this.#isInSharedScan || this.#isLoading) return
     const loads = this.#loads
-    const from = this.#nextRevision
+    const [from, queued] = [this.#nextRevision, this.#queue.length]
     try {
       loads.run(() => this.#readSome())
     } catch (error) {
@@ -364,25 +364,16 @@ export class StoreWatcher implements Watcher, ScanMember {
         this.#end(error as Error)
         return
       }
+      // The miss has ended the log reader, between two batches.
+      this.#reading = this.#changesFrom(this.#nextRevision)
     }
-    if (this.#nextRevision > from) loads.advanced()
+    if (this.#nextRevision > from || this.#queue.length > queued) loads.advanced()
     if (loads.miss !== undefined) this.#readAfterLoads()
     else if (this.#reading !== undefined && this.#head === this.#queue.length) this.#readLater()
   }
 
-  /** A miss ends the log reader. Drops the events of its unfinished batch, and reads that batch again once it is loaded. */
   #readAfterLoads(): void {
-    const queue = this.#queue
-    for (
-      let event = queue.at(-1);
-      queue.length > this.#head && event?.kind !== 'progress' && event?.last === false;
-      event = queue.at(-1)
-    ) {
-      this.#queuedBytes -= eventBytes(event)
-      queue.pop()
-    }
     this.#isLoading = true
-    this.#reading = this.#changesFrom(this.#nextRevision)
     void this.#loads.wait().then(() => {
       this.#isLoading = false
       this.#readLater()
@@ -392,7 +383,7 @@ export class StoreWatcher implements Watcher, ScanMember {
   #readSome(): void {
     const pin = this.#pin as Pin
     if (pin.failure !== undefined) throw pin.failure
-    const reading = this.#reading as Iterator<WatchChange | number>
+    const reading = this.#reading as Iterator<ReadStep>
     const bytesMax = Math.min(sliceBytes, this.#options.bufferBytes / 2)
     for (let batches = 0; batches < sliceBatches && this.#queuedBytes < bytesMax; ) {
       const { done, value } = reading.next()
@@ -400,6 +391,7 @@ export class StoreWatcher implements Watcher, ScanMember {
         this.#goLive()
         return
       }
+      if (value === missed) return
       if (typeof value !== 'number') {
         this.#unmatched.records = 0
         this.#queue.push(value)
