@@ -1,6 +1,7 @@
 /** Direct writes on the native disk, read back through Node's own file functions. */
 
 import assert from 'node:assert/strict'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -69,6 +70,20 @@ test('tmpfs, and files beyond the limit of a thread, have no direct writes', { s
   const many = Array.from({ length: 257 }, () => create(0).file)
   for (const one of many) one?.close()
   assert.deepEqual([file, many.indexOf(undefined)], [undefined, 256])
+})
+
+test('ext3, which cannot allocate space, has no direct writes', { skip }, (t) => {
+  const [image, mountPoint] = [join(directory, 'ext3'), mkdtempSync(join(directory, 'mount-'))]
+  try {
+    execFileSync('mkfs.ext3', ['-q', '-b', '4096', image, '16M'])
+    execFileSync('mount', ['-o', 'loop', image, mountPoint])
+  } catch {
+    return t.skip('it needs root, mkfs.ext3 and a loop device')
+  }
+  t.after(() => spawnSync('umount', ['--lazy', mountPoint]))
+  const { file } = create(64, mountPoint)
+  file?.close()
+  assert.equal(file, undefined)
 })
 
 test('a thread may end with a write queued', { skip }, async () => {

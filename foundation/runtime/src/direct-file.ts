@@ -14,10 +14,20 @@ export function openDirectFile(native: NativeBinding, path: string): DirectFile 
   } catch (error) {
     throw diskFailure(error, 'opening', path)
   }
-  const slot = native.directOpen(fd)
+  const slot = allocates(native, fd) ? native.directOpen(fd) : -1
   if (slot >= 0) return new NativeDirectFile(native, path, fd, slot)
   fs.closeSync(fd)
   return undefined
+}
+
+/** ext2, ext3 and ext4 without extents look like ext4, but cannot allocate space without writing it. */
+function allocates(native: NativeBinding, fd: number): boolean {
+  try {
+    if (fs.fstatSync(fd).size > 0) native.fallocate(fd, 0, 1)
+    return true
+  } catch {
+    return false
+  }
 }
 
 class NativeDirectFile implements DirectFile {
