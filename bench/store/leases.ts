@@ -1,6 +1,6 @@
 /**
  * The cost of leases at durability none: granting, renewing a random one of 100,000 (target: under 5 microseconds), a put
- * with and without a lease, and revoking leases with 1, 100 and 10,000 keys. docs/decisions/leases.md relies on the results.
+ * with and without a lease, and revoking leases with 1, 100 and 10,000 keys.
  */
 
 import { join } from 'node:path'

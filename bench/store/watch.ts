@@ -1,5 +1,5 @@
 /**
- * The cost of watches to a writer, and the delivery latency of a change. docs/decisions/watch.md relies on the results.
+ * The cost of watches to a writer, and the delivery latency of a change.
  *
  * One store takes the same puts (durability none) with no watch, with 10,000 idle prefix watches, with 10,000 idle range
  * watches, and with one watch that consumes everything in a `for await` loop. Their order rotates, and each ratio is

@@ -37,7 +37,7 @@ export const brokenRules: Readonly<Record<string, readonly Edit[]>> = {
   '8-read-without-confirmation': [['core/progress.ts', ' || round > this.confirmed', '']],
 }
 
-/** Breaks of docs/decisions/cross-shard-transactions.md, for the simulation with --transactions. */
+/** Breaks of docs/decisions/shards.md, for the simulation with --transactions. */
 export const brokenTransactionRules: Readonly<Record<string, readonly Edit[]>> = {
   'participant-takes-no-lock': [
     ['transactions/src/participant.ts', 'locks.acquire(message.slots)', 'locks.acquire([])'],

@@ -10,7 +10,7 @@ import { keyspaceToRead } from './keyspaces.ts'
 import { type Entry, type Get, type Keyed, type Page, replyBytesMax, type Scan, type Version } from './messages.ts'
 import { ownsKey } from './ranges.ts'
 
-/** By record tag; see docs/decisions/redis-types.md. */
+/** By record tag; see docs/formats/redis-collections-v2.md. */
 const typeNames = ['string', 'hash', 'list', 'set', 'zset', 'stream']
 const slabBytesMax = 64 * KiB
 export const noBytes: Uint8Array = new Uint8Array(0)

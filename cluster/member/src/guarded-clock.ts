@@ -1,5 +1,5 @@
 /**
- * The wall clock of a node's stores. Design: docs/decisions/clocks.md
+ * The wall clock of a node's stores. Design: docs/decisions/health.md
  *
  * Invariant: while the node has peers, `now` never shows a system time that is more than `offsetMsMax` from the
  * cluster's. It carries the cluster's time forward on the monotonic clock instead, so even a jump between two

@@ -13,7 +13,7 @@
  * - A request waits only for its own loads, and for the earlier requests whose order it shares.
  * - No reply, an error included, shows anything that a crash or a new leader could take back.
  *
- * See docs/decisions/shard-steps.md.
+ * See docs/decisions/requests.md.
  */
 
 /// <reference lib="es2024.promise" />

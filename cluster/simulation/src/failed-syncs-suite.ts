@@ -1,4 +1,4 @@
-/** A replica whose sync has failed once confirms only what it has written again. Design: docs/decisions/failed-syncs.md */
+/** A replica whose sync has failed once confirms only what it has written again. Design: docs/decisions/damage.md */
 
 import assert from 'node:assert/strict'
 import { present, put, scenario, until } from './scenario-suite.ts'

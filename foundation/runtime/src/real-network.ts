@@ -13,7 +13,7 @@
  *
  * The default, `automatic`, probes the tuned path over loopback at the process's first `listen`, and falls back to the
  * public one if anything is unexpected. If the probe succeeds and the addon supports it, the native path is used.
- * Outgoing connections are tuned or public. Measurements: docs/decisions/network-path.md.
+ * Outgoing connections are tuned or public. Rationale: docs/decisions/connections.md.
  */
 
 import fs from 'node:fs'

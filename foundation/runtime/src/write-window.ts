@@ -10,7 +10,7 @@
  *    that keep them reserved for this file, and it is released before the file is truncated.
  * 2. Zeros are written only where nothing has been written since the blocks were allocated.
  *
- * Rationale: docs/decisions/write-window.md
+ * Rationale: docs/decisions/log.md
  */
 
 import fs from 'node:fs'

@@ -1,5 +1,5 @@
 /**
- * The LSM tree as a `Table`: memtables over runs of sorted files. Design: docs/decisions/lsm-tree.md
+ * The LSM tree as a `Table`: memtables over runs of sorted files. Design: docs/decisions/table-backends.md
  *
  * Invariants:
  * 1. A batch lies in one memtable, and memtables reach the manifest whole and in order.

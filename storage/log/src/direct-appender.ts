@@ -1,6 +1,6 @@
 /**
  * Appends to one segment's file in whole blocks, past the page cache. Only log-writer.ts uses it. Rationale:
- * docs/decisions/direct-commits.md
+ * docs/decisions/log.md
  *
  * Invariants:
  * 1. The file gets no other write while a direct one runs, since the two would share a block and could land in any order.

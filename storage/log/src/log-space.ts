@@ -1,6 +1,6 @@
 /**
  * A log's policy for disk space: the quota, the reserve file and preallocation. log.ts asks it before a segment is created
- * or grows. See docs/decisions/disk-space.md
+ * or grows. See docs/decisions/compaction.md
  */
 
 import { hasCode, OrbitError } from '@orbitkv/base'

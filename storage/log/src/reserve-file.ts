@@ -1,6 +1,6 @@
 /**
  * A file of zeros that is released on a full disk, so that deletes and compaction can still write. See
- * docs/decisions/disk-space.md
+ * docs/decisions/compaction.md
  *
  * A store's own reserve is deleted at once. One that stores share is shortened in pieces, so that the first store to
  * need space leaves some for the others. They may be in other threads and take no lock: after a race the file is a

@@ -1,6 +1,6 @@
 /**
  * Decides when a sealed segment gives up its image for a mapping of its file: when the pool has no room for it, or when it is
- * mostly overwritten. Only log.ts uses it. Rationale: docs/decisions/active-segment-image.md
+ * mostly overwritten. Only log.ts uses it. Rationale: docs/decisions/log.md
  *
  * A directly written file is first read into the page cache. Otherwise every first read of a recent record would wait for
  * the disk.

@@ -1,6 +1,6 @@
 /**
  * Computes the compaction rate from the amount of garbage. A pure function, used by compactor.ts. See
- * docs/decisions/compaction-pace.md.
+ * docs/decisions/compaction.md.
  *
  * Embedded writers are throttled as soon as garbage exceeds its limit. Throttling a server delays all of its clients, so a
  * server has a higher bound, which absorbs bursts. As garbage nears that bound, compaction first shortens its pauses, and

@@ -5,7 +5,7 @@
  *    and compacted away.
  * 2. A process's first write catches up on overdue compaction, since the process may exit before any timer fires.
  *
- * Reasons: docs/decisions/disk-space.md
+ * Reasons: docs/decisions/compaction.md
  */
 
 import { isError, MiB } from '@orbitkv/base'

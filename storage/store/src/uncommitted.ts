@@ -1,6 +1,6 @@
 /**
  * Tells whether a read of the latest state may differ from the same read of the committed state. If not, its reply need
- * not wait for a commit. See docs/decisions/committed-reads.md.
+ * not wait for a commit. See docs/decisions/requests.md.
  *
  * Invariant: an access that is not counted has the same result in both states. Counting one needlessly only delays a reply.
  */

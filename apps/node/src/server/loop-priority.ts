@@ -3,7 +3,7 @@
  *
  * On a single core, the server competes with Node's own threads. Log preallocation and GC marking are not urgent, but
  * an event loop that wakes while they run waits milliseconds for the CPU. This caused most of the slowest 1% of writes
- * (docs/decisions/network-path.md).
+ * (docs/decisions/connections.md).
  *
  * Invariant: threads that run event loops keep their priority.
  */

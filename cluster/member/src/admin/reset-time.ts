@@ -1,4 +1,4 @@
-/** Sets a shard's time back to the cluster's, after a clock that was ahead. Design: docs/decisions/clocks.md */
+/** Sets a shard's time back to the cluster's, after a clock that was ahead. Design: docs/decisions/health.md */
 
 import { versionOfCluster } from '@orbitkv/coordination'
 import { nodeOf } from '@orbitkv/replication'

@@ -1,5 +1,5 @@
 /**
- * The parent's side of a split, run by its leader. Protocol: docs/decisions/splits.md
+ * The parent's side of a split, run by its leader. Protocol: docs/decisions/shards.md
  *
  *   copies keep up -> freeze -> all copies reach the freeze -> the cluster record decides -> thaw
  *

@@ -1,6 +1,6 @@
 /**
  * The point index for `pointIndex: false`. It holds only tombstones and finds live keys in the ordered indexes, which
- * saves 13 to 15 bytes per key at the cost of a tree descent (docs/decisions/point-index.md).
+ * saves 13 to 15 bytes per key at the cost of a tree descent (docs/decisions/indexes.md).
  *
  * Invariant: every entry of an ordered index is the newest record of its key. The caller inserts and removes those
  * entries, after it has updated this index.

@@ -1,6 +1,6 @@
 /**
  * Lets recovery index a record without reading the one that it replaces, which would be a random read for each record.
- * The index uses it only while a store opens. See docs/decisions/checkpoints.md
+ * The index uses it only while a store opens. See docs/decisions/indexes.md
  *
  * - What recovery itself has read is compared with a copy of its key, if it is too much to stay cached (key-copies.ts).
  * - What a checkpoint covers is never read. A record says whether its key existed, and the checkpoint holds the index that

@@ -1,6 +1,6 @@
 /**
  * The multi-version index: its parts, and how a write updates them. Reads are in version-reader.ts, retention and undo
- * in history.ts. Design: docs/decisions/versions.md
+ * in history.ts. Design: docs/decisions/indexes.md
  *
  * A location is a segment number and an offset in 8-byte units; `deadBit` in the segment word marks a delete. In
  * segment 0 the offset is an alias, which stands for the delete of one key by a delete-range record (aliases.ts).

@@ -1,5 +1,5 @@
 /**
- * Chooses the next compaction, and applies its result to the list of runs. Pure. Design: docs/decisions/lsm-tree.md
+ * Chooses the next compaction, and applies its result to the list of runs. Pure. Design: docs/decisions/table-backends.md
  *
  * Invariant: of two entries with the same key, the newer one is in an earlier run.
  */

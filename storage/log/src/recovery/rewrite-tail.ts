@@ -3,7 +3,7 @@
  *
  * When a sync fails, Linux marks the unwritten pages clean. They can still be read, so recovery finds valid batches in
  * them, but later syncs succeed without writing them. The failure may have happened in a process that has since ended and
- * could record nothing, so every opening for writing assumes the worst. See docs/decisions/failed-syncs.md
+ * could record nothing, so every opening for writing assumes the worst. See docs/decisions/damage.md
  */
 
 import { align8, freeBuffer } from '@orbitkv/bytes'

@@ -3,7 +3,7 @@
  * through a segment to check or write it.
  *
  * A sealed segment keeps its image while memory allows and it is not mostly overwritten: the first touch of each page of a
- * new mapping costs microseconds, and random reads benefit from 2 MiB pages (docs/decisions/active-segment-image.md).
+ * new mapping costs microseconds, and random reads benefit from 2 MiB pages (docs/decisions/log.md).
  *
  * A new image costs a page fault per page, so unused (spare) images are reused. Every image after the first is
  * allocated as a memory mapping, since an ordinary allocation of this size triggers a V8 garbage collection. A spare

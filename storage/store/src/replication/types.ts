@@ -1,4 +1,4 @@
-/** The interfaces between a store and a replication protocol. See docs/decisions/replicated-store.md. */
+/** The interfaces between a store and a replication protocol. See docs/decisions/replication.md. */
 
 import type { EncodedBatches, EpochStart, LogSnapshot } from '@orbitkv/engine'
 

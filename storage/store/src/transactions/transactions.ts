@@ -1,5 +1,5 @@
 /**
- * Runs serializable transactions. See docs/decisions/transactions.md.
+ * Runs serializable transactions. See docs/decisions/store.md.
  *
  * A synchronous function "runs alone": no other write can happen between its reads and its commit. It therefore reads
  * the latest state, including uncommitted writes, and never conflicts. Its promise resolves once everything that it

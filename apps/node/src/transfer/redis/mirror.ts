@@ -9,7 +9,7 @@
  * repairs missed changes (a lost connection, FLUSHALL).
  *
  * Memory is bounded by one SCAN page, `keysAtOnce` keys in flight and `dirtyMax` queued key names. If the queue
- * overflows, a full comparison replaces it. Rationale: docs/decisions/following-redis.md.
+ * overflows, a full comparison replaces it. Rationale: docs/decisions/redis.md.
  */
 
 import { second } from '@orbitkv/base'
