@@ -2,6 +2,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { CallOptions, Router, SlotMap } from '@orbitkv/routing'
+import { CallOrigin } from '@orbitkv/routing'
 import { failedOutcome, kvErrors } from './errors.ts'
 import {
   type Entry,
@@ -37,6 +38,7 @@ type TimedTarget = Target & Pick<CallOptions, 'timeoutMs'>
 export class KvSession {
   readonly #router: Router
   readonly #options: SessionOptions
+  readonly #origin = CallOrigin.current
   readonly #seen = new Map<number, number>()
 
   constructor(router: Router, options: SessionOptions = {}) {
@@ -208,6 +210,7 @@ export class KvSession {
       ...options,
       slots,
       timeoutMs,
+      origin: this.#origin,
     })
     this.#note(shard, revision)
     return value

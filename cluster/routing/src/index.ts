@@ -5,6 +5,7 @@ export { Channel, type ChannelMessage, type ChannelOptions } from './channel.ts'
 export { clusterVersionMax, clusterVersions } from './cluster-version.ts'
 export { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'
 export { endpointName, workerCountOf, workerOfShard } from './node-workers.ts'
+export { CallOrigin } from './origin.ts'
 export { type CallOptions, Router } from './router.ts'
 export {
   earlyShardCountMax,

@@ -7,8 +7,9 @@
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { awaited, type Clock } from '@orbitkv/runtime'
 import type { Acknowledgement, Call, Consistency, Locator, Reply } from './call.ts'
-import { clusterVersionMax } from './cluster-version.ts'
+import { clusterVersionMax, clusterVersions } from './cluster-version.ts'
 import { routingErrors } from './errors.ts'
+import { CallOrigin } from './origin.ts'
 import type { SlotMap } from './slot-map.ts'
 
 export interface CallOptions {
@@ -27,6 +28,8 @@ export interface CallOptions {
   readonly slots?: readonly number[] | undefined
   /** Whether the reply says where the call's time went. Only such a call reads the clock at each step. */
   readonly isTimed?: boolean | undefined
+  /** The request that the call's times are added to. Default: `CallOrigin.current`. */
+  readonly origin?: CallOrigin | undefined
 }
 
 const timeoutMsDefault = 10_000
@@ -58,7 +61,11 @@ export class Router {
   call<Value>(shard: number, service: string, request: unknown, options: CallOptions = {}): Promise<Reply<Value>> {
     const { consistency = 'strong', minRevision = 0, acknowledgement = 'quorum', slots } = options
     const { timeoutMs = timeoutMsDefault, idempotent = consistency !== 'strong' } = options
-    const call: Call = { shard, service, request, consistency, minRevision, acknowledgement, slots }
+    const { origin = CallOrigin.current } = options
+    const isTimed = options.isTimed || (origin !== undefined && this.clusterVersion >= clusterVersions.third)
+    const call: Call = isTimed
+      ? { shard, service, request, consistency, minRevision, acknowledgement, slots, isTimed }
+      : { shard, service, request, consistency, minRevision, acknowledgement, slots }
     const progress: Progress = { attemptsInDoubt: 0, isExpired: false }
     return new Promise((resolve, reject) => {
       const timer = this.#clock.after(
@@ -70,14 +77,11 @@ export class Router {
         },
         awaited,
       )
-      this.#send(
-        options.isTimed ? { ...call, isTimed: true } : call,
-        idempotent,
-        options.repeatedRequest,
-        progress,
-      ).then(
+      // A shard of this thread runs the call at once, and its own calls are already part of this one's time.
+      CallOrigin.within(undefined, () => this.#send(call, idempotent, options.repeatedRequest, progress)).then(
         (reply) => {
           timer.cancel()
+          if (reply?.times !== undefined) origin?.add(reply.times)
           resolve(reply as Reply<Value>)
         },
         (error: unknown) => {

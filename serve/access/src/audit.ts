@@ -1,5 +1,5 @@
 /**
- * The audit log: logins, user changes and administrative actions, from every protocol. No entry holds a password or a hash.
+ * The audit log: logins, user changes, administrative actions and deletes, from every protocol. No entry holds a password.
  *
  * HTTP logs in with every request and anyone can send wrong passwords, so identical logins and denials are written at most
  * once a minute.
@@ -16,7 +16,7 @@ export interface AuditSubject {
 }
 
 export interface AuditEvent extends AuditSubject {
-  readonly event: 'login' | 'user' | 'admin'
+  readonly event: 'login' | 'user' | 'admin' | 'delete'
   /** The command, route or method. For a `user` event, it is `created`, `changed` or `deleted`. */
   readonly action: string
   /** `allowed`: the command passed the access check, and its result is not known. `locked`: refused by the login guard. */
@@ -24,6 +24,8 @@ export interface AuditEvent extends AuditSubject {
   /** The object of the action, such as a user, a path or a setting. */
   readonly target?: string
   readonly detail?: string
+  /** Of a `delete` event: its keys, prefixes and ranges, or the lease whose keys go. */
+  readonly keys?: readonly (string | { prefix: string } | { from: string; to: string } | { lease: string })[]
 }
 
 export interface AuditEntry extends AuditEvent {

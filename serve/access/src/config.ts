@@ -1,6 +1,6 @@
-/** Settings for login throttling, and for the limits of each user and address. */
+/** Settings for login throttling, for the limits of each user and address, and for the records of requests. */
 
-import { config, count, duration, hour, type Values } from '@orbitkv/base'
+import { config, count, duration, flag, hour, type Values } from '@orbitkv/base'
 
 const perSecondMax = 1_000_000_000_000
 
@@ -44,6 +44,13 @@ export const accessConfig = config({
     max: 1_000_000,
     why: 'connections of one user to a node, over all protocols; users who may run CLIENT KILL are exempt; 0: no limit',
   }),
+  slowRequestMs: duration({
+    default: 100,
+    min: 0,
+    max: hour,
+    why: 'requests of any protocol that take this long go to the log that `orbit slow` shows',
+  }),
+  auditDeletes: flag({ default: false, why: 'whether the audit file also records who deletes which keys' }),
   userCommandsPerSecondMax: perSecond('commands per second for one user'),
   userBytesPerSecondMax: perSecond('request and reply bytes per second for one user'),
   addressCommandsPerSecondMax: perSecond('commands per second from one address'),

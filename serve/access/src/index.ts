@@ -1,6 +1,7 @@
 /** Access control for every protocol server: users, permissions, connections, login and rate limits. */
 
 export { type AuditEntry, type AuditEvent, AuditLog, type AuditSubject } from './audit.ts'
+export { type BusiestKind, type BusyName, busiestKinds } from './busiest.ts'
 export { Catalogue, type CatalogueEntry, commandClasses } from './catalogue.ts'
 export {
   type ClientEntry,
@@ -16,6 +17,15 @@ export { accessErrors } from './errors.ts'
 export { LoginGuard } from './login-guard.ts'
 export { type RateDenial, Rates } from './rates.ts'
 export { AccessRegistry, type AccessSettings, type SharedUsers, type UsersFile, type UsersVersion } from './registry.ts'
+export {
+  currentRequest,
+  type RecordedKeys,
+  type RequestLog,
+  type RequestRecord,
+  recordedKey,
+  recordedKeyBytesMax,
+  type SlowRequest,
+} from './requests.ts'
 export type { ChannelUse, KeyUse } from './selector.ts'
 export { bytesOf, textOf } from './text.ts'
 export type { TlsListener } from './tls-listener.ts'

@@ -1,6 +1,6 @@
 /**
  * A worker's access control state, shared by all its protocol servers: users, connections, login throttling, rate limits,
- * the denial log and the audit log.
+ * the denial log, the audit log and the records of requests.
  *
  * With several workers or nodes, the users are stored as one versioned text in ACL file format, and each registry holds
  * a copy. `update` changes that text by compare-and-swap, so all registries see changes in the same order. Login
@@ -16,6 +16,7 @@ import { DenialLog } from './denials.ts'
 import { accessErrors } from './errors.ts'
 import { LoginGuard } from './login-guard.ts'
 import { Rates } from './rates.ts'
+import { RequestLog } from './requests.ts'
 import { textOf } from './text.ts'
 import { Users } from './users.ts'
 
@@ -61,6 +62,7 @@ export class AccessRegistry {
   readonly rates: Rates
   readonly denials: DenialLog
   readonly audit: AuditLog = new AuditLog()
+  readonly requests: RequestLog
   readonly limits: AccessLimits
   readonly file: UsersFile | undefined
   /** The users shared with other workers and nodes. It is undefined while this is the only registry. */
@@ -74,6 +76,7 @@ export class AccessRegistry {
     this.limits = accessConfig.parse({ ...limits })
     this.users = new Users({ catalogue, hasChannelsAtFirst })
     this.clients = new ClientTable(settings.clients, (user) => this.#connectionsMaxOf(user))
+    this.requests = new RequestLog(this.audit, this.limits, this.clients.clock)
     this.guard = new LoginGuard(this.limits)
     this.rates = new Rates(this.limits)
     this.denials = new DenialLog(this.limits.deniedEntriesMax)

@@ -6,17 +6,22 @@ import {
   type AuditEvent,
   bytesOf,
   type ClientEntry,
+  currentRequest,
   type DenialReason,
   defaultUserName,
+  type RequestRecord,
+  recordedKey,
   textOf,
+  type Use,
   type User,
 } from '@orbitkv/access'
+import { OrbitError } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import { httpErrors } from './errors.ts'
 
 /** The state that all protocols of a worker share. */
 export type SharedAccess = Pick<AccessRegistry, 'users' | 'guard' | 'rates' | 'denials'> &
-  Partial<Pick<AccessRegistry, 'audit' | 'clients'>>
+  Partial<Pick<AccessRegistry, 'audit' | 'clients' | 'requests'>>
 
 const loggedCharsMax = 128
 
@@ -118,9 +123,23 @@ export class Caller {
     return stop
   }
 
+  /** Notes for the audit log that the running request deletes what it has not named key by key. */
+  noteDelete(deleted: Parameters<RequestRecord['noteDelete']>[0]): void {
+    currentRequest()?.noteDelete(deleted)
+  }
+
   /** Records an administrative action in the audit log. */
   audit(action: string, outcome: AuditEvent['outcome'], target: string): void {
     this.#record({ event: 'admin', user: this.user.name, action, outcome, target })
+  }
+
+  /** Runs the handler of one of this caller's requests, and records it. The keys are those that it authorizes before it waits. */
+  serve<Result>(operation: string, traceparent: unknown, handle: (record?: RequestRecord) => Result): Result {
+    const { requests } = this.#access
+    if (requests === undefined) return handle()
+    const context = typeof traceparent === 'string' ? traceparent : undefined
+    const record = requests.begin(this.client?.protocol ?? 'http', operation, this.user.name, this.#address, context)
+    return requests.serve(record, () => handle(record), isDenial)
   }
 
   get address(): string {
@@ -137,6 +156,16 @@ export class Caller {
     return this.#rights.every((rights) => rights.allowsAlways(command))
   }
 
+  /** Whether the caller may read a key, or every key with a prefix. Unlike `authorize`, it records no denial. */
+  mayRead(key: Uint8Array, isPrefix = false): boolean {
+    const command = this.#access.users.catalogue.numberOf('get') ?? -1
+    return this.#rights.every((rights) =>
+      isPrefix
+        ? rights.denies(useOf(command, undefined, true)) === undefined && rights.allowsPrefix(command, key)
+        : rights.denies(useOf(command, key, true)) === undefined,
+    )
+  }
+
   get mayDoAll(): boolean {
     return this.#rights.every((rights) => rights.allowsAll)
   }
@@ -145,23 +174,17 @@ export class Caller {
   authorize(name: string, key?: Uint8Array, use: 'read' | 'write' = 'read'): void {
     if (!this.user.isEnabled) throw httpErrors.unauthorized({ problem: 'the user is disabled' })
     const command = this.#commandNumber(name)
+    const record = currentRequest()
+    if (key !== undefined) record?.touch(key)
     for (const rights of this.#rights) {
       if (!rights.allowsAlways(command)) this.#check(rights, name, key, use === 'read')
     }
+    if (key !== undefined && name === 'del') record?.noteDelete(key)
     this.#passed?.push(() => this.authorize(name, key, use))
   }
 
   #check(rights: User, name: string, key: Uint8Array | undefined, isRead: boolean): void {
-    const keys = key === undefined ? [] : [{ bytes: key, start: 0, end: key.length, isRead, isWritten: !isRead }]
-    const denial = rights.denies({
-      command: this.#commandNumber(name),
-      firstArgument: () => undefined,
-      keys,
-      keyCount: keys.length,
-      channels: [],
-      channelCount: 0,
-      touchesUnknownKeys: false,
-    })
+    const denial = rights.denies(useOf(this.#commandNumber(name), key, isRead))
     if (denial === undefined) return
     if (denial.object === undefined) this.#deny('command', name, `the command ${name}`)
     this.#deny('key', textOf(denial.object), `${name} on this key`)
@@ -169,6 +192,7 @@ export class Caller {
 
   /** As `authorize`, for reading every key that starts with the prefix. */
   authorizePrefix(name: string, prefix: Uint8Array): void {
+    currentRequest()?.touch({ key: recordedKey(prefix), isPrefix: true })
     this.authorize(name)
     this.#passed?.push(() => this.authorizePrefix(name, prefix))
     if (this.#rights.every((rights) => rights.allowsPrefix(this.#commandNumber(name), prefix))) return
@@ -231,6 +255,23 @@ export class Caller {
     const names = { object: object.slice(0, loggedCharsMax), user: user.slice(0, loggedCharsMax) }
     this.#access.denials.add({ reason, context: 'toplevel', client, ...names }, this.#clock.now())
   }
+}
+
+function useOf(command: number, key: Uint8Array | undefined, isRead: boolean): Use {
+  const keys = key === undefined ? [] : [{ bytes: key, start: 0, end: key.length, isRead, isWritten: !isRead }]
+  return {
+    command,
+    firstArgument: () => undefined,
+    keys,
+    keyCount: keys.length,
+    channels: [],
+    channelCount: 0,
+    touchesUnknownKeys: false,
+  }
+}
+
+function isDenial(error: unknown): boolean {
+  return error instanceof OrbitError && /\.(forbidden|unauthorized)$/.test(error.code)
 }
 
 export interface Credentials {

@@ -131,7 +131,13 @@ export class Dispatcher {
       caller?.countBytes(body.length)
       request.body = route.body === rawBody ? body : validate(route.body, parseJson(body), 'body')
     }
-    const reply = await route.handle(request)
+    const reply = await (caller === undefined
+      ? route.handle(request)
+      : caller.serve(route.name, incoming.headers.traceparent, (record) => {
+          // Each operation of a batch has its own result, which the record does not see.
+          if (record !== undefined && route.method === 'POST') record.outcome = 'allowed'
+          return route.handle(request)
+        }))
     const headers = request.replyHeaders
     if (!('events' in reply)) {
       let body: Outgoing['body']

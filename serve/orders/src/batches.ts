@@ -65,7 +65,16 @@ export async function executeStream(
 }
 
 /** Throws if the caller may not send the batch. */
-function start(
+function start(options: CallOptions, call: OrdersCall, request: Uint8Array, pipeline: Pipeline | undefined): Started {
+  let started: Started | undefined
+  void call.serve('Execute', () => {
+    started = execute(options, call, request, pipeline)
+    return started.reply
+  })
+  return started!
+}
+
+function execute(
   { encoded }: CallOptions,
   call: OrdersCall,
   request: Uint8Array,

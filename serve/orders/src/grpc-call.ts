@@ -19,6 +19,7 @@ export class OrdersCall {
   readonly session: Session
   readonly #options: CallOptions
   readonly #caller: Caller
+  readonly #traceparent: string | undefined
   #stopWatching: (() => void) | undefined
 
   /** Authenticates the caller, and turns any failure into a gRPC status. */
@@ -45,7 +46,13 @@ export class OrdersCall {
     }
     this.#options = options
     this.#caller = new Caller(options.access, options.clock, sender).forStream()
+    this.#traceparent = call.header('traceparent')
     this.session = new Session(options, this.#caller)
+  }
+
+  /** Runs a unary call or one batch of a stream, and records it. */
+  serve<Value>(operation: string, handle: () => Promise<Value>): Promise<Value> {
+    return this.#caller.serve(operation, this.#traceparent, handle)
   }
 
   /** Counts a request against the rate limits. Throws `http.rate_limited`. */

@@ -44,7 +44,9 @@ function routesOf(options: CallOptions): Route[] {
     unary(undecoded(method), (bytes, grpcCall) =>
       OrdersCall.run(options, grpcCall, async (call) => {
         call.admit(bytes)
-        const response = await handle(call.session, decodeRequest(method.request, bytes))
+        const response = await call.serve(method.path.slice(method.path.lastIndexOf('/') + 1), () =>
+          handle(call.session, decodeRequest(method.request, bytes)),
+        )
         return call.counted(method.response, response)
       }),
     )

@@ -91,7 +91,11 @@ export class Session {
 
   cancelAll(filter: OrderFilter): Promise<number> {
     this.#authorize('write', filter.instrument)
-    return this.#orders.cancelAll({ ...filter, user: this.#userFor(filter.user, filter.instrument !== undefined) })
+    const { instrument } = filter
+    this.#caller.noteDelete(
+      instrument === undefined ? { key: 'orders:', isPrefix: true } : Buffer.from(`orders:${instrument}`),
+    )
+    return this.#orders.cancelAll({ ...filter, user: this.#userFor(filter.user, instrument !== undefined) })
   }
 
   async get(ref: OrderRef, options: ReadOptions): Promise<Order> {

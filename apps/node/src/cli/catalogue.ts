@@ -14,6 +14,7 @@ import { demoCommand } from './commands/demo/command.ts'
 import { ordersCommand } from './commands/orders/command.ts'
 import { planCommand } from './commands/plan/command.ts'
 import { regionCommand } from './commands/region/command.ts'
+import { slowCommand, topCommand } from './commands/requests/command.ts'
 import { tierCommand } from './commands/tier/command.ts'
 import { unlockCommand } from './commands/unlock/command.ts'
 import {
@@ -341,6 +342,8 @@ export const commands: readonly Command[] = [
   regionCommand,
   clientsCommand,
   debugCommand,
+  slowCommand,
+  topCommand,
   actorsCommand,
   ordersCommand,
   get,

@@ -10,6 +10,8 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   cluster: async () => (await import('./commands/cluster/run.ts')).cluster,
   demo: async () => (await import('./commands/demo/run.ts')).demo,
   debug: async () => (await import('./commands/debug/run.ts')).debug,
+  slow: async () => (await import('./commands/requests/run.ts')).slow,
+  top: async () => (await import('./commands/requests/run.ts')).top,
   clients: async () => (await import('./commands/clients/run.ts')).clients,
   actors: async () => (await import('./commands/actors/run.ts')).actors,
   orders: async () => (await import('./commands/orders/run.ts')).orders,

@@ -10,6 +10,7 @@ import { clusterSchemas } from './commands/cluster/schemas.ts'
 import { debugSchemas } from './commands/debug/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
+import { requestSchemas } from './commands/requests/command.ts'
 
 export interface Field {
   readonly type: 'text' | 'number' | 'boolean' | 'bytes' | 'any' | 'object' | 'list'
@@ -117,6 +118,7 @@ export const schemas = {
   ...clusterSchemas,
   ...clientSchemas,
   ...debugSchemas,
+  ...requestSchemas,
   ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,

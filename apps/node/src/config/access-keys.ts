@@ -66,6 +66,8 @@ export function accessFaults(valueOf: ValueOf): { path: string; fault: string }[
       'must be a loopback address (127.0.0.1, ::1 or localhost) unless redis.requirepass or redis.acl_file is set'
     faults.push({ path: 'redis.host', fault })
   }
+  if (isSet('access.audit_deletes') && !isSet('access.audit_file'))
+    faults.push({ path: 'access.audit_file', fault: 'must name a file, since access.audit_deletes is set' })
   if (isSet('redis.tls_port')) {
     for (const path of ['redis.tls_cert_file', 'redis.tls_key_file'] as const) {
       if (!isSet(path)) faults.push({ path, fault: 'must name a file, since redis.tls_port is set' })

@@ -11,12 +11,14 @@ import {
   defaultUserName,
   textOf,
 } from '@orbitkv/access'
-import { type Call, type Peer, status, toGrpcError } from '@orbitkv/grpc'
+import { type Call, GrpcError, type Peer, status, toGrpcError } from '@orbitkv/grpc'
 import type { Clock, Log } from '@orbitkv/runtime'
 import { root } from '../auth/accounts.ts'
 import { type Caller, isLoopback } from '../auth/authenticator.ts'
 import type { ShardReply, ShardRequest } from '../shard/service.ts'
 import { failures } from '../wire/failures.ts'
+import type { TxnRequest } from '../wire/kv.ts'
+import { keysOf, noteDeletes } from './recorded-keys.ts'
 
 const protocol = 'etcd'
 const tokensMax = 10_000
@@ -92,6 +94,36 @@ export class Access {
     this.#requestBytes.delete(call)
   }
 
+  /** Runs the handler of a unary call, and records it. */
+  serve<Response>(operation: string, request: unknown, call: Call, handle: () => Promise<Response>): Promise<Response> {
+    const requests = this.#registry?.requests
+    if (requests === undefined) return handle()
+    const record = requests.begin(
+      protocol,
+      operation,
+      this.#userOf(call) ?? '',
+      call.peer.address,
+      call.header('traceparent'),
+    )
+    const keys = keysOf(request)
+    if (keys !== undefined) record.touch(keys)
+    if (keys !== undefined && operation === 'DeleteRange') record.noteDelete(keys)
+    if (operation === 'LeaseRevoke')
+      record.noteDelete({ lease: BigInt.asUintN(64, (request as { ID: bigint }).ID).toString(16) })
+    const handleAndNote = async (): Promise<Response> => {
+      let response: Response | undefined
+      try {
+        response = await handle()
+        return response
+      } finally {
+        // The user of a token that another worker issued is known only from the shard's reply.
+        record.user ||= this.#userOf(call) ?? ''
+        if (operation === 'Txn' && requests.auditsDeletes) noteDeletes(record, request as TxnRequest, response)
+      }
+    }
+    return requests.serve(record, handleAndNote, isDenial)
+  }
+
   countBytes(call: Call, bytes: number, isRequest: boolean): void {
     const rates = this.#registry?.rates
     if (!rates?.isOn) return
@@ -160,6 +192,12 @@ export class Access {
     if (certificateName !== undefined) return textOf(Buffer.from(certificateName))
     return this.#registry?.isOpenToAll && isLoopback(call.peer) ? defaultUserName : undefined
   }
+}
+
+function isDenial(error: unknown): boolean {
+  return (
+    error instanceof GrpcError && (error.status === status.permissionDenied || error.status === status.unauthenticated)
+  )
 }
 
 function describe(operation: string, request: unknown): Pick<AuditEvent, 'protocol' | 'event' | 'action' | 'target'> {

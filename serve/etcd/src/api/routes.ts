@@ -99,10 +99,11 @@ export function etcdRoutes(context: WatchContext, clientUrls: (peer: Peer) => st
  */
 function admitted(route: Route, { members, access }: Backend): Route {
   if (route.kind === 'unary') {
+    const operation = route.method.path.slice(route.method.path.lastIndexOf('/') + 1)
     return unary(route.method, (request, call) => {
       members.admit(call)
       access.admit(call)
-      return route.handle(request, call)
+      return access.serve(operation, request, call, () => route.handle(request, call))
     })
   }
   return bidiStream(route.method, (requests, call) => {

@@ -22,6 +22,7 @@ export function leaseRoutes(router: Router): Route[] {
   async function authorizeKeys(request: CallRequest, command: string): Promise<void> {
     const { caller } = request
     caller.authorize(command)
+    if (command === 'del') caller.noteDelete({ lease: String(idOf(request)) })
     if (caller.mayDoAll) return
     const keys = await send<Uint8Array[]>(request, { kind: 'lease', action: 'keys', id: idOf(request) })
     for (const key of keys.flat()) caller.authorize(command, key, 'write')

@@ -44,6 +44,7 @@ function commandOf(spec: CommandSpec, fullName: string): Command {
     isStoreRead: isStoreRead(spec),
     isRepeatable: isRepeatable(spec, fullName),
     isAudited: auditedCommands.has(fullName),
+    isDelete: ['del', 'unlink', 'getdel'].includes(fullName),
     keyRange: spec.keys?.find((keys) => 'first' in keys),
     spread: undefined,
     right: -1,

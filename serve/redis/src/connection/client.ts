@@ -110,6 +110,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
    */
   writesSent = 0
   lastCommand: Command | undefined
+  followed: Session['followed']
   transaction: Transaction | undefined
   watched: Watched | undefined
   tracking: TrackingState | undefined
@@ -262,6 +263,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   deliver(chunk: SliceSource, start: number, end: number, turn: number): void {
     const failure = this.#failure
+    this.followed?.delivered(turn)
     if (failure?.turn === turn && !(chunk instanceof ReplySlot)) {
       for (let at = start; at < end; ) {
         at = failure.scanner.scan(chunk.bytes, at, end)
@@ -419,6 +421,7 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   #closed(error: Error | undefined): void {
     this.#reach('closed')
+    this.followed?.end()
     this.order?.drop()
     this.#dropBacklog()
     const pinned = this.#pinned

@@ -11,11 +11,13 @@
 
 import { type Committer, type Hold, release } from '@orbitkv/shard'
 import type { Durability } from '@orbitkv/store'
+import type { Followed } from '../core/session.ts'
 import type { SliceOwner, SliceSource, Slices } from '../protocol/output.ts'
 
 export interface GateClient extends SliceOwner {
   /** The commits that this client waits for, and the replies held behind them, oldest first. Only the gate uses it. */
   readonly held: (Commit | HeldReply)[]
+  readonly followed?: Followed | undefined
   /** Sends `chunk.bytes[start, end)` and releases the chunk. */
   deliver(chunk: SliceSource, start: number, end: number, turn: number): void
   /** Reports that a turn's commit failed. Its replies are still passed to `deliver`, but must not be sent. */
@@ -105,6 +107,7 @@ export class Gate {
       if (client.held.length === 0) client.deliver(chunks[i]!, starts[i]!, ends[i]!, turn)
       else {
         client.held.push({ chunk: chunks[i]!, start: starts[i]!, end: ends[i]!, turn })
+        client.followed?.held(turn)
         isAnyHeld = true
       }
     }

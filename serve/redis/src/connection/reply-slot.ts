@@ -34,7 +34,7 @@ export function laneModeOf({ protocol, database, acknowledgement }: LaneMode): n
 }
 
 /** What reply slots need from a client. */
-export interface ReplySlotClient extends ReplyOwner, LaneMode {
+export interface ReplySlotClient extends ReplyOwner, LaneMode, Pick<Session, 'followed'> {
   readonly isClosed: boolean
   readonly lastCommand: Command | undefined
   /** Sends `chunk.bytes[start, end)` after any output in progress, and releases the chunk. */
@@ -150,13 +150,13 @@ export class ReplyOrder {
   }
 
   newSlot(onFilled?: () => void): ReplySlot {
-    const { lastCommand } = this.#client
+    const { lastCommand, followed } = this.#client
     const isWrite = lastCommand?.isWrite === true
     this.open++
     this.unsent++
     if (!isWrite) this.#openReads++
     this.#mode = laneModeOf(this.#client)
-    return new ReplySlot(this, isWrite, onFilled)
+    return new ReplySlot(this, isWrite, followed?.isRunning === true ? followed.forwarded(onFilled) : onFilled)
   }
 
   /**

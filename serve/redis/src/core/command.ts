@@ -159,6 +159,8 @@ export interface Command extends CommandSpec {
   /** Whether an attempt of the command that misses can be undone (server/attempts.ts). If not, it waits for the disk. */
   readonly isRepeatable: boolean
   readonly isAudited: boolean
+  /** Whether it deletes the keys that are all of its arguments. */
+  readonly isDelete: boolean
   /** The first entry of `keys` whose keys are at fixed argument positions. */
   readonly keyRange: KeyRange | undefined
   calls: number

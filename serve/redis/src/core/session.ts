@@ -13,6 +13,21 @@ import type { Transaction, Watched } from './transaction.ts'
 /** Whether replies are sent, as set by CLIENT REPLY. `skip-next` becomes `skip` for one command, and then `on`. */
 export type ReplyMode = 'on' | 'off' | 'skip' | 'skip-next'
 
+/** The command whose time a connection is measuring. It is told of each step, and implemented in server/request-records.ts. */
+export interface Followed {
+  /** Whether it is the command that is running or deferred, as opposed to one that waits to be answered. */
+  readonly isRunning: boolean
+  resumed(): void
+  /** An attempt has ended, in this turn of the reply gate. */
+  ran(turn: number): void
+  /** Another shard is going to answer. Returns what to call in place of `onFilled` when it has. */
+  forwarded(onFilled: (() => void) | undefined): () => void
+  /** The connection's replies of this turn wait for a commit. */
+  held(turn: number): void
+  delivered(turn: number): void
+  end(): void
+}
+
 export interface Session extends ReplyOwner {
   readonly id: number
   readonly remote: Address
@@ -43,6 +58,7 @@ export interface Session extends ReplyOwner {
   /** What the next attempt of a command that missed takes over from the earlier ones. */
   retry: { readonly loads: Loads; readonly randomState: number } | undefined
   lastCommand: Command | undefined
+  followed?: Followed | undefined
   /** Set from MULTI until EXEC or DISCARD. */
   transaction: Transaction | undefined
   watched: Watched | undefined

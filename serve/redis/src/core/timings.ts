@@ -84,8 +84,8 @@ export class Timings {
     this.writes.add(Math.max(0, (this.#clock.monotonic() - startedMs) * 1000), writes)
   }
 
-  /** Records a timed command. `startedMs` is the value of `now` before it ran. */
-  ended(command: Command, call: Call, startedMs: number): void {
+  /** Records a timed command, and returns its milliseconds. `startedMs` is the value of `now` before it ran. */
+  ended(command: Command, call: Call, startedMs: number): number {
     const microseconds = Math.max(0, (this.#clock.monotonic() - startedMs) * 1000)
     const ms = microseconds / 1000
     if (ms > this.slowTurns.slowestMs) this.slowTurns.noteRequest(ms, describe(command, call))
@@ -106,6 +106,7 @@ export class Timings {
     if (monitor.thresholdMs > 0) {
       monitor.record(command.flags.includes('fast') ? 'fast-command' : 'command', microseconds, this.#clock.now())
     }
+    return ms
   }
 
   #stride({ calls, complexity, scalesWithArguments }: Command): number {

@@ -68,7 +68,7 @@ export interface ServerView {
   readonly tls: TlsListener | undefined
   readonly tlsAddress: Address | undefined
   readonly clock: Clock
-  readonly gate: { durability: Durability | undefined }
+  readonly gate: { durability: Durability | undefined; readonly turn: number }
   readonly log: Log
   readonly debugStore: DebugStore | undefined
   readonly address: Address

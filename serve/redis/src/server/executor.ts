@@ -27,6 +27,7 @@ import { CommandError, notInTransaction } from '../protocol/command-error.ts'
 import { OutputLimitReached } from '../protocol/reply.ts'
 import { storeErrorText } from '../protocol/store-errors.ts'
 import { Attempts } from './attempts.ts'
+import { auditDelete, countSample, follow } from './request-records.ts'
 
 /** Commands that run immediately inside MULTI instead of being queued. */
 const unqueuedCommands = new Set(['exec', 'discard', 'multi', 'watch', 'quit', 'reset'])
@@ -71,6 +72,8 @@ export class Executor implements CommandRunner {
     const command = named?.byName === undefined || args.count < 2 ? named : this.#subcommand(args, named)
     if (command !== undefined && server.pauses.isOn && this.#isHeld(command, call)) return
     server.stats.commandsProcessed++
+    if (command !== undefined && session.entry !== undefined && server.access.registry.requests.busiest.isSampled())
+      countSample(command, call)
     if (command === undefined) {
       if (isHttp(args)) this.#closeHttp(call)
       this.#refuse(call, named === undefined ? unknownCommand(call) : unknownSubcommand(call, named))
@@ -91,6 +94,8 @@ export class Executor implements CommandRunner {
       this.#queue(command, call)
     } else {
       if (command.isAudited) server.access.audit(command, call, 'allowed')
+      if (command.isDelete) auditDelete(command, call, 'allowed')
+      if (session.followed === undefined && command.isRepeatable) follow(command, call)
       if (server.monitors.isOn) this.#dispatchMonitored(command, call)
       else this.#dispatch(command, call)
     }
@@ -103,6 +108,7 @@ export class Executor implements CommandRunner {
     const command = session.lastCommand as Command
     call.arguments = session.deferred as Arguments
     session.deferred = undefined
+    if (session.followed?.isRunning === true) session.followed.resumed()
     // A pause that began during the load must hold the command too, or it could write after CLIENT PAUSE has replied.
     if (session.retry !== undefined && call.server.pauses.isOn && this.#isHeld(command, call)) {
       session.retry = undefined
@@ -128,13 +134,17 @@ export class Executor implements CommandRunner {
     if (call.server.conditions.isOn && this.#isRejectedByConditions(command, call)) command.rejections++
     else {
       const loaded = this.attempts.run(command, call, this.#call)
-      if (loaded !== undefined) call.server.defer(command, call, loaded, 'loading')
+      if (loaded !== undefined) {
+        if (call.session.followed?.isRunning !== true) follow(command, call)
+        call.server.defer(command, call, loaded, 'loading')
+      }
     }
     if (call.session.revisions !== undefined) recordRevision(call)
   }
 
   #finish(command: Command | undefined, call: Call): void {
     const { session } = call
+    if (session.followed?.isRunning === true) session.followed.ran(call.server.gate.turn)
     if (session.deferred !== undefined) return
     if (session.replyMode !== 'on') this.#suppress(call, command)
     if (session.tracking?.isCachingGiven === true) endCaching(session, command)
@@ -173,6 +183,7 @@ export class Executor implements CommandRunner {
   /** If the user may not run the command, replies with the error and returns true. */
   #isDenied(command: Command, call: Call): boolean {
     const problem = call.server.access.refusal(command, call)
+    if (problem !== undefined && command.isDelete) auditDelete(command, call, 'denied')
     if (problem !== undefined) this.#refuse(call, problem, command)
     return problem !== undefined
   }
@@ -225,6 +236,7 @@ export class Executor implements CommandRunner {
       const problem = denial ?? this.router?.refusal(command, call)
       if (server.monitors.isOn) server.monitors.report(command, call, 'lua')
       if (command.isAudited && problem === undefined) server.access.audit(command, call, 'allowed')
+      if (command.isDelete && problem === undefined) auditDelete(command, call, 'allowed', true)
       if (problem === undefined) this.#call(command, call)
       else {
         command.rejections++
@@ -289,6 +301,7 @@ export class Executor implements CommandRunner {
     const transaction = call.session.transaction as Transaction
     // Audit the command now, because EXEC may run it on another worker, which does not know the client.
     if (command.isAudited) call.server.access.audit(command, call, 'allowed')
+    if (command.isDelete) auditDelete(command, call, 'allowed')
     if (command.flags.includes('no_multi')) {
       command.rejections++
       this.#refuse(call, notInTransaction)
@@ -331,7 +344,10 @@ export class Executor implements CommandRunner {
         return
       }
     }
-    if (isTimed) server.timings.ended(command, call, startedMs)
+    if (!isTimed) return
+    const ms = server.timings.ended(command, call, startedMs)
+    const isUnnoticed = session.followed?.isRunning !== true && !call.isInTransaction
+    if (isUnnoticed && ms >= server.access.registry.requests.slowMs) follow(command, call, ms)
   }
 
   /** Converts an error thrown by a command to its reply. */

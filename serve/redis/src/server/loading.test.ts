@@ -9,6 +9,7 @@ import type { EngineStore } from '@orbitkv/store'
 import { latin1 } from '../protocol/text.ts'
 import { TestCluster } from '../workers/cluster-suite.ts'
 import { startTestWorkers } from '../workers/workers-suite.ts'
+import type { Server } from './server.ts'
 import { encode, startTestServer, type TestClient } from './server-suite.ts'
 
 /** Keys that contain `cold` are on a disk whose reads end only at `finish`. */
@@ -49,6 +50,23 @@ class SlowDisk {
 }
 
 const range = (count: number): number[] => Array.from({ length: count }, (_, i) => i)
+
+test('the slow log has the load of a command deep in a pipeline, with its user and key', async () => {
+  const setup = await startTestServer()
+  const client = await setup.connect()
+  const disk = new SlowDisk(setup.store)
+  await client.say('GET hot\r\nGET warm\r\nGET cold\r\n')
+  await setup.pass(200)
+  disk.finish()
+  await setup.pass(100)
+  const { slow } = (setup.server as Server).access.registry.requests
+  assert.deepEqual(
+    slow.map(({ user, operation, keys }) => [user, operation, keys]),
+    [['default', 'get', { key: 'cold' }]],
+  )
+  assert.ok(slow[0].loadingMs >= 200)
+  assert.ok(slow[0].durationMs - slow[0].loadingMs < 10)
+})
 
 test('a cold key suspends only its connection, whose pipeline stays in order', async () => {
   const setup = await startTestServer()

@@ -112,7 +112,8 @@ export class Server implements RedisServer, ServerView {
     this.isCluster = placement?.isCluster === true
     this.#version = version
     this.#placement = placement
-    const registry = options.registry ?? new AccessRegistry(catalogueOf(this.commands()), options.access)
+    const registry =
+      options.registry ?? new AccessRegistry(catalogueOf(this.commands()), { clients: { clock }, ...options.access })
     this.access = new Access({ registry, commands: this.commands(), clock, log })
     this.saves = new Saves(this.startedMs)
     this.timings = new Timings(clock, log, shard, shardCount)

@@ -147,6 +147,7 @@ export class Turns implements ClientHost, ExchangeHost {
     return new Router({
       placement,
       inbox,
+      requests: server.access.registry.requests,
       clock: this.clock,
       limits: this.limits,
       shards: this.shards,

@@ -29,6 +29,8 @@ export interface ForwarderOptions {
   readonly clock: Clock
   readonly limits: RedisLimits
   readonly inbox: Inbox
+  /** While deletes are audited, the shard that runs a script must know every user, not only a restricted one. */
+  readonly requests: { readonly auditsDeletes: boolean }
   /** Inserts a reply slot into the output of the running command's client. */
   readonly attach: (slot: ReplySlot) => void
   /** Lets a blocked client continue. */
@@ -93,7 +95,7 @@ export class Forwarder {
   }
 
   send(client: Client, request: Request, sink: Sink): void {
-    const { placement, clock, limits } = this.#options
+    const { placement, clock, limits, requests } = this.#options
     const { protocol, database, acknowledgement, writesSent, user, revisions } = client
     const mode = { protocol, database, acknowledgement }
     const deadlineMs = clock.monotonic() + limits.clusterTimeoutMs
@@ -101,11 +103,11 @@ export class Forwarder {
     const attempt = (to: Sink, shard: number): void => {
       const target = (request.isReplicaRead ? placement.nearbyReplica(shard) : undefined) ?? shard
       const lane = request.lane ?? this.#lanes.shared(target, mode, client)
-      const isRestricted = request.needsUser && !user.allowsAll
-      if (isRestricted) lane.sendWords([laneCommand, 'USER', user.name], discardReply)
+      const namesUser = request.needsUser && (!user.allowsAll || requests.auditsDeletes)
+      if (namesUser) lane.sendWords([laneCommand, 'USER', user.name], discardReply)
       if (revisions === undefined) request.write(lane, to)
       else writeWithRevision(lane, { ...request, shard }, to, revisions)
-      if (isRestricted) lane.sendWords([laneCommand, 'USER'], discardReply)
+      if (namesUser) lane.sendWords([laneCommand, 'USER'], discardReply)
     }
     let hasReplyBegun = false
     const retrying: Sink = {

@@ -3,10 +3,9 @@
 import { bytesOf, type ClientEntry, type ClientProtocol, type ClientTable, clientProtocols } from '@orbitkv/access'
 import type { Family } from '@orbitkv/metrics'
 import { accessRegistry } from '../access.ts'
-import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
-import { onEveryNode, ownNodeId, sortedNodes } from '../console/every-node.ts'
-import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
+import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
+import { type PeerPorts, portMesh } from '../workers/ports.ts'
 
 /** A connection must match every field that is given. */
 export interface ClientFilter {
@@ -41,8 +40,7 @@ interface Matches {
 }
 
 export interface NodeClients {
-  /** `unreachableNodes` did not answer within a second, or run a release without the table. */
-  find(query: ClientQuery): Promise<Matches & { readonly unreachableNodes: string[] }>
+  find(query: ClientQuery): Promise<Gathered<Matches>>
 }
 
 /** Holds the worker's access to the clients of all nodes once it has started. Get it with `worker.shared(clientsHandle)`. */
@@ -56,17 +54,11 @@ export function share(workerCount: number): WorkerShare<PeerPorts>[] {
 
 export function start(worker: WorkerContext, ports: PeerPorts): Component {
   const table = worker.shared(accessRegistry).clients
-  const node = clusterOf(worker)
   const inWorker = (query: ClientQuery): Matches => findIn(table, ownNodeId(worker), query)
-  const workers = ports.filter((port) => port !== undefined).map((port) => channelOver(port, inWorker))
-  const inNode = async (query: ClientQuery): Promise<Matches> =>
-    merge([inWorker(query), ...(await Promise.all(workers.map((other) => other.call(query))))], query.limit)
-  const inCluster = onEveryNode(worker, 'clients', inNode)
+  const inCluster = onEveryWorker(worker, ports, 'clients', inWorker, merge)
   worker.shared(clientsHandle).find = async (query) => {
-    const byNode = await inCluster(query)
-    const asked = (node === undefined ? [] : sortedNodes(node)).map(({ id }) => id)
-    const unreachableNodes = asked.filter((id) => !byNode.has(id) && id === (query.node ?? id))
-    return { ...merge([...byNode.values()], query.limit), unreachableNodes }
+    const found = await inCluster(query)
+    return { ...found, unreachableNodes: found.unreachableNodes.filter((id) => id === (query.node ?? id)) }
   }
   return { metrics: () => familiesOf(table) }
 }
@@ -105,7 +97,7 @@ function addressOf(client: ClientEntry): string {
   return `${host.includes(':') ? `[${host}]` : host}:${client.remote.port}`
 }
 
-function merge(parts: readonly Matches[], limit: number): Matches {
+function merge(parts: readonly Matches[], { limit }: ClientQuery): Matches {
   const all = parts.flatMap(({ clients }) => clients)
   const clients = all.sort((a, b) => b.bufferedBytes - a.bufferedBytes || b.ageMs - a.ageMs).slice(0, limit)
   return { count: parts.reduce((sum, { count }) => sum + count, 0), clients }

@@ -15,6 +15,7 @@ import { fileRoutes } from '../console/file-routes.ts'
 import { historyRoutes } from '../console/history-routes.ts'
 import { planRoute } from '../console/plan-route.ts'
 import { redisRoutes } from '../console/redis-routes.ts'
+import { requestRoutes } from '../console/request-routes.ts'
 import { statusRoutes } from '../console/status-routes.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { HttpMetrics } from '../http-metrics.ts'
@@ -48,6 +49,7 @@ export function start(worker: WorkerContext): Component {
     metrics: worker.nodeMetrics,
   }
   addStandardRoutes(api, worker.router, info)
+  api.add(...requestRoutes(worker))
   if (config.get('etcd.port') >= 0) api.add(etcdRoute(worker))
   api.add(...redisRoutes(worker), ...clientRoutes(worker), ...historyRoutes(worker, info.metrics))
   api.add(...statusRoutes(worker, info), backupRoute(worker), debugRoute(worker), planRoute, ...fileRoutes())

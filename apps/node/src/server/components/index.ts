@@ -18,6 +18,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
       import('./tiering.ts'),
     import('./transactions.ts'),
     import('./clients.ts'),
+    import('./requests.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.get('actors.module') !== '' && import('./actors.ts'),

@@ -4,6 +4,7 @@ import { hostname } from 'node:os'
 import type { ClusterNode } from '@orbitkv/cluster'
 import { clusterOf } from '../cluster/handle.ts'
 import type { WorkerContext } from '../component.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
 /** How long to wait for each node, so that an unresponsive one does not hold back the results of the others. */
 const peerWaitMsMax = 1000
@@ -29,6 +30,29 @@ export function onEveryNode<Request, Result>(
         .finally(() => timer.cancel())
     })
   return async (request) => new Map((await Promise.all(sortedNodes(node).map(({ id }) => ask(id, request)))).flat())
+}
+
+/** `unreachableNodes` did not answer within a second, or run a release without the method. */
+export type Gathered<Result> = Result & { readonly unreachableNodes: string[] }
+
+/** As `onEveryNode`, for state that each worker keeps. `ports` must serve no other method. */
+export function onEveryWorker<Request, Result>(
+  worker: WorkerContext,
+  ports: PeerPorts,
+  method: string,
+  answer: (request: Request) => Result,
+  merge: (parts: readonly Result[], request: Request) => Result,
+): (request: Request) => Promise<Gathered<Result>> {
+  const node = clusterOf(worker)
+  const workers = ports.filter((port) => port !== undefined).map((port) => channelOver(port, answer))
+  const inCluster = onEveryNode(worker, method, async (request: Request) =>
+    merge([answer(request), ...(await Promise.all(workers.map((other) => other.call(request))))], request),
+  )
+  return async (request) => {
+    const byNode = await inCluster(request)
+    const asked = (node === undefined ? [] : sortedNodes(node)).map(({ id }) => id)
+    return { ...merge([...byNode.values()], request), unreachableNodes: asked.filter((id) => !byNode.has(id)) }
+  }
 }
 
 export function ownNodeId(worker: WorkerContext): string {

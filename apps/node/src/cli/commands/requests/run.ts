@@ -1,0 +1,73 @@
+/** `orbit slow` and `orbit top`: clients of the HTTP API. */
+
+import { connect } from 'orbitkv/client'
+import { cliErrors } from '../../../errors.ts'
+import type { BusiestJson, SlowRequestJson } from '../../../server/console/request-routes.ts'
+import { escapeBytes, table } from '../../../text.ts'
+import { connectOptions } from '../../connect-options.ts'
+import type { Context } from '../../context.ts'
+import { exitCodes } from '../../exit-codes.ts'
+import { defaultUrl } from '../actors/command.ts'
+
+const headings = { users: 'USER', addresses: 'ADDRESS', prefixes: 'PREFIX', keys: 'KEY' } as const
+
+export function slow(context: Context): Promise<number> {
+  return show(context, '/v1/requests/slow', { user: context.args.text('user') }, slowLines)
+}
+
+export function top(context: Context): Promise<number> {
+  return show(context, '/v1/requests/busiest', {}, busiestLines)
+}
+
+async function show<Reply extends object>(
+  context: Context,
+  path: string,
+  filter: Record<string, string | undefined>,
+  linesOf: (reply: Reply) => string[],
+): Promise<number> {
+  const { args, output } = context
+  const query = { ...filter, protocol: args.text('protocol'), limit: args.number('limit') }
+  const client = await connect(args.text('url') ?? defaultUrl, { ...connectOptions(context), discover: false })
+  const reply = await client.api
+    .call<Reply & { unreachableNodes: string[] }>({ method: 'GET', path, query })
+    .finally(() => client.close())
+  await (context.json ? output.json(reply) : output.lines(linesOf(reply)))
+  if (reply.unreachableNodes.length > 0) throw cliErrors.nodes_silent({ nodes: reply.unreachableNodes.join(', ') })
+  return exitCodes.ok.code
+}
+
+function slowLines({ requests }: { requests: SlowRequestJson[] }): string[] {
+  if (requests.length === 0) return ['no slow requests']
+  const rows = requests.map((one) => [
+    new Date(one.time).toISOString(),
+    ...[one.node, one.protocol, one.user, one.address, one.operation].map(shown),
+    ...[one.durationMs, one.queuedMs, one.loadingMs, one.runningMs, one.committingMs, one.otherMs].map((ms) =>
+      ms.toFixed(1),
+    ),
+    keysOf(one),
+  ])
+  const heading = 'TIME NODE PROTOCOL USER ADDRESS OPERATION MS QUEUED LOADING RUNNING COMMITTING OTHER KEY'
+  return table([heading.split(' '), ...rows])
+}
+
+function keysOf({ key, rangeEnd, isPrefix, isKeyHidden }: SlowRequestJson): string {
+  if (isKeyHidden) return '(hidden)'
+  if (isPrefix) return `${key === '' ? '' : shown(key)}*`
+  return rangeEnd === undefined ? shown(key) : `${shown(key)} to ${shown(rangeEnd)}`
+}
+
+function busiestLines(reply: BusiestJson): string[] {
+  return Object.entries(headings).flatMap(([kind, heading], index) => {
+    const rows = reply[kind as keyof BusiestJson].map((one) => [
+      one.perSecond.toFixed(1),
+      one.protocol,
+      shown(one.name),
+    ])
+    return [...(index === 0 ? [] : ['']), ...table([['OPS/S', 'PROTOCOL', heading], ...rows])]
+  })
+}
+
+function shown(text: SlowRequestJson['key']): string {
+  if (!text) return '-'
+  return escapeBytes(typeof text === 'string' ? Buffer.from(text) : Buffer.from(text.base64, 'base64'))
+}

@@ -1,0 +1,32 @@
+/**
+ * Ties calls to the client's request that causes them, without a parameter in every layer between a protocol and the router.
+ *
+ * Invariant: `current` is set only while synchronous code runs, so a timer or another request never inherits it. Code that
+ * calls after it has waited must keep the origin and pass it in `CallOptions`. `AsyncLocalStorage` would do that by itself,
+ * but on Node 22 it slows every promise of the thread.
+ */
+
+import { StepTimes } from './call.ts'
+
+/** Its times are the sums over the calls that have been answered. */
+export class CallOrigin extends StepTimes {
+  static current: CallOrigin | undefined
+
+  /** Runs `run` with `origin` as the current one. */
+  static within<Result>(origin: CallOrigin | undefined, run: () => Result): Result {
+    const outer = CallOrigin.current
+    CallOrigin.current = origin
+    try {
+      return run()
+    } finally {
+      CallOrigin.current = outer
+    }
+  }
+
+  add({ queuedMs, loadingMs, runningMs, committingMs }: StepTimes): void {
+    this.queuedMs += queuedMs
+    this.loadingMs += loadingMs
+    this.runningMs += runningMs
+    this.committingMs += committingMs
+  }
+}

@@ -1,0 +1,176 @@
+/**
+ * Fills the request record (serve/access) for Redis.
+ *
+ * A record for every command would cost as much as a GET. Instead, each connection has one followed command at a time,
+ * from its start until its reply may leave. That is every command of a client that waits for its replies, and the first of
+ * a pipeline, which shares its commit with the others. A command that misses or runs slowly is followed in any case.
+ */
+
+import { type RequestLog, type RequestRecord, recordedKeyBytesMax } from '@orbitkv/access'
+import type { StepTimes } from '@orbitkv/routing'
+import { unauthenticatedUser } from '../access/built-in-users.ts'
+import type { Call, Command } from '../core/command.ts'
+import type { Followed, Session } from '../core/session.ts'
+import type { Arguments } from '../protocol/arguments.ts'
+import { latin1 } from '../protocol/text.ts'
+
+const scriptKeyIndex = 3
+/** Making a key into text costs more than the rest of a record, so it waits in one of these until the command proves slow. */
+const spareKeys: Uint8Array[] = []
+const spareKeysMax = 1024
+
+class FollowedCommand implements Followed {
+  isRunning = true
+  readonly #session: Session
+  readonly #log: RequestLog
+  readonly #record: RequestRecord
+  /** The turn whose replies include this command's. It is infinite until the command has run on this worker. */
+  #turn = Number.POSITIVE_INFINITY
+  #step: keyof StepTimes | undefined = 'runningMs'
+  #stepStartedMs: number
+  #key: Uint8Array | undefined
+  #keyBytes = 0
+
+  constructor(session: Session, log: RequestLog, record: RequestRecord) {
+    this.#session = session
+    this.#log = log
+    this.#record = record
+    this.#stepStartedMs = record.startedMs + record.runningMs
+  }
+
+  keepKey(args: Arguments, index: number): void {
+    const { bytes } = args
+    const start = args.start(index)
+    const key = spareKeys.pop() ?? new Uint8Array(recordedKeyBytesMax)
+    const keyBytes = Math.min(args.length(index), recordedKeyBytesMax)
+    for (let at = 0; at < keyBytes; at++) key[at] = bytes[start + at]
+    this.#key = key
+    this.#keyBytes = keyBytes
+  }
+
+  resumed(): void {
+    this.#enter('runningMs')
+  }
+
+  ran(turn: number): void {
+    const { deferred, retry, replyMode } = this.#session
+    if (deferred !== undefined) this.#enter(retry === undefined ? 'queuedMs' : 'loadingMs')
+    else if (replyMode !== 'on') this.end()
+    else {
+      this.isRunning = false
+      this.#turn = turn
+      this.#enter('queuedMs')
+    }
+  }
+
+  forwarded(onFilled: (() => void) | undefined): () => void {
+    this.isRunning = false
+    this.#record.forwarded = 'sent'
+    this.#step = undefined
+    return () => {
+      this.end()
+      onFilled?.()
+    }
+  }
+
+  held(turn: number): void {
+    if (turn === this.#turn && this.#step === 'queuedMs') this.#enter('committingMs')
+  }
+
+  delivered(turn: number): void {
+    if (turn >= this.#turn) this.end()
+  }
+
+  end(): void {
+    if (this.#session.followed !== this) return
+    this.#session.followed = undefined
+    this.#enter(undefined)
+    const record = this.#record
+    const key = this.#key
+    if (key !== undefined) {
+      if (this.#stepStartedMs - record.startedMs >= this.#log.slowMs)
+        record.keys = { key: latin1(key, 0, this.#keyBytes) }
+      if (spareKeys.length < spareKeysMax) spareKeys.push(key)
+    }
+    this.#log.end(record, this.#stepStartedMs)
+  }
+
+  #enter(next: keyof StepTimes | undefined): void {
+    const nowMs = this.#log.clock.monotonic()
+    const ms = nowMs - this.#stepStartedMs
+    const record = this.#record
+    if (this.#step === 'runningMs') record.runningMs += ms
+    else if (this.#step === 'queuedMs') record.queuedMs += ms
+    else if (this.#step === 'loadingMs') record.loadingMs += ms
+    else if (this.#step === 'committingMs') record.committingMs += ms
+    this.#step = next
+    this.#stepStartedMs = nowMs
+  }
+}
+
+/** Follows the running command, which has already run for `ranMs`, in place of an earlier one. */
+export function follow(command: Command, call: Call, ranMs = 0): void {
+  const { session, server } = call
+  // The hosting program's own calls have no entry.
+  if ((session.entry === undefined && !session.isLane) || command.mayBlock) return
+  const log = server.access.registry.requests
+  const record = recordOf(command, call)
+  if (session.isLane) record.forwarded = 'received'
+  record.startedMs -= ranMs
+  record.runningMs = ranMs
+  session.followed?.end()
+  const followed = new FollowedCommand(session, log, record)
+  const subject = subjectOf(command, call)
+  const index = keyIndexOf(subject.command, subject.arguments)
+  if (index > 0) followed.keepKey(subject.arguments, index)
+  session.followed = followed
+}
+
+/** Counts a command that `Busiest.isSampled` has chosen. */
+export function countSample(command: Command, call: Call): void {
+  const { user, remote } = call.session
+  const sender = {
+    protocol: 'redis',
+    user: user === unauthenticatedUser ? '' : user.name,
+    address: remote.host,
+  } as const
+  const index = keyIndexOf(command, call.arguments)
+  call.server.access.registry.requests.busiest.count(sender, index > 0 ? keyAt(call.arguments, index) : undefined)
+}
+
+/** Audits a command whose `isDelete` is set, before it runs. Its client's worker does so, unless a script has sent it. */
+export function auditDelete(command: Command, call: Call, outcome: 'allowed' | 'denied', isScripted = false): void {
+  const { arguments: args, server, session } = call
+  const log = server.access.registry.requests
+  if (!log.auditsDeletes || (session.isLane && !isScripted)) return
+  const record = recordOf(command, call, session.user.name)
+  record.outcome = outcome
+  for (let index = 1; index < args.count; index++) record.noteDelete({ key: keyAt(args, index) })
+  // A script may run again after a miss, which takes back what `later` was given.
+  if (isScripted) server.later(() => log.auditDeletes(record))
+  else log.auditDeletes(record)
+}
+
+function recordOf({ fullName }: Command, { server, session }: Call, laneUser = ''): RequestRecord {
+  const { requests } = server.access.registry
+  if (session.isLane) return requests.begin('redis', fullName, laneUser, '')
+  return requests.begin('redis', fullName, session.user.name, session.remote.host)
+}
+
+/** The command whose first key stands for the running one: for EXEC, the first that was queued. */
+function subjectOf(command: Command, call: Call): { readonly command: Command; readonly arguments: Arguments } {
+  const queued = command.name === 'exec' ? call.session.transaction?.commands[0] : undefined
+  return queued ?? { command, arguments: call.arguments }
+}
+
+/** The index of a command's first key, or 0 if it has none. */
+function keyIndexOf({ keyRange, name }: Command, args: Arguments): number {
+  if (keyRange !== undefined) return keyRange.first < args.count ? keyRange.first : 0
+  const hasKeys = name.startsWith('eval') && args.count > scriptKeyIndex && Number(args.text(scriptKeyIndex - 1)) > 0
+  return hasKeys ? scriptKeyIndex : 0
+}
+
+function keyAt(args: Arguments, index: number): string {
+  const start = args.start(index)
+  return latin1(args.bytes, start, Math.min(args.end(index), start + recordedKeyBytesMax))
+}
