@@ -5,7 +5,6 @@ import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import {
   existsSync,
-  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -21,6 +20,7 @@ import { after, before, test } from 'node:test'
 import { MiB } from '@orbitkv/base'
 import { importsOf } from '../../tools/tidy/repository.ts'
 import { pinnedNode, readJson, root, toolEnvironment } from '../../tools/toolchain.mjs'
+import { manualSuite } from './manual-suite.ts'
 import { npmOutput, output } from './npm.ts'
 
 const node = pinnedNode()
@@ -85,16 +85,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     }
   })
 
-  test("the README's example prints what the README says", async () => {
-    const readme = readFileSync(join(root, 'README.md'), 'utf8')
-    // As `npm init -y` leaves a project.
-    const project = join(folder, 'project')
-    mkdirSync(project)
-    writeFileSync(join(project, 'package.json'), '{ "type": "commonjs" }')
-    writeFileSync(join(project, 'example.mts'), /^```ts\n([\s\S]*?)^```$/m.exec(readme)?.[1] ?? '')
-    const expected = /^It prints:\n\n```\n([\s\S]*?)^```$/m.exec(readme)?.[1]
-    assert.equal(await output(node, ['example.mts'], project, env), expected)
-  })
+  manualSuite({ folder, env })
 
   test('every entry point can be required and has types', async () => {
     // React is an optional peer, which only `orbitkv/react` needs.
@@ -142,11 +133,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     assert.match(stack, /\.get \(.*@orbitkv\/store\//)
   })
 
-  test("the README's links, the example files and orbitkv/level are in the package", async () => {
-    const installed = join(folder, 'node_modules/orbitkv')
-    for (const [, path] of readFileSync(join(installed, 'README.md'), 'utf8').matchAll(/\]\(([^)#:]+)[)#]/g)) {
-      assert.ok(existsSync(join(installed, path)), path)
-    }
+  test('the example files and orbitkv/level are in the package', async () => {
     const program = `import { OrbitLevel } from 'orbitkv/level'; import { statSync } from 'node:fs'
       for (const name of ['orders.proto', 'orders.toml']) statSync(new URL(import.meta.resolve('orbitkv/' + name)))
       const db = new OrbitLevel('./level'); await db.put('a', '1'); console.log(await db.get('a')); await db.close()

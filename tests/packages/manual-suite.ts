@@ -1,0 +1,92 @@
+/** Tests of the manual in the installed package: its links, the steps of the README, and the tutorials. */
+
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { checkLinks } from '../../tools/tidy/links.ts'
+import { launch, noChromium } from '../console/browser.ts'
+import { eventually, waitMsMax } from '../support/wait.ts'
+import { type Installation, Walkthrough } from './walkthrough.ts'
+
+/** For pages that leave these ports at their defaults. */
+const defaultPorts = 'export ORBIT_REDIS_PORT=7379 ORBIT_MONITORING_METRICS_ENDPOINT=127.0.0.1:9090'
+const checkTypes = `"$CHECKOUT/node_modules/.bin/tsc" --strict --noEmit --skipLibCheck --module nodenext \
+  --allowImportingTsExtensions --types node --typeRoots "$CHECKOUT/node_modules/@types" *.ts`
+
+/** The reason to skip a test, if one of its commands is missing. */
+function needs(...commands: string[]): string | false {
+  const missing = commands.filter((name) => spawnSync('bash', ['-c', `command -v ${name}`]).status !== 0)
+  return missing.length > 0 && `needs ${missing.join(', ')}`
+}
+
+export function manualSuite(installation: Installation): void {
+  const installed = join(installation.folder, 'node_modules/orbitkv')
+  const read = (path: string): string => readFileSync(join(installed, path), 'utf8')
+
+  test('no link in the Markdown files of the package is dead', () => {
+    const paths = readdirSync(installed, { recursive: true, encoding: 'utf8' }).filter((path) => path.endsWith('.md'))
+    assert.ok(paths.includes('docs/README.md'))
+    const pages = paths.map((path) => ({ path, text: read(path) }))
+    const isInPackage = (path: string): boolean => !path.startsWith('..') && existsSync(join(installed, path))
+    assert.deepEqual(checkLinks(pages, isInPackage), [])
+  })
+
+  test("the README's steps work in their order", { skip: needs('curl', 'redis-cli', 'etcdctl') }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    await reader.run(reader.localize(defaultPorts))
+    // tests/packages cannot run `npm test`, and the cluster has a test of its own.
+    const readme = read('README.md').replace(/^```sh\n(npm start|npx orbit cluster dev)[\s\S]*?^```$/gm, '')
+    await reader.follow(readme)
+    assert.equal(await reader.run(reader.localize('redis-cli -p 7379 mget greeting a')), 'hello\n1\n')
+  })
+
+  test('the tutorial of an embedded store prints what it says', { skip: needs('bash') }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    await reader.follow(read('docs/tutorials/embedded.md'))
+    await reader.run(checkTypes)
+  })
+
+  test('the poll of the web tutorial counts votes in two tabs, through a restart', { skip: noChromium }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    await reader.run(reader.localize(defaultPorts))
+    await reader.follow(read('docs/tutorials/web-app.md'))
+    await reader.run(checkTypes)
+
+    const browser = await launch()
+    t.after(() => browser.close())
+    const context = await browser.newContext()
+    context.setDefaultTimeout(waitMsMax)
+    const tabs = [await context.newPage(), await context.newPage()]
+    const allShow = (text: string) => Promise.all(tabs.map((tab) => tab.getByText(text).waitFor()))
+    for (const tab of tabs) await tab.goto(reader.localize('http://127.0.0.1:3000'))
+    await allShow('sushi: 0')
+    await tabs[0].getByText('sushi').click()
+    await allShow('sushi: 1')
+    await tabs[0].getByText('tacos').click()
+    await tabs[0].getByText('You have already voted.').waitFor()
+
+    await reader.interrupt()
+    await reader.start('npx orbit serve')
+    await tabs[1].getByText('sushi').click()
+    await allShow('sushi: 2')
+    await allShow('tacos: 0')
+  })
+
+  const skip = needs('curl', 'openssl', 'prometheus', 'promtool', 'redis-cli', 'sha256sum')
+  test('the server of the production tutorial refuses strangers, and reloads its users', { skip }, async (t) => {
+    const reader = await Walkthrough.begin(t, installation)
+    await reader.follow(read('docs/tutorials/server.md'))
+    const run = (commands: string): Promise<string> => reader.run(reader.localize(commands))
+    const redis = 'redis-cli --tls --cacert server.pem -h localhost -p 7380'
+
+    assert.match(await run(`env -u REDISCLI_AUTH ${redis} get app:greeting`), /^NOAUTH/)
+    assert.match(await run(`${redis} --user app flushall`), /^NOPERM/)
+    await assert.rejects(run('curl -sS http://127.0.0.1:8443/livez'), /curl: \((52|56)\)/)
+    assert.match(await run('curl -sS http://127.0.0.1:9090/api/v1/rules'), /OrbitBackupStale/)
+
+    await run(`sed -i 's/~app:/~payroll &/' users.acl; systemctl reload orbitkv`)
+    await eventually(async () => (await run(`${redis} --user app exists payroll`)) === '0\n')
+  })
+}
