@@ -11,6 +11,7 @@ import { clusterCommand } from './commands/cluster/command.ts'
 import { convertCommand } from './commands/convert/command.ts'
 import { debugCommand } from './commands/debug/command.ts'
 import { demoCommand } from './commands/demo/command.ts'
+import { diskCommand } from './commands/disk/command.ts'
 import { ordersCommand } from './commands/orders/command.ts'
 import { planCommand } from './commands/plan/command.ts'
 import { regionCommand } from './commands/region/command.ts'
@@ -344,6 +345,7 @@ export const commands: readonly Command[] = [
   debugCommand,
   slowCommand,
   topCommand,
+  diskCommand,
   actorsCommand,
   ordersCommand,
   get,

@@ -13,6 +13,7 @@ export const runners: Readonly<Record<string, () => Promise<RunCommand>>> = {
   slow: async () => (await import('./commands/requests/run.ts')).slow,
   top: async () => (await import('./commands/requests/run.ts')).top,
   clients: async () => (await import('./commands/clients/run.ts')).clients,
+  disk: async () => (await import('./commands/disk/run.ts')).disk,
   actors: async () => (await import('./commands/actors/run.ts')).actors,
   orders: async () => (await import('./commands/orders/run.ts')).orders,
   get: async () => (await import('./commands/get.ts')).get,

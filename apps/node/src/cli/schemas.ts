@@ -8,6 +8,7 @@ import { actorSchemas } from './commands/actors/schemas.ts'
 import { clientSchemas } from './commands/clients/command.ts'
 import { clusterSchemas } from './commands/cluster/schemas.ts'
 import { debugSchemas } from './commands/debug/command.ts'
+import { diskSchemas } from './commands/disk/command.ts'
 import { ordersSchemas } from './commands/orders/schemas.ts'
 import { regionSchemas } from './commands/region/schemas.ts'
 import { requestSchemas } from './commands/requests/command.ts'
@@ -119,6 +120,7 @@ export const schemas = {
   ...clientSchemas,
   ...debugSchemas,
   ...requestSchemas,
+  ...diskSchemas,
   ...regionSchemas,
   ...actorSchemas,
   ...ordersSchemas,

@@ -10,6 +10,7 @@ import type { Component, WorkerContext } from '../component.ts'
 import { backupRoute } from '../console/backup-route.ts'
 import { clientRoutes } from '../console/client-routes.ts'
 import { debugRoute } from '../console/debug-route.ts'
+import { diskRoute } from '../console/disk-route.ts'
 import { etcdRoute } from '../console/etcd-route.ts'
 import { fileRoutes } from '../console/file-routes.ts'
 import { historyRoutes } from '../console/history-routes.ts'
@@ -53,6 +54,7 @@ export function start(worker: WorkerContext): Component {
   if (config.get('etcd.port') >= 0) api.add(etcdRoute(worker))
   api.add(...redisRoutes(worker), ...clientRoutes(worker), ...historyRoutes(worker, info.metrics))
   api.add(...statusRoutes(worker, info), backupRoute(worker), debugRoute(worker), planRoute, ...fileRoutes())
+  api.add(diskRoute(worker))
   return {
     async listen(first) {
       const isShared = worker.workerCount > 1 && supportsSharedPorts

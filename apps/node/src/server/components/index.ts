@@ -19,6 +19,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./transactions.ts'),
     import('./clients.ts'),
     import('./requests.ts'),
+    import('./disk-use.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.get('actors.module') !== '' && import('./actors.ts'),

@@ -1,0 +1,39 @@
+/** `orbit disk`: a client of the HTTP API. */
+
+import { formatBytes } from '@orbitkv/base'
+import { connect } from 'orbitkv/client'
+import { cliErrors } from '../../../errors.ts'
+import type { DiskUse } from '../../../server/console/disk-route.ts'
+import { escapeBytes, table, thousands } from '../../../text.ts'
+import { connectOptions } from '../../connect-options.ts'
+import type { Context } from '../../context.ts'
+import { exitCodes } from '../../exit-codes.ts'
+import { defaultUrl } from '../actors/command.ts'
+
+/** Longer than the server's own wait for a shard. */
+const timeout = 15_000
+
+export async function disk(context: Context): Promise<number> {
+  const { args, output } = context
+  const body = { prefix: args.operand(0), limit: args.number('limit') }
+  const options = { ...connectOptions(context), discover: false, timeout, attemptTimeout: timeout }
+  const client = await connect(args.text('url') ?? defaultUrl, options)
+  const reply = await client.api.call<DiskUse>({ method: 'POST', path: '/v1/disk', body }).finally(() => client.close())
+  await (context.json ? output.json(reply) : output.lines(linesOf(reply)))
+  const silent = reply.unavailableShards.map((shard) => `shard ${shard}`)
+  if (silent.length > 0) throw cliErrors.nodes_silent({ nodes: silent.join(', ') })
+  return exitCodes.ok.code
+}
+
+function linesOf({ prefixes, otherBytes, hiddenBytes, liveBytes, diskBytes, isEstimate }: DiskUse): string[] {
+  const rows = prefixes.map(({ kind, prefix, bytes, records }) => {
+    const name = typeof prefix === 'string' ? Buffer.from(prefix) : Buffer.from(prefix.base64, 'base64')
+    return [formatBytes(bytes), thousands(records), kind, escapeBytes(name)]
+  })
+  const rest = Object.entries({ other: otherBytes, hidden: hiddenBytes }).filter(([, bytes]) => bytes > 0)
+  const head = ['SIZE', 'RECORDS', 'KIND', 'PREFIX']
+  return [
+    ...table([head, ...rows, ...rest.map(([kind, bytes]) => [formatBytes(bytes), '', kind, ''])], [0, 1]),
+    `${isEstimate ? 'about ' : ''}${formatBytes(liveBytes)} of live data; all files take ${formatBytes(diskBytes)}`,
+  ]
+}
