@@ -48,7 +48,13 @@ test('orbit demo', { skip: noChromium }, async (t) => {
         await eventually(async () => /product:\d+/.test(await page.getByLabel('State').inputValue()))
       },
       Orders: () => stat('Spread', /^0\.\d\d$/),
-      Storage: () => stat('Keys', /^[1-9]/),
+      Clients: () => page.getByRole('table', { name: 'Busiest prefixes' }).waitFor(),
+      Storage: async () => {
+        await stat('Keys', /^[1-9]/)
+        for (const name of ['catalog:', '/services/', /^actor:\w+:$/, /^orders:\w/]) {
+          await page.getByRole('table', { name: 'Disk use' }).getByRole('cell', { name }).first().waitFor()
+        }
+      },
       Backups: async () => {
         await page.getByRole('button', { name: 'Full' }).click()
         await page.getByRole('cell', { name: 'full' }).nth(5).waitFor()
@@ -80,6 +86,7 @@ test('orbit demo', { skip: noChromium }, async (t) => {
       ['/v1/slow'],
       ['/v1/metrics?prefix=orbit_'],
       ['/v1/plan', plan],
+      ['/v1/disk', '{}'],
     ]) {
       const { schema } = paths[path.split('?')[0]][body ? 'post' : 'get'].responses[200].content['application/json']
       const validate = new Ajv2020({ strict: false }).compile(schema)

@@ -1,6 +1,7 @@
 /** The console on a standalone server with users: login, rights, the key browser and hostile data. */
 
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { temporaryFolder } from '../support/files.ts'
@@ -128,8 +129,24 @@ test('the console on a server with users', { skip: noChromium }, async (t) => {
     await redis.get(markup)
     await redis.config('SET', 'slowlog-log-slower-than', '10000')
     await page.getByRole('link', { name: 'Slow' }).click()
-    await page.getByRole('cell', { name: `get ${markup}` }).waitFor()
+    await page.getByRole('cell', { name: `get ${markup}`, exact: true }).waitFor()
     await assertAccessible(page)
+  })
+
+  await t.test('a client is found and closed, and its keys are found on the disk', async () => {
+    await redis.call('ACL', 'SETUSER', '<i>app', 'on', '>secret', '~*', '+@all')
+    const login = { username: '<i>app', password: 'secret' }
+    const client = new Redis({ host: '127.0.0.1', port: server.port, ...login, retryStrategy: () => null })
+    await client.set(`${markup}:large`, 'x'.repeat(100_000))
+    await page.getByRole('link', { name: 'Clients' }).click()
+    const row = page.getByRole('table', { name: 'Connections' }).getByRole('row', { name: '<i>app redis' })
+    page.once('dialog', (dialog) => dialog.accept())
+    await Promise.all([once(client, 'end'), row.getByRole('button', { name: 'Close' }).click()])
+    await row.waitFor({ state: 'detached' })
+    await page.getByRole('link', { name: 'Storage' }).click()
+    await page.getByRole('link', { name: `${markup}:` }).click()
+    await page.getByRole('row', { name: `${markup}:large keys 1 97.7 KiB` }).waitFor()
+    assert.equal(await page.locator('main img').count(), 0)
   })
 
   await t.test('an edit, a delete or a new key never overwrites a newer value', async () => {

@@ -9,6 +9,7 @@ import { SignIn } from './components/sign-in.tsx'
 import { link, type Params, type Query, useLocation } from './hooks.ts'
 import { Actors } from './pages/actors.tsx'
 import { Backups } from './pages/backups.tsx'
+import { Clients } from './pages/clients.tsx'
 import { Cluster } from './pages/cluster.tsx'
 import { Etcd } from './pages/etcd.tsx'
 import { Keys } from './pages/keys.tsx'
@@ -26,8 +27,9 @@ const pages: Readonly<Record<string, (params: Params, live: Query<Live>) => Comp
   etcd: (params) => <Etcd params={params} />,
   Actors: (params) => <Actors params={params} />,
   Orders: (params) => <Orders params={params} />,
+  Clients: (params) => <Clients params={params} />,
   Slow: () => <Slow />,
-  Storage: () => <Storage />,
+  Storage: (params) => <Storage params={params} />,
   Backups: () => <Backups />,
   Planner: (params) => <Planner params={params} />,
 }

@@ -107,6 +107,21 @@ export function Empty({ children }: Children) {
   return <p class="empty">{children}</p>
 }
 
+/** A user's text on one line of a table. */
+export function Clipped({ text }: { text: string }) {
+  return (
+    <code class="clip" title={text}>
+      {text}
+    </code>
+  )
+}
+
+/** Warns that a result is incomplete. */
+export function LeftOut({ what, names }: { what: 'nodes' | 'shards'; names: readonly (string | number)[] }) {
+  if (names.length === 0) return null
+  return <p class="notice warn">{`These ${what} did not answer, and are left out: ${names.join(', ')}.`}</p>
+}
+
 export function Problem({ error, children }: Children & { error: ApiError | undefined }) {
   if (error === undefined) return null
   const titles: Record<number, string> = {

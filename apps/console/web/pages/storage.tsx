@@ -1,11 +1,12 @@
-/** Where the data is: by node and tier, and by shard. */
+/** Where the data is: by prefix, by node and tier, and by shard. */
 
 import { api } from '../api.ts'
 import { palette } from '../components/chart.tsx'
 import { Bar, Card, Loaded, Stats, Table } from '../components/parts.tsx'
 import { bytes, count, integer, percent, sum } from '../format.ts'
-import { useQuery } from '../hooks.ts'
+import { type Params, useQuery } from '../hooks.ts'
 import { type MetricSample, total, useMetrics } from '../metrics.ts'
+import { DiskUse } from './disk-use.tsx'
 
 interface ShardStats {
   readonly shards: readonly (Record<
@@ -22,7 +23,7 @@ const tiers = [
   { label: 'Cold', tier: 'cold', color: palette[0] },
 ]
 
-export function Storage() {
+export function Storage({ params }: { params: Params }) {
   const stats = useQuery(() => api<ShardStats>('v1/stats'), [], pollMs)
   const metrics = useMetrics('orbit_index_bytes', 'orbit_storage_')
   const keys =
@@ -38,6 +39,7 @@ export function Storage() {
               ...Object.fromEntries(tiers.map(({ label, tier }) => [label, bytes(tierBytes(samples, { tier }))])),
             }}
           />
+          <DiskUse prefix={params.prefix ?? ''} />
           <Tiers samples={samples} />
           <Card title="Size of each shard, counted once">
             <Loaded query={stats}>
