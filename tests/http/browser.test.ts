@@ -41,8 +41,8 @@ async function servePage(t: TestContext, script: string): Promise<string> {
 
 const codecs = 'bytes, float64, i32, json, jsonOf, msgpack, tuple, u32, u64, u64Big, utf8'
 for (const [what, names, bytesMax] of [
-  ['all codecs', `{ connect, ${codecs} }`, 23_500],
-  ['actors', '{ connect, actorsOf }', 25_500],
+  ['all codecs', `{ connect, ${codecs} }`, 23_600],
+  ['actors', '{ connect, actorsOf }', 25_600],
   ['everything', '*', 27_500],
 ] as const) {
   test(`with ${what}, the bundle has under ${bytesMax} bytes compressed`, async (t) => {

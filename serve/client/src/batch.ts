@@ -33,6 +33,7 @@ export interface BatchOptions {
   readonly query: Query
   readonly keyspace: NamedKeyspace | undefined
   readonly timeoutMs: number
+  readonly traceparent: string | undefined
 }
 
 export interface Caller {
@@ -153,7 +154,7 @@ export class Batch {
 
   async #sendPacked(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite, query, keyspace } = this.#options
+    const { isWrite, query, keyspace, traceparent } = this.#options
     const ifCached = !isWrite && !this.#hasColdReads && open.length > 1 ? true : undefined
     const call: ApiCall = {
       method: 'POST',
@@ -161,7 +162,7 @@ export class Batch {
       query: { ...query, ifCached, keyspace: keyspace?.name, keyCodec: keyspace?.keyCodec },
       headers: this.#sequence === undefined ? {} : { [sequenceHeader]: this.#sequence },
     }
-    const request = { ...transport.toRequest(call), body: this.#bodyOf(open) }
+    const request = { ...transport.toRequest(call, traceparent), body: this.#bodyOf(open) }
     try {
       return await transport.send(request, attempt, { slot: this.#slot, decode: packedResultsIn, failureIn })
     } catch (error) {
@@ -176,14 +177,14 @@ export class Batch {
 
   #sendJson(open: readonly number[], attempt: Attempt): Promise<PackedResult[]> {
     const transport = this.#transport
-    const { isWrite, query, keyspace } = this.#options
+    const { isWrite, query, keyspace, traceparent } = this.#options
     const operations = readOperations(this.#bodyOf(open)).map(({ index, key, value, ...fields }) => {
       const caller = this.#callers[index]
       if (isWrite && caller !== undefined) caller.idempotencyKey ??= transport.idempotencyKey({})
       const bytes = { key: encodeBytes(key, 'key'), value: value && encodeBytes(value, 'value') }
       return { ...fields, ...bytes, keyspace, idempotencyKey: caller?.idempotencyKey }
     })
-    const request = transport.toRequest({ method: 'POST', path: '/v1/batch', query, body: { operations } })
+    const request = transport.toRequest({ method: 'POST', path: '/v1/batch', query, body: { operations } }, traceparent)
     return transport.send(request, attempt, { slot: this.#slot, decode: jsonResultsIn, failureIn })
   }
 

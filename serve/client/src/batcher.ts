@@ -81,7 +81,10 @@ export class Batcher {
     const transport = this.#transport
     const groups = isWrite ? this.#writes : this.#reads
     const { timeout, consistency, session, ack, idempotencyKey, at, durability } = options
-    const hasDefaults = (timeout ?? consistency ?? session ?? ack ?? idempotencyKey ?? at ?? durability) === undefined
+    // A request belongs to one trace, so traced operations share a batch only with those of the same span.
+    const traceparent = transport.traceparent()
+    const hasDefaults =
+      (traceparent ?? timeout ?? consistency ?? session ?? ack ?? idempotencyKey ?? at ?? durability) === undefined
     if (scope.keyspace !== undefined) transport.requireUpgraded('a typed keyspace')
     const known = hasDefaults ? groups.get(scope.name) : undefined
     if (known !== undefined) return known
@@ -89,7 +92,8 @@ export class Batcher {
       ? transport.writeQuery(options)
       : { ...transport.readQuery(options), snapshot: scope.snapshot }
     const hasKeys = isWrite && idempotencyKey !== undefined
-    const batchOptions = { isWrite, hasKeys, query, keyspace: scope.keyspace, timeoutMs: transport.timeoutOf(options) }
+    const timeoutMs = transport.timeoutOf(options)
+    const batchOptions = { isWrite, hasKeys, query, keyspace: scope.keyspace, timeoutMs, traceparent }
     const name = hasDefaults ? scope.name : JSON.stringify(batchOptions)
     const group = groups.get(name) ?? { options: batchOptions, batches: [] }
     if (this.#reads.size + this.#writes.size === 0) clock.defer(this.#flush)

@@ -203,8 +203,14 @@ export class Transport implements Api {
     if (--this.#callCount === 0) this.#onIdle?.()
   }
 
-  toRequest({ method, path, query, headers: given = {}, body }: ApiCall): Request {
-    const headers: Record<string, string> = {}
+  /** The caller's trace context, if it is sampled and safe in a header. The server checks the rest. */
+  traceparent(): string | undefined {
+    const text = this.#options.traceparent?.()
+    return text && /^[\da-f-]{54}[13]$/.test(text) ? text : undefined
+  }
+
+  toRequest({ method, path, query, headers: given = {}, body }: ApiCall, traceparent?: string): Request {
+    const headers: Record<string, string> = traceparent === undefined ? {} : { traceparent }
     for (const name in given) headers[name.toLowerCase()] = String(given[name])
     if (query?.consistency === 'session') headers['orbit-session'] = this.session
     return { method, url: path + encodeQuery(query), headers, body: JSON.stringify(body) }
@@ -247,8 +253,12 @@ export class Transport implements Api {
     mayBeSlow = false,
   ): Promise<Reply> {
     const slot = slotOf(call)
+    const traceparent = this.traceparent()
     const sendWith = (attempt: Attempt, headers: ApiCall['headers']): Promise<Reply> => {
-      const request = this.toRequest({ ...call, headers: { ...headers, ...(!attempt.isInDoubt && call.firstHeaders) } })
+      const request = this.toRequest(
+        { ...call, headers: { ...headers, ...(!attempt.isInDoubt && call.firstHeaders) } },
+        traceparent,
+      )
       const whenPatient = (): Request => {
         const timeout = Math.max(1, Math.ceil(serverShareOfTimeout * (attempt.deadlineMs - clock.monotonic())))
         return { ...request, url: call.path + encodeQuery({ ...call.query, timeout }) }

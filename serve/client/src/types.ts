@@ -62,6 +62,11 @@ export interface ConnectOptions {
    * of the token function is retried like one of the server. By default, a stream gives up after `timeout`.
    */
   readonly reconnect?: 'always' | undefined
+  /**
+   * Returns the W3C `traceparent` of the caller's current span, and runs at the start of each call. The server's spans
+   * become children of that span. A value that is invalid or not sampled is not sent.
+   */
+  readonly traceparent?: (() => string | undefined) | undefined
 }
 
 export interface CallOptions {
