@@ -42,6 +42,10 @@ export const cliErrors = defineErrors('cli', {
     retry: 'no',
     text: 'the package {name} cannot be loaded ({reason}); reinstall it: npm install {name}',
   },
+  tracing_missing: {
+    retry: 'no',
+    text: 'tracing cannot load the OpenTelemetry packages ({reason}); install them: npm install {names}',
+  },
   resume_needs_file: { retry: 'no', text: '{flag} needs a file; standard input and output cannot be resumed' },
   // The configuration
   no_config_file: {

@@ -100,14 +100,23 @@ export class ActorGateway implements Actors {
   readonly #code: ActorCode
   readonly #onlyShard: Endpoint | undefined
   readonly #feeds: Feeds
+  readonly #traceparent: (() => string | undefined) | undefined
   readonly #subscriptions = new Set<ActorSubscription>()
   #isClosed = false
 
   /**
    * For embedded actors, `onlyShard` is the single shard's host. Calls without an explicit timeout go straight to it,
    * and are bounded by the actor type's own deadlines. With `clock`, the events for a crowd are sent in batches.
+   * `traceparent` returns the trace context for a call that is starting.
    */
-  constructor(router: Router, code: ActorCode, onlyShard?: Endpoint, clock?: Clock) {
+  constructor(
+    router: Router,
+    code: ActorCode,
+    onlyShard?: Endpoint,
+    clock?: Clock,
+    traceparent?: () => string | undefined,
+  ) {
+    this.#traceparent = traceparent
     this.#onlyShard = onlyShard
     this.#router = router
     this.#code = code
@@ -294,6 +303,7 @@ export class ActorGateway implements Actors {
       credentials,
       user,
       connection,
+      traceparent: this.#router.clusterVersion < clusterVersions.third ? undefined : this.#traceparent?.(),
     }
   }
 

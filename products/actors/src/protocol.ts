@@ -40,6 +40,8 @@ export interface CallRequest extends ActorName, Sender {
   readonly streamId?: string | undefined
   /** Present for a nested call. */
   readonly origin?: Origin
+  /** The W3C trace context of the caller's span, if the call is traced. Only at cluster version 3. */
+  readonly traceparent?: string | undefined
 }
 
 export interface Origin {

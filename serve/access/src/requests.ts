@@ -91,6 +91,8 @@ export class RequestLog {
   readonly busiest: Busiest
   /** Oldest first. */
   readonly slow: SlowRequest[] = []
+  /** Gets each record when it has ended. It is set while the server exports traces. */
+  onEnd: ((record: RequestRecord) => void) | undefined
   readonly #audit: AuditLog
   readonly #limits: AccessLimits
 
@@ -146,6 +148,7 @@ export class RequestLog {
 
   end(record: RequestRecord, nowMs: number = this.clock.monotonic()): void {
     record.durationMs = nowMs - record.startedMs
+    this.onEnd?.(record)
     if (record.deletes !== undefined) this.auditDeletes(record)
     if (record.durationMs < this.slowMs) return
     const { deletes: _, ...fields } = record

@@ -34,7 +34,7 @@ import { etcdFaults, etcdKeys } from './etcd-keys.ts'
 import { httpFaults, httpKeys } from './http-keys.ts'
 import { type ConfigKey, configKey, type KeysOf, keysOf, type Settings } from './key.ts'
 import { laterKeys } from './later-keys.ts'
-import { alertKeys } from './monitoring-keys.ts'
+import { alertKeys, traceKeys } from './monitoring-keys.ts'
 import { ordersKeys } from './order-keys.ts'
 import { tierFaults, tierKeys } from './tier-keys.ts'
 
@@ -184,6 +184,7 @@ const allKeys = [
   ...sectionKeys('access', accessConfig.settings),
   ...httpKeys,
   ...alertKeys,
+  ...traceKeys,
   ...actorKeys,
   ...s3Keys,
   ...tierKeys,

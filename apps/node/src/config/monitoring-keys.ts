@@ -1,6 +1,6 @@
 /**
- * The `[monitoring.alerts]` section. server/monitoring/thresholds.ts exports its values as a metric, which the
- * Prometheus alert rules read.
+ * The `[monitoring.alerts]` and `[monitoring.traces]` sections. server/monitoring/thresholds.ts exports the alert
+ * thresholds as a metric, which the Prometheus alert rules read.
  */
 
 import { count, day, duration, minute, type Setting, second } from '@orbitkv/base'
@@ -47,6 +47,27 @@ export const alertKeys = Object.entries(alertSettings).map(([signal, setting]) =
 export function thresholdPath(signal: string): ThresholdPath {
   return `monitoring.alerts.${signal}_threshold` as ThresholdPath
 }
+
+const collectorUrl: Setting<string> = {
+  kind: 'text',
+  default: '',
+  why: 'URL of the OpenTelemetry collector that receives traces by OTLP over HTTP; empty: no tracing',
+  parse(raw) {
+    if (raw === '') return { value: '' }
+    const url = URL.parse(String(raw))
+    if (url === null || !/^https?:$/.test(url.protocol)) return { fault: 'must be a URL such as http://localhost:4318' }
+    if (url.username + url.password === '') return { value: String(raw) }
+    return { fault: 'must have no user or password; put credentials in OTEL_EXPORTER_OTLP_HEADERS' }
+  },
+}
+
+export const traceKeys = [
+  configKey('monitoring.traces.endpoint', collectorUrl),
+  configKey(
+    'monitoring.traces.sample',
+    percent('1%', 'share of the requests without a traceparent that start a trace'),
+  ),
+]
 
 function percent(fallback: string, why: string): Setting<string> {
   return {

@@ -40,6 +40,7 @@ const rules: readonly Rule[] = [
   needs('http', 'http.port', isOff('http.port')),
   needs('actors', 'actors.module'),
   needs('orders', 'orders.file'),
+  needs('monitoring.traces', 'monitoring.traces.endpoint'),
   needs('backup', 'backup.target'),
   {
     keys: /^data_tiering\./,

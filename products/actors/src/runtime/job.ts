@@ -51,4 +51,6 @@ export interface Job {
   /** The identity of the call that must have run before this one. */
   readonly predecessor?: string | undefined
   readonly streamId?: string | undefined
+  /** The trace context that its nested calls carry. */
+  readonly traceparent?: string | undefined
 }

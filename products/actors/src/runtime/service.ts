@@ -27,11 +27,16 @@ import { Firing } from './reminders.ts'
 import { census, purge } from './retired.ts'
 import { Scheduler } from './scheduler.ts'
 
+/** Runs a call within a span. `run` gets the request with that span's context as its `traceparent`. */
+export type TraceCall = (request: CallRequest, run: (request: CallRequest) => unknown) => unknown
+
 export interface ActorServiceOptions extends Partial<ActorsConfig> {
   readonly registry: ActorCode
   /** The name of this node in actor leases. */
   readonly node?: string
   readonly observer?: ActorObserver
+  /** Gets the calls that have a `traceparent`. Without it, they pass that context on to their nested calls. */
+  readonly trace?: TraceCall | undefined
   /** Receives `actors.dead_letter`. */
   readonly onDeadLetter?: (error: Error) => void
   /** Called when a method or hook fails, whether or not a caller sees the error. */
@@ -49,6 +54,7 @@ export function actorService(options: ActorServiceOptions): ServiceDefinition<Ac
     registry,
     node = 'local',
     observer,
+    trace,
     onDeadLetter: report,
     onFailure = ignore,
     onParked = ignore,
@@ -62,7 +68,8 @@ export function actorService(options: ActorServiceOptions): ServiceDefinition<Ac
   return {
     name: serviceName,
     slotKeyspaces: Object.values(keyspaces),
-    start: (shard) => new ActorService(shard, { registry, node, observer, onDeadLetter, onFailure, onParked, config }),
+    start: (shard) =>
+      new ActorService(shard, { registry, node, observer, onDeadLetter, onFailure, onParked, config }, trace),
   }
 }
 
@@ -76,11 +83,14 @@ export class ActorService implements Service<ActorRequest> {
   readonly #order: CallOrder
   readonly #polls: EventPolls
   readonly #scheduler: Scheduler
+  readonly #trace: TraceCall | undefined
 
   constructor(
     shard: Shard,
     options: Pick<Environment, 'registry' | 'node' | 'observer' | 'onDeadLetter' | 'onFailure' | 'onParked' | 'config'>,
+    trace?: TraceCall,
   ) {
+    this.#trace = trace
     const { owner } = shard.store
     const parked = new Set<string>()
     let keys = 0
@@ -134,8 +144,8 @@ export class ActorService implements Service<ActorRequest> {
     switch (request.kind) {
       case 'call':
         this.#environment.registry.get(request.type).assertMethod(request.method)
-        if (request.origin !== undefined) return this.#callMethod(request, undefined)
-        return this.#admission.admit(request, (caller) => this.#callMethod(request, caller))
+        if (request.traceparent === undefined || this.#trace === undefined) return this.#admitCall(request)
+        return this.#trace(request, (traced) => this.#admitCall(traced))
       case 'delete':
         return this.#submit(request, { kind: 'delete', method: '', args: '' })
       case 'cancel':
@@ -255,13 +265,29 @@ export class ActorService implements Service<ActorRequest> {
     return { ...page, caller }
   }
 
+  #admitCall(request: CallRequest): unknown {
+    if (request.origin !== undefined) return this.#callMethod(request, undefined)
+    return this.#admission.admit(request, (caller) => this.#callMethod(request, caller))
+  }
+
   #callMethod(request: CallRequest, caller: string | undefined): string | Promise<string> {
-    const { method, args, origin, streamId } = request
+    const { method, args, origin, streamId, traceparent } = request
     const isConnected = request.connection !== undefined && this.#connections.has(request, request.connection)
     const connection = isConnected ? request.connection : undefined
     const access = origin === undefined ? 'call' : undefined
     const predecessor = request.after === undefined ? undefined : digest(request.after)
-    const job = { kind: 'method', method, args, origin, streamId, caller, connection, access, predecessor } as const
+    const job: Job = {
+      kind: 'method',
+      method,
+      args,
+      origin,
+      streamId,
+      caller,
+      connection,
+      access,
+      predecessor,
+      traceparent,
+    }
     if (predecessor === undefined) return this.#submit(request, job)
     return this.#order.after(request, predecessor, () => this.#submit(request, job))
   }

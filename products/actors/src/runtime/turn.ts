@@ -151,7 +151,8 @@ export class Turn implements TurnHost {
     }
     const idempotency = this.#idempotencyOf(`${labelOf(target)} ${method} ${args}`)
     const origin = { chain: this.isReentrant ? chain : [...chain, { type, id }], depth: depth + 1 }
-    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin }
+    const { traceparent } = this.#job
+    const request: CallRequest = { kind: 'call', ...target, method, args, idempotency, origin, traceparent }
     this.hasCalled = true
     this.callees.push(target)
     this.#attempt.releasePermit()

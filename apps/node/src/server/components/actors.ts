@@ -11,6 +11,7 @@ import { watchModule } from '../actors/module.ts'
 import { checkStoredVersions } from '../actors/stored-versions.ts'
 import type { Component, WorkerContext, WorkerShare } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
+import { tracerHandle } from '../tracer.ts'
 import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
 
 export function share(workerCount: number): WorkerShare<PeerPorts>[] {
@@ -31,7 +32,8 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
   })
   worker.onStop(() => code.stop())
   await code.load()
-  const gateway = new ActorGateway(router, code, undefined, clock)
+  const { tracer } = worker.shared(tracerHandle)
+  const gateway = new ActorGateway(router, code, undefined, clock, tracer?.currentTraceparent)
   const reload = reloader(worker, code, gateway, ports)
   const metrics = new ActorMetrics(code)
   const service = actorService({
@@ -39,6 +41,7 @@ export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Co
     registry: code,
     node: config.get('node.id') || hostname(),
     observer: metrics,
+    trace: tracer?.traceActorCall,
     onFailure: (actor, method, error) => log.onFailure(actor, method, error),
     onParked: (what) => log.onParked(what),
     onDeadLetter: (error) => log.onDeadLetter(error),

@@ -20,6 +20,7 @@ export function loadComponents(config: Configuration): Promise<ComponentModule[]
     import('./clients.ts'),
     import('./requests.ts'),
     import('./disk-use.ts'),
+    config.get('monitoring.traces.endpoint') !== '' && import('./traces.ts'),
     import('./redis.ts'),
     import('./kv.ts'),
     config.get('actors.module') !== '' && import('./actors.ts'),

@@ -1,0 +1,119 @@
+/**
+ * Sends a worker's spans to an OpenTelemetry collector. The official packages are optional peers, and only this file loads
+ * them.
+ *
+ * Invariant: no request waits for the collector. A slow or dead one costs spans, which a metric counts.
+ */
+
+import { hostname } from 'node:os'
+import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace'
+import { messageOf, minute, second } from '@orbitkv/base'
+import { cliErrors } from '../../errors.ts'
+import { version } from '../../version.ts'
+import { accessRegistry } from '../access.ts'
+import type { Component, WorkerContext } from '../component.ts'
+import { Tracer, tracerHandle } from '../tracer.ts'
+
+const queuedSpansMax = 2048
+const attributeCharsMax = 256
+const exportDelayMs = second
+/** Includes the exporter's retries. */
+const exportMsMax = 5 * second
+/** How long a stopping server waits for its last export. */
+const flushMsMax = 2 * second
+const packages = ['api', 'sdk-trace', 'resources', 'exporter-trace-otlp-proto'].map((name) => `@opentelemetry/${name}`)
+
+export async function start(worker: WorkerContext): Promise<Component> {
+  const { config, clock } = worker
+  const [api, sdk, { resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all([
+    import('@opentelemetry/api'),
+    import('@opentelemetry/sdk-trace'),
+    import('@opentelemetry/resources'),
+    import('@opentelemetry/exporter-trace-otlp-proto'),
+  ]).catch((error: unknown) => {
+    throw cliErrors.tracing_missing({ reason: messageOf(error).split('\n', 1)[0], names: packages.join(' ') }, error)
+  })
+  const url = new URL(config.get('monitoring.traces.endpoint'))
+  if (url.pathname === '/') url.pathname = '/v1/traces'
+  const counts = new SpanCounts(worker)
+  const exporter = counts.afterQueue(new OTLPTraceExporter({ url: url.href, timeoutMillis: exportMsMax }))
+  const queue = new sdk.BatchSpanProcessor({
+    exporter,
+    maxQueueSize: queuedSpansMax,
+    scheduledDelayMillis: exportDelayMs,
+  })
+  const provider = new sdk.TracerProvider({
+    resource: resourceFromAttributes({
+      'service.name': worker.env.OTEL_SERVICE_NAME || 'orbitkv',
+      'service.version': version,
+      'service.instance.id': config.get('node.id') || hostname(),
+    }),
+    sampler: new sdk.AlwaysOnSampler(),
+    spanLimits: { attributeValueLengthLimit: attributeCharsMax },
+    spanProcessors: [counts.beforeQueue(queue)],
+  })
+  const sampledShare = Number.parseFloat(config.get('monitoring.traces.sample')) / 100
+  const tracer = new Tracer({ api, spans: provider.getTracer('orbitkv', version), clock, sampledShare })
+  worker.shared(tracerHandle).tracer = tracer
+  worker.shared(accessRegistry).requests.onEnd = tracer.endRequest
+  worker.onStop(() => Promise.race([provider.shutdown().catch(() => {}), clock.sleep(flushMsMax)]))
+  return {
+    metrics: () => [
+      {
+        name: 'orbit_trace_spans_total',
+        type: 'counter',
+        help: 'Spans that the collector accepted (exported), whose export failed, or that found the queue full (dropped).',
+        samples: Object.entries(counts.byOutcome).map(([outcome, value]) => ({ labels: { outcome }, value })),
+      },
+    ],
+  }
+}
+
+/** Watches both ends of the SDK's queue, which by itself loses spans silently. */
+class SpanCounts {
+  readonly byOutcome = { exported: 0, failed: 0, dropped: 0 }
+  readonly #worker: WorkerContext
+  #queued = 0
+  #nextWarningMs = 0
+
+  constructor(worker: WorkerContext) {
+    this.#worker = worker
+  }
+
+  beforeQueue(queue: SpanProcessor): SpanProcessor {
+    return {
+      onStart: (span, context) => queue.onStart(span, context),
+      onEnd: (span) => {
+        if (this.#queued === queuedSpansMax) this.byOutcome.dropped++
+        else {
+          this.#queued++
+          queue.onEnd(span)
+        }
+      },
+      forceFlush: () => queue.forceFlush(),
+      shutdown: () => queue.shutdown(),
+    }
+  }
+
+  afterQueue(exporter: SpanExporter): SpanExporter {
+    return {
+      export: (spans, done) => {
+        this.#queued -= spans.length
+        exporter.export(spans, (result) => {
+          const isExported = result.code === 0
+          this.byOutcome[isExported ? 'exported' : 'failed'] += spans.length
+          if (!isExported) this.#warn(result.error)
+          done(result)
+        })
+      },
+      shutdown: () => exporter.shutdown(),
+    }
+  }
+
+  #warn(error: unknown): void {
+    const { clock, logger } = this.#worker
+    if (clock.monotonic() < this.#nextWarningMs) return
+    this.#nextWarningMs = clock.monotonic() + minute
+    logger.log('warn', 'could not export traces; check the collector and monitoring.traces.endpoint', error)
+  }
+}

@@ -1,0 +1,132 @@
+/**
+ * Turns a worker's request records and actor calls into OpenTelemetry spans. See docs/operating/traces.md.
+ *
+ * Invariant: a span holds no key, value, actor id or argument, because those who read traces have passed no ACL.
+ */
+
+import type { Attributes, Span, Tracer as SpanFactory } from '@opentelemetry/api'
+import { bytesOf, currentRequest, type RequestRecord } from '@orbitkv/access'
+import type { TraceCall } from '@orbitkv/actors'
+import { OrbitError } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
+
+export interface TracerOptions {
+  readonly api: typeof import('@opentelemetry/api')
+  readonly spans: SpanFactory
+  readonly clock: Clock
+  /** The share of the requests without a valid `traceparent` that start a trace, from 0 to 1. */
+  readonly sampledShare: number
+}
+
+/** Holds the worker's tracer if tracing is on. Get it with `worker.shared(tracerHandle)`. */
+export function tracerHandle(): { tracer?: Tracer } {
+  return {}
+}
+
+export class Tracer {
+  readonly #options: TracerOptions
+  /** A span is made when its request ends, unless an actor call needs its id earlier. Undefined means not sampled. */
+  readonly #early = new WeakMap<RequestRecord, Span | undefined>()
+  /** The system time at monotonic time 0. */
+  #offsetMs = 0
+
+  constructor(options: TracerOptions) {
+    this.#options = options
+  }
+
+  /** The context for the work of the request whose handler is running, if that request is traced. */
+  readonly currentTraceparent = (): string | undefined => {
+    const record = currentRequest()
+    if (record === undefined) return undefined
+    if (!this.#early.has(record)) this.#early.set(record, this.#startRequest(record))
+    const span = this.#early.get(record)
+    return span && traceparentOf(span)
+  }
+
+  readonly endRequest = (record: RequestRecord): void => {
+    const span = this.#early.has(record) ? this.#early.get(record) : this.#startRequest(record)
+    if (span === undefined) return
+    span.setAttributes(attributesOf(record))
+    const { startedMs, durationMs, outcome } = record
+    this.#end(span, startedMs + durationMs, outcome === 'denied' || outcome === 'failed' ? outcome : undefined)
+  }
+
+  readonly traceActorCall: TraceCall = (request, run) => {
+    const { clock } = this.#options
+    const { type, method, traceparent } = request
+    const span = this.#start(`${type}.${method}`, traceparent, clock.monotonic())
+    if (span === undefined) return run(request)
+    span.setAttributes({ 'orbit.actor.type': type, 'orbit.actor.method': method })
+    const succeed = (): void => this.#end(span, clock.monotonic(), undefined)
+    const fail = (error: unknown): void =>
+      this.#end(span, clock.monotonic(), error instanceof OrbitError ? error.code : 'failed')
+    try {
+      const result = run({ ...request, traceparent: traceparentOf(span) })
+      if (result instanceof Promise) result.then(succeed, fail)
+      else succeed()
+      return result
+    } catch (error) {
+      fail(error)
+      throw error
+    }
+  }
+
+  #startRequest({ protocol, operation, traceparent, startedMs }: RequestRecord): Span | undefined {
+    return this.#start(`${protocol} ${operation}`, traceparent, startedMs)
+  }
+
+  /** Samples before the SDK is involved, so that an untraced request allocates no span. */
+  #start(name: string, traceparent: string | undefined, startedMs: number): Span | undefined {
+    const { api, spans, sampledShare } = this.#options
+    const parent = traceparent === undefined ? undefined : parseTraceparent(traceparent)
+    if (parent === undefined ? Math.random() >= sampledShare : (parent.traceFlags & 1) === 0) return undefined
+    const context = parent && api.trace.setSpanContext(api.ROOT_CONTEXT, { ...parent, isRemote: true })
+    return spans.startSpan(
+      name,
+      { kind: api.SpanKind.SERVER, startTime: this.#epochMsOf(startedMs) },
+      context ?? api.ROOT_CONTEXT,
+    )
+  }
+
+  #end(span: Span, endedMs: number, error: string | undefined): void {
+    if (error !== undefined)
+      span.setAttribute('error.type', error).setStatus({ code: this.#options.api.SpanStatusCode.ERROR })
+    span.end(this.#epochMsOf(endedMs))
+  }
+
+  /** The system clock has whole milliseconds, so the offset stays fixed until that clock drifts or is set. */
+  #epochMsOf(monotonicMs: number): number {
+    const { clock } = this.#options
+    const offsetMs = clock.now() - clock.monotonic()
+    if (Math.abs(offsetMs - this.#offsetMs) > 2) this.#offsetMs = offsetMs
+    return monotonicMs + this.#offsetMs
+  }
+}
+
+/** Parses a W3C `traceparent`. A version after 00 may have more fields, and version ff and ids of zeros are invalid. */
+export function parseTraceparent(text: string): { traceId: string; spanId: string; traceFlags: number } | undefined {
+  const match = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(-|$)/.exec(text)
+  if (match === null) return undefined
+  const [, version, traceId, spanId, flags, more] = match
+  return version === '00' && more !== '' ? undefined : { traceId, spanId, traceFlags: Number.parseInt(flags, 16) }
+}
+
+function traceparentOf(span: Span): string {
+  const { traceId, spanId } = span.spanContext()
+  return `00-${traceId}-${spanId}-01`
+}
+
+function attributesOf(record: RequestRecord): Attributes {
+  return {
+    'db.system.name': 'orbitkv',
+    'db.operation.name': record.operation,
+    'user.name': Buffer.from(bytesOf(record.user)).toString(),
+    'client.address': record.address,
+    'orbit.protocol': record.protocol,
+    'orbit.forwarded': record.forwarded,
+    'orbit.queued_ms': record.queuedMs,
+    'orbit.loading_ms': record.loadingMs,
+    'orbit.running_ms': record.runningMs,
+    'orbit.committing_ms': record.committingMs,
+  }
+}
