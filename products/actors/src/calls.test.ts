@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { injectMisses } from '@orbitkv/engine/suite'
 import * as v from 'valibot'
 import { type ActorContext, defineActor } from './api/index.ts'
 import { Counter, gate, outcomeOf, type Script, type State, scripted, World } from './world-suite.ts'
@@ -103,6 +104,23 @@ test('a wrong definition or setting is refused where it is written', async (t) =
   }
   await assert.rejects(new World(t).open([Counter, Counter]), { code: 'actors.bad_definition' })
   await assert.rejects(new World(t).open([Counter], { mailboxMax: 0 }), { code: 'config.invalid' })
+})
+
+test('synchronous calls that wait for the disk exceed every limit on waiting, and keep their order', async (t) => {
+  const { type, script } = scripted({ concurrency: 1, timeout: 100 })
+  const world = new World(t)
+  const actors = await world.open([type], { mailboxMax: 2, activationsMax: 2 })
+  const misses = injectMisses(actors.store, { seed: 1, share: 1, clock: world.clock, delayMsMax: 2000 })
+  const increment = script((ctx) => ctx.state.n++)
+  const order = Array.from({ length: 20 }, (_, index) => index)
+  const ofOne = Promise.all(order.map(() => actors.get(type, 'a').run(increment)))
+  const ofMany = Promise.all(Array.from({ length: 10_010 }, (_, id) => actors.get(type, `${id}`).run(increment)))
+  await world.pass(300)
+  assert.ok(misses.count > 0)
+  misses.share = 0
+  await world.pass(2000)
+  assert.deepEqual(await ofOne, order)
+  assert.deepEqual(new Set(await ofMany), new Set([0]))
 })
 
 test('a method that never resolves fills its own mailbox only, and is abandoned at its deadline', async (t) => {

@@ -142,6 +142,7 @@ export class Activations implements ActivationOwner {
     const activation = new Activation(this, { type, id })
     const max = this.environment.config.activationsMax
     while (this.size - this.#leaving.size >= max) {
+      if (this.#oldest === undefined && this.#waitOnlyForDisk()) break
       if (this.#oldest === undefined || this.#leaving.size >= max) {
         throw actorErrors.overloaded({ max, what: 'busy actors' })
       }
@@ -150,6 +151,12 @@ export class Activations implements ActivationOwner {
     this.#byType.set(type, (this.#byType.get(type) ?? new Map()).set(id, activation))
     this.size++
     return activation
+  }
+
+  /** Whether the busy actors may exceed `activationsMax`. See `Attempt.waitsOnlyForDisk`. */
+  #waitOnlyForDisk(): boolean {
+    const isAwaiting = [...this.#permits.values()].some(({ awaitingTurns }) => awaitingTurns > 0)
+    return !isAwaiting && !this.environment.registry.isIsolated
   }
 
   #remove(activation: Activation): void {

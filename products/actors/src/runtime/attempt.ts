@@ -77,6 +77,15 @@ export class Attempt {
     return !this.hasCopies && (guard === undefined || guard.isOptional === true)
   }
 
+  /**
+   * Whether only the disk delays the attempt. Synchronous methods in the shard's process never queue otherwise, so a program
+   * may call them any number of times at once. The limits on waiting calls therefore spare such a backlog.
+   */
+  get waitsOnlyForDisk(): boolean {
+    if (this.#environment.registry.isIsolated || this.turn !== undefined) return false
+    return this.hasStarted || this.#permits === undefined || this.#permits.awaitingTurns < this.#permits.limit
+  }
+
   start(): string | Promise<string> {
     const steps = this.#steps()
     const step = steps.next()
@@ -110,7 +119,7 @@ export class Attempt {
       else if (runningMs >= markAfterMs && job.mark !== undefined) this.#setMark(job.mark, true)
     } else if (this.#waitingSinceMs !== undefined) {
       const timeoutMs = this.#environment.registry.find(activation.address.type)?.timeoutMs ?? Infinity
-      if (this.waitedMs(nowMs) < timeoutMs) return
+      if (this.waitedMs(nowMs) < timeoutMs || activation.mailbox.holder?.waitsOnlyForDisk) return
       const error = actorErrors.busy({ actor, timeoutMs })
       this.#environment.onFailure(activation.address, job.method, error)
       this.abort(error)
@@ -216,10 +225,11 @@ export class Attempt {
     // Calling back into an actor of the call chain deadlocks only if that actor still awaits a nested call. Its method
     // may already have returned without awaiting this one.
     if (index >= 0 && activation.waits.callees.length > 0) throw deadlock(chain.slice(index))
-    if (activation.mailbox.waiters.length >= config.mailboxMax) {
+    const isLimited = !activation.mailbox.holder?.waitsOnlyForDisk
+    if (isLimited && activation.mailbox.waiters.length >= config.mailboxMax) {
       throw actorErrors.mailbox_full({ actor: activation.label, max: config.mailboxMax })
     }
-    if (activation.owner.totals.bytes + job.args.length > mailboxBytesMax) {
+    if (isLimited && activation.owner.totals.bytes + job.args.length > mailboxBytesMax) {
       throw actorErrors.overloaded({ max: mailboxBytesMax, what: 'bytes of waiting calls' })
     }
     this.#waitingSinceMs = shard.clock.monotonic()
@@ -250,7 +260,8 @@ export class Attempt {
     const { activation, job } = this
     const { totals } = activation.owner
     const priority = job.mark === undefined ? 1 : 2
-    if (permits.waiting(priority) >= permitWaitersMax || totals.bytes + job.args.length > mailboxBytesMax) {
+    const isFull = permits.waiting(priority) >= permitWaitersMax || totals.bytes + job.args.length > mailboxBytesMax
+    if (isFull && !this.waitsOnlyForDisk) {
       throw actorErrors.overloaded({ max: permitWaitersMax, what: `waiting calls of type ${activation.address.type}` })
     }
     this.#waitingSinceMs =
@@ -344,7 +355,7 @@ export class Attempt {
     this.turn = turn
     try {
       const started = turn.run(instance, stored)
-      const outcome = 'finished' in started ? ((yield started.finished) as TurnResult) : started
+      const outcome = 'finished' in started ? yield* this.#awaitTurn(started.finished) : started
       turn.end()
       this.turn = undefined
       return job.access === 'subscribe' ? '' : yield* attempts(() => this.#write(job, turn, outcome))
@@ -361,6 +372,16 @@ export class Attempt {
       throw error
     } finally {
       this.turn = undefined
+    }
+  }
+
+  *#awaitTurn(finished: Promise<TurnResult>): Steps<TurnResult> {
+    const permits = this.#permits
+    if (permits !== undefined) permits.awaitingTurns++
+    try {
+      return (yield finished) as TurnResult
+    } finally {
+      if (permits !== undefined) permits.awaitingTurns--
     }
   }
 

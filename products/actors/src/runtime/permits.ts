@@ -14,6 +14,8 @@ interface Waiter {
 export class Permits {
   /** The number of permits. It may change when the actor module is reloaded. */
   limit: number
+  /** How many calls are inside asynchronous code. The other holders of permits wait for the disk. */
+  awaitingTurns = 0
   readonly #holders = new Set<object>()
   readonly #queues = [new Map<object, Waiter>(), new Map<object, Waiter>(), new Map<object, Waiter>()]
 
