@@ -15,6 +15,7 @@ function setUp(bytes: number) {
     seed: 1,
     nodes: 1,
     replicas: 1,
+    missShare: 0.05,
     services: [kvService(), ordersService({ instruments: { '*': { tick: '1', lot: '1' } } })],
     split: { operationsPerSecond: 0, bytes },
     openStore: (path, options) => open(path, { ...options, backend: 'lsm_tree', reserveBytes: 0 }),

@@ -26,7 +26,7 @@ import {
   type SlotMapData,
 } from '@orbitkv/routing'
 import type { Connection, Timer } from '@orbitkv/runtime'
-import { readOwnership } from '@orbitkv/shard'
+import { loadAndRun, readOwnership } from '@orbitkv/shard'
 import { serveTimeReset } from './admin/reset-time.ts'
 import { serveVerification } from './admin/verify.ts'
 import { BusySignal } from './busy-signal.ts'
@@ -225,7 +225,7 @@ export class ClusterNode implements Locator {
     workers.handleShard('load', Number, (id: number) => {
       const shard = host.shard(id)
       if (shard?.role !== 'leader') throw routingErrors.not_leader({ shard: id })
-      return measure(shard)
+      return loadAndRun(shard, () => measure(shard))
     })
     workers.handleShard<CopyHeadRequest>(
       copyHeadMethod,

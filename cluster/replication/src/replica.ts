@@ -208,6 +208,8 @@ export class Replica implements ReplicaProtocol {
   /** Adds batches that have committed elsewhere, up to position `limit`, to a replica that is not part of a shard yet. */
   extend(batches: Uint8Array | undefined, limit: number): Promise<void> {
     return this.#mutex.run(async () => {
+      const loaded = batches && this.epoch === 0 ? this.store.log.load?.(batches) : undefined
+      if (loaded !== undefined) await loaded
       if (this.epoch > 0) throw this.#fenced()
       const { log } = this.store
       if (batches !== undefined) log.append(batches)

@@ -8,6 +8,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { copyKey } from '@orbitkv/engine'
+import { attempts } from '@orbitkv/shard'
 import { dataBytesOf, type ShardOwner, type Store, type StoreStats } from '@orbitkv/store'
 
 /** Those of Redis and the services. The keyspaces above are named ones, which a split does not divide. */
@@ -38,19 +39,28 @@ export class SizeCheck {
   bytes = 0
   readonly #store: Store
   readonly #thresholdBytes: number
-  #steps: Iterator<void> = this.#run(0)
+  #steps: Iterator<Promise<void> | undefined> = this.#run(0)
+  #isLoading = false
 
   constructor(store: Store, thresholdBytes: number) {
     this.#store = store
     this.#thresholdBytes = thresholdBytes
   }
 
-  step(): void {
+  /** A step that needs the disk goes on by itself once its data is loaded, and further calls do nothing until then. */
+  async step(): Promise<void> {
+    if (this.#isLoading) return
+    let step = this.#steps.next()
+    for (; step.value !== undefined; step = this.#steps.next()) {
+      this.#isLoading = true
+      await step.value
+      this.#isLoading = false
+    }
     // A failed read ends the generator.
-    if (this.#steps.next().done) this.#steps = this.#run(restStepsMin)
+    if (step.done) this.#steps = this.#run(restStepsMin)
   }
 
-  *#run(rest: number): Generator<void> {
+  *#run(rest: number): Generator<Promise<void> | undefined> {
     const store = this.#store
     let countedRevision: number | undefined
     for (;;) {
@@ -67,12 +77,12 @@ export class SizeCheck {
   }
 
   /** Adds up records until they end or pass the threshold. Returns the number of steps. */
-  *#count(): Generator<void, number> {
+  *#count(): Generator<Promise<void> | undefined, number> {
     const { owner } = this.#store
     let [total, steps] = [0, 0]
-    for (const keyspace of usedKeyspaces(owner)) {
+    for (const keyspace of yield* attempts(() => usedKeyspaces(owner))) {
       for (let after: Uint8Array | undefined; total <= this.#thresholdBytes; ) {
-        const page = readPage(owner, keyspace, after, stepLimits)
+        const page = yield* attempts(() => readPage(owner, keyspace, after, stepLimits))
         total += page.bytes
         steps++
         yield

@@ -6,7 +6,7 @@
  */
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
-import type { LogSnapshot } from '@orbitkv/engine'
+import { type LogSnapshot, retryCold } from '@orbitkv/engine'
 import { epochAt, replicationErrors } from '@orbitkv/replication'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import { readOwnership } from '@orbitkv/shard'
@@ -34,7 +34,7 @@ export type CopyStep =
     }
 
 export interface SourceProtocol {
-  next(copy: CopyPosition): CopyStep
+  next(copy: CopyPosition): CopyStep | Promise<CopyStep>
   /** Starts a snapshot, in place of any other, and resolves to its size in bytes. */
   begin(): Promise<number>
   /** Undefined after the last. */
@@ -70,7 +70,11 @@ export class SplitSource implements SourceProtocol {
     this.#clock = clock
   }
 
-  next(copy: CopyPosition): CopyStep {
+  next(copy: CopyPosition): CopyStep | Promise<CopyStep> {
+    return retryCold(() => this.#decide(copy))
+  }
+
+  #decide(copy: CopyPosition): CopyStep {
     const { log, owner } = this.#store()
     const ownership = readOwnership(owner)
     if (ownership !== undefined && ownership.last < copy.first) return { kind: 'wait' }

@@ -88,7 +88,7 @@ export class Splitter {
     if (this.#thresholds.bytes === 0 || shard.ownership?.isSwept === false) return 0
     const check = this.#sizes.get(shard) ?? new SizeCheck(shard.store, this.#thresholds.bytes)
     this.#sizes.set(shard, check)
-    check.step()
+    check.step().catch((error: unknown) => shard.reportError(error))
     return check.bytes
   }
 
