@@ -166,7 +166,10 @@ export class Pages {
   #map(index: number): void {
     const offset = index * mappingBytes
     const before = this.#mappings[index]
-    this.#mappings[index] = this.file.map(offset, Math.min(mappingBytes, this.#fileBytes - offset))
+    const mapping = this.file.map(offset, Math.min(mappingBytes, this.#fileBytes - offset))
+    // Otherwise a fault reads the pages around it, and even a fault on a cached page may start such a read.
+    mapping.advise('random')
+    this.#mappings[index] = mapping
     if (before !== undefined) this.#replaced.push(before)
     this.#copiesSinceRemap = 0
   }

@@ -9,7 +9,7 @@
 
 import { KiB } from '@orbitkv/base'
 import { compareBytes, crc32c } from '@orbitkv/bytes'
-import { engineErrors, Loads, readEach, type TableLoss, type TableRange } from '@orbitkv/engine'
+import { engineErrors, Loads, type TableLoss, type TableRange } from '@orbitkv/engine'
 import {
   beforeSlots,
   type Layout,
@@ -217,31 +217,51 @@ export class TreeCursor {
     if (overflow !== undefined) this.#source.pages.load(overflow)
   }
 
-  /**
-   * Runs a move of a scan. If it misses a value or a leaf, the values or leaves that the scan reaches next are loaded with
-   * it, as far as the page above them lists them.
-   */
-  scan<Result>({ start, end, reverse, entries = 0 }: TableRange, move: () => Result): Result {
+  /** Runs a move of a scan. If it misses, the pages that the scan reaches next are loaded too, and the cursor is spent. */
+  scan<Result>(range: TableRange, move: () => Result): Result {
     try {
       return move()
     } catch (error) {
-      const isValue = this.#level === this.#depth
-      const above = this.#frames[this.#level - 1]
-      if (!Loads.gathers(error) || above === undefined || this.#level < this.#depth - 1) throw error
-      const { layout, pages } = this.#source
-      const perPage = isValue ? 1 : this.#leafEntries || Number.POSITIVE_INFINITY
-      const [direction, bound] = reverse ? [-1, start] : [1, end]
-      const isInRange = (): boolean => above.compare(above.slot, bound, 0, bound.length) * direction < 0
-      readEach(Math.ceil(Math.max(entries, Loads.readAhead) / perPage), () => {
-        if (!hasSlot(above, direction) || (above.slot > 0 && !isInRange())) return
-        above.slot += direction
-        const page = isValue ? this.#overflowPage() : this.#child(this.#level - 1)
-        const valueBytes = isValue ? u32(above.bytes, above.node(above.slot) + nodeField.valueBytes) : 0
-        if (page !== undefined && valueBytes <= valueAheadBytesMax)
-          pages.load(page, Math.ceil((layout.headerBytes + valueBytes) / pageBytes))
-      })
+      if (Loads.gathers(error)) this.#loadAhead(range)
       throw error
     }
+  }
+
+  /** Walks on from a page that missed. It passes over each subtree that is on disk, so each attempt loads one more level. */
+  #loadAhead({ start, end, reverse, entries = 0 }: TableRange): void {
+    const [direction, bound] = reverse ? [-1, start] : [1, end]
+    const leafLevel = this.#depth - 1
+    let level = this.#level - 1
+    for (let left = Math.max(entries, Loads.readAhead); left > 0 && level >= 0; ) {
+      let frame = this.#frames[level]!
+      if (!hasSlot(frame, direction)) {
+        level--
+        continue
+      }
+      if (frame.slot > 0 && frame.compare(frame.slot, bound, 0, bound.length) * direction >= 0) return
+      frame.slot += direction
+      try {
+        for (; level < leafLevel; level++) {
+          frame = this.#enter(level + 1, this.#child(level))
+          frame.slot = direction > 0 ? 0 : frame.count - 1
+        }
+        left--
+        if (frame.count > 0) this.#loadValueAhead()
+      } catch (error) {
+        if (!Loads.gathers(error)) return
+        if (level === leafLevel) continue
+        left -= (this.#leafEntries || Number.POSITIVE_INFINITY) * frame.count ** (leafLevel - level - 1)
+      }
+    }
+  }
+
+  #loadValueAhead(): void {
+    const { layout, pages } = this.#source
+    const leaf = this.#leaf
+    const page = this.#overflowPage()
+    const valueBytes = u32(leaf.bytes, leaf.node(leaf.slot) + nodeField.valueBytes)
+    if (page !== undefined && valueBytes <= valueAheadBytesMax)
+      pages.load(page, Math.ceil((layout.headerBytes + valueBytes) / pageBytes))
   }
 
   #checkEntry(): boolean {

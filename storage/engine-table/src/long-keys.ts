@@ -7,7 +7,7 @@
 
 import { createHash } from 'node:crypto'
 import { compareKeys, ownBytes } from '@orbitkv/bytes'
-import { type Table, TableBatch, type TableCursor, type TableRange } from '@orbitkv/engine'
+import { Loads, type Table, TableBatch, type TableCursor, type TableRange } from '@orbitkv/engine'
 
 const prefixBytes = 1900
 const hashBytes = 32
@@ -68,6 +68,8 @@ class LongKeyCursor implements TableCursor {
   #cursor: TableCursor
   /** The remaining long keys of the current prefix, in reverse order. */
   #group: Uint8Array[] = []
+  /** How many more groups are known to be in memory. */
+  #loadedCount = 0
 
   constructor(table: Table, wrapped: Table, range: TableRange) {
     this.#table = table
@@ -106,10 +108,17 @@ class LongKeyCursor implements TableCursor {
     }
   }
 
+  /** Each group seeks anew, and a seek that misses loads only its own path. A cursor that steps loads what follows too. */
+  #loadAhead(): void {
+    const { entries = 0 } = this.#range
+    for (this.#loadedCount = 0; this.#loadedCount < entries && this.#cursor.next(); ) this.#loadedCount++
+  }
+
   /** Collects the group that the cursor has reached, and moves the cursor past it. */
   #readGroup(prefix: Uint8Array): void {
     const { start, end, reverse } = this.#range
     const group = groupOf(prefix)
+    if (--this.#loadedCount < 0 && Loads.mayMiss && this.#wrapped.mayMiss) this.#loadAhead()
     const members = this.#table.cursor({ ...group, reverse: false })
     try {
       while (members.next()) {
