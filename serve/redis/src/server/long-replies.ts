@@ -32,6 +32,8 @@ import type { Turns } from './turns.ts'
 const sliceBytesMax = 512 * KiB
 /** A slice cannot be repeated after a miss, so up to this much is loaded before the slices that read it. */
 const loadedAhead = { records: 1024, bytes: 4 * MiB }
+/** A table backend reads a chunk of records at a time, so it may read this far beyond the last record of a slice. */
+const chunkMax = { records: 256, bytes: 1 * MiB }
 /**
  * A client that reads nothing for this long is disconnected, because its reply keeps an old revision from being
  * compacted.
@@ -270,7 +272,7 @@ class FrozenOwner extends PastOwner {
     this.#open = undefined
   }
 
-  /** Reads the next records of the open range, for the sake of their misses. Returns their number. */
+  /** Reads the next records of the open range, for the sake of their misses. Returns how many a slice may use. */
   readAhead(): number {
     if (this.#open === undefined) return 0
     const { keyspace, range, lastKey } = this.#open
@@ -278,10 +280,11 @@ class FrozenOwner extends PastOwner {
     const rest = reverse ? { gt, gte, lt: lastKey, reverse } : { gt: lastKey, lt, lte }
     let count = 0
     let bytes = 0
-    for (const { valueBytes } of super.range(keyspace, { ...rest, limit: loadedAhead.records } as Range)) {
-      count++
+    const limit = loadedAhead.records + chunkMax.records
+    for (const { valueBytes } of super.range(keyspace, { ...rest, limit } as Range)) {
+      if (count < loadedAhead.records && bytes < loadedAhead.bytes) count++
       bytes += valueBytes
-      if (bytes >= loadedAhead.bytes) break
+      if (bytes >= loadedAhead.bytes + chunkMax.bytes) break
     }
     return count
   }
