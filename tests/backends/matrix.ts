@@ -52,6 +52,7 @@ for (const name of backends) {
   if ((suite ?? 'contract') === 'contract') run(`contract: ${name}`, only, ['tests/backends/contract.test.ts'])
   if ((suite ?? 'store') === 'store') {
     runOn(name, 'store', storeFiles)
+    run(`cold data: ${name}`, only, ['tests/cold/services.test.ts', 'tests/cold/redis.test.ts'])
     run(`a full disk: ${name}`, only, ['tests/backends/full-disk.test.ts'])
     if (name === 'lsm_tree') run('a memory cap', [], ['tests/backends/memory-cap.test.ts'])
   }

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
-import { type TestContext, test } from 'node:test'
+import { test } from 'node:test'
 import { KiB } from '@orbitkv/base'
 import { Crossing, hostRedis, newRings } from '@orbitkv/redis'
 import { Router, SlotMap } from '@orbitkv/routing'
@@ -13,14 +13,17 @@ import { transactionService } from '@orbitkv/transactions'
 import { Redis } from 'ioredis'
 import type { Backend } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
-import { eventually } from '../support/wait.ts'
+import { eventually, waitMsMax } from '../support/wait.ts'
 import {
+  assertCount,
   assertLoadsOffLoop,
   backends,
   cannotCount,
   closeFilled,
   countReads,
+  despiteStrayReads,
   evictFiles,
+  isMatrix,
   noise,
   openStore,
 } from './support.ts'
@@ -45,7 +48,8 @@ async function startWorker(folder: string, backend: Backend) {
   const crossing = new Crossing({ worker: 0, shards: [shards], rings: newRings(1), doorbell, later: setImmediate })
   const topology = () => ({ shardCount: 2, workers: [{ shards, address: { host: '', port: 0 }, id: '0' }] })
   const worker = { shard: 0, topology, connect: (shard: number) => crossing.connect(shard) }
-  const server = await hostRedis(host, { version: '0', clock, network: realNetwork, port: 0, worker })
+  const limits = { clusterTimeoutMs: waitMsMax }
+  const server = await hostRedis(host, { version: '0', limits, clock, network: realNetwork, port: 0, worker })
   for (const id of shards) crossing.addServer(id, server)
   await server.listen()
   const redis = new Redis({ ...server.address, enableReadyCheck: false })
@@ -63,6 +67,8 @@ async function startWorker(folder: string, backend: Backend) {
   }
   // The first script loads the Lua machine.
   await send([['EVAL', 'return 1', 0]])
+  // A shard's first new collection reserves generation numbers, and a command that has written waits for the disk.
+  await send([['SUNIONSTORE', '{a}none', '{a}none']])
   return { stores, send, stop }
 }
 
@@ -121,22 +127,8 @@ const pipelines: Record<string, Words[]> = {
   RANDOMKEY: Array(24).fill(['RANDOMKEY']),
 }
 
-const collecting = 'collecting the elements of a deleted key'
-const counting = 'DBSIZE reads next to nothing, and INFO samples off the loop'
-/** The kinds in which a backend's loop still reads part of the data. */
-const blocking: Partial<Record<Backend, readonly string[]>> = {
-  lsm_tree: ['a large reply', 'SCAN and KEYS', 'RANDOMKEY'],
-  rocksdb: [counting],
-  btree: ['a set', 'a sorted set', 'a large reply', collecting],
-}
-const commonKinds = ['pipelined reads', 'pipelined writes', 'a whole hash']
-
-/** Each kind reopens the stores, so only `test:all` runs all of them on every backend. */
-function optionsOf(backend: Backend, name: string): { skip: string | false } {
-  if (blocking[backend]?.includes(name)) return { skip: 'the loop reads part of this data on this backend' }
-  const isSelected = backend === 'mmap' || commonKinds.includes(name) || process.env['TEST_SEEDS'] === 'new'
-  return { skip: !isSelected && 'runs with TEST_SEEDS=new' }
-}
+/** Each kind reopens the stores, so `npm test` runs only these on the table backends, and `test:backends` runs the rest. */
+const tableKinds = ['pipelined reads', 'pipelined writes', 'a set', 'a large reply']
 
 for (const backend of backends) {
   test(`${backend}: the event loop reads no cold data for Redis`, { skip: cannotCount }, async (t) => {
@@ -146,39 +138,38 @@ for (const backend of backends) {
     await first.stop()
     await Promise.all(first.stores.map(closeFilled))
 
-    /** Each pipeline gets a copy of its own, which no other has loaded or changed. */
-    async function startCold(t: TestContext): Promise<Worker> {
-      const folder = temporaryFolder(t).path
-      cpSync(original, folder, { recursive: true })
-      const worker = await startWorker(folder, backend)
-      t.after(() => worker.stop().then(() => Promise.all(worker.stores.map((store) => store.close()))))
-      await evictFiles(folder)
-      return worker
+    /** Each try gets a copy of its own, which no other has loaded or changed. */
+    async function testCold(name: string, check: (worker: Worker) => Promise<void>): Promise<void> {
+      if (backend !== 'mmap' && !isMatrix && !tableKinds.includes(name)) return
+      await t.test(name, (t) =>
+        despiteStrayReads(async () => {
+          const folder = temporaryFolder(t).path
+          cpSync(original, folder, { recursive: true })
+          const worker = await startWorker(folder, backend)
+          t.after(() => worker.stop().then(() => Promise.all(worker.stores.map((store) => store.close()))))
+          await evictFiles(folder)
+          await check(worker)
+        }),
+      )
     }
 
-    for (const [name, commands] of Object.entries(pipelines)) {
-      await t.test(name, optionsOf(backend, name), async (t) => {
-        const { send } = await startCold(t)
-        await assertLoadsOffLoop(() => send(commands))
-      })
-    }
+    for (const [name, commands] of Object.entries(pipelines))
+      await testCold(name, ({ send }) => assertLoadsOffLoop(name, () => send(commands)))
 
-    await t.test(collecting, optionsOf(backend, collecting), async (t) => {
-      const { send, stores } = await startCold(t)
+    await testCold('collecting the elements of a deleted key', async ({ send, stores }) => {
       const keyCount = (): number => stores[0].stats().keysLive + stores[1].stats().keysLive
       const before = keyCount()
-      await assertLoadsOffLoop(async () => {
+      await assertLoadsOffLoop('DEL', async () => {
         await send([['DEL', 'long']])
         await eventually(() => keyCount() < before - longCount)
       })
     })
 
-    await t.test(counting, optionsOf(backend, counting), async (t) => {
-      const { send } = await startCold(t)
+    await testCold('DBSIZE reads next to nothing, and INFO samples off the loop', async ({ send }) => {
       const counted = await countReads(() => send([['DBSIZE'], ['INFO', 'server', 'memory', 'persistence', 'stats']]))
-      assert.ok(counted.loopBytes + counted.otherBytes <= 32 * KiB, JSON.stringify(counted))
+      assertCount(counted.loopBytes + counted.otherBytes <= 32 * KiB, JSON.stringify(counted))
       const { loopBytes } = await countReads(() => send([['INFO']]))
-      assert.ok(loopBytes <= 16 * KiB, `the loop read ${loopBytes} bytes`)
+      assertCount(loopBytes <= 16 * KiB, `the loop read ${loopBytes} bytes`)
     })
   })
 }

@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { KiB } from '@orbitkv/base'
+import { retryCold } from '@orbitkv/engine'
 import { etcdService, listenEtcd, prefixRange, rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
 import { serve } from '@orbitkv/http/suite'
@@ -22,12 +23,15 @@ import { connect } from 'orbitkv/client'
 import { take } from '../actors/harness.ts'
 import { temporaryFolder } from '../support/files.ts'
 import {
+  assertCount,
   assertLoadsOffLoop,
   backends,
   cannotCount,
   closeFilled,
   countReads,
+  despiteStrayReads,
   evictFiles,
+  isMatrix,
   noise,
   openStore,
 } from './support.ts'
@@ -125,6 +129,9 @@ const onEtcd: Operations = {
     stream.send({ create_request: { ...etcdKeys, start_revision: 2, prev_kv: true } })
     for (let events = 0; events < 2 * count; ) events += (await stream.responses.next()).value.events.length
   },
+  async "the etcd shard's old log, as followers and splits read it"({ stores: [, , { log }] }) {
+    for (let after = 0; after < log.head; ) after = (await retryCold(() => log.read(after, 256 * KiB)))!.last
+  },
 }
 const onProducts: Operations = {
   'actor activations': ({ actors }) => all((number) => actors.get(Note, `${number}`).edit()),
@@ -144,22 +151,21 @@ async function assertReadsLittle({ http, etcd, stats }: Node): Promise<void> {
     await etcd.call(rpc.status, {})
     stats()
   })
-  assert.ok(loopBytes + otherBytes <= 32 * KiB, `the loop read ${loopBytes} bytes, and other threads ${otherBytes}`)
+  assertCount(loopBytes + otherBytes <= 32 * KiB, `the loop read ${loopBytes} bytes, and other threads ${otherBytes}`)
 }
 
-const watchGap = 'on this backend the loop reads about a tenth of the log that a watch of keys catches up on'
+/** Each round reopens the stores, so `npm test` runs only these on the table backends, and `test:backends` runs the rest. */
+const tableRounds = [rounds[0], rounds[2], rounds[6]]
 
 for (const backend of backends) {
-  const isLeftOut = backend === 'rocksdb' && process.env.TEST_MATRIX !== '1'
-  const skip = cannotCount || (isLeftOut && 'its reader threads are slow to start from source; set TEST_MATRIX=1')
-  test(`${backend}: the event loop reads no cold data`, { skip }, async (t) => {
+  test(`${backend}: the event loop reads no cold data`, { skip: cannotCount }, async (t) => {
     const original = temporaryFolder(t).path
     const first = await startNode(t, original, backend)
     const filled = await fill(first)
     await first.stop()
     await Promise.all(first.stores.map(closeFilled))
 
-    for (const round of rounds) {
+    async function checkRound(round: (typeof rounds)[number]): Promise<void> {
       const folder = temporaryFolder(t).path
       cpSync(original, folder, { recursive: true })
       // Opening maps the cached pages around those that it reads, and LMDB's mapped pages cannot be evicted.
@@ -167,13 +173,16 @@ for (const backend of backends) {
       const node = await startNode(t, folder, backend)
       // The stores stay open, so that all rounds share RocksDB's reader threads.
       t.after(() => Promise.all(node.stores.map((store) => store.close())))
-      await evictFiles(folder)
-      if (round === rounds[0]) await t.test('status and metrics', () => assertReadsLittle(node))
-      for (const [name, operation] of round) {
-        const skip = name === 'a watch that catches up' && backend !== 'mmap' && watchGap
-        await t.test(name, { skip }, () => assertLoadsOffLoop(() => operation(node, filled)))
+      try {
+        await evictFiles(folder)
+        if (round === rounds[0]) await assertReadsLittle(node)
+        for (const [name, operation] of round) await assertLoadsOffLoop(name, () => operation(node, filled))
+      } finally {
+        await node.stop()
       }
-      await node.stop()
     }
+
+    for (const round of backend === 'mmap' || isMatrix ? rounds : tableRounds)
+      await t.test(round.map(([name]) => name).join(', '), () => despiteStrayReads(() => checkRound(round)))
   })
 }

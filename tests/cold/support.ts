@@ -1,6 +1,5 @@
 /** Stores on the real disk whose data is in no cache, and counts of who reads it. */
 
-import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mock } from 'node:test'
@@ -10,7 +9,10 @@ import { type Clock, realClock, realDisk, threadDiskReads } from '@orbitkv/runti
 import type { Store } from '@orbitkv/store'
 import { type Backend, open } from 'orbitkv'
 
-export const backends: readonly Backend[] = ['mmap', 'lsm_tree', 'rocksdb', 'btree']
+/** Set by `test:backends`. */
+export const isMatrix: boolean = process.env['TEST_MATRIX'] === '1'
+/** RocksDB's reader threads each load the source anew, which takes too long for `npm test`. */
+export const backends: readonly Backend[] = ['mmap', 'lsm_tree', 'btree', ...(isMatrix ? (['rocksdb'] as const) : [])]
 
 /** The `skip` option of a test that counts reads. */
 export const cannotCount: string | false =
@@ -18,6 +20,7 @@ export const cannotCount: string | false =
 
 /** What an append may read of its last page and of the file system's own blocks. */
 const incidentalBytes = 16 * KiB
+const triesMax = 3
 const random = new Random(1)
 
 /** Text that does not compress. */
@@ -68,8 +71,32 @@ export async function countReads(run: () => unknown): Promise<{ loopBytes: numbe
 }
 
 /** Asserts that `run` needs the disk, and that the event loop leaves the reading to other threads. */
-export async function assertLoadsOffLoop(run: () => unknown): Promise<void> {
+export async function assertLoadsOffLoop(name: string, run: () => unknown): Promise<void> {
   const { loopBytes, otherBytes } = await countReads(run)
-  assert.ok(loopBytes <= incidentalBytes, `the loop read ${loopBytes} bytes, and other threads ${otherBytes}`)
-  assert.ok(otherBytes > incidentalBytes, `the data was not cold: ${otherBytes} bytes were read`)
+  assertCount(
+    loopBytes <= incidentalBytes,
+    `${name}: the loop read ${loopBytes} bytes, and other threads ${otherBytes}`,
+  )
+  assertCount(otherBytes > incidentalBytes, `${name}: the data was not cold: ${otherBytes} bytes were read`)
+}
+
+/**
+ * Repeats a check whose counts are off. They include what the system does meanwhile, such as reading back evicted pages of the
+ * program itself, whereas a read that the product blocks on recurs in every try.
+ */
+export async function despiteStrayReads(check: () => Promise<void>): Promise<void> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await check()
+    } catch (error) {
+      if (!(error instanceof CountMismatch) || tries === triesMax) throw error
+    }
+  }
+}
+
+class CountMismatch extends Error {}
+
+/** Asserts something about the counts of reads. */
+export function assertCount(isExpected: boolean, message: string): void {
+  if (!isExpected) throw new CountMismatch(message)
 }
