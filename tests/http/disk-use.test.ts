@@ -4,9 +4,13 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { connect, utf8 } from 'orbitkv/client'
-import type { DiskUse } from '../../apps/node/src/server/console/disk-route.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, startServer } from '../support/orbit.ts'
+
+interface DiskUse {
+  readonly prefixes: readonly { kind: string; prefix: string; bytes: number }[]
+  readonly hiddenBytes: number
+}
 
 test('the data of every kind is added up by prefix', async (t) => {
   const flags = ['--http-port=0', '--etcd-port=0', '--workers=2', '--data=data']
