@@ -7,6 +7,7 @@
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
+import { freeBuffer } from '@orbitkv/bytes'
 import { engineErrors, Loads, loadCounts, type MissGate } from '@orbitkv/engine'
 import type { Disk, DiskFile, Mapping } from '@orbitkv/runtime'
 import type { Evictable, FileCache } from './file-cache.ts'
@@ -49,12 +50,14 @@ const discarded = new Uint8Array(partBytesMax)
 /** Adjacent blocks that were read together. */
 class Piece implements Evictable {
   readonly offsets: ArrayLike<number>
-  readonly bytes: Uint8Array
+  readonly bytes: Uint8Array<ArrayBuffer>
   /** Less than the size of `bytes` if the file ended early. */
   readBytes = 0
   loading: Promise<void> | undefined
   failure: unknown
   isUsed = false
+  /** Whether a large block was taken from it, of which the reader may keep a view. */
+  isLent = false
   readonly #pieces: Map<number, Piece>
 
   /** `offsets` has the start of each block, and the end of the last. The piece enters itself in `pieces` under each start. */
@@ -115,7 +118,7 @@ export class FileBytes {
     const cache = this.#cache
     const loading = this.#pieces.get(offset)?.loading
     if (loading !== undefined && Loads.mayMiss) throw Loads.missed(loading)
-    if (cache === undefined) this.#pieces.clear()
+    if (cache === undefined) this.#freePieces()
     const usesPageCache = cache !== undefined && this.#mapping?.isResident !== undefined
     if (usesPageCache && !Loads.mayMiss) {
       loadCounts.blocked++
@@ -198,6 +201,7 @@ export class FileBytes {
   /** A failed read is reported once, and then tried again. */
   #take(piece: Piece, offset: number, length: number): Uint8Array {
     const start = offset - piece.offsets[0]!
+    piece.isLent ||= length > blockBytesMax + blockTrailerBytes
     if (start + length <= piece.readBytes) return piece.bytes.subarray(start, start + length)
     this.#drop(piece)
     throw piece.failure ?? this.#truncated()
@@ -205,6 +209,14 @@ export class FileBytes {
 
   #truncated(): Error {
     return this.corrupt(this.#opened.size(), `it should have ${this.#sizeBytes} bytes`)
+  }
+
+  /** The garbage collector would let a compaction accumulate tens of MiB. A part of a failed load may still be running. */
+  #freePieces(): void {
+    for (const { bytes, isLent, loading, failure } of this.#pieces.values()) {
+      if (!isLent && loading === undefined && failure === undefined) freeBuffer(bytes)
+    }
+    this.#pieces.clear()
   }
 
   #drop(piece: Piece): void {
