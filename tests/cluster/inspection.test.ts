@@ -22,7 +22,7 @@ test('inspecting a cluster', { skip: missingEtcd }, async (t) => {
   const cluster = new TestCluster(t, { size: 2, env: { ORBIT_CLUSTER_SHARDS: '4', ORBIT_CLUSTER_REPLICAS: '2' } })
   const [backups, auditFile] = ['backups', 'audit'].map((name) => join(cluster.directory, name))
   await cluster.startCoordinator()
-  const env = { ORBIT_BACKUP_TARGET: backups, ORBIT_ACCESS_AUDIT_FILE: auditFile }
+  const env = { ORBIT_BACKUP_TARGET: backups, ORBIT_ACCESS_AUDIT_FILE: auditFile, ORBIT_ACCESS_SLOW_REQUEST_MS: '0' }
   const nodes = [await cluster.addNode({ env, workers: 2 }), await cluster.addNode({ env })]
   const [first, second] = nodes
   const probe = async (path: string) => (await fetch(`http://127.0.0.1:${first.ports.metrics}${path}`)).status
@@ -70,6 +70,21 @@ test('inspecting a cluster', { skip: missingEtcd }, async (t) => {
         [8, 8],
       )
       return true
+    })
+  })
+
+  await t.test('any node shows the steps of a request that another node served, and counts it', async () => {
+    const spread = ['spread:a', 'spread:b', 'spread:c', 'spread:d']
+    for (const key of spread) assert.ok((await fetch(`${nodes[1].url}/v1/kv/${key}`, { method: 'PUT', body: '' })).ok)
+    await eventually(async () => {
+      const { requests } = await api(nodes[0], 'requests/slow?protocol=http&limit=1000')
+      const puts = requests.filter(({ key }: Json) => spread.includes(key))
+      assert.deepEqual(
+        puts.map(({ node, committingMs }: Json) => [node, committingMs > 0]),
+        spread.map(() => ['n2', true]),
+      )
+      const { prefixes } = await api(nodes[0], 'requests/busiest?protocol=http')
+      return prefixes.some(({ name }: Json) => name === 'spread:')
     })
   })
 

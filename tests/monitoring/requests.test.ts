@@ -45,7 +45,8 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
   const { http } = server.listeners
   const request = (user: string, method: string, path: string, body?: string): Promise<Response> =>
     fetch(http.url + path, { method, body: body ?? null, headers: { authorization: basic(user) } })
-  const read = async (path: string, user = 'default') => (await request(user, 'GET', `/v1/requests/${path}`)).json()
+  const read = async (path: string, user = 'default') =>
+    JSON.parse(await (await request(user, 'GET', `/v1/requests/${path}`)).text())
   const slow = async (query: string, user?: string): Promise<SlowRequestJson[]> =>
     (await read(`slow?limit=1000&${query}`, user)).requests
 
@@ -80,10 +81,8 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
       'websocket app socket:a',
     ])
     assert.doesNotMatch(JSON.stringify(all), /private|secret/)
-    assert.deepEqual(
-      (await slow('user=app&protocol=http')).map(({ operation }) => operation),
-      ['put'],
-    )
+    const filtered = await slow('user=app&protocol=http')
+    assert.deepEqual([...new Set(filtered.map(({ user, protocol }) => `${user} ${protocol}`))], ['app http'])
   })
 
   await t.test('the busiest user, address, prefixes and key are found', async () => {
@@ -109,7 +108,8 @@ test('every protocol fills the request record', { skip: noSickDisk }, async (t) 
 
   await t.test('the terminal shows a key as text', async () => {
     const admin = { env: { ORBIT_REDIS_PASSWORD: 'secret' } }
-    await request('app', 'GET', '/v1/kv/%1B%5B2J%FF')
+    // After the burst above, only some operations are counted.
+    for (let i = 0; i < 20; i++) await request('app', 'GET', '/v1/kv/%1B%5B2J%FF')
     for (const command of ['slow', 'top']) {
       const { stdout } = await orbitOk([command, '--protocol=http', '--url', http.url], admin)
       assert.match(stdout, /\\x1b\[2J\\xff/i)

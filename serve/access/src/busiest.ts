@@ -73,7 +73,7 @@ export class Busiest {
   }
 
   count({ protocol, user, address }: Sender, key: string | undefined): void {
-    const window = this.#advance()
+    const window = this.advance()
     const operations = this.#interval
     window.operations += operations
     this.#interval = 1 + this.#random.below(Math.min(Math.ceil(window.operations / operationsPerStep), intervalMax))
@@ -91,7 +91,7 @@ export class Busiest {
 
   /** A name may appear twice, once for each window. Its rate is the sum. */
   list(): BusyName[] {
-    const current = this.#advance()
+    const current = this.advance()
     const seconds = Math.max(1, (this.#clock.monotonic() - this.#previous.startedMs) / second)
     return [...this.#previous.counts, ...current.counts].flatMap(([kind, counts]) =>
       Array.from(counts, ([id, operations]) => {
@@ -101,9 +101,12 @@ export class Busiest {
     )
   }
 
-  #advance(): Window {
-    const passed = Math.floor((this.#clock.monotonic() - this.#current.startedMs) / windowMs)
-    if (passed < 1) return this.#current
+  /** Returns the current window. Call it often, or the long interval of a past burst hides the light load that follows. */
+  advance(nowMs: number = this.#clock.monotonic()): Window {
+    if (nowMs < this.#current.startedMs + windowMs) return this.#current
+    const passed = Math.floor((nowMs - this.#current.startedMs) / windowMs)
+    this.#interval = 1
+    this.#untilSample = 1
     const startedMs = this.#current.startedMs + passed * windowMs
     this.#previous = passed === 1 ? this.#current : new Window(startedMs - windowMs)
     this.#current = new Window(startedMs)

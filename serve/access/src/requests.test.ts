@@ -29,6 +29,25 @@ test('a busy key is estimated among a million others, from few samples and in bo
   assert.deepEqual(busiest.list(), [])
 })
 
+test('a light load after a burst is counted', () => {
+  const clock = new SimulatedClock()
+  const log = new RequestLog(new AuditLog(), accessConfig.parse({}), clock)
+  const serve = (user: string): void =>
+    log.serve(
+      log.begin('http', 'get', user, '::1'),
+      () => {},
+      () => false,
+    )
+  for (let i = 0; i < 100_000; i++) serve('burst')
+  clock.advance(60_000)
+  for (let i = 0; i < 16; i++) serve('light')
+  const users = log.busiest.list().filter(({ kind }) => kind === 'users')
+  assert.deepEqual(
+    users.map(({ name, perSecond }) => [name, Math.round(perSecond)]),
+    [['light', 1]],
+  )
+})
+
 test('the slow log keeps the newest, and no key of a large delete is left out of the audit', () => {
   const clock = new SimulatedClock()
   const audit = new AuditLog()

@@ -84,7 +84,9 @@ function recorded<Keys>(keys: Uint8Array | Keys): RecordedKeys | Keys {
 }
 
 /** `time` is when the request ended, in milliseconds since the epoch. */
-export type SlowRequest = Omit<RequestRecord, 'deletes' | 'add' | 'touch' | 'noteDelete'> & { readonly time: number }
+export type SlowRequest = Omit<RequestRecord, 'deletes' | 'traceparent' | 'add' | 'touch' | 'noteDelete'> & {
+  readonly time: number
+}
 
 export class RequestLog {
   readonly clock: Clock
@@ -149,9 +151,10 @@ export class RequestLog {
   end(record: RequestRecord, nowMs: number = this.clock.monotonic()): void {
     record.durationMs = nowMs - record.startedMs
     this.onEnd?.(record)
+    this.busiest.advance(nowMs)
     if (record.deletes !== undefined) this.auditDeletes(record)
     if (record.durationMs < this.slowMs) return
-    const { deletes: _, ...fields } = record
+    const { deletes: _deletes, traceparent: _traceparent, ...fields } = record
     if (this.slow.push({ ...fields, time: this.clock.now() }) > slowEntriesMax) this.slow.shift()
   }
 

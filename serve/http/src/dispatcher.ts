@@ -4,6 +4,7 @@
  */
 
 import type { IncomingHttpHeaders } from 'node:http'
+import type { RequestRecord } from '@orbitkv/access'
 import { assert, OrbitError, second } from '@orbitkv/base'
 import { type Clock, TimeSlice } from '@orbitkv/runtime'
 import { RegExpRouter } from 'hono/router/reg-exp-router'
@@ -133,11 +134,7 @@ export class Dispatcher {
     }
     const reply = await (caller === undefined
       ? route.handle(request)
-      : caller.serve(route.name, incoming.headers.traceparent, (record) => {
-          // Each operation of a batch has its own result, which the record does not see.
-          if (record !== undefined && route.method === 'POST') record.outcome = 'allowed'
-          return route.handle(request)
-        }))
+      : caller.serve(route.name, incoming.headers.traceparent, (record) => handle(route, request, record)))
     const headers = request.replyHeaders
     if (!('events' in reply)) {
       let body: Outgoing['body']
@@ -170,6 +167,16 @@ export class Dispatcher {
     if (allow === '') return refusal(errorBody(httpErrors.no_such_route()))
     return refusal(errorBody(httpErrors.method_not_allowed({ allow })), { allow })
   }
+}
+
+function handle(route: Route, request: ApiRequest, record: RequestRecord | undefined): ReturnType<Route['handle']> {
+  if (record === undefined) return route.handle(request)
+  // Each operation of a batch has its own result, which the record does not see.
+  if (route.method === 'POST') record.outcome = 'allowed'
+  const reply = route.handle(request)
+  // An administrative route has its own audit entry, and may need the right to delete a key without deleting it.
+  if (route.isAudited === true) record.deletes = undefined
+  return reply
 }
 
 function outcomeOf(status: number): 'ok' | 'denied' | 'failed' {
