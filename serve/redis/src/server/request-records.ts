@@ -19,23 +19,34 @@ const scriptKeyIndex = 3
 const spareKeys: Uint8Array[] = []
 const spareKeysMax = 1024
 
+/** It makes a record only if the command proves slow, or may be traced. */
 class FollowedCommand implements Followed {
   isRunning = true
   readonly #session: Session
   readonly #log: RequestLog
-  readonly #record: RequestRecord
-  /** The turn whose replies include this command's. It is infinite until the command has run on this worker. */
-  #turn = Number.POSITIVE_INFINITY
+  readonly #command: Command
+  readonly #user: string
+  readonly #startedMs: number
+  /** The turn whose replies include this command's. It is -1 until the command has run on this worker. */
+  #turn = -1
+  /** Undefined once the command has been forwarded. */
   #step: keyof StepTimes | undefined = 'runningMs'
   #stepStartedMs: number
+  #queuedMs = 0
+  #loadingMs = 0
+  #runningMs: number
+  #committingMs = 0
   #key: Uint8Array | undefined
   #keyBytes = 0
 
-  constructor(session: Session, log: RequestLog, record: RequestRecord) {
+  constructor(session: Session, log: RequestLog, command: Command, ranMs: number) {
     this.#session = session
     this.#log = log
-    this.#record = record
-    this.#stepStartedMs = record.startedMs + record.runningMs
+    this.#command = command
+    this.#user = session.isLane ? '' : session.user.name
+    this.#stepStartedMs = log.clock.monotonic()
+    this.#startedMs = this.#stepStartedMs - ranMs
+    this.#runningMs = ranMs
   }
 
   keepKey(args: Arguments, index: number): void {
@@ -65,7 +76,6 @@ class FollowedCommand implements Followed {
 
   forwarded(onFilled: (() => void) | undefined): () => void {
     this.isRunning = false
-    this.#record.forwarded = 'sent'
     this.#step = undefined
     return () => {
       this.end()
@@ -78,31 +88,39 @@ class FollowedCommand implements Followed {
   }
 
   delivered(turn: number): void {
-    if (turn >= this.#turn) this.end()
+    if (this.#turn >= 0 && turn >= this.#turn) this.end()
   }
 
   end(): void {
     if (this.#session.followed !== this) return
     this.#session.followed = undefined
-    this.#enter(undefined)
-    const record = this.#record
-    const key = this.#key
-    if (key !== undefined) {
-      if (this.#stepStartedMs - record.startedMs >= this.#log.slowMs)
-        record.keys = { key: latin1(key, 0, this.#keyBytes) }
-      if (spareKeys.length < spareKeysMax) spareKeys.push(key)
-    }
-    this.#log.end(record, this.#stepStartedMs)
+    this.#enter(this.#step)
+    const isWanted = this.#stepStartedMs - this.#startedMs >= this.#log.slowMs || this.#log.onEnd !== undefined
+    if (isWanted) this.#log.end(this.#record(), this.#stepStartedMs)
+    else this.#log.busiest.advance(this.#stepStartedMs)
+    if (this.#key !== undefined && spareKeys.length < spareKeysMax) spareKeys.push(this.#key)
+  }
+
+  #record(): RequestRecord {
+    const record = this.#log.begin('redis', this.#command.fullName, this.#user, addressOf(this.#session))
+    record.startedMs = this.#startedMs
+    record.queuedMs = this.#queuedMs
+    record.loadingMs = this.#loadingMs
+    record.runningMs = this.#runningMs
+    record.committingMs = this.#committingMs
+    if (this.#key !== undefined) record.keys = { key: latin1(this.#key, 0, this.#keyBytes) }
+    if (this.#session.isLane) record.forwarded = 'received'
+    else if (this.#step === undefined) record.forwarded = 'sent'
+    return record
   }
 
   #enter(next: keyof StepTimes | undefined): void {
     const nowMs = this.#log.clock.monotonic()
     const ms = nowMs - this.#stepStartedMs
-    const record = this.#record
-    if (this.#step === 'runningMs') record.runningMs += ms
-    else if (this.#step === 'queuedMs') record.queuedMs += ms
-    else if (this.#step === 'loadingMs') record.loadingMs += ms
-    else if (this.#step === 'committingMs') record.committingMs += ms
+    if (this.#step === 'runningMs') this.#runningMs += ms
+    else if (this.#step === 'queuedMs') this.#queuedMs += ms
+    else if (this.#step === 'loadingMs') this.#loadingMs += ms
+    else if (this.#step === 'committingMs') this.#committingMs += ms
     this.#step = next
     this.#stepStartedMs = nowMs
   }
@@ -113,13 +131,8 @@ export function follow(command: Command, call: Call, ranMs = 0): void {
   const { session, server } = call
   // The hosting program's own calls have no entry.
   if ((session.entry === undefined && !session.isLane) || command.mayBlock) return
-  const log = server.access.registry.requests
-  const record = recordOf(command, call)
-  if (session.isLane) record.forwarded = 'received'
-  record.startedMs -= ranMs
-  record.runningMs = ranMs
   session.followed?.end()
-  const followed = new FollowedCommand(session, log, record)
+  const followed = new FollowedCommand(session, server.access.registry.requests, command, ranMs)
   const subject = subjectOf(command, call)
   const index = keyIndexOf(subject.command, subject.arguments)
   if (index > 0) followed.keepKey(subject.arguments, index)
@@ -143,7 +156,7 @@ export function auditDelete(command: Command, call: Call, outcome: 'allowed' | '
   const { arguments: args, server, session } = call
   const log = server.access.registry.requests
   if (!log.auditsDeletes || (session.isLane && !isScripted)) return
-  const record = recordOf(command, call, session.user.name)
+  const record = log.begin('redis', command.fullName, session.user.name, addressOf(session))
   record.outcome = outcome
   for (let index = 1; index < args.count; index++) record.noteDelete({ key: keyAt(args, index) })
   // A script may run again after a miss, which takes back what `later` was given.
@@ -151,10 +164,9 @@ export function auditDelete(command: Command, call: Call, outcome: 'allowed' | '
   else log.auditDeletes(record)
 }
 
-function recordOf({ fullName }: Command, { server, session }: Call, laneUser = ''): RequestRecord {
-  const { requests } = server.access.registry
-  if (session.isLane) return requests.begin('redis', fullName, laneUser, '')
-  return requests.begin('redis', fullName, session.user.name, session.remote.host)
+/** A lane does not know the address of a command's client. */
+function addressOf({ isLane, remote }: Session): string {
+  return isLane ? '' : remote.host
 }
 
 /** The command whose first key stands for the running one: for EXEC, the first that was queued. */
