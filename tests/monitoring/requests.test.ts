@@ -9,12 +9,19 @@ import { GrpcClient } from '@orbitkv/grpc'
 import { ordersMethods } from '@orbitkv/orders-api'
 import { Redis } from 'ioredis'
 import { connect } from 'orbitkv/client'
-import type { SlowRequestJson } from '../../apps/node/src/server/console/request-routes.ts'
 import { temporaryFolder } from '../support/files.ts'
 import { orbitOk, preferThisProcess, startServer } from '../support/orbit.ts'
 import { noSickDisk, sickDisk } from './sick-disk.ts'
 
 preferThisProcess()
+
+interface SlowRequestJson {
+  readonly protocol: string
+  readonly user?: string
+  readonly key?: string
+  readonly isKeyHidden?: boolean
+  readonly committingMs: number
+}
 
 const basic = (user: string): string => `Basic ${btoa(`${user}:secret`)}`
 const users = [
