@@ -6,4 +6,4 @@ import { root } from '../../tools/toolchain.mjs'
 import { installedSuite } from './installed-suite.ts'
 
 const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).trim()
-installedSuite(async () => `git+${pathToFileURL(root).href}#${commit}`)
+installedSuite(async () => `git+${pathToFileURL(root).href}#${commit}`, { isThorough: true })

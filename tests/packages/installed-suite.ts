@@ -43,8 +43,8 @@ const typedProgram = `
   users.index('byName')
   export const found: object | undefined = await new OrbitLevel<string, object>('./level', { valueEncoding: 'json' }).get('key')`
 
-/** `specifier` returns what to pass to `npm install`. */
-export function installedSuite(specifier: (folder: string) => Promise<string>): void {
+/** `specifier` returns what to pass to `npm install`. `isThorough` is for runs outside `npm test`. */
+export function installedSuite(specifier: (folder: string) => Promise<string>, { isThorough = false } = {}): void {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-install-'))
   const command = (name: string): string => join(folder, 'node_modules/.bin', name)
   const orbit = (...args: string[]): Promise<string> => output(command('orbit'), args, folder, env)
@@ -85,7 +85,7 @@ export function installedSuite(specifier: (folder: string) => Promise<string>): 
     }
   })
 
-  manualSuite({ folder, env })
+  manualSuite({ folder, env }, { isThorough })
 
   test('every entry point can be required and has types', async () => {
     // React is an optional peer, which only `orbitkv/react` needs.

@@ -21,7 +21,8 @@ function needs(...commands: string[]): string | false {
   return missing.length > 0 && `needs ${missing.join(', ')}`
 }
 
-export function manualSuite(installation: Installation): void {
+/** `isThorough` adds the slower checks: the types of the tutorials' code, and a restart under open pages. */
+export function manualSuite(installation: Installation, { isThorough }: { isThorough: boolean }): void {
   const installed = join(installation.folder, 'node_modules/orbitkv')
   const read = (path: string): string => readFileSync(join(installed, path), 'utf8')
 
@@ -45,14 +46,14 @@ export function manualSuite(installation: Installation): void {
   test('the tutorial of an embedded store prints what it says', { skip: needs('bash') }, async (t) => {
     const reader = await Walkthrough.begin(t, installation)
     await reader.follow(read('docs/tutorials/embedded.md'))
-    await reader.run(checkTypes)
+    if (isThorough) await reader.run(checkTypes)
   })
 
-  test('the poll of the web tutorial counts votes in two tabs, through a restart', { skip: noChromium }, async (t) => {
+  test('the poll of the web tutorial counts votes in two tabs', { skip: noChromium }, async (t) => {
     const reader = await Walkthrough.begin(t, installation)
     await reader.run(reader.localize(defaultPorts))
     await reader.follow(read('docs/tutorials/web-app.md'))
-    await reader.run(checkTypes)
+    if (isThorough) await reader.run(checkTypes)
 
     const browser = await launch()
     t.after(() => browser.close())
@@ -67,8 +68,10 @@ export function manualSuite(installation: Installation): void {
     await tabs[0].getByText('tacos').click()
     await tabs[0].getByText('You have already voted.').waitFor()
 
-    await reader.interrupt()
-    await reader.start('npx orbit serve')
+    if (isThorough) {
+      await reader.interrupt()
+      await reader.start('npx orbit serve')
+    }
     await tabs[1].getByText('sushi').click()
     await allShow('sushi: 2')
     await allShow('tacos: 0')

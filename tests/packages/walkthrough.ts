@@ -66,6 +66,7 @@ export class Walkthrough {
     this.#env = {
       ...env,
       HOME: home,
+      NODE_COMPILE_CACHE: join(folder, 'compiled'),
       MACHINE: this.#machine,
       INSTALLED: join(folder, 'node_modules'),
       CHECKOUT: root,
