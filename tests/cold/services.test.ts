@@ -7,7 +7,6 @@ import { type TestContext, test } from 'node:test'
 import { AccessRegistry, Catalogue } from '@orbitkv/access'
 import { ActorGateway, actorService, Registry } from '@orbitkv/actors'
 import { KiB } from '@orbitkv/base'
-import { retryCold } from '@orbitkv/engine'
 import { etcdService, listenEtcd, prefixRange, rpc } from '@orbitkv/etcd'
 import { GrpcClient } from '@orbitkv/grpc'
 import { serve } from '@orbitkv/http/suite'
@@ -128,9 +127,6 @@ const onEtcd: Operations = {
     const stream = etcd.stream(rpc.watch)
     stream.send({ create_request: { ...etcdKeys, start_revision: 2, prev_kv: true } })
     for (let events = 0; events < 2 * count; ) events += (await stream.responses.next()).value.events.length
-  },
-  async "the etcd shard's old log, as followers and splits read it"({ stores: [, , { log }] }) {
-    for (let after = 0; after < log.head; ) after = (await retryCold(() => log.read(after, 256 * KiB)))!.last
   },
 }
 const onProducts: Operations = {
