@@ -12,7 +12,7 @@ import { keepArguments } from '../../core/transaction.ts'
 import { CommandError } from '../../protocol/command-error.ts'
 import { latin1 } from '../../protocol/text.ts'
 import { keysEndAt, oneKey, writing } from './collections.ts'
-import { isHeadAt, lmpop, moveItem, takeItem } from './list.ts'
+import { isHeadAt, lmpop, moveItem, takeItem } from './lists.ts'
 import { takeScored, zmpop } from './sorted-set-writes.ts'
 
 /**

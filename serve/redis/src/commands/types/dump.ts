@@ -29,8 +29,8 @@ import { fillStream, streamParts } from '../../collections/stream-dump.ts'
 import { type Call, lookUp } from '../../core/command.ts'
 import { clampTime, integerAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
-import { putField } from './hash.ts'
-import { addMember } from './set.ts'
+import { putField } from './hashes.ts'
+import { addMember } from './sets.ts'
 
 const format = 1
 const headBytes = 6

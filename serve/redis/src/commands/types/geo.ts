@@ -1,6 +1,6 @@
 /**
- * Handlers for the geospatial commands; their table entries are in geo-commands.ts. A geospatial index is a sorted set whose
- * scores are geohashes (protocol/geohash.ts), so sorted set commands work on it too.
+ * The geospatial commands. A geospatial index is a sorted set whose scores are geohashes (protocol/geohash.ts), so
+ * sorted set commands work on it too.
  *
  * A search examines only the members in the cells that cover the search area.
  */
@@ -14,7 +14,7 @@ import {
   sortedSetTag,
 } from '../../collections/collection.ts'
 import { putScore, type Scored, scoreOf } from '../../collections/sorted-set.ts'
-import type { Call } from '../../core/command.ts'
+import type { Call, CommandSpec, UnknownKeys } from '../../core/command.ts'
 import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError } from '../../protocol/command-error.ts'
 import {
@@ -29,10 +29,11 @@ import {
   scoreOfPoint,
 } from '../../protocol/geohash.ts'
 import type { Reply } from '../../protocol/reply.ts'
+import { oneKey, writing } from './collections.ts'
 import { membersIn, wholeWindow } from './sorted-set-ranges.ts'
 import { storeScored } from './sorted-set-reads.ts'
 
-export function geoadd(call: Call): void {
+function geoadd(call: Call): void {
   const { arguments: args, reply } = call
   let first = 2
   let onlyNew = false
@@ -87,7 +88,7 @@ function replyEach(call: Call, encode: (point: Point | undefined) => void): void
   for (let at = 2; at < call.arguments.count; at++) encode(pointOfMember(call, set, at))
 }
 
-export function geopos(call: Call): void {
+function geopos(call: Call): void {
   const { reply } = call
   replyEach(call, (point) => {
     if (point === undefined) reply.nullArray()
@@ -95,7 +96,7 @@ export function geopos(call: Call): void {
   })
 }
 
-export function geohash(call: Call): void {
+function geohash(call: Call): void {
   const { reply } = call
   replyEach(call, (point) => {
     if (point === undefined) reply.null()
@@ -111,7 +112,7 @@ function replyPoint(reply: Reply, { longitude, latitude }: Point): void {
   }
 }
 
-export function geodist(call: Call): void {
+function geodist(call: Call): void {
   const { arguments: args, reply } = call
   if (args.count > 5) throw new CommandError(syntaxError)
   const unitMetres = args.count === 5 ? unitAt(call, 4) : 1
@@ -208,7 +209,7 @@ const emptySearch: Readonly<Search> = {
   storesDistance: false,
 }
 
-export function geosearch(call: Call): void {
+function geosearch(call: Call): void {
   const set = readCollection(call, 1, sortedSetTag)
   const search: Search = { ...emptySearch }
   readOptions(call, 2, (at) => searchOptionAt(call, at, set, search), search)
@@ -216,7 +217,7 @@ export function geosearch(call: Call): void {
   answer(call, set, search)
 }
 
-export function geosearchstore(call: Call): void {
+function geosearchstore(call: Call): void {
   const { arguments: args } = call
   const set = readCollection(call, 2, sortedSetTag)
   const search: Search = { ...emptySearch, storeIndex: 1 }
@@ -231,7 +232,7 @@ export function geosearchstore(call: Call): void {
 }
 
 /** The GEORADIUS commands, whose first arguments are the centre and the radius. */
-export function georadius(call: Call, from: From, mayStore: boolean): void {
+function georadius(call: Call, from: From, mayStore: boolean): void {
   const { arguments: args } = call
   const set = readCollection(call, 1, sortedSetTag)
   const search: Search = { ...emptySearch, from }
@@ -253,7 +254,7 @@ export function georadius(call: Call, from: From, mayStore: boolean): void {
 }
 
 /** The argument index of the destination key of GEORADIUS: the last one given. */
-export function keyOfRadiusStore(args: Call['arguments'], offset: number, radiusIndex: number): number[] {
+function keyOfRadiusStore(args: Call['arguments'], offset: number, radiusIndex: number): number[] {
   let stored: number | undefined
   for (let at = radiusIndex + 2; at + offset + 1 < args.count; at++) {
     if (args.is(at + offset, 'STORE') || args.is(at + offset, 'STOREDIST')) stored = ++at
@@ -393,3 +394,135 @@ function replyFound({ reply }: Call, results: readonly Found[], search: Search):
     if (withCoordinates) replyPoint(reply, point)
   }
 }
+
+const geospatial = { group: 'geo', categories: ['geo'] } as const
+const difference =
+  'Unsorted results are in score order. A point exactly on the eastern or northern edge of the map belongs to the last cell. A member whose score is not a valid geohash has no position.'
+const searchOptions =
+  '<FROMMEMBER member | FROMLONLAT longitude latitude> <BYRADIUS radius unit | BYBOX width height unit> [ASC | DESC] [COUNT count [ANY]]'
+const radiusOptions = 'radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]'
+const complexity = 'O(N + log M) for N of M members in the surrounding cells'
+
+/** The spec of the destination key of the GEORADIUS commands, which follows the last STORE or STOREDIST. */
+function destinationSpec(radiusIndex: number): UnknownKeys {
+  return {
+    unknown: true,
+    reported: { words: ['STORE', 'STOREDIST'], from: radiusIndex + 2 },
+    flags: ['OW', 'update'],
+    find: (args, offset) => keyOfRadiusStore(args, offset, radiusIndex),
+  }
+}
+
+export const geoCommands: readonly CommandSpec[] = [
+  {
+    ...geospatial,
+    name: 'geoadd',
+    arity: -5,
+    flags: ['write', 'denyoom'],
+    keys: oneKey('RW', 'update'),
+    since: '3.2.0',
+    complexity: 'O(log N) per member, for N members',
+    summary: 'Adds members or updates their positions.',
+    syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
+    difference,
+    run: writing(geoadd),
+  },
+  {
+    ...geospatial,
+    name: 'geopos',
+    arity: -2,
+    flags: ['readonly'],
+    keys: oneKey('RO', 'access'),
+    since: '3.2.0',
+    complexity: 'O(1) for each member',
+    summary: 'Returns the positions of members.',
+    syntax: 'key [member [member ...]]',
+    run: geopos,
+  },
+  {
+    ...geospatial,
+    name: 'geohash',
+    arity: -2,
+    flags: ['readonly'],
+    keys: oneKey('RO', 'access'),
+    since: '3.2.0',
+    complexity: 'O(1) for each member',
+    summary: 'Returns the positions of members as geohashes.',
+    syntax: 'key [member [member ...]]',
+    run: geohash,
+  },
+  {
+    ...geospatial,
+    name: 'geodist',
+    arity: -4,
+    flags: ['readonly'],
+    keys: oneKey('RO', 'access'),
+    since: '3.2.0',
+    complexity: 'O(1)',
+    summary: 'Returns the distance between two members.',
+    syntax: 'key member1 member2 [M | KM | FT | MI]',
+    run: geodist,
+  },
+  {
+    ...geospatial,
+    name: 'geosearch',
+    arity: -7,
+    flags: ['readonly'],
+    keys: oneKey('RO', 'access'),
+    since: '6.2.0',
+    complexity,
+    summary: 'Returns the members within a circle or a box.',
+    syntax: `key ${searchOptions} [WITHCOORD] [WITHDIST] [WITHHASH]`,
+    difference,
+    run: geosearch,
+  },
+  {
+    ...geospatial,
+    name: 'geosearchstore',
+    arity: -8,
+    flags: ['write', 'denyoom'],
+    keys: [...oneKey('OW', 'update'), { first: 2, last: 2, step: 1, flags: ['RO', 'access'] }],
+    since: '6.2.0',
+    complexity,
+    summary: 'Stores the members within a circle or a box.',
+    syntax: `destination source ${searchOptions} [STOREDIST]`,
+    run: writing(geosearchstore),
+  },
+  ...(['point', 'member'] as const).flatMap((from): CommandSpec[] => {
+    const byMember = from === 'member'
+    const radiusIndex = byMember ? 3 : 4
+    const old = {
+      ...geospatial,
+      arity: -radiusIndex - 2,
+      deprecatedSince: '6.2.0',
+      complexity,
+      summary: byMember
+        ? 'Returns the members within a radius of a member.'
+        : 'Returns the members within a radius of a point.',
+    } as const
+    const syntax = `key ${byMember ? 'member' : 'longitude latitude'} ${radiusOptions}`
+    const name = byMember ? 'georadiusbymember' : 'georadius'
+    return [
+      {
+        ...old,
+        name,
+        flags: ['write', 'denyoom', 'movablekeys'],
+        keys: [...oneKey('RO', 'access'), destinationSpec(radiusIndex)],
+        since: '3.2.0',
+        replacedBy: '`GEOSEARCH` and `GEOSEARCHSTORE`',
+        syntax: `${syntax} [STORE key] [STOREDIST key]`,
+        run: writing((call) => georadius(call, from, true)),
+      },
+      {
+        ...old,
+        name: `${name}_ro`,
+        flags: ['readonly'],
+        keys: oneKey('RO', 'access'),
+        since: '3.2.10',
+        replacedBy: '`GEOSEARCH`',
+        syntax,
+        run: (call) => georadius(call, from, false),
+      },
+    ]
+  }),
+]

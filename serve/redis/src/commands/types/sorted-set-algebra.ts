@@ -10,7 +10,7 @@ import { doubleAt, numberAt } from '../../core/read-arguments.ts'
 import { CommandError, syntaxError, wrongType } from '../../protocol/command-error.ts'
 import { latin1 } from '../../protocol/text.ts'
 import { keysEndAt } from './collections.ts'
-import { absentFromAll, type SetOperation } from './set.ts'
+import { absentFromAll, type SetOperation } from './sets.ts'
 import { replyScored, storeScored } from './sorted-set-reads.ts'
 
 type Aggregate = 'sum' | 'min' | 'max'
