@@ -4,7 +4,6 @@ export type * from './coordinator.ts'
 export { coordinatorErrors } from './errors.ts'
 export { connectEtcd, type EtcdOptions } from './etcd.ts'
 export { Metadata } from './metadata.ts'
-export { bySplitProgress, isOlder, versionOfCluster } from './record-order.ts'
 export type {
   ClusterRecord,
   LiveRecord,
@@ -14,3 +13,4 @@ export type {
   SharedRecord,
   SplitRecord,
 } from './records.ts'
+export { bySplitProgress, isOlder, versionOfCluster } from './records.ts'

@@ -11,8 +11,7 @@
 import { Mutex } from '@orbitkv/base'
 import type { Coordinator, Entry, Listing } from './coordinator.ts'
 import { coordinatorErrors } from './errors.ts'
-import { isOlder } from './record-order.ts'
-import { type ClusterRecord, decodeRecord, encodeRecord, type Kind, type Records } from './records.ts'
+import { type ClusterRecord, decodeRecord, encodeRecord, isOlder, type Kind, type Records } from './records.ts'
 
 interface Cached extends Entry {
   /** Undefined for a deletion, and for a kind that this release does not know. */

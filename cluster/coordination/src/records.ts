@@ -1,10 +1,10 @@
 /**
- * The cluster's records in etcd. Spec: docs/formats/cluster-v1.md
+ * The cluster's records in etcd, and how to tell which of two copies is older. Spec: docs/formats/cluster-v1.md
  *
  * Writers copy the record they read, so fields that a newer release added survive an update by an older one.
  */
 
-import type { SlotMapData } from '@orbitkv/routing'
+import { clusterVersions, type SlotMapData } from '@orbitkv/routing'
 import type { Address } from '@orbitkv/runtime'
 import { coordinatorErrors } from './errors.ts'
 
@@ -146,4 +146,39 @@ export function decodeRecord(key: string, text: string): Records[Kind] | undefin
     if (found !== type) throw coordinatorErrors.bad_record({ key, problem: `${field} must be of type ${type}` })
   }
   return record as unknown as Records[Kind]
+}
+
+/** Negative if `a` is earlier in the history of splits. Every step of a split moves a record forward in this order. */
+export function bySplitProgress(a: ClusterRecord, b: ClusterRecord): number {
+  // Within one slot map, the split that published it ends before the attempts of the next one begin.
+  const stage = ({ split }: ClusterRecord): number => (split?.origin ? -1 : (split?.attempt ?? 0))
+  const cancelled = ({ cancelledAttempt = 0 }: ClusterRecord): number => cancelledAttempt
+  return a.slots.version - b.slots.version || cancelled(a) - cancelled(b) || stage(a) - stage(b)
+}
+
+export function versionOfCluster(cluster: ClusterRecord | undefined): number {
+  return cluster?.clusterVersion ?? clusterVersions.initial
+}
+
+const comparisons: { readonly [K in Kind]?: (found: Records[K], known: Records[K]) => boolean } = {
+  cluster: (found: ClusterRecord, known: ClusterRecord) =>
+    bySplitProgress(found, known) < 0 ||
+    versionOfCluster(found) < versionOfCluster(known) ||
+    (found.recoveries ?? 0) < (known.recoveries ?? 0),
+  nodes: (found: NodeRecord, known: NodeRecord) => (found.sequence ?? 0) < (known.sequence ?? 0),
+  shards: (found: ShardRecord, known: ShardRecord) => found.epoch < known.epoch,
+  shared: (found: SharedRecord, known: SharedRecord) => found.sequence < known.sequence,
+}
+
+/**
+ * Whether `found` predates `known`. It compares contents, because revisions repeat after etcd is restored.
+ * Only `live` records are ever deleted, so a missing record of any other kind counts as older.
+ */
+export function isOlder<K extends Kind>(
+  kind: K,
+  found: Records[K] | undefined,
+  known: Records[K] | undefined,
+): boolean {
+  const compare = comparisons[kind]
+  return compare !== undefined && known !== undefined && (found === undefined || compare(found, known))
 }
