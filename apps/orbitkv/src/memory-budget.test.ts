@@ -6,6 +6,7 @@ import { test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { largeBufferPlacement } from '@orbitkv/bytes'
+import { indexBudgetBytes } from '@orbitkv/engine-log'
 import { IndexTotal, MemoryShare } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openConfig } from './config.ts'
@@ -45,12 +46,12 @@ test('a store that is opened in a container without a budget gets the lowered si
 })
 
 test('stores share an index budget, refuse only new keys beyond it, and open when they are over it', async (t) => {
-  // Stands for the indexes of other shards, which leave 2 MiB of the smallest budget.
+  // Stands for the indexes of other shards, which leave 2 MiB.
   const others = new IndexTotal()
   t.after(() => {
     others.ownBytes = 0
   })
-  others.ownBytes = 56 * MiB - others.othersBytes - 2 * MiB
+  others.ownBytes = indexBudgetBytes() - others.othersBytes - 2 * MiB
   const options = { disk: new SimulatedDisk(), memoryBytesMax: 64 * MiB, segmentBytes: 1 * MiB }
   const store = await openSmall(options)
   const fill = async (): Promise<void> => {
@@ -65,16 +66,22 @@ test('stores share an index budget, refuse only new keys beyond it, and open whe
   await store.close()
   assert.ok(others.othersBytes < 1 * MiB, 'a closed store gives its part back')
 
-  others.ownBytes = 56 * MiB
+  others.ownBytes = indexBudgetBytes()
   const over = await openSmall(options)
   assert.deepEqual([over.get('key0'), over.stats().details.indexFull], [value, true])
   await assert.rejects(over.put('new', value), { code: 'engine.index_full' })
   await over.close()
-  for (const remedy of [{ indexBytesMax: 0 }, { indexBytesMax: 16 * MiB }, { memoryBytesMax: 128 * MiB }]) {
+  for (const remedy of [{ indexBytesMax: 0 }, { indexBytesMax: 16 * MiB }]) {
     const raised = await openSmall({ ...options, ...remedy })
     await raised.put(JSON.stringify(remedy), value)
     await raised.close()
   }
+
+  // Indexes far above `memoryBytesMax` are no reason to refuse a key.
+  others.ownBytes = 2 * options.memoryBytesMax
+  const budgeted = await openSmall(options)
+  await budgeted.put('another', value)
+  await budgeted.close()
 })
 
 test('closing frees the log images without waiting for a garbage collection', async () => {

@@ -2,7 +2,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
-import { indexBudgetOf } from '@orbitkv/engine-log'
+import { indexBudgetBytes } from '@orbitkv/engine-log'
 import {
   type Clock,
   type Disk,
@@ -112,7 +112,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     replica,
     randomUint32,
     memory,
-    indexBudgetBytes: raw.indexBytesMax === undefined ? indexBudgetOf(given.memoryBytesMax) : 0,
+    indexBudgetBytes: raw.indexBytesMax === undefined ? indexBudgetBytes() : 0,
     memoryShares,
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),

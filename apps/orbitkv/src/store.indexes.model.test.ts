@@ -193,6 +193,12 @@ async function run(seed: number): Promise<number> {
   store.owner.beginTurn()
   const stored = Array.from(items.range(), ({ value }) => value)
   const wanted = stored.length + stored.filter((item) => nameOf(item) !== undefined).length
+  // Expiry that waits for a load continues in later turns.
+  for (let turns = 0; turns < 1000 && entries(store) !== wanted; turns++) {
+    await turn()
+    history.clock.advance(1)
+    store.owner.beginTurn()
+  }
   assert.equal(entries(store), wanted, 'every value has its entries, and nothing is left behind')
   assert.deepEqual((await store.verify()).faults, [])
   await store.close()

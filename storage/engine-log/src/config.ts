@@ -28,7 +28,7 @@ export const logConfig = config(
       default: 0,
       min: 0,
       max: 2 ** 53 - 1,
-      why: 'Index memory (about 50 bytes per key) beyond which new keys are refused; if unset, it follows from the memory budget; 0 for no limit',
+      why: 'Index memory beyond which new keys are refused; if unset, it follows from the memory of the container or machine; 0 for no limit',
     }),
   },
   logRelations,

@@ -13,7 +13,7 @@ export {
   storeFilePath,
 } from '@orbitkv/log'
 export { type LogConfig, logConfig, logRelations } from './config.ts'
-export { indexBudgetOf } from './memory/memory.ts'
+export { indexBudgetBytes } from './memory/memory.ts'
 export { type OpenLogOptions, openLogEngine } from './open.ts'
 export { LearnedIndex } from './ordered/learned-index.ts'
 export { PointIndex, type PointKeys } from './point/point-index.ts'

@@ -23,7 +23,7 @@ export const engineErrors = defineErrors('engine', {
   },
   index_full: {
     retry: 'later',
-    text: 'the index uses {bytes} of the {max} bytes allowed by indexBytesMax (store.index_bytes_max) or by the memory budget, so new keys are refused: delete keys, add memory or raise the limit, or move to the lsm_tree backend, which keeps keys on disk (orbit convert)',
+    text: 'the index uses {bytes} of the {max} bytes allowed by indexBytesMax (store.index_bytes_max) or by the memory of the container or machine, so new keys are refused: delete keys, add memory or raise the limit, or move to the lsm_tree backend, which keeps keys on disk (orbit convert)',
   },
   log_too_large: {
     retry: 'later',

@@ -32,7 +32,7 @@ const indexAndImagesFraction = 5 / 8
 const runtimeBytes = 128 * MiB
 
 /**
- * The indexes may take this share of the budget. The rest is for log buffers, compaction and a little page cache. The
+ * The indexes may take this share of the usable memory. The rest is for log buffers, compaction and a little page cache. The
  * minimum leaves room for keys beside the default history, which takes 35 MiB.
  */
 const indexBudget = { share: 0.7, bytesMin: 56 * MiB }
@@ -57,9 +57,12 @@ export function usableBytesOf(memory: MemoryShare | undefined): number {
   return 2 * shareBytesOf(memory) - (memory === undefined ? runtimeBytes : 0)
 }
 
-/** The limit on the indexes of all stores in a process. `memoryBytesMax` is its budget, or 0 if it has none. */
-export function indexBudgetOf(memoryBytesMax: number): number {
-  return Math.max(indexBudget.bytesMin, Math.floor((memoryBytesMax || usableBytesOf(undefined)) * indexBudget.share))
+/**
+ * The limit on the indexes of all stores in a process. It follows from the container or the machine, where the alternative
+ * is a kill. `memoryBytesMax` only sizes buffers, and refuses no request.
+ */
+export function indexBudgetBytes(): number {
+  return Math.max(indexBudget.bytesMin, Math.floor(usableBytesOf(undefined) * indexBudget.share))
 }
 
 /** The index as the log sees it. */
