@@ -25,6 +25,7 @@ export const correctedTests: Readonly<Record<string, string>> = {
 
 /** Declarations that changed, by the start of their line in the report, each with the reason why no program breaks. */
 export const changedDeclarations: Readonly<Record<string, string>> = {
+  'removed Service.sweep()': 'A step may also yield the promise of a load. A sweep that yields nothing still fits.',
   'removed ConnectOptions.tls: TlsOptions': "The option takes a wider type, which also accepts Node's own TLS options.",
   ...Object.fromEntries(
     [

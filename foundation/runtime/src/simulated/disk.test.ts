@@ -455,7 +455,7 @@ describe('faults', () => {
     disk.readsAreResident = false
     assert.equal(file.readResident(bytes, 0, 50, 0), -1)
     const expected = { opens: 1, reads: 1, readBytes: 20, writes: 1, writtenBytes: 100, syncs: 1, directorySyncs: 1 }
-    assert.deepEqual(disk.counts, expected)
+    assert.deepEqual(disk.counts, { ...expected, directWrites: 0 })
   })
 
   test('the caller controls when asynchronous operations complete', async () => {

@@ -50,12 +50,13 @@ function run(error: unknown): { reply: string; logged: [LogLevel, unknown][] } {
   const timings = { now: () => 0, ended() {} }
   const notifications = { isOn: false, failed() {} }
   const pauses = { isOn: false }
+  const access = { registry: { requests: { slowMs: 10 } } }
   writer.begin(session)
   const call = {
     arguments: args,
     reply: writer,
     session,
-    server: { stats, timings, notifications, pauses, conditions: { isOn: false }, monitors: { isOn: false } },
+    server: { stats, timings, notifications, pauses, access, conditions: { isOn: false }, monitors: { isOn: false } },
     databases: { drop() {} },
     random: new Random(1),
   }
