@@ -63,23 +63,51 @@ export function entryPoints(checkout: string): Map<string, string> {
 }
 
 export function declarationsOf(checkout: string, entries = entryPoints(checkout)): Declaration[] {
+  return withProject(checkout, entries, (project) => new Walk(project).from(entries))
+}
+
+/** Compiles the entry points, and any `programs` (source text by file name), which may import them by name. */
+export function withProject<Result>(
+  checkout: string,
+  entries: ReadonlyMap<string, string>,
+  use: (project: Project) => Result,
+  programs: Readonly<Record<string, string>> = {},
+): Result {
   const folder = mkdtempSync(join(tmpdir(), 'orbit-declarations-'))
   const api = new API({ cwd: checkout })
   try {
     const config = join(folder, 'tsconfig.json')
-    const compilerOptions = { typeRoots: [join(checkout, 'node_modules/@types')] }
+    const paths = Object.fromEntries([...entries].map(([entry, file]) => [entry, [file]]))
+    const compilerOptions = { typeRoots: [join(checkout, 'node_modules/@types')], paths, noUnusedLocals: false }
     const settings = { extends: join(checkout, 'tsconfig.json'), compilerOptions, include: [] }
-    writeFileSync(config, JSON.stringify({ ...settings, files: [...entries.values()] }))
+    for (const [name, text] of Object.entries(programs)) writeFileSync(join(folder, name), text)
+    writeFileSync(config, JSON.stringify({ ...settings, files: [...entries.values(), ...Object.keys(programs)] }))
     const [project] = api.updateSnapshot({ openProjects: [config] }).getProjects()
-    return new Walk(project).from(entries)
+    return use(project)
   } finally {
     api.close()
     rmSync(folder, { recursive: true, force: true })
   }
 }
 
-const isOurs = ({ declarations }: TypeSymbol): boolean =>
+export const isOurs = ({ declarations }: TypeSymbol): boolean =>
   declarations.some(({ path }) => !path.includes('node_modules') && !path.endsWith('.d.ts'))
+
+/** Follows imports and re-exports to the symbol that was declared. */
+export const originalOf = (checker: Checker, symbol: TypeSymbol): TypeSymbol =>
+  symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
+
+export function exportsOf({ checker, program }: Project, file: string): [name: string, symbol: TypeSymbol][] {
+  const module = checker.getSymbolAtLocation(program.getSourceFile(file)!)!
+  return checker.getExportsOfModule(module).map((exported) => [exported.name, originalOf(checker, exported)])
+}
+
+/** The own and inherited members of a type, except private ones and those of other libraries. */
+export function membersOf(checker: Checker, type: Type): [name: string, symbol: TypeSymbol][] {
+  const members = checker.getPropertiesOfType(type).filter((member) => isOurs(member) && !member.name.includes('#'))
+  // The name of a symbol's member ends in a number that changes from run to run.
+  return members.map((member) => [member.name.replace(/^\W*_*@(\w+)@\d+$/, '[$1]'), member])
+}
 
 class Walk {
   readonly #project: Project
@@ -99,10 +127,8 @@ class Walk {
     const checker = this.#checker
     const types: TypeSymbol[] = []
     for (const [entry, file] of entries) {
-      const module = checker.getSymbolAtLocation(this.#project.program.getSourceFile(file)!)!
-      for (const exported of checker.getExportsOfModule(module)) {
-        const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported
-        const path = `${entry} ${exported.name}`
+      for (const [name, symbol] of exportsOf(this.#project, file)) {
+        const path = `${entry} ${name}`
         if (symbol.flags & SymbolFlags.Value) this.#describe(path, checker.getTypeOfSymbol(symbol)!, 'library')
         if (!(symbol.flags & SymbolFlags.Type)) continue
         this.#add(path, 'a type', 'library')
@@ -158,12 +184,8 @@ class Walk {
     this.#add(path, 'an object or function', maker)
     if (this.#open.has(type)) return
     this.#open.add(type)
-    for (const member of checker.getPropertiesOfType(type)) {
-      if (!isOurs(member) || member.name.includes('#')) continue
-      // The name of a symbol's member ends in a number that changes from run to run.
-      const name = member.name.replace(/^\W*_*@(\w+)@\d+$/, '[$1]')
+    for (const [name, member] of membersOf(checker, type))
       this.#describe(`${path}.${name}`, checker.getTypeOfSymbol(member)!, maker)
-    }
     for (const { valueType } of checker.getIndexInfosOfType(type)) this.#describe(`${path}[]`, valueType, maker)
     const caller = maker === 'library' ? 'program' : 'library'
     const kinds = [SignatureKind.Call, SignatureKind.Construct]

@@ -60,6 +60,7 @@ export class OrbitLevel<Key = string, Value = string> extends AbstractLevel<Byte
   readonly location: string
   #store: Store | undefined
 
+  /** Creates a database in the directory `location`. It opens by itself, and has the methods of `abstract-level`. */
   constructor(location: string, options?: OrbitLevelOptions<Key, Value>) {
     if (typeof location !== 'string' || location === '') {
       throw new TypeError("The first argument 'location' must be a non-empty string")

@@ -30,6 +30,13 @@ export interface EmbeddedActors extends Actors, AsyncDisposable {
 /**
  * Opens a store and hosts actors on it. The process stays alive until `close` is called, so that reminders fire. Fails
  * with the errors of `open`, or with `actors.bad_definition`.
+ *
+ * @example
+ * import { openActors } from 'orbitkv/actors'
+ *
+ * const actors = await openActors('./data', { actors: [Counter] })
+ * console.log(await actors.get(Counter, 'visits').add(1))
+ * await actors.close()
  */
 export async function openActors(path: string, options: OpenActorsOptions): Promise<EmbeddedActors> {
   const { store: storeOptions = {}, onError = warn, ...settings } = options ?? {}

@@ -68,6 +68,11 @@ const callerOfFunction = new WeakMap<object, string>()
 /**
  * Returns the actors of the server or cluster that `client` is connected to. Each call gets an idempotency key, so the
  * client's retries never repeat its effects.
+ *
+ * @example
+ * import { actorsOf } from 'orbitkv/client'
+ *
+ * await actorsOf(client).get<typeof Counter>('counter', 'visits').add(1)
  */
 export function actorsOf(client: Client, { credentials }: RemoteActorsOptions = {}): Actors {
   return new RemoteActors(client.api, credentials)

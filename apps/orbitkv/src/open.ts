@@ -66,6 +66,13 @@ export interface OpenOptions extends Partial<OpenValues> {
  * Fails with `engine.wrong_backend`, `engine.package_missing`, `disk.not_a_directory`, `disk.read_only`, `disk.full`,
  * `disk.locked`, `engine.newer_format`, `engine.not_a_store` or `config.invalid`. A damaged store opens read-only:
  * `stats().details.readOnly` gives the reason, and writes fail with `engine.read_only`.
+ *
+ * @example
+ * import { open } from 'orbitkv'
+ *
+ * const store = await open('./data', { backend: 'lsm_tree' })
+ * await store.put('greeting', 'hello')
+ * await store.close()
  */
 export async function open(path: string, options: OpenOptions = {}): Promise<Store> {
   if (typeof options !== 'object' || options === null) {

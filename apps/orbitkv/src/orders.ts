@@ -53,7 +53,9 @@ export { clickHouseArchive, openOrders, parquetArchiveAt as parquetArchive } fro
  * store, except `transact`.
  *
  * @example
- * const orders = await connectOrders(['http://10.0.0.1:7377', 'http://10.0.0.2:7377'], { username, password })
+ * import { connectOrders } from 'orbitkv/orders'
+ *
+ * const orders = await connectOrders('http://127.0.0.1:7377', { username: 'app', password: 'secret' })
  */
 export async function connectOrders(
   urls: string | readonly string[],

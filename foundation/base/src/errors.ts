@@ -18,6 +18,7 @@ export interface ErrorSpec {
 
 export type ErrorDetails = Readonly<Record<string, string | number | boolean | undefined>>
 
+/** An error with a stable `code` of the form `area.name`. The codes are listed in docs/errors.md. */
 export class OrbitError extends Error {
   override readonly name = 'OrbitError'
   readonly code: string

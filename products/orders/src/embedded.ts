@@ -20,8 +20,10 @@ export interface EmbeddedOptions extends OrdersOptions {
    * that change alone is undone, and fails with `orders.not_settled`.
    *
    * @example
-   * settle(tx, changes) {
-   *   for (const { before, after } of changes) reserve(tx, after.user, costOf(after) - costOf(before))
+   * import type { OrdersOptions } from 'orbitkv/orders'
+   *
+   * const settle: OrdersOptions['settle'] = (tx, changes) => {
+   *   for (const { after } of changes) tx.put(`latest-order:${after.user}`, String(after.id))
    * }
    */
   readonly settle?: Settle | undefined
@@ -47,7 +49,14 @@ class SettleGuard {
 /** The stores whose orders are open. Opening one twice would assign the same order ids twice. */
 const openStores = new WeakSet<Store>()
 
-/** Opens the order store and loads its open orders. Fails with `orders.bad_config` or `orders.already_open`. */
+/**
+ * Opens the order store and loads its open orders. Fails with `orders.bad_config` or `orders.already_open`.
+ *
+ * @example
+ * import { openOrders } from 'orbitkv/orders'
+ *
+ * const orders = await openOrders(store, { instruments: { ACME: { tick: '0.01', lot: '1' } } })
+ */
 export async function openOrders(store: Store, options: EmbeddedOptions): Promise<EmbeddedOrders> {
   if (openStores.has(store)) throw ordersErrors.already_open()
   const guard = new SettleGuard()
@@ -113,6 +122,7 @@ export class EmbeddedOrders extends Orders implements AsyncDisposable {
     return this.#closing
   }
 
+  /** Calls `close` at the end of an `await using` block. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close()
   }

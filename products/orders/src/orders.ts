@@ -86,10 +86,18 @@ export class Orders {
     )
   }
 
+  /**
+   * Places an order, and resolves once it is durable. Repeating the call places nothing and sets `duplicate`.
+   *
+   * @example
+   * const order = { instrument: 'ACME', user: 'ann', clientOrderId: 'a1', price: '10.50', quantity: '3' }
+   * const { id } = await orders.place({ ...order, side: 'buy' })
+   */
   place(placement: Placement): Promise<Ack> {
     return this.#single('place', placement)
   }
 
+  /** Changes the price or total quantity of an order. A new price or a larger quantity loses time priority. */
   amend(amendment: Amendment): Promise<Ack> {
     return this.#single('amend', amendment)
   }
@@ -104,14 +112,22 @@ export class Orders {
     return this.#single('fill', fill)
   }
 
+  /**
+   * Fills a buy order and a sell order against each other, both or neither, at a price within both limits.
+   *
+   * @example
+   * await orders.trade({ instrument: 'ACME', tradeId: 't1', buyId: 1, sellId: 2, price: '10.50', quantity: '3' })
+   */
   trade(trade: Trade): Promise<Ack> {
     return this.#single('trade', trade)
   }
 
+  /** Finishes an order as `cancelled`. */
   cancel(target: Target): Promise<Ack> {
     return this.#single('cancel', target)
   }
 
+  /** Finishes an order as `expired`, without waiting for its `expiresAt`. */
   expire(target: Target): Promise<Ack> {
     return this.#single('expire', target)
   }
@@ -209,6 +225,7 @@ export class Orders {
    * A page of the executions of a user's orders in all instruments, newest first. `from` and `to` refer to `executedAt`.
    *
    * @example
+   * const page = await orders.listTrades({ user: 'ann' })
    * const older = await orders.listTrades({ user: 'ann', cursor: page.next })
    */
   async listTrades(query: ListQuery, options?: ReadOptions): Promise<ExecutionPage> {
@@ -223,10 +240,17 @@ export class Orders {
     return this.#call(query?.instrument, { kind: 'executions', query }, reading(options))
   }
 
+  /**
+   * Resolves to the best price levels of each side of the book.
+   *
+   * @example
+   * const { bids, asks } = await orders.depth('ACME', 5)
+   */
   depth(instrument: string, levels = 20, options?: ReadOptions): Promise<Depth> {
     return this.#call(instrument, { kind: 'depth', instrument, levels }, reading(options))
   }
 
+  /** Resolves to the best bid and the best ask. An empty side is undefined. */
   async top(instrument: string, options?: ReadOptions): Promise<Top> {
     const { sequence, bids, asks } = await this.depth(instrument, 1, options)
     return { sequence, bid: bids[0], ask: asks[0] }
@@ -267,6 +291,7 @@ export class Orders {
     return this.#setHalted(instrument, true)
   }
 
+  /** Allows trading again after `halt`. */
   resume(instrument: string): Promise<void> {
     return this.#setHalted(instrument, false)
   }
@@ -279,6 +304,7 @@ export class Orders {
     return this.#call(instrument, { kind: 'rules', instrument }, reading(options))
   }
 
+  /** Lists the instruments of all shards, sorted by name. */
   async instruments(options?: ReadOptions): Promise<InstrumentInfo[]> {
     const lists = await this.#callSome<InstrumentInfo[]>(undefined, { kind: 'instruments' }, reading(options))
     return lists.flat().sort((a, b) => compareText(a.name, b.name))

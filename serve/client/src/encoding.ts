@@ -121,6 +121,7 @@ export function deleteOperation(keyspace: NamedKeyspace | undefined, key: Bytes)
   return { op: 'delete', keyspace, key: encodeBytes(key, 'key') }
 }
 
+/** Percent-encodes text or bytes for `ApiCall.path`. `name` is what an error calls the argument. */
 export function encodePathSegment(bytes: Bytes, name = 'key'): string {
   if (typeof bytes === 'string' && /^[\w.~-]*$/.test(bytes)) return bytes
   return toLatin1(toBytes(bytes, name)).replace(

@@ -6,5 +6,15 @@ import { openNodeSocket } from './node-socket.ts'
 
 export * from './exports.ts'
 
-/** Connects to a server or cluster. It tries each URL once, so a wrong address or password fails here. */
+/**
+ * Connects to a server or cluster. It tries each URL once, so a wrong address or password fails here.
+ *
+ * @example
+ * import { connect } from 'orbitkv/client'
+ *
+ * const client = await connect('http://127.0.0.1:8080')
+ * await client.put('greeting', 'hello')
+ * console.log(await client.get('greeting'))
+ * await client.close()
+ */
 export const connect: Connect = connectWith({ http: nodeHttp, openSocket: openNodeSocket })

@@ -23,9 +23,13 @@ export type { TypedEntry, TypedRange }
 export type KeyspaceOptions<Key, Value> = Omit<EmbeddedOptions<Key, Value>, 'indexes'>
 
 export interface KeyspaceReader<Key, Value> {
+  /** Resolves to the value, or to undefined if the key does not exist. */
   get(key: Key, options?: ReadOptions): Promise<Value | undefined>
+  /** Resolves to the values in the order of `keys`, with undefined for each missing key. */
   getMany(keys: readonly Key[], options?: ReadOptions): Promise<(Value | undefined)[]>
+  /** Resolves to whether the key exists. */
   has(key: Key, options?: ReadOptions): Promise<boolean>
+  /** Iterates over the entries in the order of their keys, and fetches them page by page. */
   range(options?: TypedRange<Key> & ReadOptions): AsyncIterable<TypedEntry<Key, Value>>
   /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: KeyspaceReader<Key, Value>['get']
@@ -35,15 +39,20 @@ export interface KeyspaceReader<Key, Value> {
 }
 
 export interface KeyspaceBatch<Key, Value> {
+  /** Adds a put to the batch. */
   put(key: Key, value: Value, options?: ExpiryOptions): this
+  /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** The number of changes in the underlying batch, including those to other keyspaces. */
   readonly size: number
+  /** Applies the whole batch atomically, and resolves to the revision on the shard of the first key. */
   commit(options?: WriteOptions): Promise<number>
 }
 
 export interface KeyspaceTransaction<Key, Value> extends KeyspaceReader<Key, Value> {
+  /** Buffers a put until the transaction commits. */
   put(key: Key, value: Value, options?: ExpiryOptions): void
+  /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
 }
 
@@ -67,7 +76,9 @@ export type TypedChange<Key, Value> = Pick<WatchChange, 'revision' | 'time' | 'l
 
 export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
   readonly name: string
+  /** Writes a key and resolves to its new revision. */
   put(key: Key, value: Value, options?: PutOptions): Promise<number>
+  /** Deletes a key and resolves to whether it existed. */
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
   /**
    * Starts a new batch. Given a batch from `client.batch()`, it returns a typed view that adds to that batch instead.
@@ -82,9 +93,12 @@ export interface TypedKeyspace<Key, Value> extends KeyspaceReader<Key, Value> {
     change: (value: Value | undefined) => Value | undefined,
     options?: MergeOptions,
   ): Promise<Value | undefined>
+  /** Atomically adds `by` (default 1) and resolves to the sum. A missing key counts as 0. */
   increment(key: Key, by?: Value & (number | bigint), options?: MergeOptions): Promise<Value>
   /** Streams the changes of a key, a prefix, a range or the whole keyspace. */
   watch(options?: TypedWatchOptions<Key>): Watch<TypedChange<Key, Value>>
+  /** Returns a reader of this keyspace as of a snapshot. */
   at(snapshot: Snapshot): KeyspaceReader<Key, Value>
+  /** Returns a view that reads and writes this keyspace inside a transaction. */
   in(tx: Transaction): KeyspaceTransaction<Key, Value>
 }

@@ -141,11 +141,20 @@ export interface Page<Data extends Uint8Array = Uint8Array> {
 }
 
 export interface Reader {
+  /** Resolves to the value, or to undefined if the key does not exist. */
   get(key: Bytes, options?: ReadOptions): Promise<ReadBytes | undefined>
+  /** Like `get`, but resolves to the whole entry, which includes the revision. */
   getEntry(key: Bytes, options?: ReadOptions): Promise<Entry<ReadBytes> | undefined>
+  /** Resolves to the values in the order of `keys`, with undefined for each missing key. */
   getMany(keys: readonly Bytes[], options?: ReadOptions): Promise<(ReadBytes | undefined)[]>
+  /** Resolves to whether the key exists. */
   has(key: Bytes, options?: ReadOptions): Promise<boolean>
-  /** Iterates over a range in key order, across all shards. It fetches page by page, with a timeout for each page. */
+  /**
+   * Iterates over a range in key order, across all shards. It fetches page by page, with a timeout for each page.
+   *
+   * @example
+   * for await (const { key, value } of client.range({ prefix: 'user:' })) console.log(key, value)
+   */
   range(options?: RangeOptions): AsyncIterable<Entry<ReadBytes>>
   /** The `*Async` methods are aliases of those above, so that code written for the embedded store also runs here. */
   getAsync: Reader['get']
@@ -157,7 +166,9 @@ export interface Reader {
 /** A read-only view, fixed at one revision of each shard. It is readable while the server retains those revisions. */
 export interface Snapshot extends Reader, Disposable {
   readonly token: string
+  /** Fetches one page of a range. */
   page(options?: RangeOptions): Promise<Page<ReadBytes>>
+  /** Refuses further reads. The snapshot holds nothing on the server. */
   close(): void
 }
 
@@ -167,7 +178,9 @@ export interface SnapshotOptions extends CallOptions {
 }
 
 export interface BatchBuilder {
+  /** Adds a put to the batch. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): this
+  /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Bytes): this
   readonly size: number
   /** Applies all writes atomically, and resolves to the revision on the shard of the first key. */
@@ -176,7 +189,9 @@ export interface BatchBuilder {
 
 /** A transaction reads from a snapshot and also sees its own uncommitted writes, whose entries have revision 0. */
 export interface Transaction extends Reader {
+  /** Buffers a put until the transaction commits. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void
+  /** Buffers a delete until the transaction commits. */
   delete(key: Bytes): void
 }
 
@@ -215,14 +230,18 @@ export interface Watch<Event = WatchChange> extends AsyncIterableIterator<Event>
   /** The stream's position. Pass it as `from` to a new watch to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
   readonly status: StreamStatus
+  /** Ends the stream, and with it any `for await` loop over it. */
   close(): void
 }
 
 export interface Leases {
   /** Creates a lease and resolves to its id. The lease expires after `ttl` milliseconds unless it is kept alive. */
   grant(ttl: number, options?: CallOptions): Promise<number>
+  /** Renews the lease, and resolves to its full time to live in milliseconds. */
   keepAlive(id: number, options?: CallOptions): Promise<number>
+  /** Ends the lease and deletes its keys. */
   revoke(id: number, options?: CallOptions): Promise<void>
+  /** Resolves to the milliseconds until the lease expires, or to undefined if it has ended. */
   timeLeft(id: number, options?: CallOptions): Promise<number | undefined>
 }
 
@@ -232,6 +251,7 @@ export interface Tokens {
    * expires after `ttl` milliseconds (default: 15 minutes).
    */
   issue(rules: readonly string[], options?: CallOptions & { readonly ttl?: number }): Promise<string>
+  /** Invalidates a token before it expires. */
   revoke(token: string, options?: CallOptions): Promise<void>
 }
 
@@ -295,8 +315,17 @@ export interface Client extends Reader, AsyncDisposable {
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
   /** Deletes a key and resolves to whether it existed. */
   delete(key: Bytes, options?: DeleteOptions): Promise<boolean>
+  /** Starts a batch of writes, which is sent when it is committed. */
   batch(): BatchBuilder
-  /** Runs a serializable transaction. The function runs again after a conflict, so it must have no side effects. */
+  /**
+   * Runs a serializable transaction. The function runs again after a conflict, so it must have no side effects.
+   *
+   * @example
+   * await client.transact(async (tx) => {
+   *   if (await tx.has('seat:12')) throw new Error('the seat is taken')
+   *   tx.put('seat:12', 'ann')
+   * })
+   */
   transact<Result>(run: (tx: Transaction) => Result | PromiseLike<Result>, options?: TransactOptions): Promise<Result>
   /** Fetches one page of a range, with at most `limit` entries (default: 100). */
   page(options?: RangeOptions): Promise<Page<ReadBytes>>
@@ -305,8 +334,14 @@ export interface Client extends Reader, AsyncDisposable {
    * for a key that has since been deleted.
    */
   history(key: Bytes, options?: ReadOptions): AsyncIterable<Entry<ReadBytes>>
+  /** Opens a consistent view of all shards, now or at a past time. */
   snapshot(options?: SnapshotOptions): Promise<Snapshot>
-  /** Streams changes, including every write that this client starts afterwards. */
+  /**
+   * Streams changes, including every write that this client starts afterwards.
+   *
+   * @example
+   * for await (const change of client.watch({ prefix: 'seat:' })) console.log(change.kind, change.key)
+   */
   watch(options?: WatchOptions): Watch<WatchChange<ReadBytes>>
   /**
    * Opens a typed keyspace. It is the same keyspace that the embedded store has under this name, but without indexes.

@@ -55,11 +55,14 @@ export function jsonOf<Value>(): Codec<Value> {
   }
 }
 
+/** Any JSON value. Use `jsonOf` to give the values a type. */
 export const json: Codec<Json> = jsonOf<Json>()
 
 /** The interface that `msgpack` needs from a library, such as `new Packr()` from msgpackr. */
 export interface MessagePack {
+  /** Encodes a value as MessagePack. */
   pack(value: unknown): Uint8Array
+  /** Decodes what `pack` returned. */
   unpack(bytes: Uint8Array): unknown
 }
 

@@ -17,10 +17,12 @@ export abstract class Field<Value = unknown> {
   abstract readonly expected: string
   /** Whether the arguments of the type are valid. */
   readonly isValid: boolean = true
+  /** Decodes this field of the record that starts at `base`. */
   abstract read(view: DataView, base: number): Value
   /** Returns false for a value that the field cannot hold; its bytes are then unspecified. */
   abstract write(view: DataView, base: number, value: unknown): boolean
 
+  /** Orders two records by this field, as a comparator of `Array.sort` does. */
   compare(left: DataView, leftBase: number, right: DataView, rightBase: number): number {
     const a = this.read(left, leftBase) as number
     const b = this.read(right, rightBase) as number
@@ -237,14 +239,19 @@ function writeUtf8(view: DataView, start: number, bytes: number, value: string):
   return true
 }
 
+/** Holds the integers from 0 to 65,535. */
 export const u16 = (): U16Field => new U16Field()
+/** Holds the integers from 0 to 2^32 - 1. */
 export const u32 = (): U32Field => new U32Field()
 /** Holds milliseconds since 1970 until the year 10889. */
 export const u48 = (): U48Field => new U48Field()
 /** The unsigned integers that a JavaScript number holds exactly. */
 export const u53 = (): U53Field => new U53Field()
+/** Holds the integers from 0 to 2^64 - 1, as a `bigint`. */
 export const u64 = (): U64Field => new U64Field()
 /** A signed 64-bit count of 10^-scale, read and written as a string. */
 export const decimal = (scale: number): DecimalField => new DecimalField(scale)
+/** Holds one of the given names. */
 export const enumOf = <const Name extends string>(...values: readonly Name[]): EnumField<Name> => new EnumField(values)
+/** Holds a string of at most `bytes` bytes of UTF-8. */
 export const text = (bytes: number): TextField => new TextField(bytes)

@@ -22,6 +22,7 @@ export interface RunOptions {
 }
 
 export interface Snapshot extends Disposable {
+  /** Releases the old versions of records that the snapshot keeps. */
   close(): void
 }
 
@@ -78,6 +79,7 @@ export class Query<F extends Fields, Match extends FieldName<F>> {
     return found.slice(0, options.limit).map(({ view, base }) => frozenView(views.copy(view, base))) as View<F>[]
   }
 
+  /** Returns the first record that `all` would return, or undefined. */
   first(values?: Partial<Pick<RecordOf<F>, Match>>, options: RunOptions = {}): View<F> | undefined {
     return this.all(values, { ...options, limit: 1 })[0]
   }

@@ -93,6 +93,7 @@ export class Records<D extends Definitions> implements Disposable {
     this.#snapshots.clear()
   }
 
+  /** Calls `close` at the end of a `using` block. */
   [Symbol.dispose](): void {
     this.close()
   }

@@ -39,6 +39,7 @@ export class Table<F extends Fields, Key extends FieldName<F>, Index extends str
     return this.#views.scan(() => this.#host.stateAt(undefined)) as Generator<View<F>>
   }
 
+  /** Prepares a query on an index, which can then run many times with different values. */
   prepare<const Match extends FieldName<F> = FieldName<F>>(
     index: Index,
     options: QueryOptions<Match> = {},

@@ -97,13 +97,22 @@ export interface Reader {
   view<Result>(key: Bytes, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined
   /** Like `get`, but reads from disk without blocking the event loop. */
   getAsync(key: Bytes): Promise<Uint8Array | undefined>
+  /** Returns the values in the order of `keys`, with undefined for each missing key. */
   getMany(keys: readonly Bytes[]): (Uint8Array | undefined)[]
+  /** Returns whether the key exists and has not expired. */
   has(key: Bytes): boolean
-  /** Iterates in bytewise key order. On a store, each entry is read when it is reached; use a snapshot for a consistent view. */
+  /**
+   * Iterates in bytewise key order. On a store, each entry is read when it is reached; use a snapshot for a consistent view.
+   *
+   * @example
+   * for (const { key, value } of store.range({ prefix: 'user:', limit: 10 })) console.log(key, value)
+   */
   range(options?: RangeOptions): Iterable<Entry>
-  /** Like `getMany`, but reads from disk without blocking the event loop. So do `hasAsync` and `rangeAsync`. */
+  /** Like `getMany`, but reads from disk without blocking the event loop. */
   getManyAsync(keys: readonly Bytes[]): Promise<(Uint8Array | undefined)[]>
+  /** Like `has`, but reads from disk without blocking the event loop. */
   hasAsync(key: Bytes): Promise<boolean>
+  /** Like `range`, but reads from disk without blocking the event loop. */
   rangeAsync(options?: RangeOptions): AsyncIterable<Entry>
 }
 
@@ -129,7 +138,9 @@ export interface SnapshotOptions extends ReadOptions {
 
 /** An atomic batch of writes. Keys and values are not copied until `commit`, so do not modify them before. */
 export interface BatchBuilder {
+  /** Adds a put to the batch. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): this
+  /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Bytes): this
   /** The number of changes so far. */
   readonly size: number
@@ -192,16 +203,36 @@ interface ApplicationStore extends Reader, AsyncDisposable {
   readonly health: Health
   /** The maximum size of a value. */
   readonly valueBytesMax: number
-  /** Writes a key, and resolves to the revision of the write. The key and value are copied before the call returns. */
+  /**
+   * Writes a key, and resolves to the revision of the write. The key and value are copied before the call returns.
+   *
+   * @example
+   * await store.put('session:7', 'ann', { ttl: 60_000 })
+   */
   put(key: Bytes, value: Bytes, options?: PutOptions): Promise<number>
   /** Deletes a key, and resolves to whether it existed. */
   delete(key: Bytes, options?: DeleteOptions): Promise<boolean>
+  /**
+   * Starts a batch of writes, which take effect together when it is committed.
+   *
+   * @example
+   * await store.batch().put('done:1', 'milk').delete('todo:1').commit()
+   */
   batch(): BatchBuilder
   /** Leases. When one expires, all its keys are deleted. */
   readonly leases: Leases
   /**
    * Opens a named keyspace, which has typed keys and values and is separate from the store's other keys. Its first
    * write creates it. Fails with `store.keyspace_codec` if it was created with another key codec.
+   *
+   * @example
+   * import { jsonOf, utf8 } from 'orbitkv'
+   *
+   * export const users = store.keyspace('users', {
+   *   key: utf8,
+   *   value: jsonOf<{ email: string; credit: number }>(),
+   *   indexes: { byEmail: { by: (user) => user.email, unique: true } },
+   * })
    */
   keyspace<Key, Value, IndexName extends string = never>(
     name: string,
@@ -211,26 +242,47 @@ interface ApplicationStore extends Reader, AsyncDisposable {
    * Runs a serializable transaction, and resolves to the function's result once its writes are visible. If the function
    * throws, nothing is written. An asynchronous function runs again after a conflict, so it must have no other side effects.
    * Fails with `store.transaction_conflict`, `store.transaction_too_old` or `store.transaction_too_large`.
+   *
+   * @example
+   * await store.transact((tx) => {
+   *   const task = tx.get('todo:1')
+   *   if (task === undefined) throw new Error('no such task')
+   *   tx.put('done:1', task)
+   *   tx.delete('todo:1')
+   * })
    */
   transact<Result>(run: (tx: Transaction) => Result | PromiseLike<Result>, options?: TransactOptions): Promise<Result>
   /**
    * Opens a consistent view of the current state, or of a past revision or time. History is retained for one hour by
    * default. Close the snapshot after use.
+   *
+   * @example
+   * const snapshot = store.snapshot({ at: new Date(Date.now() - 60_000) })
+   * console.log(snapshot.get('session:7'))
+   * snapshot.close()
    */
   snapshot(options?: SnapshotOptions): Snapshot
   /**
    * Returns a copy of the value, or undefined if the key does not exist. With `at`, it reads a retained past state. To
    * read several keys from the same state, use `snapshot`.
+   *
+   * @example
+   * const value = store.get('session:7')
+   * if (value !== undefined) console.log(new TextDecoder().decode(value))
    */
   get(key: Bytes, options?: ReadOptions): Uint8Array | undefined
   /**
    * Watches a key, prefix or range, from now or from a retained revision. Fails with `engine.compacted` if `from` is no
    * longer retained; `details.oldest` is the oldest revision that is.
+   *
+   * @example
+   * for await (const change of store.watch({ prefix: 'todo:' })) console.log(change.kind, change.key, change.revision)
    */
   watch(options: WatchOptions & { readonly progress: number }): Watch
   watch(options?: Omit<WatchOptions, 'progress'>): Watch<WatchChange>
   /** Resolves once all earlier writes are durable. */
   flush(): Promise<void>
+  /** Returns the store's current sizes, counters and failures. */
   stats(): StoreStats
   /**
    * Permanently discards the history before a revision. Its space is reclaimed once no snapshot or watch needs it. Fails
@@ -245,6 +297,7 @@ interface ApplicationStore extends Reader, AsyncDisposable {
   compact(options?: CompactOptions): Promise<number>
   /** Checks all of the store's files for corruption, and resolves to a report. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
+  /** Commits the pending writes, ends all watches and unlocks the directory. It is safe to call again. */
   close(): Promise<void>
   /**
    * Turns cache mode on or off, or changes its settings. The change lasts until the store is closed. If `policy` or

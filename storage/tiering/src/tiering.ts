@@ -75,6 +75,7 @@ export interface TierRepair {
 }
 
 export interface StoreTiers {
+  /** Reports how much data each tier holds. */
   status(): TierStatus
   /** Moves all eligible data to a tier, regardless of age. Without a tier, moves data by the age thresholds. */
   move(to?: Tier): Promise<TierStatus>

@@ -26,6 +26,7 @@ export interface TestActors extends Actors, AsyncDisposable {
   advance(ms: number): Promise<void>
   /** Waits until no call, message or due reminder is left, without moving time. */
   settle(): Promise<void>
+  /** Stops the actors and discards their store. */
   close(): Promise<void>
 }
 
@@ -40,6 +41,16 @@ const tickedMs = 5 * second
 const settleMsMax = 30 * second
 const busyTurnsMax = 100
 
+/**
+ * Hosts actors on an in-memory store, with a clock that moves only when `advance` is called.
+ *
+ * @example
+ * import { testActors } from 'orbitkv/actors/testing'
+ *
+ * const actors = await testActors({ actors: [Counter] })
+ * await actors.advance(60_000)
+ * await actors.close()
+ */
 export async function testActors(given: TestActorsOptions): Promise<TestActors> {
   // If the options are missing, let `embedActors` report which one is required.
   const { now = new Date('2024-01-01'), ...options } = { ...given }

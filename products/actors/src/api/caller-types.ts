@@ -187,6 +187,7 @@ export interface ActorSubscription<Event = ActorEvent> extends AsyncIterableIter
   /** The current position. Pass it as `from` in a new subscription to continue after the events consumed so far. */
   readonly resumeFrom: string | undefined
   readonly status: ConnectionStatus
+  /** Ends the stream, and with it any `for await` loop over it. */
   close(): void
 }
 
@@ -223,9 +224,11 @@ export type DeadLetterName = Pick<StoredDeadLetter, 'type' | 'actor' | 'id'>
  * letter still existed.
  */
 export interface DeadLetters {
+  /** Lists one page of dead letters, of all actors or of one type or actor. */
   list(options?: DeadLetterOptions): Promise<DeadLetterPage>
   /** Delivers the letter again as a new message, with its attempt count reset. */
   resend(letter: DeadLetterName): Promise<boolean>
+  /** Deletes the letter without delivering it. */
   drop(letter: DeadLetterName): Promise<boolean>
 }
 
@@ -241,12 +244,19 @@ export interface StoredType {
  * the type argument to get typed methods and events.
  */
 export interface Actors {
+  /**
+   * Returns a reference whose methods call the actor. The first call activates it, so it need not exist yet.
+   *
+   * @example
+   * const total = await actors.get(Counter, 'visits').add(1)
+   */
   get<Type extends ActorType>(
     type: Type['name'],
     id: string,
     options?: ActorCallOptions<OutputOf<Type>>,
   ): PublicReference<Type>
   get<Type extends ActorType>(type: Type, id: string, options?: ActorCallOptions<OutputOf<Type>>): ActorReference<Type>
+  /** Calls a method by its name, without type checks. */
   call(
     type: ActorType | string,
     id: string,
@@ -263,21 +273,31 @@ export interface Actors {
   query(type: ActorType & { readonly codec: 'superjson' }, options?: QueryOptions): Promise<QueryPage<unknown>>
   query<Type extends ActorType>(type: Type, options?: QueryOptions): Promise<QueryPage<StateOf<Type>>>
   query(type: string, options?: ViewQueryOptions): Promise<QueryPage<unknown>>
+  /** Lists one page of the stored actors of a type, without activating them. */
   list(type: ActorType | string, options?: ListOptions): Promise<ActorPage<ActorSummary>>
+  /** Reads an actor's state, reminders and lease without activating it. With `at`, it reads a retained past state. */
   inspect(type: ActorType | string, id: string, options?: { readonly at?: Date | undefined }): Promise<ActorInfo>
   /** Removes state, keys, reminders, events and dead letters. Resolves to whether the actor existed. */
   delete(type: ActorType | string, id: string, options?: ActorCallOptions): Promise<boolean>
+  /**
+   * Streams the events that an actor emits, from now or from the position `from`.
+   *
+   * @example
+   * for await (const { name, data } of actors.subscribe(Counter, 'visits')) console.log(name, data)
+   */
   subscribe<Type extends ActorType>(
     type: Type | Type['name'],
     id: string,
     options?: SubscribeOptions<OutputOf<Type>>,
   ): ActorSubscription<EventOf<Type>>
   subscribe(type: ActorType | string, id: string, options?: SubscribeOptions): ActorSubscription
+  /** Opens a subscription that the actor sees, in `onConnect`, `onDisconnect` and `ctx.connections()`. */
   connect<Type extends ActorType>(
     type: Type | Type['name'],
     id: string,
     options?: SubscribeOptions<OutputOf<Type>>,
   ): ActorConnection<Type>
+  /** Describes the actor types that are hosted. */
   types(): Promise<TypeInfo[]>
   readonly deadLetters: DeadLetters
   /** The types that have stored actors. */

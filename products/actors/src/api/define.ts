@@ -63,7 +63,18 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onDisconnect: checkFunction,
 }
 
-/** Validates and freezes the definition of an actor type. Throws `actors.bad_definition`. */
+/**
+ * Validates and freezes the definition of an actor type. Throws `actors.bad_definition`.
+ *
+ * @example
+ * import { defineActor } from 'orbitkv/actors'
+ *
+ * export const Counter = defineActor({
+ *   name: 'counter',
+ *   state: () => ({ total: 0 }),
+ *   methods: { add: (ctx, by: number) => (ctx.state.total += by) },
+ * })
+ */
 export function defineActor<
   State,
   M extends Methods<State, Caller, Types>,

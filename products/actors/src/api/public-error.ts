@@ -14,6 +14,7 @@ export class PublicError extends Error {
   readonly code: string | undefined
   readonly data: unknown
 
+  /** The caller receives the message, `code` and `data`; see `publicErrorOf`. */
   constructor(message: string, options: PublicErrorOptions = {}) {
     super(message, options)
     this.code = options.code

@@ -7,6 +7,7 @@
 export class TerminalError extends Error {
   override readonly name = 'TerminalError'
 
+  /** Takes the same arguments as `Error`. */
   constructor(message: string, options?: ErrorOptions) {
     super(message, options)
     // The symbol is global, so that the error is recognised across copies of the package.

@@ -22,6 +22,7 @@ export interface KeyListOptions {
 }
 
 export interface KeyReader {
+  /** Returns the value, or undefined if the key does not exist. `Value` is not checked. */
   get<Value = unknown>(key: string): Value | undefined
   /** Lists entries sorted by the UTF-8 bytes of their keys. */
   list<Value = unknown>(options?: KeyListOptions): { key: string; value: Value }[]
@@ -29,7 +30,9 @@ export interface KeyReader {
 
 /** An actor's own key-value storage. Unlike the state, values are loaded only on demand. */
 export interface ActorKeys extends KeyReader {
+  /** Stores a value. It commits with the call, and is discarded if the call fails. */
   set(key: string, value: unknown): void
+  /** Removes a key when the call commits. */
   delete(key: string): void
 }
 
@@ -134,6 +137,7 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
   readonly lease: ActorLease
   /** Aborted when the call ends, for example at its deadline or at a leader change. */
   readonly signal: AbortSignal
+  /** Returns the store's time in Unix milliseconds. Unlike `Date.now()`, it follows the clock of `testActors`. */
   now(): number
   /**
    * Returns a reference for calling another actor immediately. Such a call commits independently, even if this one
@@ -145,11 +149,27 @@ export interface ActorContext<State, Caller = unknown, Types = DeclaredTypes> {
    * exactly once, in order with this actor's other messages to the same receiver.
    */
   send<Type extends ActorType>(type: Type, id: string): MessageReference<Type>
-  /** Sets or replaces the reminder of this name. */
+  /**
+   * Sets or replaces the reminder of this name.
+   *
+   * @example
+   * import type { ActorContext } from 'orbitkv/actors'
+   *
+   * const expireLater = (ctx: ActorContext<unknown>) => ctx.remind('expire', { after: 30_000 })
+   */
   remind(...reminder: RemindArguments<Types>): void
+  /** Removes the reminder of this name, if there is one. */
   cancelReminder(name: string): void
   /** The actor's reminders, sorted by name, including this call's changes. */
   reminders(): ReminderInfo[]
+  /**
+   * Publishes an event to subscribers when the call commits. The event is stored, so that they can resume from it.
+   *
+   * @example
+   * import type { ActorContext } from 'orbitkv/actors'
+   *
+   * const post = (ctx: ActorContext<unknown>, text: string) => ctx.emit('posted', { text })
+   */
   emit(...event: EmitArguments<Types>): void
   /** Sends data to the caller and the subscribers at once. It is not stored, and not retracted if the call fails. */
   stream(data: Output<Types>): void
@@ -255,6 +275,7 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
    * an open stream receives more events. It must be synchronous and change nothing.
    */
   readonly authorize?: (ctx: NoInfer<AuthorizationContext<State, Caller>>, request: AccessRequest) => boolean
+  /** Runs when the actor is loaded into memory, before its first call. */
   readonly onActivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
   /** Runs before the actor leaves memory, except after a crash or an unplanned leader change. */
   readonly onDeactivate?: (ctx: NoInfer<ActorContext<State, Caller, Types>>) => unknown
@@ -262,6 +283,7 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly onConnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
   /** Called once for each connection that `onConnect` accepted. */
   readonly onDisconnect?: (ctx: NoInfer<ConnectionContext<State, Caller, Types>>) => unknown
+  /** Runs when a message or reminder has failed permanently. */
   readonly onDeadLetter?: (ctx: NoInfer<ActorContext<State, Caller, Types>>, letter: DeadLetter) => unknown
   /**
    * Receives each failure of a method or hook, for an error tracker. `error.cause` is what the code threw. Nothing

@@ -35,6 +35,7 @@ export interface Archive {
     signal: AbortSignal,
     known?: Pick<Order, 'side' | 'state'>,
   ): Promise<Order | undefined>
+  /** Releases the archive's connections and files. The order store calls it when it closes. */
   close(): void | Promise<void>
   /**
    * How long after `store` resolves a power cut may still lose a batch. Default: 0. The order store keeps its own copy
@@ -42,6 +43,7 @@ export interface Archive {
    * into different batches than `store` did.
    */
   holdMs?(signal: AbortSignal): Promise<number>
+  /** Resolves to whether the archive holds all rows of these batches; see `holdMs`. */
   contains?(batches: readonly ArchiveBatch[], signal: AbortSignal): Promise<boolean>
   /**
    * The maximum number of orders and executions in one call of `store` (`round`) and in one batch. An archive that sets

@@ -15,18 +15,28 @@ export interface KeyspaceReads<Key, Value> {
   view<Result>(key: Key, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined
   /** Like `get`, but reads from disk without blocking the event loop. */
   getAsync(key: Key): Promise<Value | undefined>
+  /** Returns the values in the order of `keys`, with undefined for each missing key. */
   getMany(keys: readonly Key[]): (Value | undefined)[]
+  /** Returns whether the key exists and has not expired. */
   has(key: Key): boolean
   /** Entries in the order of their keys. */
   range(options?: TypedRange<Key>): Iterable<TypedEntry<Key, Value>>
-  /** Like `getMany`, but reads from disk without blocking the event loop. So do `hasAsync` and `rangeAsync`. */
+  /** Like `getMany`, but reads from disk without blocking the event loop. */
   getManyAsync(keys: readonly Key[]): Promise<(Value | undefined)[]>
+  /** Like `has`, but reads from disk without blocking the event loop. */
   hasAsync(key: Key): Promise<boolean>
+  /** Like `range`, but reads from disk without blocking the event loop. */
   rangeAsync(options?: TypedRange<Key>): AsyncIterable<TypedEntry<Key, Value>>
 }
 
 /** Read access to a keyspace and its indexes, in a store or a snapshot. */
 export interface KeyspaceReader<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
+  /**
+   * Returns a reader of an index that was declared in `KeyspaceOptions.indexes`.
+   *
+   * @example
+   * const ann = users.index('byEmail').get('ann@example.com')?.value
+   */
   index(name: IndexName): IndexReader<Key, Value>
 }
 
@@ -64,7 +74,9 @@ export interface MergeOptions extends WriteOptions {
 
 /** A typed view of a batch, which may also hold raw changes and those of other keyspaces. */
 export interface KeyspaceBatch<Key, Value> {
+  /** Adds a put to the batch. */
   put(key: Key, value: Value, options?: ExpiryOptions): this
+  /** Adds a delete to the batch. A missing key is not an error. */
   delete(key: Key): this
   /** Changes collected in the whole batch so far. */
   readonly size: number
@@ -74,7 +86,9 @@ export interface KeyspaceBatch<Key, Value> {
 
 /** A keyspace inside a transaction. Reads see the transaction's own writes. */
 export interface KeyspaceTransaction<Key, Value, IndexName extends string = never> extends KeyspaceReads<Key, Value> {
+  /** Buffers a put until the transaction commits. */
   put(key: Key, value: Value, options?: ExpiryOptions): void
+  /** Buffers a delete until the transaction commits. */
   delete(key: Key): void
   /** The index reflects the transaction's own writes. */
   index(name: IndexName): IndexReads<Key, Value>
@@ -83,7 +97,12 @@ export interface KeyspaceTransaction<Key, Value, IndexName extends string = neve
 export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   extends KeyspaceReader<Key, Value, IndexName> {
   readonly name: string
-  /** Resolves to the revision of the write. Key and value are encoded before it returns. */
+  /**
+   * Resolves to the revision of the write. Key and value are encoded before it returns.
+   *
+   * @example
+   * await users.put('ann', { email: 'ann@example.com', credit: 0 }, { ifAbsent: true })
+   */
   put(key: Key, value: Value, options?: KeyspacePutOptions): Promise<number>
   /** Resolves to whether the key existed. */
   delete(key: Key, options?: DeleteOptions): Promise<boolean>
@@ -95,6 +114,9 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   /**
    * Atomically replaces the value with the result of `change`, and resolves to that result. Undefined stands for a missing
    * key, so returning it deletes the key. `change` must be synchronous and must not write.
+   *
+   * @example
+   * await users.merge('ann', (user) => user && { ...user, credit: user.credit + 10 })
    */
   merge(
     key: Key,
@@ -107,6 +129,14 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   at(snapshot: Snapshot): KeyspaceReader<Key, Value, IndexName>
   /**
    * Returns a view that reads and writes this keyspace inside a transaction. It is valid until the transaction ends.
+   *
+   * @example
+   * await store.transact((tx) => {
+   *   const ann = users.in(tx).get('ann')
+   *   if (ann === undefined || ann.credit < 5) throw new Error('not enough credit')
+   *   users.in(tx).put('ann', { ...ann, credit: ann.credit - 5 })
+   *   tx.put('ticket:12', 'ann')
+   * })
    */
   in(tx: Transaction): KeyspaceTransaction<Key, Value, IndexName>
   /** Deletes an index. If it is declared again later, it is rebuilt. */

@@ -17,6 +17,7 @@ export interface Transaction
   rangeAsync(options?: RangeOptions): ReturnType<Reader['rangeAsync']>
   /** Buffers a put until the transaction commits. The key and value are copied before the call returns. */
   put(key: Bytes, value: Bytes, options?: ExpiryOptions): void
+  /** Buffers a delete until the transaction commits. */
   delete(key: Bytes): void
 }
 

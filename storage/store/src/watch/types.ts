@@ -90,6 +90,7 @@ export interface Watch<Event extends WatchEvent = WatchEvent> extends AsyncItera
    * The revision to pass as `from` to resume this watch. The new watch misses nothing and repeats at most one batch.
    */
   readonly resumeFrom: number
+  /** Ends the stream, and with it any `for await` loop over it. */
   close(): void
 }
 
@@ -103,5 +104,6 @@ export interface Watcher {
   /** Whether the watch has ended. */
   readonly isEnded: boolean
   readonly resumeFrom: number
+  /** Ends the watch. */
   close(): void
 }
