@@ -18,16 +18,16 @@ export interface Swap {
 export interface Listing {
   readonly entries: readonly Entry[]
   readonly revision: number
-  /** Present if `entries` has only the changes, which may omit deletions: the number of all keys. */
+  /** The total number of keys. It is present only if `entries` lists just the changes, which may omit deletions. */
   readonly count?: number | undefined
 }
 
 export interface Coordinator {
   /** A linearizable read of every key. With `after`, it may leave out those that have not changed since that revision. */
   list(after?: number): Promise<Listing>
-  /** Compare-and-swap: the new revision, or undefined on a mismatch. After an error it may still take effect. */
+  /** Compares and swaps. Returns the new revision, or undefined on a mismatch. A failed call may still take effect. */
   swap(swap: Swap): Promise<number | undefined>
-  /** Reports changes after a revision until it breaks or the returned function is called. */
+  /** Reports the changes after `revision` until the watch breaks or the caller calls the returned function. */
   watch(revision: number, onEntries: (entries: readonly Entry[]) => void, onBreak: () => void): () => void
   grant(ttlMs: number): Promise<string>
   /** False if the lease has expired. */

@@ -1,8 +1,8 @@
 /**
  * The coordinator on etcd, through the `etcd3` client, which is loaded on first use.
  *
- * It stays with one endpoint until a call fails, then connects afresh to the next. That also renews the auth token, and
- * keeps a hung member from delaying every third call.
+ * The client uses one endpoint until a call fails, then opens a new connection to the next. Reconnecting also renews
+ * the auth token. Rotating on every call would let one hung member of three delay every third call.
  */
 
 import { awaited, type Clock } from '@orbitkv/runtime'
@@ -21,13 +21,13 @@ export interface EtcdOptions {
 }
 
 const callTimeoutMs = 2000
-/** A read is safe to repeat, so one pause of a sole member does not fail it. */
+/** A read is safe to repeat, so it gets a second attempt even if etcd has only one member. */
 const readAttemptsMin = 2
 const quotaError = 'database space exceeded'
 const accessErrors = /authentication failed|permission denied|user name is empty|authentication is not enabled/
 
 type HostPolicy = ReturnType<NonNullable<NonNullable<IOptions['faultHandling']>['host']>>
-/** The library's breaker would hide why a write was refused, and then fail the reads that still work. */
+/** The library's circuit breaker would hide why a write was refused, and then fail reads that still work. */
 const noCircuitBreaker = { execute: async (run: () => unknown) => run() } as unknown as HostPolicy
 
 export async function connectEtcd(options: EtcdOptions): Promise<Coordinator> {
@@ -50,7 +50,7 @@ class EtcdCoordinator implements Coordinator {
   readonly #connect: (endpoint: string) => Etcd3
   readonly #prefix: string
   readonly #range: { key: Buffer; range_end: Buffer }
-  /** Each ends a stream of the current client. */
+  /** One function for each open stream of the current client, which ends that stream. */
   readonly #streams = new Set<() => void>()
   #client: Etcd3 | undefined
   #connects = 0
@@ -146,7 +146,7 @@ class EtcdCoordinator implements Coordinator {
       const client = this.#client
       try {
         return await new Promise<Result>((resolve, reject) => {
-          // The library retries on its own, each time with a new deadline.
+          // The library retries with a new deadline each time, so this timer bounds the call as a whole.
           const timer = clock.after(
             callTimeoutMs,
             () => reject(new Error(`no reply within ${callTimeoutMs} ms`)),

@@ -4,8 +4,9 @@
  * The copy may be stale at any time: safety comes from `swap`. While the coordinator is down, empty, holds another
  * cluster or was restored to older records, the last good copy stays in use.
  *
- * A watch keeps the copy current. While it lasts, the coordinator's history has not been replaced, so a refresh reads only
- * the changes. Once it breaks, as after a restart, a restore or a compaction that overtakes it, all records are read again.
+ * A watch keeps the copy current. An unbroken watch proves that the coordinator's history has not been replaced, so a
+ * refresh reads only the changes. A restart, restore or compaction of etcd can break the watch, and the next refresh
+ * then reads all records.
  */
 
 import { Mutex } from '@orbitkv/base'
@@ -18,7 +19,7 @@ interface Cached extends Entry {
   readonly record: Records[Kind] | undefined
 }
 
-/** `keys` are those that have changed: none if only `completeRevision` has risen. Without them, any may have. */
+/** `keys` lists the changed keys, and is empty if only `completeRevision` rose. If absent, any key may have changed. */
 type Listener = (keys?: readonly string[]) => void
 
 const updateAttemptsMax = 20
@@ -27,9 +28,9 @@ const clusterKey = 'cluster/config'
 export class Metadata {
   /** Once set, `refresh` refuses the records of any other cluster. */
   clusterId: string | undefined
-  /** Why the coordinator's records were refused at the last refresh. Nothing is written to it meanwhile. */
+  /** Why the last refresh refused the coordinator's records. While it is set, `swap` writes nothing. */
   refusal: Error | undefined
-  /** Counts the reads of all records, after each of which earlier deletions are forgotten. */
+  /** Counts the full reads of all records. Each full read forgets the deletions before it. */
   generation = 0
   /** The copy has every change up to this revision. */
   completeRevision = 0
@@ -40,7 +41,7 @@ export class Metadata {
   /** The results of `all`, until a record of their kind changes. */
   readonly #byKind = new Map<string, ReadonlyMap<string, Records[Kind]>>()
   #cache = new Map<string, Cached>()
-  /** Set by `neverGoBack`: what was known before the first refresh. */
+  /** The records that the node knew before the first refresh, as given to `neverGoBack`. */
   #remembered: Map<string, Pick<Cached, 'record'>> | undefined
   /** The highest revision seen. */
   #revision = 0
@@ -78,7 +79,7 @@ export class Metadata {
     return this.#byKind.get(kind) as ReadonlyMap<string, Records[K]>
   }
 
-  /** From now on, `refresh` refuses records that are older than these, by key, or than any it has seen since. */
+  /** Makes `refresh` refuse any record that is older than its entry in `known`, or than a version seen since. */
   neverGoBack(known: Iterable<readonly [key: string, record: Records[Kind]]>): void {
     this.#remembered = new Map(Array.from(known, ([key, record]) => [key, { record }]))
   }
@@ -88,7 +89,7 @@ export class Metadata {
     return () => void this.#listeners.delete(listener)
   }
 
-  /** The copy as a coordinator would list it. The changes after a revision of this generation include the deletions. */
+  /** Lists the copy as a coordinator would. If `after` is a revision of this generation, deletions are included. */
   listing(after?: number): Listing {
     const entries: Entry[] = []
     let count = 0
@@ -187,7 +188,10 @@ export class Metadata {
     this.#replace(listing, revisionBefore)
   }
 
-  /** Applies a listing of changes, given the keys that existed when it was requested. False if it takes a full one. */
+  /**
+   * Applies a listing of changes. `existing` holds the keys that existed when the listing was requested. Returns false
+   * if a full listing is needed.
+   */
   #merge({ entries, revision, count }: Listing, existing: Set<string>): boolean {
     for (const { key, value } of entries) {
       // The cluster record decides whether the others are accepted.
@@ -239,7 +243,7 @@ export class Metadata {
     if (this.clusterId !== undefined && found !== this.clusterId) {
       return coordinatorErrors[found === undefined ? 'state_lost' : 'wrong_cluster']({ cluster: this.clusterId, found })
     }
-    // A recovery takes epochs from the replicas. One that only this copy knows was never used.
+    // A recovery takes its epochs from the replicas. An epoch that only this copy knows was never used.
     const isRecovered = (cluster?.recoveries ?? 0) > (this.cluster?.recoveries ?? 0)
     for (const [key, known] of [...(this.#remembered ?? []), ...this.#cache]) {
       if (isRecovered && key.startsWith('shards/')) continue
@@ -260,7 +264,7 @@ export class Metadata {
     for (const entry of fresh) {
       const decoded = this.#decode(entry)
       if (this.#goesBack(entry.key, decoded, this.#cache.get(entry.key))) {
-        // The next refresh reports it.
+        // The next refresh reports the outdated record.
         this.unwatch()
         break
       }

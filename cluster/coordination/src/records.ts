@@ -12,7 +12,7 @@ const version = 1
 
 export interface ClusterRecord {
   readonly id: string
-  /** Nodes that must have joined before the shards are created. */
+  /** The number of nodes that must join before the shards are created. */
   readonly size: number
   readonly replicas: number
   readonly slots: SlotMapData
@@ -20,7 +20,7 @@ export interface ClusterRecord {
   readonly seed?: { readonly directory: string; readonly shards: readonly number[] } | undefined
   /** The split that is under way. */
   readonly split?: SplitRecord | undefined
-  /** The last attempt of the last split that was cancelled. Later splits count on from it. */
+  /** The last attempt number of the last cancelled split. Later splits number their attempts after it. */
   readonly cancelledAttempt?: number | undefined
   /** The newest version that every node knows. Absent: 1. */
   readonly clusterVersion?: number | undefined
@@ -35,7 +35,7 @@ export interface SplitRecord {
   readonly child: number
   /** The child takes the parent's slots from this one on. */
   readonly first: number
-  /** Rises whenever the parent has frozen in vain. */
+  /** Rises each time the parent freezes and the split is not published. */
   readonly attempt: number
   /** The child's first replicas and epoch. Written together with the slot map that contains it. */
   readonly origin?: { readonly members: readonly string[]; readonly epoch: number } | undefined
@@ -54,12 +54,12 @@ export interface NodeRecord {
   readonly state: 'active' | 'draining' | 'removed'
   /** Counts the changes of `directory` and `state`. */
   readonly sequence?: number | undefined
-  /** It has been down, or unable to store anything, long enough for its replicas to be replaced. */
+  /** The node has been down, or unable to store data, for so long that its replicas are to be replaced. */
   readonly lost: boolean
-  /** When its last process started, and how many in a row had crashed before it. A clean stop removes this. */
+  /** When the node's last process started, and how many in a row crashed before it. A clean stop removes the field. */
   readonly run?: { readonly startedAt: number; readonly crashes: number } | undefined
   readonly endpoints: { readonly peer: Address; readonly [name: string]: NodeEndpoint }
-  /** Shards without slots that its services need. */
+  /** The shards without slots that the node's services need. */
   readonly serviceShards: readonly number[]
 }
 
@@ -150,7 +150,7 @@ export function decodeRecord(key: string, text: string): Records[Kind] | undefin
 
 /** Negative if `a` is earlier in the history of splits. Every step of a split moves a record forward in this order. */
 export function bySplitProgress(a: ClusterRecord, b: ClusterRecord): number {
-  // Within one slot map, the split that published it ends before the attempts of the next one begin.
+  // For one version of the slot map, the split that published the map sorts before any attempt of the next split.
   const stage = ({ split }: ClusterRecord): number => (split?.origin ? -1 : (split?.attempt ?? 0))
   const cancelled = ({ cancelledAttempt = 0 }: ClusterRecord): number => cancelledAttempt
   return a.slots.version - b.slots.version || cancelled(a) - cancelled(b) || stage(a) - stage(b)
