@@ -14,18 +14,18 @@ import { findRecord } from './reads.ts'
 import { receiptOf } from './receipt.ts'
 import { append, countUnchanged, holds, revisionOf, toChanges } from './writes.ts'
 
-/** One shard's share of a write. Conditions keep their index in the whole. */
+/** One shard's part of a write. Each condition carries its index in the whole write. */
 export interface Work {
   readonly conditions: (readonly [index: number, condition: Condition])[]
   readonly mutations: Mutation[]
 }
 
 export interface Findings extends WriteResult {
-  /** This shard's keys in each range condition, by index. */
+  /** The number of this shard's keys in each range condition, by the condition's index. */
   readonly counts: readonly (readonly [index: number, count: number])[]
 }
 
-/** About what the log adds to a key and value. */
+/** The approximate number of bytes that the log adds to each key and value. */
 const recordOverheadBytes = 64
 
 export async function writeAcrossShards(
@@ -85,7 +85,7 @@ export function vote(shard: Shard, { conditions, mutations }: Work): Vote<Findin
   return { canCommit: true, value: { revision: 0, deleted, failedCondition: -1, counts } }
 }
 
-/** A key whose lease has ended since the vote is deleted, as if it had been written just before. */
+/** If a put's lease has ended since the vote, the put becomes a delete, as if it had run before the lease ended. */
 export function changesOf({ store }: Shard, { mutations }: Work): Change[] {
   const hasLostLease = (one: Mutation): boolean => one.op === 'put' && !!one.lease && !store.leases.ttl(one.lease)
   return toChanges(
@@ -121,14 +121,14 @@ function partsOf(shard: Shard, { conditions, mutations }: Write): Map<number, Pa
   return parts
 }
 
-/** Each shard has revisions of its own, so one `revisionMax` says nothing about a range over several. */
+/** Each shard counts its own revisions, so a range over several shards needs a snapshot that covers them all. */
 function checkComparable(map: SlotMap, condition: Condition): void {
   const isCovered = (id: number): boolean =>
     'snapshot' in condition && revisionOfShard(condition.snapshot, map, id) !== undefined
   if (!map.shards.every(isCovered)) throw kvErrors.cross_shard()
 }
 
-/** Adds up the votes of shards that all agree. A range must have as many keys on all of them together as were read. */
+/** Combines the votes once every shard has agreed. A range's key counts must add up to the count that was read. */
 function tally({ conditions }: Write, votes: readonly Vote<Findings>[], revision: number): WriteResult {
   const counts = new Map<number, number>()
   for (const [index, count] of votes.flatMap(({ value }) => value.counts)) {
@@ -139,7 +139,7 @@ function tally({ conditions }: Write, votes: readonly Vote<Findings>[], revision
   return { revision, deleted: votes.reduce((sum, { value }) => sum + value.deleted, 0), failedCondition }
 }
 
-/** For a repeated request, whose first copy has committed: its session must include the write on every shard. */
+/** Returns a revision of shard `id` that includes an earlier commit of a repeated request, for the session token. */
 async function revisionAfterTransactions({ router }: Shard, id: number): Promise<readonly [number, number]> {
   const request: KvRequest = { kind: 'revision', time: undefined }
   try {

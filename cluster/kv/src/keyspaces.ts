@@ -1,4 +1,4 @@
-/** Typed keyspaces on a shard. They are those of the embedded store; each shard numbers them for itself. */
+/** Typed keyspaces on a shard. They are the embedded store's keyspaces, and each shard assigns its own numbers. */
 
 import type { Keyspace } from '@orbitkv/engine'
 import { type ShardOwner, storeErrors } from '@orbitkv/store'
@@ -6,10 +6,10 @@ import { kvErrors } from './errors.ts'
 import { dataKeyspace, type NamedKeyspace } from './messages.ts'
 
 const keyspacesMax = 1024
-/** Holds no record: what a name stands for until its first write. */
+/** A keyspace that never holds a record. A name resolves to it until the first write under that name. */
 export const emptyKeyspace: Keyspace = 2 ** 32 - 1
 
-/** Without any check of the codec. */
+/** Returns the keyspace's number without checking its key codec. */
 export function keyspaceNumber(owner: ShardOwner, named: NamedKeyspace | undefined): Keyspace {
   return named === undefined ? dataKeyspace : (owner.keyspaces.find(named.name)?.id ?? emptyKeyspace)
 }
@@ -30,7 +30,7 @@ export function checkWritable(owner: ShardOwner, named: NamedKeyspace | undefine
   if (index !== undefined) throw kvErrors.keyspace_indexed({ keyspace: named.name, index })
 }
 
-/** Creates the keyspace if it is new. It cannot fail, so a transaction that is decided can rely on it. */
+/** Creates the keyspace if it is new. It makes no checks, because a decided transaction must not fail. */
 export function keyspaceToWrite(owner: ShardOwner, named: NamedKeyspace | undefined): Keyspace {
   const keyspace = keyspaceNumber(owner, named)
   return named !== undefined && keyspace === emptyKeyspace

@@ -1,8 +1,8 @@
 /**
  * What a shard remembers of a client's lane: the results of its newest group of writes. Spec: docs/formats/kv-lanes-v1.md
  *
- * This is the reply cache of NFSv4.1 sessions (RFC 8881, 2.10.6). The next group overwrites the record, so their number follows
- * the requests in flight, not the writes. A split copies every record to both halves.
+ * This is the reply cache of NFSv4.1 sessions (RFC 8881, 2.10.6). Each group overwrites its lane's record, so the
+ * number of records depends on the requests in flight, not on the writes. A split copies every record to both halves.
  */
 
 import { hash } from 'node:crypto'
@@ -22,7 +22,7 @@ const outcomes = { written: 1, deleted: 2, conflict: 3 } as const
 export type IndexedResult = readonly [index: number, result: WriteResult]
 
 export class LaneRecord {
-  /** Of the writes of this sequence number that are in the log, by index. */
+  /** The results of this sequence number's writes that are already in the log, by index. */
   readonly results = new Map<number, WriteResult>()
   readonly #key: Buffer
   readonly #sequence: number
@@ -33,7 +33,7 @@ export class LaneRecord {
     this.#key = hash('sha256', key, 'buffer').subarray(0, keyBytes)
     this.#sequence = sequence
     const record = owner.get(laneKeyspace, this.#key, 0, keyBytes)
-    // Rounded up, so that most groups leave the expiry index alone.
+    // The expiry is rounded up to a minute, so that most groups do not change the expiry index.
     const expiresAt = Math.ceil((owner.now() + retainMs) / minute) * minute
     this.#expiresAt = Math.max(expiresAt, record?.expiresAt ?? 0)
     if (record === undefined) return
@@ -57,7 +57,7 @@ export class LaneRecord {
     }
   }
 
-  /** The record with further results, to be appended in the batch of their writes. */
+  /** Returns the change that adds results to the record. The caller appends it in the same batch as their writes. */
   changeWith(added: readonly IndexedResult[]): Change {
     const all = [...this.results, ...added]
     const value = Buffer.allocUnsafe(headerBytes + all.length * resultBytes)

@@ -10,7 +10,7 @@ export const dataKeyspace = 0
 /** A reply ends with the entry that takes it past this size. */
 export const replyBytesMax = 4 * MiB
 
-/** A typed keyspace. Cluster version 2. */
+/** A typed keyspace. It requires cluster version 2. */
 export interface NamedKeyspace {
   readonly name: string
   readonly keyCodec: string
@@ -66,7 +66,7 @@ export interface Delete extends InKeyspace {
 
 export type Mutation = Put | Delete
 
-/** One of several independent writes. The index, below 256, names it within its lane's sequence number. */
+/** One of several independent writes. `index` is below 256 and identifies the write within its group. */
 export type KeyWrite = Mutation & { readonly index: number; readonly ifRevision?: number | undefined }
 
 /** A client has at most one group of writes in flight on each of its lanes, and numbers the groups in rising order. */
@@ -120,7 +120,7 @@ export interface Write {
 }
 
 export interface WriteResult {
-  /** Of the write on the shard of its first key; after a failed condition, of that condition's key. */
+  /** The revision on the shard of the first key. After a failed condition, the revision of the key it tested. */
   readonly revision: number
   /** Keys that existed and were deleted. */
   readonly deleted: number
@@ -175,7 +175,7 @@ export type LeaseRequest =
   | { readonly kind: 'lease'; readonly action: 'grant'; readonly id: number; readonly ttl: number }
   | { readonly kind: 'lease'; readonly action: 'keepAlive' | 'revoke' | 'timeLeft' | 'keys'; readonly id: number }
 
-/** The key is a digest of the token. Cluster version 2. */
+/** `digest` is a hash of the token. This request requires cluster version 2. */
 export type TokenRequest = { readonly kind: 'token'; readonly digest: Uint8Array } & (
   | { readonly action: 'put'; readonly grant: string; readonly ttl: number }
   | { readonly action: 'get' | 'delete' }

@@ -23,7 +23,7 @@ export function toKeyRange(bounds: Bounds): KeyRange {
   return lt === undefined ? { gte } : { gte, lt }
 }
 
-/** What remains of a range after a page that ended with `key`. Never wider than the range, whatever the key. */
+/** Returns the rest of a range after a page that ended with `key`. No key can widen the range. */
 export function rangeAfter(range: KeyRange, key: Uint8Array, reverse: boolean): KeyRange {
   if (!reverse) return compareKeys(key, range.gte) < 0 ? range : { ...range, gte: keyAfter(key) }
   return range.lt !== undefined && compareKeys(key, range.lt) >= 0 ? range : { ...range, lt: key }
@@ -57,17 +57,17 @@ export function slotOfRange(range: KeyRange): number | undefined {
 
 export interface Target {
   readonly shard: number
-  /** For the call: the shard refuses it if the map that chose the shard is stale. */
+  /** The slots to send with the call, so that the shard refuses it if the caller's slot map is stale. */
   readonly slots: readonly number[]
 }
 
-/** The shard of a slot, or without one all shards. */
+/** Returns the shard that owns `slot`, or all shards if `slot` is undefined. */
 export function targetsOf(map: SlotMap, slot: number | undefined): Target[] {
   if (slot !== undefined) return [{ shard: map.shardOfSlot(slot), slots: [slot] }]
   return map.shards.map((shard) => ({ shard, slots: [map.lastSlotOf(shard)] }))
 }
 
-/** Until it is swept after a split, a shard also holds keys of other slots, which no reply may show. */
+/** After a split, a shard holds keys of other shards' slots until it sweeps them. No reply may show those keys. */
 export function ownsKey(shard: Shard, bytes: Uint8Array, start = 0, end: number = bytes.length): boolean {
   return shard.ownership === undefined || shard.owns(slotOf(bytes, start, end))
 }

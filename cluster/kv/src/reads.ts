@@ -27,7 +27,7 @@ export function findRecord(owner: ShardOwner, { key, keyspace }: Keyed, at: At =
   return owner.get(keyspaceToRead(owner, keyspace), key, 0, key.length, at)
 }
 
-/** The version is chosen at once; only a value in cold storage is waited for. */
+/** Converts a record that the caller has already found. Returns a promise only if the value is in cold storage. */
 export function entryOf(
   get: Get,
   record: RecordView | undefined,
@@ -63,7 +63,7 @@ export class ValueSlab {
   }
 }
 
-/** Also leaves out the keys that have expired by `nowMs`. */
+/** Reads one page of a scan, omitting keys that the shard does not own or that have expired by `nowMs`. */
 export function scanPage(shard: Shard, { range, reverse, limit, keysOnly, keyspace }: Scan, at: At, nowMs = 0): Page {
   const { owner } = shard.store
   const entries: Entry[] = []
@@ -79,7 +79,7 @@ export function scanPage(shard: Shard, { range, reverse, limit, keysOnly, keyspa
   return { entries, hasMore: false }
 }
 
-/** For a key that is deleted at `at`: the last retained state in which it existed. Otherwise `at`. */
+/** If the key is deleted at `at`, returns the last retained revision at which it existed. Otherwise returns `at`. */
 export function beforeDeletion(store: Store, key: Uint8Array, at: number): number {
   const deletedAt = store.owner.deletedAt(defaultKeyspace, key)
   return deletedAt !== undefined && deletedAt <= at && deletedAt > store.stats().oldestRevision ? deletedAt - 1 : at

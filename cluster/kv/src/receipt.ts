@@ -1,7 +1,7 @@
 /**
  * The stored result of a write that has an idempotency key. Spec: docs/formats/kv-receipts-v1.md
  *
- * A receipt is appended in the batch of its write, so any replica that has the one has the other.
+ * A receipt is appended in the same batch as its write, so a replica has either both or neither.
  */
 
 import { createHash, hash } from 'node:crypto'
@@ -16,7 +16,7 @@ const formatVersion = 1
 const keyBytes = 18
 const offsets = { fingerprint: 1, revision: 9, deleted: 17, failedCondition: 21, end: 25 } as const
 
-/** Undefined for a write that needs none. */
+/** Returns undefined if the write has no idempotency key or no mutations. */
 export function receiptOf(write: Write): Receipt | undefined {
   return write.idempotency && write.mutations.length > 0 ? new Receipt(write, write.idempotency) : undefined
 }

@@ -1,4 +1,4 @@
-/** The key-value service of one shard. The shard host holds each reply until what it saw has committed. */
+/** The key-value service of one shard. The shard host holds each reply until the data that it read has committed. */
 
 import { type At, type Change, gather, Loads, latest, published } from '@orbitkv/engine'
 import { type Call, slotCount } from '@orbitkv/routing'
@@ -83,12 +83,12 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     return result
   }
 
-  /** A poll consumes its changes, and its watch loads them by itself. */
+  /** A poll consumes its changes, so watch requests must not run twice. The watcher loads cold changes itself. */
   isRestartable({ kind }: KvRequest): boolean {
     return kind !== 'watch' && kind !== 'poll' && kind !== 'unwatch'
   }
 
-  /** Reads after a request's first write would block, so the keys of all its writes load before it. */
+  /** Loads the keys of all the request's writes in advance, because a disk read after the first write would block. */
   load(request: KvRequest): void {
     if (this.isRead(request) || isLongBatch(request)) return
     const { owner } = this.#shard.store
@@ -98,7 +98,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     if (writes.length > 1) gather(writes.length, (index) => receiptOf(writes[index])?.find(owner))
   }
 
-  /** The groups of one client, on all of its lanes. */
+  /** Keeps the write groups of one client in order across all of its lanes. */
   orderOf(request: KvRequest): string | undefined {
     return request.kind === 'writes' ? request.lane?.key.slice(0, request.lane.key.lastIndexOf('.')) : undefined
   }
@@ -118,7 +118,10 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     this.#announce(changes)
   }
 
-  /** Redis sweeps its collections. A keyspace with indexes cannot be written here, so its foreign keys stay, hidden. */
+  /**
+   * Deletes the keys of slots that the shard does not own. The Redis service sweeps collections. This service cannot
+   * write a keyspace with indexes, so such keys stay there, hidden from replies.
+   */
   *sweep(): Iterable<Promise<void> | undefined> {
     yield* sweepKeys(this.#shard, dataKeyspace, ({ tag }) => (tag === 0 ? [] : undefined))
     for (const { id, indexes } of this.#shard.store.owner.keyspaces.all()) {
@@ -126,7 +129,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     }
   }
 
-  /** Runs a request once no transaction that it must wait for has its keys locked. */
+  /** Runs a request, after waiting for any transaction that has locked the keys it needs. */
   #admit(request: KvRequest, call: Call): unknown {
     const shard = this.#shard
     const { locks } = shard
@@ -140,7 +143,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     return this.#runLocked(request, call, slots)
   }
 
-  /** The locks are held while the request loads, but not while a long scan goes on at its revision. */
+  /** Holds the locks while the request loads. A long scan releases them once it has chosen its revision. */
   async #runLocked(request: KvRequest, call: Call, slots: LockedSlots): Promise<unknown> {
     const shard = this.#shard
     const unlock = await shard.locks.acquire(slots)
@@ -236,7 +239,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
       .catch((error: unknown) => shard.reportError(error))
   }
 
-  /** Each part of a long batch waits for its turn and for locks, as a call of its own would. */
+  /** Runs a long batch in parts. Each part waits for a time slice and for locks, as a separate call would. */
   async #batchInSlices(batch: Extract<KvRequest, { kind: 'batch' }>, call: Call): Promise<Outcome[]> {
     const slice = new TimeSlice(this.#shard.clock, call)
     const outcomes: Outcome[] = []
@@ -244,7 +247,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     for (let start = 0; start < batch.requests.length; start += partSize) {
       await slice.next()
       const requests = batch.requests.slice(start, start + partSize)
-      // Earlier parts have run, so a refusal must not stand for the whole batch.
+      // Earlier parts have already run, so an error fails only this part's requests.
       const run = async (): Promise<Outcome[]> =>
         loadAndRun(this.#shard, () => {
           if (this.#shard.store.owner.mayMiss) this.load({ ...batch, requests })
@@ -308,7 +311,7 @@ class KvService implements Service<KvRequest>, Participant<Work, Findings, void>
     }
   }
 
-  /** As access rules name them. */
+  /** Returns the lease's keys under the names that access rules use. */
   #leasedKeys(lease: number): Uint8Array[] {
     const { leases, owner } = this.#shard.store
     return [undefined, ...owner.keyspaces.all()].flatMap((named) =>

@@ -55,7 +55,7 @@ export class KvSession {
     return this.#onShardOf(key, (to) => this.#read(to, { kind: 'get', key, keysOnly, at: this.#snapshotOf(to) }))
   }
 
-  /** The shard of the first key runs it, and coordinates it if it spans shards. */
+  /** Sends the write to the shard of its first key, which coordinates it if it spans shards. */
   async write(write: Write): Promise<WriteResult> {
     const first = write.mutations.at(0) ?? write.conditions.at(0) ?? { key: new Uint8Array(0) }
     const key = 'key' in first ? first.key : first.range.gte
@@ -70,7 +70,7 @@ export class KvSession {
     return this.#perShard(requests, slots, (target, own) => this.#batchOn(target, own))
   }
 
-  /** As `batch`, but writes of different keys may share a revision. With a lane, each takes effect once. */
+  /** Works like `batch`, but writes to different keys may share a revision. With a lane, each is applied only once. */
   writeGroup(writes: readonly KeyWrite[], lane: Lane | undefined): Promise<Outcome[]> {
     const slots = writes.map(({ key }) => slotOfKey(key))
     return this.#perShard(writes, slots, (target, own) =>
@@ -88,7 +88,7 @@ export class KvSession {
     return this.#onShardOf(key, (target) => this.#read(target, { kind: 'history', key, limit, at }))
   }
 
-  /** Names the state of the shards that hold a range, now or at a Unix time in milliseconds. It pins nothing. */
+  /** Returns a token for the revisions of the shards that hold `range`, now or at `time` (Unix ms). It pins nothing. */
   async snapshot(range: KeyRange, time?: number): Promise<string> {
     const slot = slotOfRange(range)
     const ask = async (to: TimedTarget) =>
@@ -114,7 +114,7 @@ export class KvSession {
     return this.#read({ shard, slots: [], timeoutMs: this.#options.timeoutMs }, { kind: 'stats' })
   }
 
-  /** Sends each shard its share of the items, and follows their slots through a split. */
+  /** Sends each shard its items. If a split has moved their slots, it sends them again to the new owner. */
   async #perShard<Item>(
     items: readonly Item[],
     slots: readonly number[],
@@ -174,7 +174,7 @@ export class KvSession {
     )
   }
 
-  /** On the shard of a slot, or without one on all. The call must be idempotent. */
+  /** Calls the shard that owns `slot`, or all shards if `slot` is undefined. The call must be idempotent. */
   #onShards<Value>(slot: number | undefined, call: (target: TimedTarget) => Promise<Value>): Promise<Value[]> {
     return this.#router.withSlotMap(
       (map, timeoutMs) => Promise.all(targetsOf(map, slot).map(async (target) => call({ ...target, timeoutMs }))),

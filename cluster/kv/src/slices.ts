@@ -10,9 +10,9 @@ import { type Entry, type Page, replyBytesMax, type Scan, type Version } from '.
 import { rangeAfter } from './ranges.ts'
 import { historyPage, scanPage } from './reads.ts'
 
-/** Entries or operations in one step. */
+/** The number of entries or operations handled in one step. */
 export const partSize = 1024
-/** Each version costs a look-up in the log for its time. */
+/** History parts are smaller, because finding each version's time takes a lookup in the log. */
 const historyPartSize = 256
 /** Versions on disk load one after another, and a step that misses too often blocks. */
 const coldHistoryPartSize = 8
@@ -22,7 +22,7 @@ export function scanInSlices(shard: Shard, scan: Scan, at: At): Page | Promise<P
   if (scan.limit <= partSize) return readPart(shard, () => scanPage(shard, scan, at))
   const first = readPart(shard, () => scanPage(shard, { ...scan, limit: partSize }, at))
   const revision = at === latest ? store.owner.revision : at === published ? store.publishedRevision : at
-  // At a revision, keys expire by its time. The newest state has to go by the present.
+  // A read at a revision expires keys by that revision's time, but a read of the newest state must use the present.
   const nowMs = at < 0 ? store.owner.now() : 0
   return completePage(shard, first, { limit: scan.limit, revision }, (last, limit) => {
     const range = rangeAfter(scan.range, last.key, scan.reverse)
@@ -45,7 +45,7 @@ export function historyInSlices(
   )
 }
 
-/** Values in cold storage are fetched together. On disk, a scan reads ahead by itself. */
+/** Fetches a part's values from cold storage together. A scan of the local disk does its own read-ahead. */
 function readPart<Part>({ store }: Shard, read: () => Part): Part {
   return store.owner.hasColdTier === true ? readTogether(read) : read()
 }

@@ -11,7 +11,7 @@ const formatVersion = 1
 
 export interface StoredGrant {
   readonly grant: string
-  /** Milliseconds until it expires, which do not depend on the clock of the node that asks. */
+  /** Milliseconds until the token expires. A duration does not depend on the clock of the node that asks. */
   readonly leftMs: number
 }
 

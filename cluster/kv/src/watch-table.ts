@@ -10,7 +10,7 @@ import { ownsKey } from './ranges.ts'
 import { noBytes, typeOfTag } from './reads.ts'
 
 const pageChangesMax = 1000
-/** The size of a page, and of what a watch buffers for the next. A watch that is further behind reads the log instead. */
+/** Limits a page, and what a watch buffers for the next page. A watch that falls further behind reads the log. */
 const pageBytesMax = 256 * KiB
 /** An idle poll returns after this long, which advances the cursor and shows that the leader is alive. */
 const progressMs = 3 * second

@@ -23,14 +23,14 @@ export interface WatchOptions {
   readonly id: string
   readonly range: KeyRange
   readonly keyspace?: NamedKeyspace | undefined
-  /** Default: now. */
+  /** The position after which changes are delivered. By default the watch starts at the current revision. */
   readonly after: Position | undefined
   readonly signal: AbortSignal
-  /** Told the size of each page that arrives, and its negative once the page is consumed or dropped. */
+  /** Called with the size of each page that arrives, and with the negated size once it is consumed or dropped. */
   readonly hold?: (bytes: number) => void
 }
 
-/** Without a change it reports progress, as the first one always does. */
+/** A step without a change reports progress. The first step never has a change. */
 export interface WatchStep {
   readonly change?: Change
   readonly cursor?: string
@@ -71,7 +71,7 @@ export async function* watchRange(router: Router, options: WatchOptions): AsyncG
   }
 }
 
-/** At most one poll per shard, handed out in the order of completion. */
+/** Runs at most one poll per shard, and returns their pages in the order in which they complete. */
 class Polls {
   readonly #poll: (shard: number) => Promise<ChangePage>
   readonly #signal: AbortSignal

@@ -30,10 +30,10 @@ export function applyWriteGroup(
       for (const [index, result] of planned.results) results.set(index, result)
       changes.push(...planned.changes)
     } catch (error) {
-      // A miss is no failure of these writes.
+      // If the error was a miss, this rethrows it, so that the request loads and runs again instead of failing.
       Loads.beforeEffect()
       const failure = failedOutcome(error)
-      // A refused batch changes nothing. One at a time, only the writes at fault fail.
+      // A refused batch changes nothing. Retrying the writes one at a time fails only those at fault.
       if (run.length > 1) for (const write of run) apply([write])
       else failures.set(run[0]!.index, failure)
     }
@@ -56,7 +56,7 @@ function plan(owner: ShardOwner, run: readonly KeyWrite[]): { changes: Change[];
   return { changes, results }
 }
 
-/** Cuts the writes wherever a key repeats. A collision of hashes only makes a run shorter. */
+/** Splits the writes into runs in which no key repeats. A hash collision only makes a run shorter. */
 function* distinctRuns(writes: readonly KeyWrite[]): Iterable<readonly KeyWrite[]> {
   const seen = new Set<number>()
   let start = 0

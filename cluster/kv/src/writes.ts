@@ -43,7 +43,7 @@ export function appendWithRecord(owner: ShardOwner, changes: readonly Change[], 
   try {
     append(owner, record === undefined ? changes : [...changes, record])
   } catch (error) {
-    // Deleting is the way out of a full store, so it must work without room for the record.
+    // Users free a full store by deleting, so deletes must succeed even if there is no room for the record.
     if (changes.some(({ kind }) => kind !== 'delete') || !outOfSpace.some((code) => hasCode(error, code))) throw error
     append(owner, changes)
   }
@@ -101,7 +101,7 @@ function keyMatches(owner: ShardOwner, condition: KeyCondition): boolean {
   return record?.tag === 0 && record.valueBytes === value.length && compareKeys(copyValue(record), value) === 0
 }
 
-/** The shard's keys in the range, or -1 if it is clear from this shard alone that the range has changed. */
+/** Counts the shard's keys in the range. Returns -1 if this shard alone shows that the range has changed. */
 export function countUnchanged(shard: Shard, condition: RangeCondition): number {
   const revisionMax =
     'snapshot' in condition
