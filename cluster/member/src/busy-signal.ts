@@ -1,12 +1,13 @@
 /**
- * Speaks for a worker whose event loop is held by a script or a large command, so that it keeps its shards and its
- * membership. Work that does not report, or overruns its time limit, is silent as a failure is.
+ * Tells peers that a worker is busy while a script or a large command blocks its event loop, so that the worker keeps
+ * its shards and its membership. Work that reports no progress, or exceeds its time limit, looks like a failure to
+ * them.
  */
 
 import type { Clock } from '@orbitkv/runtime'
 import type { BusyNotice, Peers } from '@orbitkv/transport'
 
-/** A loop that is held for less needs no excuse. */
+/** Peers are not notified unless the event loop has been blocked for this many ticks. */
 const heldTicksMin = 3
 
 export interface BusySignalOptions {
@@ -21,7 +22,7 @@ export class BusySignal {
   readonly #options: BusySignalOptions
   #tickedAtMs = Number.POSITIVE_INFINITY
   #dueAtMs = Number.POSITIVE_INFINITY
-  /** The latest limit reported since the last tick. A script and the commands that it runs have different ones. */
+  /** The latest deadline reported since the last tick. A script and its commands report different deadlines. */
   #endsAtMs = 0
   #hasAnnounced = false
 
@@ -43,7 +44,7 @@ export class BusySignal {
     this.#hasAnnounced = false
   }
 
-  /** For `ShardHost.onBusy`. */
+  /** Reports work that may block the event loop for another `remainingMs`. It serves `ShardHost.onBusy`. */
   report(remainingMs: number): void {
     const { clock, tickMs, peers } = this.#options
     const nowMs = clock.monotonic()
@@ -54,7 +55,7 @@ export class BusySignal {
     peers.announceBusy(this.#notice(), this.#endsAtMs - nowMs)
   }
 
-  /** For work without a limit of its own, which is excused until the loop has been held for `limitMs`. */
+  /** Reports work that has no time limit of its own. Notices stop once the loop has been blocked for `limitMs`. */
   reportProgress(limitMs: number): void {
     const remainingMs = this.#tickedAtMs + limitMs - this.#options.clock.monotonic()
     if (remainingMs > 0) this.report(remainingMs)

@@ -30,7 +30,7 @@ export class ClusterClient {
       clusterVersion: () => versionOfCluster(this.metadata.cluster),
     })
     this.metadata.onChange((keys) => {
-      // Most changes are to the records of shards that are in the plan already, which they do not affect.
+      // Most changes are to the records of shards that are already planned, and cannot affect the plan.
       const isPlanned = (key: string): boolean => this.#plan.has(shardOfKey(key) ?? -1)
       if (!keys?.every(isPlanned)) this.#isPlanChecked = false
     })
@@ -48,7 +48,7 @@ export class ClusterClient {
     if (this.#isPlanChecked) return this.#plan
     const { slots, replicas, seed } = this.config
     const all = [...this.metadata.all('nodes').values()]
-    // All nodes must reach the same plan, and a node of cluster version 1 knows no workers.
+    // All nodes must compute the same plan, and a node of cluster version 1 ignores worker counts.
     const heedsWorkers = versionOfCluster(this.config) >= clusterVersions.second
     const nodes = all
       .filter(({ id, state, lost }) => state === 'active' && !lost && !isOutdated(this.metadata, id))
@@ -71,7 +71,7 @@ export class ClusterClient {
     return randomId(this.#options.randomUint32)
   }
 
-  /** Whether the worker of a node that has a shard has announced to be busy now. */
+  /** Whether the worker that runs `shard` on `node` has announced that it is busy. */
   isBusy(node: string, shard: number): boolean {
     if (this.metadata.get('nodes', node) === undefined) return false
     return this.peers.isBusy(this.peer(node, this.workerOf(node, shard)))
@@ -98,7 +98,7 @@ export class ClusterClient {
     return this.peers.call(this.peer(node), method, body)
   }
 
-  /** As `call`, straight to the worker for a shard. */
+  /** Works like `call`, but goes directly to the worker that runs the shard. */
   async callShard<Result>(node: string, shard: number, method: string, body?: unknown): Promise<Result> {
     if (node === this.peers.name.node) return this.peers.callLocal(method, body)
     return this.peers.call(this.peer(node, this.workerOf(node, shard)), method, body)

@@ -12,7 +12,7 @@ export interface ReplicaCondition {
   /** Undefined while it serves nothing. */
   readonly role: ShardRole['role'] | undefined
   readonly ownership: Ownership | undefined
-  /** How far the shard's time is ahead of the cluster's. 0 within the limit for clocks. */
+  /** How far the shard's time is ahead of the cluster's, or 0 if that is within the allowed clock offset. */
   readonly timeAheadMs: number
 }
 
@@ -36,7 +36,7 @@ export function replicaConditions(
   return conditions
 }
 
-/** Joins those of all workers. A problem of the machine, which each of them reports, is listed once. */
+/** Merges the workers' conditions. Every worker reports a problem of the machine, but it is listed once. */
 export function mergeConditions(workers: readonly NodeCondition[]): NodeCondition {
   const isFirst = ({ kind }: NodeProblem, index: number, all: readonly NodeProblem[]): boolean =>
     kind === 'damaged' || all.findIndex((other) => other.kind === kind) === index

@@ -9,13 +9,13 @@ import type { NodeState } from './membership.ts'
 export interface NodeDescription extends NodeState {
   readonly record: NodeRecord
   readonly replicas: ReadonlyMap<number, ReplicaStatus>
-  /** Of the replicas that have been part of a split. A node of cluster version 1 does not send it. */
+  /** The ownership of each replica that has been part of a split. A node of cluster version 1 does not send it. */
   readonly ownership?: ReadonlyMap<number, Ownership>
   readonly elections: number
   readonly hasCoordinator: boolean
 }
 
-/** Joins those of all workers, in their order. */
+/** Merges the workers' descriptions, which must be in worker order. */
 export function mergeDescriptions(workers: readonly NodeDescription[]): NodeDescription {
   const [first] = workers
   // Each worker follows the coordinator by itself, and one may have acted on a split that worker 0 has not seen.

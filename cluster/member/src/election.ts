@@ -29,18 +29,21 @@ export interface ShardScope {
 
 const probeTicks = electionTicks / 4
 const fenceTicks = 2 * electionTicks
-/** How long a fenced quorum waits for the preferred leader, or for one without an obstacle. It outlasts a vote's hold. */
+/**
+ * How long an election with a fenced quorum waits for the preferred leader, or for a replica without an obstacle. It is
+ * longer than a replica's hold.
+ */
 const graceTicks = electionTicks / 2
 
 /** What the voters of a shard say of themselves. */
 export interface Poll {
-  /** Of those that answered in time. */
+  /** The statuses of the voters that answered in time. */
   readonly statuses: readonly ReplicaStatus[]
   /** The leader of the record refuses connections, or neither leads nor is about to. */
   readonly isLeaderGone: boolean
 }
 
-/** Asks every voter. It waits for the record's leader only if the answers of the others are not `isEnough`. */
+/** Asks every voter for its status. It waits for the recorded leader only if the other answers fail `isEnough`. */
 export async function pollVoters(
   { client, shard, tickMs }: ShardScope,
   record: ShardRecord,

@@ -1,9 +1,9 @@
 /**
  * The wall clock of a node's stores. Design: docs/decisions/health.md
  *
- * Invariant: while the node has peers, `now` never shows a system time that is more than `offsetMsMax` from the
- * cluster's. It carries the cluster's time forward on the monotonic clock instead, so even a jump between two
- * comparisons reaches no store.
+ * Invariant: while the node has peers, `now` never returns a system time that is more than `offsetMsMax` from the
+ * cluster's time. It advances the cluster's time by the monotonic clock instead, so no store sees a jump, even one
+ * between two comparisons.
  */
 
 import type { Clock, Timer } from '@orbitkv/runtime'
@@ -12,18 +12,18 @@ export const clockOffsetMsMaxDefault = 5000
 
 /** One node's system clock. */
 export interface ClockReading {
-  /** Its time less this node's monotonic time. */
+  /** That clock's time minus this node's monotonic time. */
   readonly originMs: number
-  /** It agreed with its peers at the last comparison, and has not jumped since. */
+  /** The clock agreed with its peers at the last comparison, and has not jumped since. */
   readonly isConfirmed: boolean
 }
 
 export class GuardedClock implements Clock {
   readonly offsetMsMax: number
-  /** `unchecked`: no peer has answered yet, so `now` may be wrong. `alone`: there is no peer that could. */
+  /** `unchecked`: no peer has answered yet, so `now` may be wrong. `alone`: no peer can check the clock. */
   state: 'unchecked' | 'checked' | 'alone' = 'unchecked'
   readonly #system: Clock
-  /** The cluster's time less the monotonic time. */
+  /** The cluster's time minus the monotonic time. */
   #originMs: number
   #offsetMs = 0
 
@@ -53,19 +53,19 @@ export class GuardedClock implements Clock {
     return this.state === 'checked' && this.offsetMs === 0
   }
 
-  /** Takes the cluster's time from the peers that answered, out of `asked`. */
+  /** Derives the cluster's time from the readings of the peers that answered. `asked` counts all that were asked. */
   compare(peers: readonly ClockReading[], asked: number): void {
     const own = { originMs: this.#system.now() - this.#system.monotonic(), isConfirmed: this.isConfirmed }
     this.#originMs = reference([own, ...peers], asked + 1, this.offsetMsMax).originMs
     this.state = 'checked'
   }
 
-  /** Follows the system clock from now on, unless that is known to be wrong and peers may still say otherwise. */
+  /** Starts to trust the system clock, unless it is known to be wrong and the node has peers. */
   standAlone(hasPeers: boolean): void {
     if (!hasPeers || this.offsetMs === 0) this.state = 'alone'
   }
 
-  /** For a node that stood alone and now has peers. */
+  /** Ends the `alone` state once the node has peers that can check its clock. */
   expectPeers(): void {
     if (this.state === 'alone') this.state = 'unchecked'
   }
@@ -88,8 +88,8 @@ export class GuardedClock implements Clock {
 }
 
 /**
- * The clock to believe: one that a majority agrees with, else a confirmed one, else the one with most support. Ties go
- * to the earliest, because a time that is behind only delays expiry.
+ * Chooses the clock to trust: one that a majority agrees with, then a confirmed one, then the one with the most
+ * support. The earliest time wins a tie, because a clock that is behind only delays expiry.
  */
 function reference(readings: readonly ClockReading[], voters: number, offsetMsMax: number): ClockReading {
   const ranked = readings.map((reading) => {

@@ -1,8 +1,9 @@
 /**
  * Moves shard leaders from the busiest worker to a quieter replica. Placement alone evens out their number, not their load.
  *
- * The live node with the lowest id collects the loads and records a preferred leader in a shared document. That only
- * reorders the plan, and supervisors hand over as usual, so a wrong or duplicate decision costs an election and no data.
+ * The live node with the lowest id collects the loads and records a preferred leader in a shared document. The
+ * preference only reorders the plan, and supervisors hand over as usual, so a wrong or duplicate decision costs an
+ * election but no data.
  */
 
 import { second } from '@orbitkv/base'
@@ -25,11 +26,11 @@ export interface LeaderMove {
 }
 
 const method = 'leader-loads'
-/** Longer than a load report looks back, so that two rounds never measure the same burst. */
+/** A round is longer than the window of a load report, so that two rounds never measure the same burst. */
 const roundMs = 20 * second
 /** A node with less load than this is not worth an election. */
 const operationsPerSecondMin = 100
-/** After a move, both nodes must be below this share of the busier one's load, so that noise moves nothing back. */
+/** After a move, both sides must be below this share of the earlier peak, so that noise does not undo the move. */
 const peakShareMax = 0.85
 
 export class LeaderBalancer {
@@ -73,7 +74,10 @@ export class LeaderBalancer {
     else this.#overloaded = move.from
   }
 
-  /** Nothing while a node is silent or any leader is not yet where it is planned. The move is between workers, `NODE/INDEX`. */
+  /**
+   * Proposes a move between workers, named `NODE/INDEX`. It proposes none while a node is silent or a leader is not
+   * where the plan puts it.
+   */
   async #propose(live: readonly string[]): Promise<LeaderMove | undefined> {
     const { plan } = this.#client
     if (plan.size < 2) return undefined

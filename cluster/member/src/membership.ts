@@ -1,8 +1,9 @@
 /**
  * A node's identity and its registration with the coordinator. Spec: docs/formats/cluster-v1.md
  *
- * The lease keeps node ids unique and tells placement who is up. It carries no safety: a node whose lease has expired
- * goes on serving. node.json keeps a copy of the records that `orbit cluster recover` cannot derive from replicas.
+ * The lease keeps node ids unique and tells placement which nodes are up. Safety does not depend on it: a node whose
+ * lease has expired keeps serving. node.json keeps a copy of the records that `orbit cluster recover` cannot derive
+ * from replicas.
  *
  * Invariants:
  * 1. A directory belongs to one cluster for good, and its records in node.json never go back.
@@ -41,7 +42,7 @@ export interface NodeState {
 }
 
 const renewalsPerLease = 5
-/** A watch can stall without breaking, so it is restarted now and then, after a listing of what it has missed. */
+/** A watch can stall without breaking, so every so many renewals the node lists the changes and restarts it. */
 const renewalsPerWatch = 10
 
 export class Membership {
@@ -116,7 +117,7 @@ export class Membership {
     return this.#run?.crashes ?? 0
   }
 
-  /** The other nodes, in the order of their ids from this one on, but those that are up first. */
+  /** The other nodes, live ones first. Within each group, ids start after this node's and wrap around. */
   neighbours(): Peer[] {
     const { node: self, cluster, nodes } = this.known
     const rank = ({ id }: NodeRecord): number => 2 * Number(!this.#client.isLive(id)) + Number(id < self)
@@ -169,7 +170,7 @@ export class Membership {
     return this.#register()
   }
 
-  /** Call every `renewalMs`, one at a time. */
+  /** Call this every `renewalMs`, and never while an earlier call is running. */
   async renew(): Promise<void> {
     const { metadata, peers } = this.#client
     const { coordinator } = this.#options
@@ -203,7 +204,10 @@ export class Membership {
     if (!this.#isRegistrar) this.#options.host.router.clusterVersion = this.#workers.state.clusterVersion
   }
 
-  /** Call when records change. Those of nodes wait for the next renewal: a save for each would be quadratic in their number. */
+  /**
+   * Call this when records change. Node records are saved at the next renewal instead, because saving after each of
+   * them would cost time quadratic in the number of nodes.
+   */
   noteChange(): void {
     const { metadata } = this.#client
     if (metadata.cluster !== this.#saved.cluster || metadata.all('shared') !== this.#saved.shared)
@@ -245,7 +249,7 @@ export class Membership {
     this.#lease = undefined
     if (isClean) this.#run = undefined
     if (lease === undefined) return
-    // A coordinator that refuses writes still revokes leases.
+    // The lease is revoked even if this write fails, since a coordinator that refuses writes still revokes leases.
     if (isClean) await this.#register().catch(this.#onError)
     await this.#options.coordinator.revoke(lease)
   }
@@ -267,7 +271,7 @@ export class Membership {
     await this.#save()
     this.#run ??= nextRun(metadata.get('nodes', this.state.node)?.run, this.#options.clock.now())
     await this.#register()
-    // The last node to join or to be upgraded completes the version, and need not wait for the next renewal.
+    // If this is the last node to join or be upgraded, it raises the version without waiting for a renewal.
     await this.#raiseVersion()
     await this.#save()
     this.#workers.state.clusterVersion = this.#options.host.router.clusterVersion
@@ -317,7 +321,7 @@ export class Membership {
     if (version > this.#versionMax) throw clusterErrors.node_too_old({ version, known: this.#versionMax })
     const address = `${this.#endpoints.peer.host}:${this.#endpoints.peer.port}`
     const holder = metadata.get('live', node)
-    // A holder with the address on which this process listens can only be its predecessor.
+    // If the holder has this process's address, it can only be an earlier process of this node.
     if (holder !== undefined && holder.address !== address) {
       throw clusterErrors.duplicate_node({ node, address: holder.address })
     }
@@ -348,7 +352,10 @@ export class Membership {
     return this.#workers.index === 0
   }
 
-  /** One node makes the changes that any could: every failed swap by the others would cost the coordinator a listing. */
+  /**
+   * Whether this node makes the cluster-wide changes. Any node could, but each losing swap would cost the coordinator a
+   * listing, so only the live node with the lowest id tries.
+   */
   get #isWriter(): boolean {
     const [first] = this.#client.metadata.all('live').keys()
     return first === this.state.node
@@ -370,7 +377,7 @@ export class Membership {
       else if (clock.monotonic() - sinceMs < replaceAfterMs) this.#downSinceMs.set(id, sinceMs)
       else if (this.#isWriter) overdue.push(node)
     }
-    // All at once, or replicas would start to move under each of the plans in between.
+    // The nodes are marked together, so that replicas do not start to move under each intermediate plan.
     await Promise.all(
       overdue.map(async (node) => {
         if (await metadata.swap('nodes', node.id, node, { ...node, lost: true }))

@@ -1,7 +1,8 @@
 /**
- * One view of the coordinator for a whole node: worker 0 watches it, and the other workers read and watch worker 0's copy.
- * They write directly. While worker 0 is stalled or refuses, they also read directly, so that it holds up no election.
- * They do the same while a peer relays for the node, since each finds the route for its writes by reading.
+ * One view of the coordinator for a whole node: worker 0 watches the coordinator, and the other workers read and watch
+ * worker 0's copy. They write to the coordinator directly. They also read directly while worker 0 is stalled or
+ * refuses, so that it delays no election, and while a peer relays for the node, because each worker finds the route for
+ * its writes by reading.
  *
  * A listing through worker 0 is linearizable, because worker 0 refreshes its copy first.
  */
@@ -26,7 +27,7 @@ export interface NodeViewOptions {
   readonly patienceMs: number
 }
 
-/** Worker 0's side. */
+/** Serves worker 0's copy to the other workers. */
 export function serveNodeView(metadata: Metadata, peers: Peers, { direct, clock, patienceMs }: NodeViewOptions): void {
   const pollers = new Sleeper(clock)
   metadata.onChange(() => pollers.wake())
@@ -40,17 +41,17 @@ export function serveNodeView(metadata: Metadata, peers: Peers, { direct, clock,
     if (isValid() && metadata.completeRevision <= after!) await pollers.sleep(patienceMs)
     if (!isValid()) return undefined
     const { entries, revision } = metadata.listing(after)
-    // Worker 0's own swaps are in its copy before the changes that precede them.
+    // Worker 0's own swaps enter its copy ahead of earlier changes, so they are withheld until those arrive.
     return { entries: entries.filter((entry) => entry.revision <= revision), revision }
   })
 }
 
-/** The coordinator of the other workers. */
+/** The coordinator as every worker other than worker 0 sees it. */
 export class NodeView implements Coordinator {
   /** Whether the last watch was on worker 0's copy. Such a watch cannot stall, since it has a deadline. */
   isShared = false
   readonly #options: NodeViewOptions
-  /** Of the last listing. Undefined if that was read directly. */
+  /** Worker 0's generation at the last listing. Undefined if that listing came directly from the coordinator. */
   #generation: number | undefined
 
   constructor(options: NodeViewOptions) {

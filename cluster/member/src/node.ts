@@ -66,7 +66,7 @@ export interface Topology {
   }[]
 }
 
-/** Every leader change causes these. */
+/** Every change of leader causes these errors, so they are not logged. */
 const routineCodes = ['replication.not_ready', 'replication.fenced']
 const fatalCodes = ['cluster.node_removed', 'cluster.duplicate_node', 'cluster.node_too_old']
 /** A repeated warning is logged once in this many ticks. */
@@ -80,7 +80,7 @@ export class ClusterNode implements Locator {
   readonly reach: Reach
   readonly health: NodeHealth
   readonly workers: Workers
-  /** As `describe` and `condition`, for the whole node. They fail if a worker does not answer. */
+  /** Like `describe` and `condition`, but for the whole node. Both fail if a worker does not answer. */
   readonly describeNode: () => Promise<NodeDescription>
   readonly nodeCondition: () => Promise<NodeCondition>
   /** The cluster's time. */
@@ -104,7 +104,7 @@ export class ClusterNode implements Locator {
   #ticks = 0
   #rotation = 0
   #timer: Timer | undefined
-  /** As of this tick and the current records. Lanes ask for it often, and it lists every shard. */
+  /** Cached until the next tick or change of records, because lanes ask for it often and it lists every shard. */
   #topology: Topology | undefined
   #isRenewing = false
   #isStopped = false
@@ -284,7 +284,7 @@ export class ClusterNode implements Locator {
     this.#tick()
   }
 
-  /** Called from inside work that holds the event loop. The worker keeps its shards meanwhile, for at most `limitMs`. */
+  /** Called from work that blocks the event loop. The worker keeps its shards meanwhile, for at most `limitMs`. */
   reportProgress(limitMs: number): void {
     this.#busy.reportProgress(limitMs)
   }
@@ -297,14 +297,14 @@ export class ClusterNode implements Locator {
       ...Array.from(this.#supervisors.values(), (one) => one.handOver()),
     ]
     await waitFor(clock, steps, deadlineMs)
-    // Lets the other nodes learn of the new leaders, so that no call is on its way here when connections close.
+    // The other nodes need time to learn of the new leaders, so that no call is in flight when connections close.
     await clock.sleep(2 * this.#tickMs)
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
-    // The lease expires by itself otherwise.
+    // If the lease cannot be revoked, it expires by itself.
     await this.#membership.leave({ isClean: false }).catch(() => {})
     await this.client.close()
     await this.health.close()
@@ -339,7 +339,7 @@ export class ClusterNode implements Locator {
     return this.reach.unreachableShards()
   }
 
-  /** Of this node's replica, in whichever worker it is. */
+  /** The state of this node's replica of a shard, whichever worker runs it. */
   replicaState(shard: number): ReplicaState {
     if (!this.workers.owns(shard)) return this.workers.state.replica(shard)
     const replica = this.#supervisors.get(shard)?.replica
@@ -361,7 +361,7 @@ export class ClusterNode implements Locator {
     return this.health.reasonToAvoid ?? this.reach.notReady()
   }
 
-  /** Of this worker. */
+  /** Describes this worker only; `describeNode` covers all workers. */
   describe(): NodeDescription {
     const { known: state, isConnected } = this.#membership
     const supervisors = [...this.#supervisors.values()]
@@ -458,18 +458,21 @@ export class ClusterNode implements Locator {
     this.reach.tick()
   }
 
-  /** A node whose clock no peer has checked could set the shard's time. With other voters, a peer must answer anyway. */
+  /**
+   * Refuses to lead until a peer has checked the clock, since a leader sets the shard's time. A sole voter is exempt.
+   * Any other shard needs a peer to answer anyway.
+   */
   async #checkClock(shard: number): Promise<void> {
     if (this.storeClock.state !== 'checked') await this.#watch.probe()
     const isOnlyVoter = voterNodes(this.replica(shard).status().fence).length === 1
     if (this.storeClock.state === 'unchecked' && !isOnlyVoter) throw replicationErrors.not_ready({ shard })
   }
 
-  /** Only for the shards that concern this node, so that a tick does not cost more in a larger cluster. */
+  /** Creates supervisors only for this node's shards, so that a tick does not cost more in a larger cluster. */
   #addSupervisors(): void {
     const { plan, config, metadata } = this.client
     const { seed } = this.#options
-    // No empty shard is created until enough nodes have joined, and the first of them are planned for every shard.
+    // Until enough nodes have joined, the plan puts every shard on the first few, so it is not acted on.
     const isComplete = config.seed !== undefined || metadata.all('nodes').size >= config.size
     for (const shard of plan === this.#supervisedPlan ? this.#changedShards : plan.keys()) {
       if (!this.workers.owns(shard)) continue

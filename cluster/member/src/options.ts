@@ -15,7 +15,7 @@ export interface ClientOptions {
   readonly clock: Clock
   readonly randomUint32: RandomUint32
   readonly secret: string
-  /** Also valid, while the secret is being rotated. */
+  /** A second secret that is accepted while the secret is being rotated. */
   readonly previousSecret?: string | undefined
   /** How long a leader or a connection may be silent. The other intervals derive from it. */
   readonly electionTimeoutMs: number
@@ -33,7 +33,7 @@ export interface Seed {
 export interface NodeOptions extends ClientOptions {
   readonly nodeId: string
   readonly zone: string
-  /** For one of several workers. They have the same options, except for `listen`, `host` and the connections. */
+  /** Set if the node has several workers. All have the same options, except `listen`, `host` and the connections. */
   readonly worker?: { readonly index: number; readonly state: WorkerState } | undefined
   readonly listen: Address
   readonly advertisedHost: string

@@ -4,7 +4,7 @@ import type { Metadata } from '@orbitkv/coordination'
 
 export const leadersDocument = 'leaders'
 
-/** They are only hints, so a document that cannot be read counts as empty. */
+/** Preferences are only hints, so a document that cannot be parsed counts as empty. */
 function parsePreferences(text: string | undefined): Readonly<Record<number, string>> {
   try {
     return Object(JSON.parse(text ?? '{}'))

@@ -1,8 +1,8 @@
 /**
  * Which shards a client of this node can reach now, and so whether the node should get traffic.
  *
- * A shard that no node reaches must not take them all out of a load balancer. So a node is not ready only if it
- * reaches no shard, or a peer reaches all that it does and more. Nothing here waits for another node to be ready.
+ * A shard that no node can reach must not take every node out of a load balancer. A node is therefore not ready only if
+ * it reaches no shard, or if a peer reaches all the same shards and more. No node waits for another to be ready.
  */
 
 import { electionTicks } from '@orbitkv/replication'
@@ -20,13 +20,13 @@ export interface ReachOptions {
   readonly isHosted: (shard: number) => boolean
 }
 
-/** An ordinary failover ends sooner, and requests wait for it. */
+/** How long a shard may be unreachable before readiness is affected. Requests wait out an ordinary failover. */
 const graceTicks = 2 * electionTicks
 const checkTicks = electionTicks / 4
 
 export class Reach {
   readonly #options: ReachOptions
-  /** Since when each unreachable shard has been so. One that was never reached since the start has no grace. */
+  /** The tick at which each shard became unreachable. A shard not reached since start-up gets no grace period. */
   #lostAtTick = new Map<number, number>()
   readonly #listeners: (() => void)[] = []
   #ticks = 0
@@ -45,7 +45,7 @@ export class Reach {
     this.#wasCutOff = isCutOff
   }
 
-  /** As of the last check, which saves going through every shard for each peer that asks. */
+  /** The unreachable shards as of the last check, so that a peer's probe need not examine every shard. */
   get lastUnreachable(): number[] {
     return [...this.#lostAtTick.keys()]
   }
@@ -79,7 +79,7 @@ export class Reach {
     return [...client.plan.keys()].filter((shard) => !isReachable(shard))
   }
 
-  /** It hears only a minority and reaches no shard, so waiting here is futile and clients should try another node. */
+  /** Whether the node hears only a minority and reaches no shard. Its clients should then try another node. */
   get isCutOff(): boolean {
     const { client, watch } = this.#options
     return watch.isInMinority && this.unreachableShards().length === client.plan.size

@@ -1,9 +1,10 @@
 /**
- * The coordinator for a node that cannot reach it, by way of a peer that can. The node keeps its lease and its records stay
- * current, so the others go on sending it messages and it goes on finding leaders. Spec: docs/formats/peer-v1.md
+ * Reaches the coordinator through a peer when this node cannot reach it directly. The node keeps its lease and its
+ * records stay current, so other nodes keep sending it messages and it can still find leaders.
+ * Spec: docs/formats/peer-v1.md
  *
- * Only calls that may be repeated try both routes, and the one that answers is used for the others. A peer relays only over
- * its own connection, so calls cannot circle.
+ * Only calls that are safe to repeat try both routes. The other calls use the route that last answered. A peer relays
+ * only over its direct connection, so calls cannot loop.
  */
 
 import { hasCode, messageOf } from '@orbitkv/base'
@@ -26,7 +27,7 @@ export interface RelayOptions {
   readonly direct: Coordinator
   readonly clock: Clock
   readonly peers: () => Peers
-  /** The nodes that answer, and know this call. */
+  /** The peers that answer probes and can relay. */
   readonly candidates: () => readonly Peer[]
   /** How long the coordinator may be silent before a peer is asked too. Well below the lifetime of a lease. */
   readonly patienceMs: number
@@ -35,7 +36,7 @@ export interface RelayOptions {
 
 export class RelayedCoordinator implements Coordinator {
   readonly #options: RelayOptions
-  /** Each breaks a watch. */
+  /** One function for each open watch, which breaks that watch. */
   readonly #watches = new Set<() => void>()
   #via: Peer | undefined
   #attempts = 0
@@ -102,7 +103,7 @@ export class RelayedCoordinator implements Coordinator {
     this.#options.direct.close()
   }
 
-  /** Asks on the current route, and on another if that fails or is slow. Fails as the first one did. */
+  /** Tries the current route, and another if that fails or is slow. If both fail, it throws the first route's error. */
   async #callEither<Result>(request: Request): Promise<Result> {
     const { clock, patienceMs, candidates } = this.#options
     const via = this.#via
@@ -172,7 +173,7 @@ export class RelayedCoordinator implements Coordinator {
     }
   }
 
-  /** The first changes after a revision, or none if it takes long. */
+  /** Waits for the first changes after `revision`. Returns an empty list if none arrive within `patienceMs`. */
   #nextChanges(revision: number): Promise<readonly Entry[]> {
     const { direct, clock, patienceMs } = this.#options
     return new Promise((resolve, reject) => {

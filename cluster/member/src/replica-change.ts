@@ -19,11 +19,11 @@ export interface Situation {
 
 export interface Step {
   readonly change: Partial<ShardRecord>
-  /** Learners count for nothing, so they change within an epoch. */
+  /** Whether the step needs a new epoch. Learners do not count toward a quorum, so changing them needs none. */
   readonly needsEpoch: boolean
 }
 
-/** Only for the leader of the record's epoch, once its first entry has committed. */
+/** Only the leader of the record's epoch may call this, and only after its first entry has committed. */
 export function nextStep(situation: Situation): Step | undefined {
   const { record, planned, replicas, inSync } = situation
   const outside = (set: readonly ReplicaId[]): string[] => planned.filter((node) => !set.map(nodeOf).includes(node))
@@ -40,7 +40,7 @@ export function nextStep(situation: Situation): Step | undefined {
   return isQuorum({ members: record.members, next }, inSync) ? { change: { next }, needsEpoch: true } : undefined
 }
 
-/** Never fewer than now: a member stays until a replacement has caught up, and unreachable ones go first. */
+/** The set never shrinks: a member stays until its replacement has caught up. Members out of sync leave first. */
 function nextMembers({ record: { members }, planned, inSync }: Situation): ReplicaId[] {
   const bestOn = (node: string): ReplicaId[] => [...inSync, ...members].filter((id) => nodeOf(id) === node).slice(0, 1)
   const wanted = planned.flatMap(bestOn)

@@ -1,11 +1,12 @@
 /**
- * The order in which a node creates the shards of its seed. It must hold a copy of each before others can take it, and
- * the seed stays on its disk too. So it creates only a few at a time of those that the plan puts elsewhere.
+ * The order in which a node creates the shards of its seed. The node must hold a copy of a shard before other nodes can
+ * take it, and the seed also stays on its disk. To save space, it creates only a few at a time of the shards that are
+ * planned for other nodes.
  */
 
 import { type ClusterClient, isNamedIn } from './client.ts'
 
-/** At most one in this many of the seed's shards is on its way to other nodes, but at least one shard. */
+/** At most one in this many of the seed's shards may be in transit to other nodes. One is always allowed. */
 const shardsPerTransit = 8
 
 export function maySeed({ config, plan, metadata }: ClusterClient, node: string, shard: number): boolean {

@@ -16,7 +16,7 @@ export class SharedDocuments {
 
   /** False if the document is not at `expectedVersion` (0: absent); `read` then returns a newer one. */
   async swap(name: string, text: string, expectedVersion: number): Promise<boolean> {
-    // Fails if the coordinator has lost the cluster, where creating a document would otherwise succeed.
+    // The refresh fails if the coordinator has lost the cluster. Without it, creating a document would succeed.
     await this.#metadata.refresh()
     const record = this.#metadata.get('shared', name)
     if ((record?.sequence ?? 0) !== expectedVersion) return false

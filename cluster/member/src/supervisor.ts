@@ -2,8 +2,8 @@
  * Keeps one shard on this node in line with its record: creates and deletes the replica, starts an election when the
  * leader is gone, and, as leader, moves replicas and leadership toward the plan.
  *
- * Each step starts from the current record and may fail anywhere; the next tick tries again. Steps never overlap.
- * Giving way to a sounder node runs beside them, since a step may be waiting for the very disk that is at fault.
+ * Each step starts from the current record and may fail at any point; the next tick tries again. Steps never overlap.
+ * Handing leadership to a healthier node runs outside the steps, because a step may be waiting for the faulty disk.
  */
 
 import { hasCode } from '@orbitkv/base'
@@ -41,18 +41,21 @@ import type { Splitter } from './split/splitter.ts'
 /** Replicas start elections this far apart, so that they seldom collide. */
 const staggerTicks = 2
 const backoffFactorMax = 4
-/** The preferred leader must keep up for this long before it takes over. One that keeps failing has an obstacle. */
+/**
+ * The preferred leader must stay in sync this long before it takes over. A node that keeps failing is held back by its
+ * obstacle instead.
+ */
 const transferTicks = electionTicks / 2
 /** That time doubles, up to this factor, whenever the preferred leader loses the election that was held for it. */
 const transferFactorMax = 64
 /** An obstacle must last this long before a leader gives way, since its peers may be about to find the same. */
 const obstacleTicks = 1.25 * electionTicks
-/** Between attempts to repair a replica or to give way. */
+/** The interval between attempts to repair a replica or to give up leadership. */
 const retryTicks = electionTicks / 4
 /** How long a suspect node leaves a necessary election to a sound one. It outlasts that node's backoff. */
 const deferralTicks = (backoffFactorMax + 1) * electionTicks
 const copyPollMs = 10
-/** A shard that has its leader and is as planned is compared with its record only this often, unless either changes. */
+/** A shard that has a leader and matches the plan is checked only this often, unless its record or plan changes. */
 const restTicks = electionTicks / 4
 
 export interface SupervisorOptions {
@@ -68,9 +71,9 @@ export class Supervisor implements ShardScope {
   readonly shard: number
   readonly tickMs: number
   readonly replica: Replica
-  /** The replica while a split is filling it. */
+  /** Fills the replica while it is the child of a split. */
   readonly copy: SplitCopy
-  /** The replica as the parent of a split. */
+  /** Serves the replica's data while it is the parent of a split. */
   readonly source: SplitSource
   /** Elections that this node has started. */
   elections = 0
@@ -89,11 +92,11 @@ export class Supervisor implements ShardScope {
   /** The value of `#leaderlessTicks` when no election was last needed. */
   #unneededAtTicks = 0
   #preferredReadyTicks = 0
-  /** The last node that this one held an election for, until that node leads. */
+  /** The target of the last transfer of leadership, and its backoff factor. Cleared once the target leads. */
   #transfer: { readonly to: string; readonly factor: number } | undefined
   #obstacleTicks = 0
   #ticksUntilRepair = 0
-  /** What the last step found in order, and for how many more ticks that is trusted. */
+  /** The record and plan for which the last step had nothing to do, and how many more ticks may skip their checks. */
   #rest: { readonly record: ShardRecord; readonly planned: readonly string[]; ticks: number } | undefined
 
   constructor(client: ClusterClient, context: ReplicaContext, options: SupervisorOptions) {
@@ -128,7 +131,7 @@ export class Supervisor implements ShardScope {
       : clusterErrors.election_lost({ shard, epoch: record.epoch })
   }
 
-  /** A replica that has no room to open is tried again later, and does not keep the node from starting. */
+  /** If the disk is too full to open the replica, the node still starts, and a later tick tries again. */
   async open(): Promise<void> {
     try {
       await this.#open()
@@ -175,7 +178,7 @@ export class Supervisor implements ShardScope {
     return this.replica.open()
   }
 
-  /** Counts a tick of rest, if the shard may have one. */
+  /** Whether this tick may skip its checks because nothing has changed. Each call uses up one tick of the rest. */
   #rests(): boolean {
     const rest = this.#rest
     if (rest === undefined) return false
@@ -215,7 +218,10 @@ export class Supervisor implements ShardScope {
       })
   }
 
-  /** Unless the others are a quorum by themselves, a new leader would do no better. Any is better than a stopped one. */
+  /**
+   * Hands over only if the fit successors form a quorum without this node; otherwise a new leader would do no better.
+   * If this node is stopped, a successor with an obstacle is fit too.
+   */
   async #giveWay(leader: Leader, isStopped: boolean): Promise<void> {
     const record = this.#record
     if (record === undefined) return
@@ -227,7 +233,7 @@ export class Supervisor implements ShardScope {
     try {
       if (leader.fence.election === record.election) await this.#elect(record, {}, fit)
     } finally {
-      // It can commit nothing, and the others may reach the coordinator.
+      // A stopped leader can commit nothing, so it resigns even if the election failed. Others may then run one.
       if (isStopped && leader === this.replica.leader) await this.replica.resign()
     }
   }
@@ -266,7 +272,7 @@ export class Supervisor implements ShardScope {
       this.#unneededAtTicks = this.#leaderlessTicks
       return
     }
-    // A sick node's own view is the least reliable, and it may be unable to finish what it starts.
+    // A node with an obstacle defers to a sound one. Its own view is unreliable, and it may not finish an election.
     const deputies = soundNodes(record, leaderless(record, poll)).filter((node) => client.isLive(node))
     const mayDefer = replica.obstacle !== undefined && this.#leaderlessTicks - this.#unneededAtTicks < deferralTicks
     if (mayDefer && deputies.some((node) => node !== this.#context.node)) return
@@ -279,13 +285,13 @@ export class Supervisor implements ShardScope {
   }
 
   async #repair(record: ShardRecord): Promise<void> {
-    // With a leader, a snapshot is on its way.
+    // If the shard has a leader, that leader sends a snapshot.
     if (this.replica.activeLeader !== undefined || this.#ticksUntilRepair-- > 0) return
     this.#ticksUntilRepair = retryTicks
     await this.replica.repair(record, (await pollVoters(this, record)).statuses)
   }
 
-  /** A shard starts as one replica, since only one log can be its origin, and grows like any other. */
+  /** Creates a shard with one replica, since only one log can be its origin. Replica changes then add the others. */
   async #create(): Promise<void> {
     const { client, shard, replica } = this
     const { size, replicas, seed } = client.config
@@ -309,7 +315,7 @@ export class Supervisor implements ShardScope {
     if (record !== undefined) await elect(this, record, [])
   }
 
-  /** Copies the parent of a split for as long as that is undecided, then starts the shard from the copies that were chosen. */
+  /** Copies the parent while the split is undecided, then starts the new shard from the copies that were chosen. */
   async #fork(): Promise<void> {
     const { client, shard, replica, copy } = this
     const { cancelledAttempt } = client.config
@@ -338,7 +344,7 @@ export class Supervisor implements ShardScope {
     if (!this.#hasFiles || this.#record?.leader === undefined) return
     // A replica that is ahead of its record stays open, for recovery.
     if (replica.epoch <= this.#record.epoch) await replica.close()
-    // Once closed it cannot be promoted, so a fresh record without it is final.
+    // A closed replica cannot be promoted. If the refreshed shard record omits it, it is safe to delete.
     await this.client.metadata.refresh()
     const record = this.#record
     if (record === undefined || isNamedIn(record, this.#context.node)) return
@@ -356,7 +362,7 @@ export class Supervisor implements ShardScope {
     // A restored coordinator may have this epoch's record from before its election ended.
     if (record.leader === undefined)
       return void (await this.client.metadata.swap('shards', this.shard, record, { ...record, leader: leader.id }))
-    // A frozen shard must thaw whatever else is to be done, and a failing split must not hold up a repair.
+    // The split runs first, because a frozen shard must thaw. Its errors are caught, so that it cannot block a repair.
     await this.#options.splitter.step(record).catch(this.#context.onError)
     if (rests || leader !== this.replica.leader) return
     const { client, shard } = this
@@ -385,7 +391,7 @@ export class Supervisor implements ShardScope {
 
   async #elect(record: ShardRecord, change: Partial<ShardRecord>, preferred: readonly string[]): Promise<void> {
     this.#preferredReadyTicks = this.#obstacleTicks = 0
-    // A leader serves until it has the next epoch, so that an unreachable coordinator costs it nothing.
+    // The leader resigns only after it has the next epoch, so it keeps serving if the coordinator is unreachable.
     const raised = await raiseEpoch(this, record, change)
     if (raised === undefined) return
     this.elections++
@@ -394,7 +400,7 @@ export class Supervisor implements ShardScope {
     await elect(this, raised, preferred)
   }
 
-  /** The successors that say now that they have no obstacle. */
+  /** Polls the voters, and returns the successors that report no obstacle. */
   async #soundSuccessors(record: ShardRecord, leader: Leader): Promise<string[]> {
     const sound = soundNodes(record, (await pollVoters(this, record)).statuses)
     return this.#successors(leader).filter((node) => sound.includes(node))

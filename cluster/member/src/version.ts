@@ -30,7 +30,7 @@ export function firstVersionFor({ ranges }: SlotMapData): number | undefined {
   return ranges.length > earlyShardCountMax ? clusterVersions.third : undefined
 }
 
-/** The new version, if this call raised it. */
+/** Returns the new version if this call raised it. */
 export async function raiseVersion(metadata: Metadata): Promise<number | undefined> {
   const isDue = (): boolean => lowestVersion(metadata) > versionOfCluster(metadata.cluster)
   if (!isDue()) return undefined

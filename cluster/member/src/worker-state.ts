@@ -57,7 +57,7 @@ export class WorkerState {
     Atomics.store(this.#cells, firstPortCell + worker, port)
   }
 
-  /** As health/problems.ts packs it. 0 for a sound worker without problems. */
+  /** The worker's verdict as `packVerdict` encodes it. It is 0 for a sound worker without problems. */
   verdictOf(worker: number): number {
     return Atomics.load(this.#cells, firstPortCell + this.workerCount + worker)
   }

@@ -16,7 +16,7 @@ import { WorkerState } from './worker-state.ts'
 const pollMs = 10
 
 export class Workers {
-  /** Worker 0 registers the node, and does whatever else is done once for it. */
+  /** This worker's index. Worker 0 registers the node and does all other work that is needed once per node. */
   readonly index: number
   readonly count: number
   readonly state: WorkerState
@@ -46,7 +46,7 @@ export class Workers {
     return Object.fromEntries(named)
   }
 
-  /** Resolves once worker 0 has registered the node. It either does so or fails, which aborts the signal. */
+  /** Resolves once worker 0 has registered the node. If worker 0 fails instead, the signal is aborted. */
   untilJoined(signal: AbortSignal | undefined): Promise<void> {
     return this.#until(() => this.state.clusterVersion > 0, signal)
   }
@@ -63,12 +63,15 @@ export class Workers {
     this.#peers.handle(method, (body: Body) => {
       const worker = workerOfShard(shardOf(body), this.count)
       if (worker === this.index) return handler(body)
-      // The batches of an append are a view of the link's receive buffer, which is reused before they would be sent.
+      // An append's batches point into the link's receive buffer, which is soon reused, so they are copied first.
       return this.#peers.call(this.peer(worker), method, method === 'append' ? decode(encode(body)) : body)
     })
   }
 
-  /** Returns a function that runs `handler` in every worker. It gives the results in their order, or fails if one does. */
+  /**
+   * Returns a function that runs `handler` in every worker and gives the results in worker order. It fails if any
+   * worker fails.
+   */
   gather<Body, Result>(
     method: string,
     handler: (body: Body) => Result | Promise<Result>,
@@ -92,7 +95,7 @@ export class Workers {
   }
 }
 
-/** One rate for all workers: each charges its own throttle with what any of them has sent. */
+/** Limits the rate of the whole node: each worker charges its throttle for the bytes that all workers have sent. */
 export class NodeThrottle extends Throttle {
   readonly #state: WorkerState
   #bytesSeen = 0
@@ -102,7 +105,7 @@ export class NodeThrottle extends Throttle {
     this.#state = state
   }
 
-  /** Call with 0 at every tick, so that a worker is not charged at once for all that the others have sent earlier. */
+  /** Call this with 0 at every tick, so that the other workers' bytes do not build up into one large charge. */
   override charge(bytes: number): void {
     const total = this.#state.addBytesMoved(bytes)
     if (total !== this.#bytesSeen) super.charge((total - this.#bytesSeen) >>> 0)

@@ -9,8 +9,9 @@ import type { NodeProblem } from '../health/problems.ts'
 const replyMsMax = 1000
 
 /**
- * By node, for those that answer in time. Nodes without a lease are asked too, since a restored coordinator may not
- * know of it. The records are refreshed afterwards, so they are at least as new as the answers.
+ * Returns the condition of each node that answers in time. Nodes without a lease are asked too, since a restored
+ * coordinator may have lost their leases. The records are refreshed afterwards, so they are at least as new as the
+ * answers.
  */
 export async function askConditions(client: ClusterClient): Promise<Map<string, NodeCondition>> {
   await client.metadata.refresh()
@@ -32,16 +33,19 @@ export async function checkCoordinator(client: ClusterClient): Promise<void> {
   }
 }
 
-/** A parent gives up slots only after the slot map has, so a map that still gives them to it has lost a split. */
+/** A parent releases slots only after the slot map reassigns them. If the map disagrees, it has lost a split. */
 function hasReleasedSlots({ config }: ClusterClient, { replicas }: NodeCondition): boolean {
   return config.slots.ranges.some(({ shard, last }) => {
     const replica = replicas.get(shard)
-    // A standby's map follows its replicas, which have no epoch.
+    // Standby replicas have epoch 0 and are skipped, because a standby's slot map trails its replicas.
     return replica !== undefined && replica.epoch > 0 && (replica.ownership?.last ?? last) < last
   })
 }
 
-/** A node that has restarted remembers no records of shards, but its replicas keep their epochs. */
+/**
+ * Adds a problem if a replica's epoch is ahead of its shard record. A restarted node cannot notice that by comparing
+ * records, because it does not save shard records.
+ */
 function withStaleEpochs({ metadata }: ClusterClient, condition: NodeCondition): NodeCondition {
   const ahead = [...condition.replicas].find(
     ([shard, { epoch }]) => epoch > (metadata.get('shards', shard)?.epoch ?? 0),

@@ -29,14 +29,14 @@ export interface ForcedStart {
   prepare(): Promise<ReplicaId>
 }
 
-/** Changes nothing. */
+/** Chooses the copy that a shard would restart from. Nothing changes until the caller calls `prepare`. */
 export async function planForcedStart(
   client: ClusterClient,
   shard: number,
   fence: Fence,
   nodes: readonly NodeDescription[],
 ): Promise<ForcedStart> {
-  // In a fixed order, so that among equal copies the one that was shown is the one that is used.
+  // The order is fixed, so that among equal copies the recovery uses the one that the operator was shown.
   const holders = nodes.filter(({ replicas }) => replicas.has(shard)).sort((a, b) => (a.node < b.node ? -1 : 1))
   const problems: string[] = []
   const copies: (SalvagedCopy & { readonly holder: NodeDescription })[] = []
@@ -69,7 +69,7 @@ export async function planForcedStart(
   }
 }
 
-/** A node of the first release has no such call, and offers only its open store. */
+/** A node of cluster version 1 lacks the `salvage` call, so its open store is the only copy that it offers. */
 async function salvage(
   client: ClusterClient,
   node: NodeDescription,

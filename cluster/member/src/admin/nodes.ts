@@ -20,7 +20,7 @@ export async function undrainNode(client: ClusterClient, node: string): Promise<
   await setState(client, node, 'active')
 }
 
-/** Bars the node's data directory for good. Throws `cluster.majority_lost` if a shard still needs it for a quorum. */
+/** Permanently bars the node's data directory. Throws `cluster.majority_lost` if a quorum still needs the node. */
 export async function removeNode(client: ClusterClient, node: string): Promise<void> {
   await checkNode(client, node)
   const canStore = (id: string): boolean => client.isLive(id) && !client.metadata.get('nodes', id)?.lost

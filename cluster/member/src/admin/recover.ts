@@ -15,14 +15,14 @@ import { clusterErrors } from '../errors.ts'
 import { type ForcedPlan, type ForcedStart, planForcedStart } from './forced.ts'
 import { newestConfig, restoreConfig, restoreNodeRecords } from './restore-records.ts'
 
-/** Nodes that did not answer may have seen later, unfinished elections. */
+/** A recovery skips this many epochs, because nodes that did not answer may have seen later, unfinished elections. */
 const epochGap = 1000
 
 export interface RecoverOptions {
   /** Peer addresses to start from; the nodes there know the others. */
   readonly peers: readonly Address[]
   readonly acceptDataLoss: boolean
-  /** Shows what forcing these shards would lose, before anything changes and also without `acceptDataLoss`. */
+  /** Called with what the forced shards would lose, before anything changes and even without `acceptDataLoss`. */
   readonly onForced?: (plans: readonly ForcedPlan[]) => unknown
 }
 
@@ -43,7 +43,7 @@ export async function recoverCluster(client: ClusterClient, options: RecoverOpti
     ...config.slots.ranges.map(({ shard }) => shard),
     ...nodes.flatMap(({ replicas, record }) => [...replicas.keys(), ...record.serviceShards]),
   ])
-  // The copies of a split are no shard before their first election.
+  // The copies that a split makes do not count as a shard until their first election.
   const child = config.split?.child ?? new SlotMap(config.slots).shards.length
   if (!nodes.some(({ replicas }) => replicas.get(child)?.fence.epoch)) shards.delete(child)
   const waiting = await waitingNodes(client, nodes)
@@ -90,7 +90,7 @@ function decide(
       reason: `no replica of shard ${shard} is reachable; start one of its nodes, or restore a backup`,
     })
   }
-  // Of two elections of one epoch, the one with a leader is the one that a quorum has entered.
+  // If two elections share an epoch, the one with a leader wins, because a quorum has entered it.
   const [{ fence: highest }] = replicas.toSorted(
     (a, b) => b.fence.epoch - a.fence.epoch || Number(b.hasLeader) - Number(a.hasLeader),
   )

@@ -14,7 +14,7 @@ const method = 'reset-time'
 /** Followers of cluster version 1 refuse a batch whose time decreases. */
 const tooOld = 'upgrade every node first'
 
-/** Resolves to the milliseconds that were taken back: 0 if the shard was not ahead. Throws `cluster.cannot_reset_time`. */
+/** Returns how far the time was set back in ms, or 0 if it was not ahead. Throws `cluster.cannot_reset_time`. */
 export async function resetShardTime(client: ClusterClient, shard: number): Promise<number> {
   await client.metadata.refresh()
   if (!client.plan.has(shard)) throw clusterErrors.cannot_reset_time({ shard, reason: 'there is no such shard' })
@@ -25,7 +25,7 @@ export async function resetShardTime(client: ClusterClient, shard: number): Prom
   return client.call(nodeOf(leader), method, shard)
 }
 
-/** The leader's side. */
+/** Serves the request on the shard's leader. */
 export function serveTimeReset(workers: Workers, { host, report }: NodeOptions, clock: GuardedClock): void {
   workers.handleShard(method, Number, async (id: number): Promise<number> => {
     const shard = host.shard(id)

@@ -1,8 +1,8 @@
 /**
- * The part of a recovery that rebuilds the records other than those of shards: the newest copy of each wins.
+ * The part of a recovery that rebuilds all records except the shard records. The newest copy of each record wins.
  *
- * The slot map is then checked against the shards' own ownership records, which are in their logs and cannot go back.
- * That finds a split which no node had saved, or which cluster version 1 let a restored coordinator erase from them.
+ * The slot map is then checked against the shards' ownership records, which are in their logs and cannot go back. The
+ * check finds a split that no node saved, or that a restored coordinator erased from nodes of cluster version 1.
  */
 
 import { bySplitProgress, type ClusterRecord, isOlder, versionOfCluster } from '@orbitkv/coordination'
@@ -36,7 +36,7 @@ export function newestConfig(stored: ClusterRecord | undefined, nodes: Nodes): C
 }
 
 export async function restoreNodeRecords({ metadata }: ClusterClient, nodes: Nodes): Promise<void> {
-  // Among equals, what a node says of itself overrides what others remember of it.
+  // If two copies are equally new, a node's own record wins over what other nodes remember of it.
   for (const record of [...nodes.map((node) => node.record), ...nodes.flatMap((node) => node.nodes)]) {
     const stored = metadata.get('nodes', record.id)
     if (isOlder('nodes', stored, record)) await metadata.swap('nodes', record.id, stored, record)
@@ -47,7 +47,7 @@ export async function restoreNodeRecords({ metadata }: ClusterClient, nodes: Nod
   }
 }
 
-/** Call last: nodes ignore the coordinator until it has this record. One that has moved on meanwhile is kept. */
+/** Call this last: nodes ignore the coordinator until it has this record. A newer stored record is kept. */
 export async function restoreConfig({ metadata }: ClusterClient, config: ClusterRecord): Promise<void> {
   await metadata.update('cluster', 'config', (stored) => ({
     ...(stored !== undefined && bySplitProgress(stored, config) > 0 ? stored : config),
@@ -56,7 +56,7 @@ export async function restoreConfig({ metadata }: ClusterClient, config: Cluster
   }))
 }
 
-/** Whether a split was published, lost in a restore before its shard began, and then given up by the other nodes. */
+/** Whether a published split was lost in a restore before its child began, and the other nodes then abandoned it. */
 function isSuperseded({ slots, split }: ClusterRecord, copies: readonly ClusterRecord[], nodes: Nodes): boolean {
   if (split?.origin === undefined || hasBegun(nodes, split.child)) return false
   const before = copies.filter((copy) => copy.slots.version === slots.version - 1)
@@ -83,7 +83,7 @@ function withUnrecordedSplits(recorded: ClusterRecord, nodes: Nodes): ClusterRec
   return config
 }
 
-/** The copies of a split are no shard before their first election. */
+/** Whether the shard has had an election. Until then, the copies that a split makes do not count as a shard. */
 function hasBegun(nodes: Nodes, shard: number): boolean {
   return nodes.some(({ replicas }) => replicas.get(shard)?.fence.epoch)
 }
@@ -94,7 +94,7 @@ function ownershipOf(nodes: Nodes, shard: number): Ownership | undefined {
   return known[0]?.ownership?.get(shard)
 }
 
-/** The parent has thawed, so the copies of its members are at the freeze. */
+/** Returns the child's most advanced copies. The parent has thawed, so those copies have reached the freeze. */
 function copiesOf(nodes: Nodes, child: number, first: number): LogHead[] {
   const holders = nodes.filter(({ ownership }) => ownership?.get(child)?.freeze?.first === first)
   const heads = holders.flatMap(({ replicas }) => replicas.get(child)?.head ?? [])

@@ -1,4 +1,4 @@
-/** Plans and requests splits. The nodes carry a request out, whatever becomes of the client that made it. */
+/** Plans and requests splits. The nodes complete a requested split even if the client that asked for it exits. */
 
 import { hasCode, MiB } from '@orbitkv/base'
 import type { ClusterRecord, SplitRecord } from '@orbitkv/coordination'
@@ -51,7 +51,7 @@ async function askLeadersForLoads(client: ClusterClient): Promise<ShardLoad[]> {
   return Promise.all(loads)
 }
 
-/** By default the busiest shard whose load can be divided, or else the largest. Throws `cluster.cannot_split`. */
+/** Defaults to the busiest shard whose load can be divided, or else the largest. Throws `cluster.cannot_split`. */
 export function planSplit(
   config: ClusterRecord,
   loads: readonly ShardLoad[],
@@ -104,7 +104,10 @@ export function planRebalance(
   return { splits, moves: moves.filter(({ to }) => to.length > 0) }
 }
 
-/** Idempotent while that split is under way. It has ended when the cluster record no longer has a `split` with its child. */
+/**
+ * Records a request to split. Repeating the request while that split runs has no effect. The split has ended once the
+ * cluster record has no `split` with its child.
+ */
 export async function requestSplit(
   client: ClusterClient,
   { parent, first }: Pick<PlannedSplit, 'parent' | 'first'>,
@@ -116,7 +119,7 @@ export async function requestSplit(
   })
 }
 
-/** Gives up the split that is under way. Needs no node to be up. Returns its parent, or throws `cluster.cannot_cancel`. */
+/** Cancels the running split, even if no node is up. Returns its parent, or throws `cluster.cannot_cancel`. */
 export async function cancelSplit(client: ClusterClient): Promise<number> {
   await client.metadata.refresh()
   const { split } = client.config
@@ -139,7 +142,7 @@ export function isSplitPublished(
   return slots.ranges.some((range) => range.shard === child && range.first === first)
 }
 
-/** For a split that has not been published. */
+/** Whether an attempt was cancelled. The answer is valid only for a split that has not been published. */
 export function isCancelled(
   { cancelledAttempt = 0 }: ClusterRecord,
   { attempt }: Pick<SplitRecord, 'attempt'>,
@@ -147,7 +150,7 @@ export function isCancelled(
   return attempt <= cancelledAttempt
 }
 
-/** After a restore of the coordinator, another split may have the same child and attempt. */
+/** The first slot is compared too: after etcd is restored, another split may have the same child and attempt. */
 export function isSameSplit(
   split: SplitRecord | undefined,
   { child, first }: Pick<SplitRecord, 'child' | 'first'>,
@@ -155,7 +158,7 @@ export function isSameSplit(
   return split?.child === child && split.first === first
 }
 
-/** Whether the record accounts for an attempt, decided or not. Only a restored one can fail to. */
+/** Whether the record knows the attempt, decided or not. Only a record restored from a backup can lack it. */
 export function isSplitKnown(
   config: ClusterRecord,
   attempt: Pick<SplitRecord, 'child' | 'first' | 'attempt'>,
@@ -191,7 +194,7 @@ export function withSplit(config: ClusterRecord, parent: number, first: number):
   return { ...config, split: { parent, child: Math.max(...map.shards) + 1, first, attempt } }
 }
 
-/** Among shards with hardly any data, the one with the most slots. */
+/** Returns the shard with the most data, in whole MiB. On a tie, the shard with the most slots wins. */
 function largest(loads: readonly ShardLoad[]): ShardLoad {
   const width = ({ slots }: ShardLoad): number => slots.last - slots.first
   const size = (load: ShardLoad): number => (width(load) === 0 ? -1 : Math.floor(load.bytes / MiB))

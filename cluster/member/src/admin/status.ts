@@ -24,7 +24,7 @@ export const healthLevels = [
 ] as const
 export type Health = (typeof healthLevels)[number]
 
-/** A shard that is less far ahead is named, but counts as healthy. */
+/** A shard whose time is ahead by less than this is reported, but still counts as healthy. */
 const timeAheadMsMax = 5 * minute
 
 export interface ReplicaSummary extends Partial<Pick<FollowerStatus, 'lagBatches' | 'lagMs' | 'snapshotProgress'>> {
@@ -54,7 +54,7 @@ export interface ClusterStatus {
   readonly nodes: readonly (Pick<NodeRecord, 'id' | 'zone' | 'state' | 'lost' | 'endpoints'> & {
     readonly live: boolean
     readonly workers: number
-    /** The newest that this node knows. Undefined while it is down. */
+    /** The newest cluster version that this node knows. Undefined while the node is down. */
     readonly version: number | undefined
     readonly problems: readonly NodeProblem[]
   })[]
@@ -97,13 +97,13 @@ export async function clusterStatus(client: ClusterClient): Promise<ClusterStatu
   }
 }
 
-/** A node that is down with a run in its record has crashed once more than that run says. */
+/** A clean stop removes `run`. If a node is down and still has it, that run crashed too and is added to the count. */
 function problemsWhileDown(run: NodeRecord['run']): NodeProblem[] {
   const problem = run && crashLoop(run.crashes + 1)
   return problem ? [problem] : []
 }
 
-/** Checks what `shardStatus` says of each shard against the conditions of the nodes, by node. */
+/** Checks each shard's status from `shardStatus` against the nodes' conditions, which are keyed by node id. */
 export function summarize(
   client: ClusterClient,
   claims: readonly ShardStatus[],
@@ -128,7 +128,7 @@ export function summarize(
     }
     if (!own?.timeAheadMs) return shard
     const problem = `its time is ${Math.round(own.timeAheadMs / 1000)} s ahead; run orbit cluster reset-time ${shard.id}`
-    // The reset needs the upgrade to finish, which waits for a healthy cluster.
+    // A reset needs cluster version 2, and an upgrade waits for a healthy cluster, so version 1 must stay healthy.
     const isUrgent = own.timeAheadMs > timeAheadMsMax && versionOfCluster(client.config) >= clusterVersions.second
     return { ...shard, health: worst([shard.health, isUrgent ? 'degraded' : 'healthy']), problem }
   })
@@ -153,7 +153,7 @@ function withHandover(
   return isDue && isAgreed ? { ...shard, health: worst([shard.health, 'moving']) } : shard
 }
 
-/** A shard without a record serves reads only in a standby region. */
+/** A shard without a record has followers only in a standby region, where they serve reads. */
 function asStandby(
   client: ClusterClient,
   shard: ShardStatus,

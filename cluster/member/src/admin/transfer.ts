@@ -1,4 +1,7 @@
-/** Moves a shard's leadership on request. It only records a preference; the leader hands over when the node keeps up. */
+/**
+ * Moves a shard's leadership on request. This records a preference, and the leader hands over once the preferred node
+ * has caught up.
+ */
 
 import { type ClusterClient, voterNodes } from '../client.ts'
 import { clusterErrors } from '../errors.ts'

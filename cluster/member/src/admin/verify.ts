@@ -1,7 +1,8 @@
 /**
  * Checks each replica's files, and compares the replicas of a shard by content hash at one revision, while they serve.
  *
- * Every replica first pins its current revision. The highest of those is then retained, or still to come, on all of them.
+ * Every replica first pins its current revision. Each replica then either retains the highest of those revisions or has
+ * yet to reach it.
  */
 
 import { type Replica, replicationErrors } from '@orbitkv/replication'
@@ -12,7 +13,7 @@ import { type ClusterStatus, clusterStatus } from './status.ts'
 
 const pinMs = 10_000
 const pollMs = 20
-/** Housekeeping that takes no revision can make the newest one differ for a moment. */
+/** Housekeeping takes no revision, so the replicas' hashes of the newest revision can differ for a moment. */
 const attemptsMax = 3
 /** How long a shard with sound replicas may be between leaders. */
 const electionMsMax = 15_000
@@ -76,7 +77,7 @@ async function compare(client: ClusterClient, id: number): Promise<ShardCheck> {
   return { id, result, revision, replicas }
 }
 
-/** A node's side. Damage that it finds marks the store, which is then rebuilt from its peers. */
+/** Serves the checks on a node. A store in which they find damage is marked, and then rebuilt from its peers. */
 export function serveVerification(workers: Workers, clock: Clock, replicaOf: (shard: number) => Replica): void {
   workers.handleShard('pin', Number, (shard: number) => {
     const snapshot = replicaOf(shard).store.snapshot({ name: 'cluster verify' })

@@ -1,6 +1,6 @@
 /**
- * Judges a node's disk beside those of its peers. A disk is slow or hung only if most nodes prove to have a much faster
- * one, so nothing moves when all are slow or hang together.
+ * Compares a node's disk with its peers' disks. A disk counts as slow or hung only if most nodes have a much faster
+ * one, so no leader or replica moves when all disks slow down or hang together.
  */
 
 import { formatDuration } from '@orbitkv/base'
@@ -25,20 +25,23 @@ export class DiskHealth {
   readonly #options: DiskHealthOptions
   #isSlow = false
   #lastPendingMs = 0
-  /** The start of the test during which the disk was last found to hang. It hangs until that test ends. */
+  /** When the test started that last found the disk hung. The disk counts as hung until that test ends. */
   #hungTestAtMs: number | undefined
 
   constructor(options: DiskHealthOptions) {
     this.#options = options
   }
 
-  /** The time that peers compare theirs with. It errs on the slow side, but ignores one outlier. */
+  /** The sync time reported to peers: its second slowest sample, or the pending test if that is longer. */
   get vitals(): Pick<Vitals, 'syncMs' | 'syncAgeMs'> {
     const { clock, test } = this.#options
     return { syncMs: Math.max(test.samplesMs.at(-2)!, test.pendingMs), syncAgeMs: clock.monotonic() - test.provenAtMs }
   }
 
-  /** `holdsUpCommits`: a leader has waited an election timeout for a sync that a quorum of its followers has done. */
+  /**
+   * `holdsUpCommits` means that a leader has waited an election timeout for its own sync after a quorum of followers
+   * finished theirs.
+   */
   judge(holdsUpCommits: boolean): Finding | undefined {
     const { clock, electionTimeoutMs, test, watch } = this.#options
     const { samplesMs, pendingMs } = test
@@ -64,7 +67,7 @@ export class DiskHealth {
     return { kind: 'disk-slow', text, standing: 'suspect' }
   }
 
-  /** After a pause of the process, a sync looks old until its end is delivered, so its age is taken one reading late. */
+  /** After the process pauses, a finished sync looks pending until its callback runs, so an age must be seen twice. */
   #progress(): DiskProgress {
     const progress = this.#options.monitor.progress()
     const pendingMs = Math.min(progress.pendingMs, this.#lastPendingMs)

@@ -1,9 +1,9 @@
 /**
  * Tests the links between this worker and the workers with which it shares a shard. Spec: docs/formats/peer-v1.md
  *
- * A leader needs both directions: it calls its followers to ship the log, and they call it to forward requests. So each
- * side probes the other, and says in its answers whom it cannot call. A full-size probe finds a path that loses only
- * large packets. It has a connection of its own, since a lost packet stalls everything behind it.
+ * A leader needs both directions: it calls its followers to ship the log, and they call it to forward requests. Each
+ * side therefore probes the other, and its replies list the nodes that it cannot call. A full-size probe detects a path
+ * that drops only large packets. It uses a separate connection, because a lost packet stalls everything behind it.
  *
  * Waits are counted in ticks, so that a pause of this process is not blamed on a link.
  */
@@ -19,7 +19,7 @@ interface Echo {
 }
 
 interface Probe {
-  /** When the first call since the last answer was made. */
+  /** The tick at which the oldest unanswered probe was sent. */
   askedAtTick?: number | undefined
   isRunning?: boolean
 }
@@ -28,12 +28,12 @@ interface ProbedLink {
   readonly peer: Peer
   readonly small: Probe
   readonly full: Probe
-  /** Since when the peer has said that it cannot call this node. */
+  /** The tick since which the peer has reported that it cannot call this node. */
   accusedAtTick?: number | undefined
 }
 
 const method = 'echo'
-/** More than a jumbo frame. */
+/** The padding makes a full-size probe larger than a jumbo frame. */
 const padding = new Uint8Array(10 * KiB)
 const roundTicks = electionTicks / 2
 /** A link that works gets a full-size probe this often. */
@@ -58,7 +58,7 @@ export class LinkProbes {
     return this.#nodesWhere((link) => this.#unansweredTicks(link) >= electionTicks)
   }
 
-  /** All the nodes that it probes, and those to which a link has not worked both ways for an election timeout. */
+  /** All probed nodes, and those whose link has failed in either direction for an election timeout. */
   get census(): { readonly nodes: readonly string[]; readonly broken: readonly string[] } {
     return {
       nodes: this.#nodesWhere(() => true),
@@ -66,7 +66,7 @@ export class LinkProbes {
     }
   }
 
-  /** This doubts a link sooner than `census` does, so that a leader that has just lost its quorum is not elected again. */
+  /** Doubts a link sooner than `census` does, so that a leader that has just lost its quorum is not elected again. */
   isInDoubt(peer: Peer): boolean {
     const link = this.#links.get(keyOf(peer))
     return link !== undefined && this.#brokenTicks(link) >= roundTicks
@@ -111,7 +111,7 @@ export class LinkProbes {
     return this.#ticks - Math.min(small.askedAtTick ?? this.#ticks, full.askedAtTick ?? this.#ticks)
   }
 
-  /** A complaint must last too: the first answers after a restart still name this node. */
+  /** A peer's report must persist too, because its first replies after this node restarts still list this node. */
   #brokenTicks(link: ProbedLink): number {
     return Math.max(this.#unansweredTicks(link), this.#ticks - (link.accusedAtTick ?? this.#ticks))
   }

@@ -2,8 +2,8 @@
  * The one verdict on a node's health. Leadership, votes, replacement, readiness, status and metrics all read it.
  * Design: docs/decisions/health.md
  *
- * A node judges itself, from its own tests and from what its peers say of themselves. Each worker gathers its own
- * findings and publishes them in shared memory, and the verdict is the worst of them all. No safety depends on it.
+ * A node judges itself from its own tests and its peers' vitals. Each worker publishes its findings in shared memory,
+ * and the worst of them is the verdict. No safety property depends on the verdict.
  */
 
 import { formatDuration } from '@orbitkv/base'
@@ -36,7 +36,7 @@ export interface HealthSources {
   readonly workers: Workers
   readonly watch: PeerWatch
   readonly storeClock: GuardedClock
-  /** By shard, whether open or not. */
+  /** This worker's replicas by shard, including those that are not open. */
   readonly replicas: ReadonlyMap<number, { readonly replica: Replica }>
   readonly isCutOff: () => boolean
   /** The error that shows that the coordinator has lost records. */
@@ -46,7 +46,7 @@ export interface HealthSources {
 }
 
 const diskTestTicks = electionTicks / 2
-/** These problems follow from earlier trouble, and are not trouble themselves. */
+/** These problems result from earlier trouble, so they do not count as new trouble. */
 const probationKinds: readonly NodeProblem['kind'][] = ['unstable', 'crash-loop']
 /** The problems that have a log message of their own. */
 const startEvents: Partial<Record<NodeProblem['kind'], string>> = {
@@ -55,7 +55,7 @@ const startEvents: Partial<Record<NodeProblem['kind'], string>> = {
 }
 
 export class NodeHealth {
-  /** As of the last tick. */
+  /** The verdict as of the last tick. */
   verdict: Verdict = { standing: 'sound', reason: undefined, problems: [] }
   /** The node has been stopped for `replaceAfterMs` since it was last sound. Its replicas are to be replaced. */
   isLost = false
@@ -86,13 +86,13 @@ export class NodeHealth {
     this.#disk = new DiskHealth({ clock, electionTimeoutMs, test: this.#diskTest, monitor, watch })
   }
 
-  /** What peers judge themselves by. Undefined until the node serves. */
+  /** The figures that peers compare themselves with. Undefined until the node serves. */
   get vitals(): Vitals | undefined {
     if (this.#ticks === 0) return undefined
     return { ...this.#disk.vitals, calmMs: this.#options.clock.monotonic() - this.#troubledAtMs }
   }
 
-  /** Why clients would be better served by another node. Trouble that most nodes share is no reason. */
+  /** Why clients should use another node. Trouble that most nodes share does not count. */
   get reasonToAvoid(): string | undefined {
     const { standing, reason, problems } = this.verdict
     if (standing === 'stopped') return reason
@@ -109,11 +109,11 @@ export class NodeHealth {
     return this.verdict.reason ?? (hasQuorum ? undefined : 'it has no two-way link to a majority')
   }
 
-  /** `wasBusy`: the time since the last tick went to work that the worker announced to its peers. */
+  /** `wasBusy` means that the worker spent the time since the last tick on work that it announced to its peers. */
   tick(wasBusy: boolean): void {
     const { electionTimeoutMs, replaceAfterMs } = this.#options
     const isDiskDue = this.#ticks++ % diskTestTicks === 0
-    // A test that overruns its interval is followed at once, so that a very slow disk is not the last to be noticed.
+    // If a test overruns its interval, the next starts as soon as it ends, so a very slow disk is still found early.
     this.#isTestDue ||= isDiskDue
     if (this.#isTestDue && !this.#diskTest.isRunning) {
       this.#isTestDue = false
@@ -131,7 +131,7 @@ export class NodeHealth {
     if (this.#sources.workers.index === 0) this.#reportChanges(before.problems)
   }
 
-  /** A leader has stepped down because no quorum answered it. That is trouble, even if the links recover at once. */
+  /** Records that a leader stepped down for lack of a quorum. That is trouble even if the links recover at once. */
   noteLostQuorum(): void {
     this.#hasLostQuorum = true
   }
@@ -163,7 +163,7 @@ export class NodeHealth {
     return findings.filter((finding) => finding !== undefined)
   }
 
-  /** The nodes to which it has no working link, if the rest are no majority. */
+  /** Returns the nodes with broken links if this node and the remaining ones are not a majority, and otherwise none. */
   #missingMajority(): readonly string[] {
     const { nodes, broken } = this.links.census
     return 2 * broken.length > nodes.length ? broken : []
@@ -198,7 +198,8 @@ export class NodeHealth {
     if (this.#hasLostQuorum || this.#missingMajority().length > 0) cause ??= 'it lost its links to a majority'
     this.#hasLostQuorum = false
     if (frozenMs >= electionTimeoutMs) cause ??= `it froze for ${formatDuration(frozenMs)}`
-    // A shorter freeze is no incident, but it excuses the peers that froze at the same time for a little longer.
+    // A shorter freeze is not an incident. It still resets `calmMs`, so that peers which froze at the same time for a
+    // little longer do not blame themselves.
     if (cause !== undefined || frozenMs >= electionTimeoutMs / 2 || this.#ticks === 1) this.#troubledAtMs = nowMs
     // Trouble is noticed up to an election timeout after it began.
     const trouble = cause === undefined ? undefined : { cause, startedAtMs: nowMs - frozenMs - electionTimeoutMs }
@@ -241,14 +242,14 @@ export class NodeHealth {
     }
   }
 
-  /** The workers that have the other voters of this worker's replicas. */
+  /** The peer workers that run the other voters of this worker's shards. */
   #partners(): Peer[] {
     return [...this.#sources.replicas].flatMap(([shard, { replica }]) =>
       replica.isOpen ? voterNodes(replica.currentFence).flatMap((node) => this.#peerOf(node, shard) ?? []) : [],
     )
   }
 
-  /** Undefined for this node, and for one without a record. */
+  /** Returns undefined for this node itself, and for a node without a record. */
   #peerOf(node: string, shard: number): Peer | undefined {
     const { client } = this.#sources
     const isOther = node !== this.#options.nodeId && client.metadata.get('nodes', node) !== undefined

@@ -12,7 +12,7 @@ import type { Peer, Peers } from '@orbitkv/transport'
 import { waitFor } from '../election.ts'
 import type { ClockReading, GuardedClock } from '../guarded-clock.ts'
 
-/** What a node says of itself, so that its peers can tell their own trouble from trouble that all have. */
+/** What a node reports about itself, so that peers can tell their own trouble from trouble that all nodes share. */
 export interface Vitals {
   /** How long its test syncs take. */
   readonly syncMs: number
@@ -23,12 +23,12 @@ export interface Vitals {
 }
 
 export interface ProbeReply {
-  /** Of the system clock. */
+  /** The time on the node's system clock. */
   readonly timeMs: number
   readonly isConfirmed: boolean
   /** The shards that the node cannot reach. Undefined while it is starting. */
   readonly unreachable: readonly number[] | undefined
-  /** Undefined while it is starting, and from an older node. */
+  /** Undefined while the node is starting, and from a release that has no vitals. */
   readonly vitals?: Vitals | undefined
 }
 
@@ -37,7 +37,7 @@ export interface PeerWatchOptions {
   readonly clock: Clock
   readonly storeClock: GuardedClock
   readonly tickMs: number
-  /** The other nodes, those that are best to ask first. */
+  /** The other nodes, in the order in which they should be asked. */
   readonly candidates: () => readonly Peer[]
   readonly unreachable: () => ProbeReply['unreachable']
   readonly vitals: () => Vitals | undefined
@@ -54,7 +54,7 @@ interface Watched {
 }
 
 const method = 'probe'
-/** So that the cost does not grow with the cluster. */
+/** The number of watched peers is limited, so that probing does not cost more in a larger cluster. */
 const watchedMax = 8
 const roundTicks = electionTicks / 2
 const replyTicksMax = electionTicks / 4
@@ -84,12 +84,12 @@ export class PeerWatch {
     return this.#watched.get(node)?.reply !== undefined && !this.isSilent(node)
   }
 
-  /** Whether a node has answered the last probe, or all but one that was sent in this round. */
+  /** Whether a node answers, and has left no probe unanswered for a whole round. */
   hasJustAnswered(node: string): boolean {
     return this.answers(node) && this.#ticks - (this.#watched.get(node)!.askedAtTick ?? this.#ticks) < roundTicks
   }
 
-  /** Whether the peers whose vitals pass a test are a majority of this node and the peers that answer. */
+  /** Whether the peers whose vitals pass `test` are a majority, counting this node and all peers that answer. */
   holdsForMost(test: (vitals: Vitals, askedAtMs: number) => boolean): boolean {
     const answering = [...this.#watched].filter(([node]) => this.answers(node))
     const passing = answering.filter(
@@ -98,7 +98,7 @@ export class PeerWatch {
     return 2 * passing.length > answering.length + 1
   }
 
-  /** Whether this node and the watched ones that are not silent are no majority of them all. */
+  /** Whether this node and the watched nodes that are not silent fall short of a majority of that group. */
   get isInMinority(): boolean {
     const silent = [...this.#watched.keys()].filter((node) => this.isSilent(node)).length
     return 2 * silent >= this.#watched.size + 1

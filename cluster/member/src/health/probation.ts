@@ -1,29 +1,29 @@
 /**
- * Keeps a node suspect after its trouble has ended, for a time that doubles with each relapse. No I/O, and time arrives
- * as ticks.
+ * Keeps a node suspect after its trouble has ended, for a time that doubles with each relapse. It does no I/O, and
+ * measures time in ticks.
  *
  * An incident lasts until the node has been free of trouble for an election timeout. It counts only if most nodes had
- * none meanwhile: an overloaded machine or a network that is down says nothing about this node.
+ * no trouble meanwhile, because an overloaded machine or a network outage says nothing about this node.
  */
 
 import { electionTicks } from '@orbitkv/replication'
 
-/** After the first relapse. */
+/** The length of the probation after the first relapse. */
 const firstTicks = 5 * electionTicks
 const ticksMax = 160 * electionTicks
 /** Incidents are forgotten this long after a probation has ended. */
 const memoryTicks = 150 * electionTicks
 
 export class Probation {
-  /** The incidents that count, and that are not forgotten. */
+  /** The number of incidents that counted and have not been forgotten. */
   incidents = 0
-  /** The trouble that began the last of them. */
+  /** The trouble that began the last counted incident. */
   cause = ''
   #open: { readonly cause: string; readonly startedAtMs: number; lastTick: number; isOwn: boolean } | undefined
   #ticks = 0
   #endsAtTick = 0
 
-  /** Whether it is serving the probation for a relapse, or has relapsed again since. */
+  /** Whether the node is on probation after a relapse. A further incident extends the probation until it ends. */
   get isUnstable(): boolean {
     return this.#ticks < this.#endsAtTick
   }
@@ -33,7 +33,7 @@ export class Probation {
     return this.#open?.isOwn === true
   }
 
-  /** `trouble` is what is wrong now and since when. `wereMostCalm` says whether most nodes have had none since a time. */
+  /** `trouble` says what is wrong and since when. `wereMostCalm` checks that most nodes had none since `sinceMs`. */
   tick(trouble: { cause: string; startedAtMs: number } | undefined, wereMostCalm: (sinceMs: number) => boolean): void {
     const wasUnstable = this.isUnstable
     const ticks = ++this.#ticks

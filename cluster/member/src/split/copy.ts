@@ -1,12 +1,13 @@
 /**
  * The start of a new shard on one node: a copy of the parent's local replica that follows its committed log.
  *
- * Invariants: the copy is a prefix of the parent's log; and it passes a freeze only once that attempt has been given up.
- * So a copy that has reported the position of a freeze stays there for as long as that attempt can succeed.
+ * Invariants: the copy is a prefix of the parent's log, and it passes a freeze only after that attempt has been
+ * abandoned. A copy that has reported the position of a freeze therefore stays there while that attempt can still
+ * succeed.
  *
- * A cancelled split leaves its shard id to the next one, whose parent may be another. So split.json records the attempt for
- * which a copy was started, and the copy of a cancelled one is neither extended nor reported. It records the first slot
- * too, because a restored coordinator may issue the same attempt to another split.
+ * The next split reuses the shard id of a cancelled one, and may have a different parent. So split.json records the
+ * attempt for which the copy was started, and the copy of a cancelled attempt is neither extended nor reported. The
+ * file also records the first slot, because a restored coordinator may issue the same attempt to another split.
  */
 
 import type { SplitRecord } from '@orbitkv/coordination'
@@ -27,7 +28,7 @@ import { type CopyStep, chunkBytesMax, type SourceProtocol, sourceMethod } from 
 export const copyHeadMethod = 'copy-head'
 export type CopyHeadRequest = Pick<SplitRecord, 'child' | 'attempt'>
 
-/** A copy that is behind rests only while it has taken batches this much faster than the parent has added them. */
+/** A lagging copy paces itself only while it applies batches this many times faster than the parent adds them. */
 const catchUpFactorMin = 2
 
 export class SplitCopy {
@@ -48,13 +49,13 @@ export class SplitCopy {
   get isCancelled(): boolean {
     const { config } = this.#client
     if (config.cancelledAttempt === undefined || this.#copy.epoch > 0) return false
-    // The marker outlives a split that succeeded, and a later cancellation covers its attempt.
+    // The marker outlives a successful split, so a later cancellation would appear to include its attempt.
     if (config.slots.ranges.some(({ shard }) => shard === this.#context.shard)) return false
     const marker = this.#readMarker()
     return marker !== undefined && isCancelled(config, marker)
   }
 
-  /** Only a node that knows of the attempt answers. One that is behind could still delete its copy for an earlier one. */
+  /** Answers only if this node knows the attempt. With an older record, it might still delete its copy. */
   head({ child, attempt }: CopyHeadRequest): LogHead | undefined {
     const { split } = this.#client.config
     const isKnown = split?.child === child && split.attempt === attempt
@@ -72,11 +73,11 @@ export class SplitCopy {
     this.#context.report('info', 'deleted the copy of a cancelled split', {})
   }
 
-  /** Takes one step. False if there is nothing to do for now. A long one fails as soon as `isWanted` is false. */
+  /** Takes one step, and returns false if there is nothing to do yet. A snapshot fails once `isWanted` is false. */
   async advance(split: SplitRecord, isWanted: () => boolean): Promise<boolean> {
     const { log, owner } = this.#copy.store
     if (!this.#isFor(split)) {
-      // One that has reached its freeze may be all that is left of those slots.
+      // A copy that has reached its freeze is kept, because it may hold the only remaining data of those slots.
       if (this.#copy.epoch === 0 && readOwnership(owner)?.freeze?.child !== split.child) await this.discard()
       return false
     }

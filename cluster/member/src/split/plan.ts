@@ -9,11 +9,11 @@ export interface ShardLoad extends LoadReport {
   readonly slots: SlotRange
   /** An estimate of its live data. */
   readonly bytes: number
-  /** Keys that an earlier split moved away no longer count in `bytes`. */
+  /** Whether the keys that an earlier split moved away have been deleted, and so are not counted in `bytes`. */
   readonly isSwept: boolean
 }
 
-/** A shard splits by itself above either. 0 turns one off. */
+/** A shard splits automatically when it exceeds either threshold. A threshold of 0 is disabled. */
 export interface SplitThresholds {
   readonly operationsPerSecond: number
   readonly bytes: number
@@ -21,7 +21,7 @@ export interface SplitThresholds {
 
 /** With more than this share of the load in one slot, no split can halve it. */
 const hotShare = 0.5
-/** Below this, a shard's load says too little to act on or to report. */
+/** Below this rate, a shard's load is too small to act on or to report. */
 const operationsPerSecondMin = 100
 
 export function measure(shard: Shard, bytes: number = estimateBytes(shard.store)): ShardLoad {
@@ -40,7 +40,10 @@ export function isBusy(load: ShardLoad): boolean {
   return load.operationsPerSecond >= operationsPerSecondMin && !isHot(load)
 }
 
-/** The first slot of the new shard. Data is spread evenly over slots, load need not be. Undefined for a single slot. */
+/**
+ * Returns the new shard's first slot, or undefined if the shard has only one slot. Data is assumed to be spread evenly
+ * over slots, but load is not.
+ */
 export function splitPoint({ slots: { first, last }, medianSlot }: ShardLoad, by: 'load' | 'size'): number | undefined {
   if (first === last) return undefined
   const middle = Math.ceil((first + last) / 2)

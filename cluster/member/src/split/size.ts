@@ -1,9 +1,10 @@
 /**
  * The size of a shard's live data.
  *
- * The log engine knows its garbage. A table's files are only an upper bound: they do not shrink with a sweep, so going by
- * them would split a shard again and again. A sample of records can be far off too, since keys of one kind sort together.
- * So a table is sampled only for reports, and read whole before it is split automatically.
+ * The log engine knows how much garbage it holds. A table backend's file sizes are only an upper bound: a sweep does
+ * not shrink them, so relying on them would split a shard repeatedly. A sample of records can also be far off, because
+ * similar keys sort together. A table is therefore sampled only for reports, and counted record by record before an
+ * automatic split.
  */
 
 import { MiB } from '@orbitkv/base'
@@ -11,16 +12,16 @@ import { copyKey } from '@orbitkv/engine'
 import { attempts } from '@orbitkv/shard'
 import { dataBytesOf, type ShardOwner, type Store, type StoreStats } from '@orbitkv/store'
 
-/** Those of Redis and the services. The keyspaces above are named ones, which a split does not divide. */
+/** The keyspaces of Redis and the services. Higher numbers belong to named keyspaces, which are not measured. */
 const keyspaceCount = 1024
 const recordOverheadBytes = 32
 const sampleLimits = { records: 128, bytes: 1 * MiB }
 const stepLimits = { records: 1024, bytes: 2 * MiB }
-/** Idle steps between checks, and more for each step that a count took. */
+/** Checks are at least this many idle steps apart, plus `restPerStep` for each step that the last count took. */
 const restStepsMin = 20
 const restPerStep = 4
 
-/** An estimate, at once. */
+/** Estimates the size without scanning the store. */
 export function estimateBytes(store: Store): number {
   const { owner } = store
   const stats = store.stats()
@@ -35,7 +36,7 @@ export function estimateBytes(store: Store): number {
 
 /** Finds out in short steps whether a shard is larger than a threshold. */
 export class SizeCheck {
-  /** The finding of the last check. On a table, it is above the threshold only if the live data is. */
+  /** The result of the last check. On a table backend, it exceeds the threshold only if the live data does. */
   bytes = 0
   readonly #store: Store
   readonly #thresholdBytes: number
@@ -47,7 +48,7 @@ export class SizeCheck {
     this.#thresholdBytes = thresholdBytes
   }
 
-  /** A step that needs the disk goes on by itself once its data is loaded, and further calls do nothing until then. */
+  /** A step that misses resumes by itself once its data has loaded. Until then, further calls do nothing. */
   async step(): Promise<void> {
     if (this.#isLoading) return
     let step = this.#steps.next()

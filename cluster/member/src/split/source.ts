@@ -1,8 +1,8 @@
 /**
  * The parent's side of a split's copy (copy.ts). The two replicas may be in different workers, so it answers calls.
  *
- * Invariant: each answer is decided on one state of the parent, and contains only committed batches. So the copy may act
- * on it however late: a freeze that the answer does not know lies beyond them.
+ * Invariant: each answer reflects one state of the parent and contains only committed batches. The copy may therefore
+ * apply it at any later time, because any freeze that the answer does not mention comes after those batches.
  */
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
@@ -17,7 +17,7 @@ export interface CopyPosition {
   /** The first slot of the new shard. */
   readonly first: number
   readonly head: number
-  /** Of the entry at `head`. */
+  /** The epoch of the entry at `head`. */
   readonly epoch: number
   readonly committed: number
 }
@@ -26,7 +26,7 @@ export type CopyStep =
   | { readonly kind: 'wait' | 'snapshot' }
   | {
       readonly kind: 'extend'
-      /** Undefined if the copy is only to be cut back. */
+      /** Undefined if the copy only needs to be truncated to `limit`. */
       readonly batches: Uint8Array | undefined
       /** The position of the parent's freeze. */
       readonly limit: number | undefined
@@ -35,9 +35,9 @@ export type CopyStep =
 
 export interface SourceProtocol {
   next(copy: CopyPosition): CopyStep | Promise<CopyStep>
-  /** Starts a snapshot, in place of any other, and resolves to its size in bytes. */
+  /** Starts a snapshot, replacing any earlier one, and resolves to its size in bytes. */
   begin(): Promise<number>
-  /** Undefined after the last. */
+  /** Returns the snapshot's next chunk, or undefined after the last. */
   chunk(): Promise<Uint8Array | undefined>
   release(): Promise<void>
 }
@@ -59,7 +59,7 @@ export class SplitSource implements SourceProtocol {
   readonly #shard: number
   readonly #store: () => Store
   readonly #clock: Clock
-  /** Read from the log, and perhaps not committed yet. */
+  /** A chunk that was read from the log but had not committed yet. */
   #chunk: Chunk | undefined
   #export: { readonly snapshot: LogSnapshot; readonly chunks: AsyncIterator<Uint8Array> } | undefined
   #idleTimer: Timer | undefined

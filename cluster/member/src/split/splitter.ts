@@ -3,9 +3,10 @@
  *
  *   copies keep up -> freeze -> all copies reach the freeze -> the cluster record decides -> thaw
  *
- * Each step starts from the shard's ownership record and the cluster record, so a new leader resumes it. An attempt is decided
- * by one compare-and-swap, which publishes the new slot map, raises the attempt or cancels the split. The parent thaws only
- * on seeing one of those facts, and none is ever taken back, so a stale copy of the record can only delay it.
+ * Each step starts from the shard's ownership record and the cluster record, so a new leader can resume the split. One
+ * compare-and-swap decides an attempt: it publishes the new slot map, raises the attempt or cancels the split. The
+ * parent thaws only after it sees one of those outcomes. None is ever undone, so a stale copy of the record can only
+ * delay the thaw.
  */
 
 import { type ClusterRecord, coordinatorErrors, type ShardRecord, type SplitRecord } from '@orbitkv/coordination'
@@ -32,7 +33,7 @@ export class Splitter {
   readonly #host: ShardHost
   readonly #context: ReplicaContext
   readonly #thresholds: SplitThresholds
-  /** A split restarts the shard, so no finding outlives it. */
+  /** Keyed by `Shard`, which a split replaces, so that no measurement outlives a split. */
   readonly #sizes = new WeakMap<Shard, SizeCheck>()
   #ticks = 0
   #retryAtTick = 0
@@ -45,7 +46,7 @@ export class Splitter {
     this.#thresholds = thresholds
   }
 
-  /** Once per tick, while this node leads the record's epoch. */
+  /** Call this once per tick while this node leads the record's epoch. */
   async step(record: ShardRecord): Promise<void> {
     const shard = this.#host.shard(this.#context.shard)
     if (shard?.role !== 'leader' || shard.id >= serviceShardMin) return
@@ -101,7 +102,7 @@ export class Splitter {
     const copies = await this.#copies({ child, attempt }, record)
     if (!copies.every((copy) => copy && copy.position >= committed)) return
     this.#retryAtTick = this.#ticks + electionTicks
-    // No transaction may be prepared across the split. One that is stuck fails the barrier, which holds nobody up.
+    // No transaction may be prepared across the split. A stuck one fails the barrier, which blocks no other request.
     await shard.locks.barrier()
     await shard.locks.acquire('all')
     if (shard.signal.aborted) return
@@ -151,7 +152,7 @@ export class Splitter {
     this.#context.report('warn', 'a copy did not keep up; the split will be tried again', { child: freeze.child })
   }
 
-  /** Ends an attempt that a restored coordinator has lost, with any undecided one that took its place. */
+  /** Cancels an attempt that a restored coordinator has lost, and any undecided attempt that replaced it. */
   async #cancelUnknown(freeze: Freeze, config: ClusterRecord, record: ShardRecord): Promise<void> {
     if (!(await this.#isUnpublished(freeze, record))) return
     const { split } = config
@@ -172,7 +173,7 @@ export class Splitter {
     const calls = record.members.map(async (id) => answers.set(id, await this.#client.call(nodeOf(id), 'describe')))
     await waitFor(clock, calls, 2 * tickMs)
     for (const { node, cluster, replicas } of answers.values()) {
-      // A cancelled split leaves its shard id to the next one, so a fence counts only if no slot map explains it.
+      // The next split reuses a cancelled split's shard id, so a fence counts only if the slot map lacks that shard.
       const isMapped = cluster?.slots.ranges.some(({ shard }) => shard === freeze.child)
       const hasBegun = isMapped ? isSplitPublished(cluster!, freeze) : replicas.get(freeze.child)?.fence.epoch
       if (hasBegun) throw coordinatorErrors.outdated({ known: `what node ${node} knows of shard ${freeze.child}` })
@@ -180,7 +181,10 @@ export class Splitter {
     return isQuorum({ members: record.members }, [...answers.keys()])
   }
 
-  /** Every member must have one, so that the new shard can lose a replica from its first moment. */
+  /**
+   * Waits until every member's copy has reached the freeze, so that the new shard can lose a replica from the start.
+   * Returns undefined on a timeout.
+   */
   async #copiesAt({ child, attempt, position }: Freeze, record: ShardRecord): Promise<LogHead[] | undefined> {
     const { clock, tickMs } = this.#context
     for (
