@@ -1,9 +1,9 @@
 /**
  * Consistent hashing with bounded loads and zone spreading. A pure function: all nodes reach the same plan.
  *
- * A node holds few shards, so the ring alone would balance them poorly. Each node therefore has a capacity, and pairs of
- * shard and node are matched closest first. In that order a join or a loss displaces few other replicas; in shard order it
- * displaces long chains of them. Spreading over zones takes precedence over balance.
+ * A node holds few shards, so the ring alone would balance them poorly. Each node therefore has a capacity, and pairs
+ * of shard and node are matched closest first. With that order, adding or losing a node displaces few other replicas,
+ * whereas matching shard by shard would displace long chains. Spreading over zones takes precedence over balance.
  */
 
 import { earlyShardCountMax, serviceShardMin, workerOfShard } from '@orbitkv/routing'
@@ -13,11 +13,11 @@ export interface PlacementNode {
   readonly id: string
   /** Nodes of one zone may fail together. */
   readonly zone: string
-  /** Default: 1. Up to `earlyShardCountMax` shards, it affects only which replica leads. */
+  /** Default: 1. With at most `earlyShardCountMax` shards, the count affects only which replica leads. */
   readonly workers?: number
 }
 
-/** Spare capacity. Less of it balances better, but moves more. */
+/** A node's capacity relative to the mean. A lower value balances better, but moves more replicas. */
 const slack = 1.08
 
 interface Load extends PlacementNode {
@@ -25,12 +25,12 @@ interface Load extends PlacementNode {
   replicas: number
 }
 
-/** Up to this size a few even shards matter more than balance, since each shard syncs a log of its own. */
+/** Up to this many nodes, a cluster gets only one shard per worker, because each shard syncs its own log. */
 const smallClusterNodesMax = 8
-/** With three replicas a node then holds nine, so that one more, which rounding cannot avoid, is within 15%. */
+/** With three replicas, a node then holds nine. The one extra replica that rounding may add stays within 15%. */
 const shardsPerNode = 3
 
-/** The number of shards for a new cluster. A large one has enough for even nodes with one for each worker. */
+/** The number of shards for a new cluster: one per worker, or more in a large cluster to balance its nodes. */
 export function defaultShardCount(nodeCount: number, shardCountMax: number, workersPerNode = 1): number {
   const perWorker = nodeCount <= smallClusterNodesMax ? 1 : shardsPerNode
   const workerCount = nodeCount * workersPerNode
@@ -59,19 +59,22 @@ export function place(
   const workerCount = nodes.reduce((sum, { workers = 1 }) => sum + workers, 0)
   if (workerCount > nodes.length) {
     chooseLeaders(chosen, shards.length / workerCount, workerOf)
-    // Older nodes compute the plan of a smaller cluster too, so that plan must not change.
+    // Older releases also compute the plan of a cluster with few shards, so that plan must not change.
     if (shards.some((shard) => shard >= earlyShardCountMax && shard < serviceShardMin)) employWorkers(chosen, loads)
   }
   return new Map(Array.from(chosen, ([shard, own]) => [shard, own.map(({ id }) => id)]))
 }
 
-/** Each node rounds at a point of its own, so that a small change of the mean changes the capacity of few nodes. */
+/** Each node rounds at its own threshold, so that a small change in the mean changes the capacity of few nodes. */
 function capacityOf(id: string, mean: number): number {
   const rounded = Math.floor(mean * slack + hashes(`capacity/${id}`, 1)[0] / ringSize)
   return Math.min(rounded, Math.max(Math.ceil(mean), Math.floor(mean * slack)))
 }
 
-/** Takes the pairs in order of their distance on the ring, in bands that double, until the shards are placed or nothing fits. */
+/**
+ * Matches shards to nodes in order of their distance on the ring. The distance limit doubles each round, until every
+ * shard is placed or has tried every node.
+ */
 function matchClosest(ring: Ring<Load>, chosen: ReadonlyMap<number, Load[]>, count: number, zoneCount: number): void {
   let open = Array.from(chosen, ([shard, own]) => {
     const walk = ring.walk(shard)
@@ -99,7 +102,7 @@ function leastLoaded(ring: Ring<Load>, shard: number, own: readonly Load[]): Loa
   return candidates.reduce((best, node) => (order(node, best) < 0 ? node : best))
 }
 
-/** Moves each shard's leader to the front: its first replica, unless that one's node or worker leads more than its share. */
+/** Puts each shard's leader first. The first replica leads, unless its node or worker leads more than its share. */
 function chooseLeaders(
   shards: ReadonlyMap<number, Load[]>,
   mean: number,
@@ -127,8 +130,8 @@ function chooseLeaders(
 }
 
 /**
- * Gives a leader to each worker without one, for as long as another worker has two. A worker that has no replica of such a
- * shard takes over the one in its zone.
+ * Gives each worker that leads no shard one from a worker that leads several. If the receiving node has no replica of
+ * that shard, it takes over the replica in its zone.
  */
 function employWorkers(shards: ReadonlyMap<number, Load[]>, nodes: readonly Load[]): void {
   const led = Map.groupBy(shards.keys(), (shard) => workerOf(shards.get(shard)![0], shard))
@@ -138,7 +141,7 @@ function employWorkers(shards: ReadonlyMap<number, Load[]>, nodes: readonly Load
     .filter(({ node, worker }) => !led.has(workerOf(node, worker)))
   const donors = [...led.values()].filter(({ length }) => length > 1)
   for (const { node, worker } of idle) {
-    // Each node ranks the shards in an order of its own, so that a change elsewhere seldom changes its choice.
+    // Each node ranks the shards in its own order, so that a change elsewhere seldom changes its choice.
     const [salt] = hashes(`worker/${node.id}`, 1)
     const rank = (shard: number): number =>
       (shards.get(shard)!.includes(node) ? 0 : ringSize) + (Math.imul(salt ^ shard, 0x9e3779b1) >>> 0)
