@@ -53,7 +53,7 @@ export class NeedScanner {
     this.needs = this.needs.filter(({ at }) => at > revision)
   }
 
-  /** A cut includes a freeze only together with its outcome, and a completed split only together with the new shard. */
+  /** A cut that includes a freeze must include its outcome. One that includes a completed split needs the new shard. */
   #addOwnership(at: number, { last, freeze }: Ownership): void {
     const open = this.#freeze
     this.#freeze = undefined
@@ -80,7 +80,7 @@ export function tailOf(shard: number, batches: Iterable<CommittedBatch>, revisio
   return { revisionMin, revisionMax, needs: scanner.needs }
 }
 
-/** The highest consistent cut. Needs at or below a shard's `revisionMin` are the caller's to check. */
+/** Returns the highest consistent cut. The caller must check the needs at or below each shard's `revisionMin`. */
 export function highestCut(tails: ReadonlyMap<number, ShardTail>): Map<number, number> {
   const cut = new Map(Array.from(tails, ([shard, tail]) => [shard, Math.max(tail.revisionMin, tail.revisionMax)]))
   for (let isLowered = true; isLowered; ) {

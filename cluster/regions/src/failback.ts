@@ -23,12 +23,12 @@ export interface LostWrite {
 const readBytesMax = 4 * MiB
 /** The records of transactions and splits. */
 const isBookkeeping = (keyspace: number): boolean => preparedKeyspace <= keyspace && keyspace <= ownershipKeyspace
-/** The keys of the Redis databases (docs/formats/redis-collections-v2.md), the first of which every interface uses. */
+/** Whether a keyspace holds a Redis database (docs/formats/redis-collections-v2.md). All protocols use database 0. */
 const hasUserKeys = (keyspace: number): boolean => keyspace === 0 || (64 < keyspace && keyspace < 80)
 
 /**
- * Yields the records after the shard's cut. A shard that a later split made has no cut, and starts at its fork.
- * Returns false if compaction has removed some of them from the log.
+ * Yields the records after the shard's cut. A shard created by a later split has no cut, so its records start at its
+ * fork. Returns false if compaction has removed some of them from the log.
  */
 export function* lostWrites(
   shard: number,
@@ -52,7 +52,7 @@ export function* lostWrites(
   return isComplete
 }
 
-/** Leaves out what must not be replayed. It needs every batch, in log order. */
+/** Filters out the records that must not be replayed. It must see every batch, in log order. */
 class LossFilter {
   readonly #cut: ReadonlyMap<number, number>
   readonly #dependencies = new Map<number, number>()
@@ -75,7 +75,8 @@ class LossFilter {
     }
     for (const [shard, revision] of raised) this.#dependencies.set(shard, revision)
     const endsPart = records.some(({ keyspace, kind }) => keyspace === preparedKeyspace && kind === 'delete')
-    // The promoted region applies a part whose decision it has. Without a record of its own, that is no later than the last.
+    // The promoted region applies a prepared part itself if the cut includes the decision. If this batch names no
+    // dependency, the decision is no later than the latest ones recorded.
     if (endsPart && this.#isInCut(raised.length > 0 ? raised : [...this.#dependencies])) return []
     return records.filter((record) => {
       if (record.keyspace === epochKeyspace || isBookkeeping(record.keyspace)) return false
@@ -87,7 +88,7 @@ class LossFilter {
     return revisions.length > 0 && revisions.every(([shard, revision]) => revision <= (this.#cut.get(shard) ?? 0))
   }
 
-  /** The key lives on in the other shard of a split. */
+  /** Whether a delete comes from the sweep after a split, in which case the key still exists on the other shard. */
   #isSwept({ kind, keyspace, bytes, keyStart, keyBytes }: RecordView): boolean {
     if (this.#owned === undefined || kind !== 'delete' || !hasUserKeys(keyspace)) return false
     const slot = slotOf(bytes, keyStart, keyStart + keyBytes)

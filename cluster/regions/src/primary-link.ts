@@ -41,7 +41,7 @@ export class PrimaryLink {
     })
   }
 
-  /** Asks every address. One that refuses this region's credentials may well be serving clients. */
+  /** Asks every address. A refusal of this region's credentials is a sign of life: that node may be serving clients. */
   async probe(): Promise<SignOfLife | undefined> {
     const signs = this.#addresses.map(async (address) => {
       const answer = await this.#peers.call<PrimaryDescription>(address, 'region.describe').then(
@@ -58,7 +58,7 @@ export class PrimaryLink {
   }
 }
 
-/** Whether a call failed without any reply from the peer, be it in the TLS or the peer handshake. */
+/** Whether a call failed without any reply from the peer, not even in the TLS or peer handshake. */
 function isSilence(error: Error): boolean {
   if (hasCode(error, 'routing.outcome_unknown')) return true
   if (!hasCode(error, 'routing.disconnected')) return false

@@ -1,4 +1,4 @@
-/** What the reports of a standby's replicas add up to: a cut, and the slot map that goes with it. Pure functions. */
+/** Pure functions that derive a cut, and the matching slot map, from the reports of a standby's replicas. */
 
 import type { ClusterRecord } from '@orbitkv/coordination'
 import { SlotMap, type SlotMapData, serviceShardMin } from '@orbitkv/routing'
@@ -54,7 +54,10 @@ export function followSplits({ slots, seed }: ClusterRecord, reports: Reports): 
   return slots
 }
 
-/** Why the published state cannot be promoted. Only a replica that a snapshot has put ahead of the others causes most of these. */
+/**
+ * Why the published state cannot be promoted. Most of these problems arise only when a snapshot has put one replica
+ * ahead of the others.
+ */
 export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: readonly number[]): string | undefined {
   const revisionOf = (shard: number): number =>
     shards.includes(shard) && reports.has(shard) ? mostPublished(reports.get(shard)!).revisionMin : 0
@@ -73,8 +76,8 @@ export function inconsistencyOf(reports: Reports, slots: SlotMapData, shards: re
 }
 
 /**
- * The first members of a promoted shard; none if no replica is at the cut. Those behind it catch up like any follower, but
- * are at most half, so that every quorum elects one that has the cut.
+ * Chooses the first members of a promoted shard, or none if no replica is at the cut. Replicas behind the cut catch up
+ * like any follower. They are at most half of the members, so that every quorum elects one that has the cut.
  */
 export function membersAt(cut: number, replicas: readonly ReplicaReport[], count: number): ReplicaReport[] {
   const filled = replicas.filter(({ epoch }) => epoch > 0).sort((a, b) => b.revisionMax - a.revisionMax)

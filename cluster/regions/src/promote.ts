@@ -20,11 +20,14 @@ import {
 } from './progress.ts'
 import { callAll, type RegionRecord, readRegion, regionDocument, writeRegion } from './protocol.ts'
 
-/** Leaves room for epochs of the former primary that never arrived. The random part tells two promoted regions apart. */
+/**
+ * Skips epochs that the former primary may have used but never sent. A random addition keeps the epochs of two promoted
+ * regions apart.
+ */
 const epochGapMin = 2 ** 20
 const settleRoundsMax = 64
 
-/** Fails with `region.not_standby`, `region.primary_alive` or `region.incomplete`, and the region is then a standby. */
+/** If it throws `region.not_standby`, `region.primary_alive` or `region.incomplete`, the region is not promoted. */
 export async function promoteRegion(client: ClusterClient): Promise<RegionRecord> {
   await client.metadata.refresh()
   const region = readRegion(client)
@@ -42,7 +45,7 @@ export async function promoteRegion(client: ClusterClient): Promise<RegionRecord
   return readRegion(client)
 }
 
-/** Also after an interruption, since the primary may have come back meanwhile. */
+/** Checks that the primary is down. A resumed promotion checks again, since the primary may have come back. */
 async function begin(client: ClusterClient): Promise<void> {
   const probes = [...(await callAll(client, 'region.probe')).values()].filter((probe) => probe !== undefined)
   const [signOfLife] = probes.flatMap((probe) => probe.signOfLife ?? [])
@@ -56,7 +59,7 @@ async function chooseCut(client: ClusterClient): Promise<void> {
   const sequence = (): number | undefined => client.metadata.get('shared', regionDocument)?.sequence
   const sealedAt = sequence()
   const reports = await settle(client)
-  // Another promotion that gave up has let the replicas pull again.
+  // The record changes if another promotion gives up, which lets the replicas pull again.
   if (sequence() !== sealedAt) throw regionErrors.interrupted()
   const { slots, seed } = client.config
   const shards = seed!.shards.filter((shard) => isServing(shard, slots))
@@ -68,7 +71,7 @@ async function chooseCut(client: ClusterClient): Promise<void> {
   await change(client, { cut: shards.map((shard) => [shard, mostPublished(reports.get(shard)!).revisionMin]) })
 }
 
-/** Publishes all that half of the replicas have received and that is consistent. Each split in it takes another round. */
+/** Publishes the highest consistent cut that half of the replicas have received. Each split needs another round. */
 async function settle(client: ClusterClient): Promise<Reports> {
   let reports = byShard(await callAll(client, 'region.seal', undefined))
   for (let round = 0; round < settleRoundsMax; round++) {

@@ -11,7 +11,7 @@ export interface RegionRecord {
   readonly role: 'primary' | 'standby' | 'promoting' | 'deposed'
   /** The cluster in which the data was first written. Regions replicate only within one origin. */
   readonly origin: string
-  /** The cluster that it follows or followed; once deposed, the one that replaced it. */
+  /** The cluster that this one follows or followed. Once this one is deposed, the cluster that replaced it. */
   readonly peer?: string | undefined
   /** Where a promotion cuts each shard. */
   readonly cut?: readonly (readonly [shard: number, revision: number])[] | undefined
@@ -57,7 +57,7 @@ export interface ReadRequest {
   readonly replica: string
   readonly origin: string
   readonly shard: number
-  /** The standby's log. */
+  /** The last position of the standby's log. */
   readonly head: number
   readonly epochs: readonly EpochStart[]
 }
@@ -66,14 +66,15 @@ export type ReadReply =
   | { readonly kind: 'log'; readonly batches: Uint8Array | undefined; readonly isCaughtUp: boolean }
   | { readonly kind: 'snapshot'; readonly reason: string; readonly node: string; readonly transfer: string }
 
-/** What a standby replica has. `revisionMin` is what it has published. */
+/** The state of a standby replica. `revisionMin` is the revision that it has published. */
 export interface ReplicaReport extends ShardTail {
   readonly shard: number
   readonly replica: string
   readonly epoch: number
   readonly forkedAt: number | undefined
-  /** Of the published state: the slots, if it was part of a split, and the revisions that it needs of other shards. */
+  /** The slots that the shard owns in the published state, or undefined if it has never been part of a split. */
   readonly owned: (SlotRange & { readonly isFrozen: boolean }) | undefined
+  /** The revisions of other shards that the published state needs. */
   readonly dependencies: readonly (readonly [shard: number, revision: number])[]
   readonly state: 'following' | 'snapshot' | 'disconnected'
   readonly lagMs: number | undefined
@@ -81,24 +82,24 @@ export interface ReplicaReport extends ShardTail {
 
 export interface Publication {
   readonly cut: ReadonlyMap<number, number>
-  /** Shards whose planned replicas all have the cut, so that other copies can go. */
+  /** The shards whose planned replicas all have the cut, so that their other copies can be deleted. */
   readonly replicated: readonly number[]
 }
 
 export interface Methods {
-  /** To any node of the primary. */
+  /** Any node of the primary answers this call and the next three. */
   'region.describe'(): PrimaryDescription
   'region.read'(request: ReadRequest & { readonly isForwarded?: boolean }): ReadReply
   'region.chunk'(request: { readonly node: string; readonly transfer: string }): Uint8Array | undefined
   'region.depose'(request: { readonly cluster: string; readonly successor: string }): undefined
-  /** To a node of a standby. */
+  /** The nodes of a standby answer this call and those below. */
   'region.report'(): ReplicaReport[]
   'region.publish'(publication: Publication): undefined
-  /** What the primary's addresses show of it. Undefined if the node has none. */
+  /** Checks whether the primary answers. Returns undefined if the node has no addresses for it. */
   'region.probe'(): { readonly signOfLife: SignOfLife | undefined } | undefined
-  /** Once the record says `promoting`: waits until the node has stopped pulling, then publishes any cut. */
+  /** Waits until the node has stopped pulling, then publishes `cut` if given. The record must say `promoting`. */
   'region.seal'(cut: Publication['cut'] | undefined): ReplicaReport[]
-  /** Ends the logs at the record's cut, where they reach it. */
+  /** Truncates each log that extends past the record's cut. */
   'region.cut'(): ReplicaReport[]
 }
 

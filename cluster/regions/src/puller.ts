@@ -43,7 +43,7 @@ export class Puller {
   #scanner: NeedScanner
   #unpublished: Unpublished[] = []
   #state: ReplicaReport['state'] = 'disconnected'
-  /** The log has all that the primary had committed by then. */
+  /** The log contains everything that the primary had committed by this time. */
   #caughtUpAt = 0
   #isLoaded = false
   #isHosted = false
@@ -66,7 +66,7 @@ export class Puller {
     })
   }
 
-  /** Resolves once nothing is appended any more. */
+  /** Resolves once the puller has stopped appending. */
   async pause(): Promise<void> {
     this.#isPaused = true
     await this.#running
@@ -79,7 +79,7 @@ export class Puller {
     this.unhost()
     this.#isLoaded = false
     await replica.open()
-    // Without a leader, nothing else would bring a damaged store back. The primary has whatever this drops.
+    // A standby has no leader to rebuild a damaged store. Anything dropped here is pulled from the primary again.
     await replica.repair(replica.status().fence)
     await replica.abandonDamaged()
     const { store } = replica
@@ -135,7 +135,7 @@ export class Puller {
     this.#isHosted = true
   }
 
-  /** While paused: publishes up to a revision and removes the rest. */
+  /** Publishes up to `revision` and truncates the rest of the log. The puller must be paused. */
   async cut(revision: number): Promise<void> {
     await this.load()
     this.publish(revision)

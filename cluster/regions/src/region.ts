@@ -68,7 +68,7 @@ export class Region {
     if (role === 'deposed') throw regionErrors.deposed({ successor: peer })
   }
 
-  /** After `node.serve`. */
+  /** Call this after `node.serve`. */
   start(): void {
     const { role } = this.record
     if (role === 'standby' || role === 'promoting') this.#options.host.router.locator = this.#standby
@@ -90,7 +90,7 @@ export class Region {
     })
   }
 
-  /** Before `node.stop`. */
+  /** Call this before `node.stop`. */
   async stop(): Promise<void> {
     this.#isStopped = true
     await this.#link.close()

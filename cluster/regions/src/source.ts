@@ -1,7 +1,7 @@
 /**
  * The primary's side: any node answers a standby, and forwards to the shard's leader.
  *
- * Invariant: only committed entries leave the region, so a standby never has to take anything back.
+ * Invariant: only committed entries leave the region, so a standby never has to undo one.
  */
 
 import { hasCode, MiB, minute } from '@orbitkv/base'
@@ -24,7 +24,7 @@ import {
 
 const replyBytesMax = 4 * MiB
 const transfersMax = 64
-/** After its last chunk, a snapshot keeps the log behind it for this long. */
+/** A snapshot keeps the log after it from being compacted until this long after its last chunk was read. */
 const transferIdleMsMax = 1 * minute
 
 interface Transfer {
@@ -73,14 +73,14 @@ export class Source {
     },
   }
 
-  /** Each call runs in the worker that has what it needs. */
+  /** Registers the calls. A call about a shard runs in that shard's worker. */
   serve(): void {
     const handlers = this.#handlers
     const { workers } = this.#node
     for (const method of ['region.describe', 'region.depose'] as const)
       this.#node.handle<never>(method, handlers[method])
     workers.handleShard('region.read', ({ shard }) => shard, handlers['region.read'])
-    // A node of cluster version 1 names no shard. Its transfers are only passed on, which any worker can do.
+    // A transfer id from cluster version 1 names no shard. Such a call is only forwarded, which any worker can do.
     workers.handleShard(
       'region.chunk',
       ({ transfer }) => Number(/^(\d+)\//.exec(transfer)?.[1] ?? 0),

@@ -1,7 +1,7 @@
 /**
- * A node of a standby region. Its shards have no records in the coordinator, and so no leaders: each planned replica pulls
- * from the primary by itself. The live node with the lowest id runs the rounds that publish a cut. Two nodes that both do
- * so cause no harm, since every cut is consistent and replicas only move forward.
+ * A node of a standby region. Its shards have no records in the coordinator, and so no leaders: each planned replica
+ * pulls from the primary by itself. The live node with the lowest id runs the rounds that publish a cut. It is harmless
+ * if two nodes do so at once, since every cut is consistent and replicas only move forward.
  */
 
 import type { ClusterNode, NodeOptions } from '@orbitkv/cluster'
@@ -83,7 +83,7 @@ export class Standby implements Locator {
     return {
       call: async (call: Call) => {
         if (call.consistency !== 'strong' && node !== undefined) return client.callShard(node, shard, 'call', call)
-        // During a promotion the router goes on trying.
+        // During a promotion, this error makes the router retry.
         if (call.consistency !== 'strong' || this.#role !== 'standby') throw routingErrors.not_leader({ shard })
         throw regionErrors.read_only()
       },
@@ -94,7 +94,7 @@ export class Standby implements Locator {
     return [...this.#pullers.values()].flatMap((puller) => puller.report() ?? [])
   }
 
-  /** Starts a puller for each replica that this node has or should have, and lets go of the shards that have been promoted. */
+  /** Starts a puller for each replica that this node has or should have, and stops those of promoted shards. */
   reconcile(): void {
     const { client, nodeId, replicas, workers } = this.#node
     const shards = client.config.seed?.shards.filter((shard) => workers.owns(shard)) ?? []
