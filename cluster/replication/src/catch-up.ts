@@ -1,8 +1,8 @@
 /**
  * Lets an intact replica take the end of the log from a damaged one that is ahead of it, so that one of them can lead.
  *
- * It is safe at any time, as a late message from that log's leader would be: the log stays a prefix of some leader's, nothing
- * is acknowledged, and an entry that a more advanced log contradicts has not committed.
+ * This is safe at any time, like a late message from that log's leader: the log stays a prefix of some leader's log,
+ * nothing is acknowledged, and an entry that a more advanced log contradicts cannot have committed.
  */
 
 import { decodeShipped } from '@orbitkv/log'
@@ -11,7 +11,7 @@ import { compareEntries, epochAt, type LogHead } from './core/epochs.ts'
 import { nodeOf } from './core/quorum.ts'
 import type { CallReplica } from './protocol.ts'
 
-/** The replica cannot be fenced meanwhile, so a long way is taken in several calls. */
+/** The replica cannot be fenced during a call, so a long catch-up is spread over several calls. */
 const stepsMax = 64
 
 /** The replica must have no role, and a fence at or above the epoch of `source`. */

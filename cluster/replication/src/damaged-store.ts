@@ -34,7 +34,7 @@ interface Findings {
   readonly path: string
   readonly log: LogSurvey
   readonly reason: string
-  /** A power cut may explain it, in which case the store opens once the end of its log is cut. */
+  /** A power cut may explain the damage. If so, the store opens once the end of its log is truncated. */
   readonly mayBeTorn: boolean
   /** No entry has a later epoch. */
   readonly epochMax: number
@@ -48,9 +48,9 @@ export class DamagedStore {
   readonly #context: ReplicaContext
   /** The nodes whose files have been searched for what `#sortedDamage` lacks. */
   readonly #searched = new Set<string>()
-  /** The last entry that it has, or is known to have had. */
+  /** The last entry that the store has, or is known to have had. */
   readonly #end: Entry
-  /** The entry before a hole that no voter can fill, and that is not known to have committed. */
+  /** The last entry before a hole that no voter can fill and that is not known to have committed. */
   #usableEnd: Entry | undefined
   #log: LogSurvey
   #sortedDamage: SortedDamage[] | undefined
@@ -111,7 +111,7 @@ export class DamagedStore {
     return false
   }
 
-  /** Fills the holes in its log with what these replicas have. `beyond-help`: all of them answered, and that was not enough. */
+  /** Fills the holes in the log from these replicas. Returns `beyond-help` if all of them answered and holes remain. */
   async patchLog(replicas: readonly ReplicaId[]): Promise<'patched' | 'incomplete' | 'beyond-help'> {
     const { storage, host, call, node: self, report } = this.#context
     const others =
@@ -128,7 +128,7 @@ export class DamagedStore {
       report('info', 'patched the log', { batches: count })
       this.#log = await survey(this.#context, this.path, 'all')
       const { holes, committed } = this.#log
-      // What is left after the last committed batch, recovery may be able to cut.
+      // Recovery may be able to truncate any damage that remains after the last committed batch.
       if (holes.every(({ after, next }) => next === undefined && after >= committed)) return 'patched'
     }
     if (count > 0 || answering.size < others.length) return 'incomplete'

@@ -61,7 +61,7 @@ export class ReplicaDirectory {
     return this.#state.lost
   }
 
-  /** What the last leader that it followed asked for (rule 11). */
+  /** The hold that the replica's last leader asked for (rule 11). */
   get holdMs(): number {
     return this.#state.holdMs ?? 0
   }
@@ -72,8 +72,8 @@ export class ReplicaDirectory {
   }
 
   /**
-   * Opens the current store, or creates an empty replica under a new identity. Recovery would cut the log at a hole in its
-   * tail, with the valid batches after it, so such a store counts as damaged unless `mayCut` is set.
+   * Opens the current store, or creates an empty replica under a new identity. Recovery would truncate the log at a
+   * hole in its tail and lose the valid batches after it, so such a store counts as damaged unless `mayCut` is set.
    */
   async open({ mayCut = false } = {}): Promise<Store | DamagedStore> {
     const { storage, shard, path, report } = this.#context
@@ -103,7 +103,7 @@ export class ReplicaDirectory {
     }
   }
 
-  /** Takes stock of the current store, which must be closed. */
+  /** Surveys the current store, which must be closed, and records what it may have lost. */
   async markDamaged(reason: string, { mayBeTorn = false } = {}): Promise<DamagedStore> {
     const path = this.#pathOf(this.#state.store)
     const log = await survey(this.#context, path, 'all')
@@ -122,13 +122,13 @@ export class ReplicaDirectory {
     if (holdMs !== this.holdMs) await this.#save({ ...this.#state, holdMs })
   }
 
-  /** Whatever the replica has lost matters no further than this entry. */
+  /** Lowers the recorded loss to `limit`, for a caller that knows that no later entry can matter. */
   async limitLoss(limit: Entry): Promise<void> {
     if (this.lost !== undefined && compareEntries(limit, this.lost) < 0)
       await this.#save({ ...this.#state, lost: limit })
   }
 
-  /** The current store durably holds everything up to `lost`. */
+  /** Call this once the current store durably holds everything up to `lost`. */
   async clearLoss(): Promise<void> {
     for (const path of this.setAside) await this.#context.storage.remove(path)
     if (this.lost !== undefined) await this.#save({ ...this.#state, lost: undefined })
@@ -148,7 +148,7 @@ export class ReplicaDirectory {
     }
   }
 
-  /** The next `open` opens a staged store. It removes the current one, unless the replica is making up for a loss. */
+  /** Makes a staged store current. The next `open` removes the old store, or sets it aside if a loss is recorded. */
   switchTo(store: string): Promise<void> {
     return this.#save({ ...this.#state, store })
   }
@@ -159,7 +159,7 @@ export class ReplicaDirectory {
     await this.#removeState()
   }
 
-  /** Moves a directory of the replica, or all of it, to where nothing removes it. */
+  /** Renames a directory of the replica, or the whole replica, to `N.kept-ID`, which only an operator removes. */
   async keep(from: string = this.#context.path): Promise<void> {
     const { storage, path, newId, report } = this.#context
     if (!storage.disk.exists(from)) return
@@ -170,8 +170,8 @@ export class ReplicaDirectory {
   }
 
   /**
-   * Starts again from a store that `fill` writes, and keeps all others. Its entries may differ from those that had the same
-   * positions, so it gets a new identity. The current store must be closed.
+   * Restarts from a store that `fill` writes, and keeps all other stores. The new store's entries may differ from the
+   * old ones at the same positions, so the replica gets a new identity. The current store must be closed.
    */
   async restartFrom(fill: (target: string) => Promise<void>): Promise<void> {
     const { storage, node, newId } = this.#context

@@ -45,7 +45,7 @@ export class Heartbeats {
   /** The beats of this tick, and the rosters of the last, by follower as `NODE/WORKER`. */
   readonly #due = new Map<string, { readonly node: string; readonly beats: Beat[] }>()
   #sent = new Map<string, SentRoster>()
-  /** By id. One that no heartbeat has named for an election timeout is dropped. */
+  /** The received rosters by id. A roster is dropped once no heartbeat has named it for an election timeout. */
   readonly #received = new Map<string, { readonly roster: Roster; tick: number }>()
   #ticks = 0
 

@@ -27,7 +27,7 @@ export class Leader implements CommitPolicy, Source {
   readonly #context: ReplicaContext
   readonly #lease: Lease | undefined
   readonly #onEstablished: () => void
-  /** While a round starts: what was last read for it. Followers that are level get the same bytes. */
+  /** The last read made while a round starts, so that followers at the same position share its bytes. */
   #roundRead: { after?: number; batches?: EncodedBatches | undefined } | undefined
   #syncRequested = 0
   #isRoundScheduled = false
@@ -64,7 +64,7 @@ export class Leader implements CommitPolicy, Source {
     return [...this.senders.values()].some((sender) => sender.hasRivalFence)
   }
 
-  /** The time of the lease. */
+  /** The lease's clock, which keeps counting while the machine is suspended. */
   get #nowMs(): number {
     return this.#context.clock.sinceBoot!()
   }
@@ -137,7 +137,7 @@ export class Leader implements CommitPolicy, Source {
   #scheduleRound(): void {
     if (this.#isRoundScheduled || !this.progress.isRoundDue) return
     this.#isRoundScheduled = true
-    // A pipeline arrives in several reads, and all that they settle shares one round.
+    // A client's pipeline arrives in several reads. Waiting for the end of the turn lets all of them share one round.
     this.#context.beforeSend(() => {
       this.#isRoundScheduled = false
       if (this.progress.isRoundDue) this.#startRound()

@@ -15,10 +15,10 @@ export interface ReplicaStatus {
   readonly revision: number
   /** Whether it leads, or has just heard from a leader, in the epoch of its fence. */
   readonly hasLeader: boolean
-  /** It has entered the epoch of its fence, and may yet be told to lead it. */
+  /** The replica has entered the epoch of its fence, and may still be appointed its leader. */
   readonly isCandidate?: boolean | undefined
   readonly isDiskFull?: boolean | undefined
-  /** The nodes that its worker has failed to call for some time. Only older nodes read it here. */
+  /** The nodes that the replica's worker has failed to call for some time. Only older releases read this field. */
   readonly unreachable?: readonly string[] | undefined
   /** Present on the leader. */
   readonly followers: readonly FollowerStatus[] | undefined
@@ -39,7 +39,7 @@ export interface Acknowledged {
   readonly position: number
 }
 
-/** A position that no log reaches back to. A damaged replica answers `attach` with it, and is sent a snapshot. */
+/** A position before the start of every log. A damaged replica answers `attach` with it to get a snapshot. */
 export const snapshotWanted = -1
 
 /** The best copy of a shard on one node. */
@@ -56,7 +56,7 @@ export interface AttachRequest {
   readonly fence: Fence
   readonly leader: ReplicaId
   readonly epochs: readonly EpochStart[]
-  /** The leader's last position. The first release does not send it. */
+  /** The leader's last position. A node of cluster version 1 does not send it. */
   readonly head?: number | undefined
   /** What this node's replica last acknowledged to this leader. */
   readonly acknowledged: Acknowledged | undefined
@@ -66,25 +66,34 @@ export interface AttachRequest {
 
 export interface ReplicaProtocol {
   status(): ReplicaStatus
-  /** A head with `lost` or `damage` goes only to a caller that heeds them, which the first release does not. */
+  /**
+   * Enters the fence's epoch and returns the log's head. If the head has `lost` or `damage`, the call fails unless
+   * `heedsLoss` is set, because a node of cluster version 1 would ignore those fields.
+   */
   fence(fence: Fence, heedsLoss?: boolean): Promise<LogHead>
-  /** Tells the winner of an election. */
+  /** Appoints this replica as the winner of an election. */
   lead(election: string): Promise<void>
   /** Makes the replica's log a durable prefix of the leader's. */
   attach(request: AttachRequest): Promise<Acknowledged>
-  /** Returns the durable position. Without batches it is a heartbeat. They are valid only until it first waits. */
+  /**
+   * Appends batches and returns the durable position. Without batches it is a heartbeat. `batches` is valid only until
+   * the call first waits.
+   */
   append(election: string, committed: number, batches?: Uint8Array): Promise<number>
-  /** The leader of this election has stepped down, and its lease has ended. A node of cluster version 1 refuses it. */
+  /** Ends the hold, because this election's leader has given up its lease. A node of cluster version 1 refuses it. */
   release(election: string): void
   /** Has a follower fetch a snapshot through `chunk` and replace its store. Returns its new head. */
   install(election: string, transfer: string): Promise<number>
   /** The next chunk of a snapshot, or undefined at its end. */
   chunk(node: string, transfer: string): Promise<Uint8Array | undefined>
-  /** What it has of a batch, for a peer with a hole in its log. Nothing under another identity. Cluster version 2. */
+  /**
+   * Returns this replica's copy of a batch, for a peer with a hole in its log. Returns nothing if this replica's
+   * identity is not `replica`. Cluster version 2.
+   */
   batch(position: number, replica: ReplicaId): BatchCopy | undefined
   /** Valid batches of a damaged replica from a position on, if its log still ends with `head`. Cluster version 2. */
   batches(position: number, head: LogHead): Uint8Array | undefined
-  /** A damaged replica searches its files for the records that a peer has only the remains of. Cluster version 2. */
+  /** Searches a damaged replica's files for intact copies of a peer's damaged records. Cluster version 2. */
   records(wanted: readonly Remains[]): Promise<(Uint8Array | undefined)[]>
   /** For a forced recovery: describes its best copy and, unless it is a dry run, makes that its store. Cluster version 2. */
   salvage(options: { readonly dryRun: boolean }): Promise<SalvagedCopy>

@@ -39,7 +39,7 @@ import {
 import { bestCopy, restartFrom } from './salvage.ts'
 import { VoteHold } from './vote-hold.ts'
 
-/** A follower vouches for its leader until it has missed this many heartbeats. */
+/** A follower reports that it has a leader until it has missed this many heartbeats. */
 const silentTicksMax = 3
 const handoverPollMs = 2
 
@@ -108,7 +108,7 @@ export class Replica implements ReplicaProtocol {
     return this.#damaged?.reason
   }
 
-  /** It asks the file system. One that cannot answer has failed, which its syncs show. */
+  /** Asks the file system. An error counts as not full, because the disk's syncs will reveal the failure. */
   get isDiskFull(): boolean {
     try {
       return this.isHealthy && this.store.log.isDiskFull
@@ -151,7 +151,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  /** Tries to repair a damaged store from the voters of the newest known fence. What they cannot repair, a snapshot does. */
+  /** Tries to repair a damaged store from the voters of the newest known fence. Otherwise a snapshot replaces it. */
   async repair(fence: Fence, voters: readonly ReplicaStatus[] = []): Promise<void> {
     if (!this.#predates(fence.forcedAt)) await this.#mutex.run(() => this.#repair(fence, { hasLeader: false, voters }))
   }
@@ -168,7 +168,7 @@ export class Replica implements ReplicaProtocol {
     }
   }
 
-  /** Starts again, empty and under a new identity, if a store that is not part of a shard yet is damaged. */
+  /** If the store is damaged and not yet part of a shard, replaces it with an empty one under a new identity. */
   abandonDamaged(): Promise<void> {
     return this.#mutex.run(async () => {
       const reason = this.#damaged?.reason
@@ -176,7 +176,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  /** Forgets a loss, and removes the stores that were set aside, once the log has made up for it. */
+  /** Clears the recorded loss, and removes the stores that were set aside, once the log has caught up with it. */
   async settleLoss(): Promise<void> {
     const hasMadeUp = (): boolean =>
       this.isHealthy && this.#directory.lost !== undefined && this.#head().lost === undefined
@@ -188,7 +188,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  /** The same for a replica that is not part of a shard yet, once it durably has all that its source has committed. */
+  /** Clears the loss of a replica that is not yet part of a shard, once it has synced all that its source committed. */
   async forgetLoss(): Promise<void> {
     if (this.#directory.lost === undefined) return
     await this.#mutex.run(async () => {
@@ -312,7 +312,7 @@ export class Replica implements ReplicaProtocol {
       await this.#raiseFence(fence)
       this.#endRole()
       await this.#repair(fence, { hasLeader: true, voters: [] })
-      // A leader has every committed entry, and all that this replica has acknowledged to it.
+      // Nothing after the leader's head matters: it has all committed entries and all that this replica acknowledged.
       await this.#directory.limitLoss({ epoch: fence.epoch, position: head })
       await this.#directory.setHold(holdMs)
       if (this.isDamaged) {
@@ -326,12 +326,12 @@ export class Replica implements ReplicaProtocol {
         this.#context.report('warn', 'replica has diverged and will be rebuilt', { reason })
         await this.#startOver(() => this.#directory.keep())
       }
-      // A loss that left no trace may have taken the fence back too.
+      // Entries are missing with no recorded loss. The fence may have gone back too, so the identity is unsafe.
       if (acknowledged?.replica === this.id && position < acknowledged.position && this.#directory.lost === undefined)
         await this.#startOver(() => this.#directory.abandon('it has lost entries that it acknowledged'))
       if (position < log.head) await log.truncateAfter(position)
       await log.sync()
-      // The first release set stores aside without recording a loss.
+      // Nodes of cluster version 1 set stores aside without recording a loss, so such stores are removed here.
       if (fence.members.includes(this.id) && this.#directory.lost === undefined) await this.#directory.clearLoss()
       this.#follow(leader, fence.election)
       return { replica: this.id, position: log.head }
@@ -347,9 +347,9 @@ export class Replica implements ReplicaProtocol {
     if (this.#store === undefined && batches === undefined) return 0
     const { log } = this.store
     if (batches !== undefined) {
-      // Batches load together, and are appended as they arrived.
+      // Batches load concurrently, but are appended in the order in which they arrived.
       if (this.store.owner.mayMiss || following.loaded !== undefined) {
-        // They are a view of the link's buffer.
+        // The bytes are a view of the link's buffer, so they are copied before the wait.
         batches = Buffer.from(batches)
         const turn = Promise.all([following.loaded, log.load?.(batches)])
         following.loaded = turn
@@ -441,7 +441,7 @@ export class Replica implements ReplicaProtocol {
     })
   }
 
-  /** None while a node of the cluster may not know the calls that read from them. */
+  /** The other voters that are damaged. Empty below cluster version 2, which added the calls that read from them. */
   #damagedAmong(statuses: readonly ReplicaStatus[]): ReplicaStatus[] {
     if (this.#context.host.router.clusterVersion < clusterVersions.second) return []
     const others = votersOf(this.#directory.fence).filter((voter) => voter !== this.id)
@@ -457,14 +457,14 @@ export class Replica implements ReplicaProtocol {
     const outcome = await damaged.patchLog(votersOf(fence))
     const searchable = this.#damagedAmong(voters).map(({ head }) => nodeOf(head.replica))
     const isPatched = outcome === 'patched' || (await damaged.patchSorted(searchable))
-    // The batches after a hole are given up only when they cannot be needed, or cannot be used.
+    // The batches after a hole are dropped only if a leader exists or no voter can fill the hole.
     const mayCut = damaged.mayBeTorn && (hasLeader || outcome === 'beyond-help')
     if (!isPatched && !mayCut) return
     await this.#closeStore()
     this.#adopt(await this.#directory.open({ mayCut }))
     if (this.isDamaged) return
     this.#context.report('info', 'repaired the replica', {})
-    // Opening does not read every file.
+    // Opening does not read every file, so a scrub looks for further damage.
     if (!damaged.mayBeTorn) this.store.verify().catch(() => {})
   }
 
@@ -484,7 +484,7 @@ export class Replica implements ReplicaProtocol {
     if (fence.election === this.#directory.fence.election) return false
     if (!votersOf(fence).includes(this.id)) {
       if (this.#predates(fence.forcedAt)) await this.#startOver(() => this.#directory.keep())
-      // A copy that the shard did not start from. Its epochs are those of another log, so truncation cannot repair it.
+      // The shard did not start from this copy. Its epochs belong to another log, so truncation cannot repair it.
       if (this.epoch === 0 && this.#lastEntry().position > 0) await this.#startOver(() => this.#directory.destroy())
     }
     this.#endRole()
@@ -527,12 +527,12 @@ export class Replica implements ReplicaProtocol {
     else host.attach(shard, this.store, { role, epoch: this.epoch })
   }
 
-  /** Whether it may hold writes that the forced recovery at an epoch has lost. */
+  /** Whether the replica may hold writes that the forced recovery at epoch `forcedAt` lost. */
   #predates(forcedAt = 0): boolean {
     return this.epoch < forcedAt && (this.epoch > 0 || this.#directory.setAside.length > 0)
   }
 
-  /** Continues under a new identity. The caller's request was meant for the old one. */
+  /** Reopens under a new identity, then fails the request, which was meant for the old identity. */
   async #startOver(giveUpIdentity: () => Promise<void>): Promise<never> {
     await this.#reopen(giveUpIdentity)
     throw this.#notReady()

@@ -18,11 +18,11 @@ export interface Copy {
 interface Usable {
   readonly copy: Copy | undefined
   readonly losses: readonly string[]
-  /** Why a better one was passed over. */
+  /** Why a more advanced copy could not be used. */
   readonly problem: string | undefined
 }
 
-/** The most advanced of the current store and the former ones that can be salvaged. Changes nothing. */
+/** Finds the most advanced salvageable copy among the current and former stores, without changing any. */
 export async function bestCopy(context: ReplicaContext, directory: ReplicaDirectory, current: Copy): Promise<Usable> {
   const copies = [current]
   for (const path of directory.setAside) {

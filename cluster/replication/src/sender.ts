@@ -36,7 +36,7 @@ export interface Source {
 
 interface Session {
   readonly replica: ReplicaId
-  /** A learner's backlog is throttled; later writes are not, or it might never catch up. */
+  /** A learner's backlog up to this position is throttled. Later writes are not, or it might never catch up. */
   readonly throttledUntil: number
   sent: number
   round: number
@@ -45,7 +45,7 @@ interface Session {
   bytesInFlight: number
   messagesInFlight: number
   isInstalling: boolean
-  /** For batches that are not in memory. While they load, the follower gets only empty rounds. */
+  /** Loads the batches that are not in memory. Meanwhile the follower gets only empty rounds. */
   readonly loads: Loads
   isLoading: boolean
   transfer?: Transfer | undefined
@@ -70,7 +70,7 @@ export class Sender {
   #isStopped = false
   /** A follower whose disk is full gets only heartbeats for this long. */
   #pausedTicks = 0
-  /** Lag is sampled: the time that the follower takes to reach what was the head at some moment. */
+  /** Lag is measured by sampling: how long the follower takes to reach the position that was the head at `atMs`. */
   #sample: { readonly position: number; readonly atMs: number } | undefined
   #sampledLagMs: number | undefined
 
@@ -104,16 +104,16 @@ export class Sender {
     const session = this.#session
     if (session === undefined) return void this.#attach()
     const { round, committed } = this.#source.progress
-    // A session with nothing to tell but the round leaves that to the merged heartbeat.
+    // If the follower needs only the round, the merged heartbeat carries it.
     const isLevel = session.committed === committed && this.#acknowledged?.position === this.#source.log.head
     if (this.#addBeat(session) && isLevel) session.round = round
-    // A follower whose disk holds up the window must still hear from its leader.
+    // A follower must still hear from its leader while its slow disk keeps the window full.
     if (session.round < round) this.#append(session)
-    // A busy follower confirms nothing, but it is no reason to step down.
+    // A busy follower confirms no round, but it counts as reachable, so that the leader does not step down.
     if (this.#context.isBusy?.(this.#node)) this.#source.acknowledge(session.replica, 0, 0)
   }
 
-  /** Sends new batches and the current round, as far as the window allows. At a tick, `tick` sends an empty round. */
+  /** Sends new batches and the round, as far as the window allows. With `isTick`, empty rounds are left to `tick`. */
   send(isTick = false): void {
     const { log, progress } = this.#source
     const session = this.#session
@@ -228,7 +228,10 @@ export class Sender {
       .catch((error: unknown) => this.#fail(session, error))
   }
 
-  /** Busy sessions take part too, so that the roster does not change with the load. False if heartbeats are not merged. */
+  /**
+   * Adds the session to the merged heartbeat, even if it is active, so that the roster does not change with the load.
+   * Returns false if heartbeats are not merged.
+   */
   #addBeat(session: Session): boolean {
     const { heartbeats, host, shard } = this.#context
     if (heartbeats === undefined || host.router.clusterVersion < clusterVersions.third) return false
@@ -238,7 +241,7 @@ export class Sender {
     const onAnswer = (isConfirmed: boolean): void => {
       try {
         if (isConfirmed) this.#onReply(session, this.#acknowledged!.position, round)
-        // An append reaches the replica in any worker, or fails with the reason.
+        // The heartbeat did not confirm this shard. An append finds the replica in any worker, or fails with a reason.
         else if (isWanted()) this.#append(session)
       } catch (error) {
         onError(error)
@@ -271,7 +274,7 @@ export class Sender {
       this.#sample = undefined
     }
     if (session.sent < roundHead || session.round < progress.round) this.send()
-    // Until now the snapshot has kept the log after it from being compacted.
+    // The snapshot protects the log after it from compaction, so it is kept until the follower has caught up.
     if (!session.isInstalling && session.sent >= roundHead) this.#releaseSnapshot(session)
     this.#source.acknowledge(replica, durable, round)
   }

@@ -28,7 +28,7 @@ export function readStateFile<State>(disk: Disk, path: string, versionMax = 1): 
 /** Durable when it resolves. Writes to one path must not overlap. */
 export async function writeStateFile(disk: Disk, path: string, state: object, version = 1): Promise<void> {
   const bytes = Buffer.from(`${JSON.stringify({ version, checksum: crc32(JSON.stringify(state)), state })}\n`)
-  // An earlier version of the file was written only after its directory had become durable.
+  // If the file exists, its directory was made durable before the first write.
   if (!disk.exists(path)) await makeDurableDirectory(disk, dirname(path))
   await replaceFile(disk, path, bytes)
 }

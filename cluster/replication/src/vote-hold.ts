@@ -1,7 +1,7 @@
 /**
  * A follower's side of the read lease (rule 11): after confirming a round, it waits before it enters a newer epoch.
  *
- * The monotonic clock will do here, since one that stops only makes the wait longer.
+ * The monotonic clock is enough here: if it stops, the wait only gets longer.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -27,7 +27,7 @@ export class VoteHold {
     this.#confirmedAtMs = Number.NEGATIVE_INFINITY
   }
 
-  /** The replica must have stopped confirming rounds. */
+  /** Waits until the hold has ended. The replica must already have stopped confirming rounds. */
   async waitOut(holdMs: number): Promise<void> {
     while (this.#clock.monotonic() < this.#confirmedAtMs + holdMs) await this.#clock.sleep(pollMs)
   }

@@ -9,7 +9,7 @@ export interface Fence extends ReplicaSet {
   readonly election: string
   /** The shard is still gathering its first replicas, and does not serve. */
   readonly forming: boolean
-  /** The epoch of the last forced recovery. Copies from before it are kept, since they may hold what it lost. */
+  /** The epoch of the last forced recovery. Older copies are kept, since they may hold writes that it lost. */
   readonly forcedAt?: number | undefined
 }
 
@@ -22,17 +22,17 @@ export interface Entry {
 /** The last entry of a replica's log, and what else an election must know of the replica. */
 export interface LogHead extends Entry {
   readonly replica: ReplicaId
-  /** It may have acknowledged entries up to this one that it no longer has. */
+  /** The replica may have acknowledged entries up to this one that it no longer has. */
   readonly lost?: Entry | undefined
-  /** What is wrong with its store. It cannot lead. */
+  /** What is wrong with the replica's store. A damaged replica cannot lead. */
   readonly damage?: string | undefined
-  /** Why it would make a poor leader. */
+  /** Why the replica would make a poor leader. */
   readonly obstacle?: string | undefined
-  /** It led the epoch of its last entry and has lost nothing since, so it has all that this epoch committed. */
+  /** The replica led the epoch of its last entry and has lost nothing since, so it has all that the epoch committed. */
   readonly hasLed?: boolean | undefined
 }
 
-/** An epoch or position that nothing is known to bound. */
+/** Stands for an epoch or position that has no known upper bound. */
 export const unbounded: number = Number.MAX_SAFE_INTEGER
 
 /** Positive if a log that ends with `a` is more advanced than one that ends with `b`. */
@@ -51,8 +51,8 @@ export function chooseLeader(heads: readonly LogHead[], rank: (replica: ReplicaI
 }
 
 /**
- * The best replica that is known to have every committed entry, if the answers of these fenced replicas show one.
- * One with an obstacle is the last resort.
+ * Returns the best replica that these fenced replicas' heads prove to have every committed entry, if there is one. A
+ * replica with an obstacle is the last resort.
  */
 export function electLeader(
   set: ReplicaSet,
@@ -66,13 +66,13 @@ export function electLeader(
       some.map(({ replica }) => replica),
     )
   if (!isQuorumOf(voters)) return undefined
-  // A node that answers under a new identity has nothing of the old one, unless it has set a store aside.
+  // A node with a new identity has none of the old replica's data, unless it has set a store aside.
   const hasEveryCopy = votersOf(set).every((voter) =>
     heads.some(({ replica, lost }) => replica === voter || (nodeOf(replica) === nodeOf(voter) && lost === undefined)),
   )
   const wins = (candidate: LogHead): boolean =>
     isQuorumOf(voters.filter((voter) => supports(voter, candidate))) ||
-    // What the voters have lost and none of them has, nobody can bring back.
+    // If every copy has answered, an entry that none of them has cannot be recovered by waiting.
     (hasEveryCopy && voters.every((voter) => compareEntries(candidate, voter) >= 0))
   const winners = bestFirst(voters, rank).filter((head) => head.damage === undefined && wins(head))
   return winners.find(({ obstacle }) => obstacle === undefined) ?? winners[0]

@@ -1,12 +1,12 @@
 /**
  * A leader's read lease (rule 11). No I/O: the caller reads the clock, which must count suspension.
  *
- * A follower that confirms a round stays out of newer epochs for the hold time from when it received that round. The
- * lease runs from when the round was started, which is earlier, and for half as long, so that it ends first even if
- * the follower's clock runs half again as fast.
+ * A follower that confirms a round stays out of newer epochs for the hold time, counted from when it received the
+ * round. The lease counts from the start of the round, which is earlier, and lasts half as long. It therefore ends
+ * first even if the follower's clock runs 50% faster.
  */
 
-/** Shorter than the election timeout, so it delays only the election after a leader that is known to be gone. */
+/** The hold is shorter than the election timeout, so it delays an election only if the leader is known to be gone. */
 export const holdTicks = 8
 const leaseShare = 1 / 2
 
@@ -24,7 +24,7 @@ export class Lease {
     return nowMs < this.#endsAtMs
   }
 
-  /** Call before anything of the round is sent. */
+  /** Call this before any message of the round is sent. */
   startRound(round: number, nowMs: number): void {
     const rounds = this.#rounds
     while (rounds.length > 0 && rounds[0].endsAtMs <= nowMs) rounds.shift()
