@@ -26,7 +26,7 @@ export interface Call<Request = unknown> {
 
 /** Where a request's time on a shard went, in milliseconds. */
 export class StepTimes {
-  /** Behind an earlier request whose order it shares. */
+  /** Time spent waiting for an earlier request that must run first. */
   queuedMs = 0
   loadingMs = 0
   /** Includes the waits inside a service, such as for a lock or an actor's mailbox. */
@@ -38,7 +38,7 @@ export interface Reply<Value = unknown> {
   readonly value: Value
   /** A revision of the shard that includes all that the call read and wrote: the next `minRevision` of a session. */
   readonly revision: number
-  /** Only for a timed call, and not from a node of an earlier cluster version. */
+  /** Present only for a timed call that a node of cluster version 3 or later answered. */
   readonly times?: StepTimes
 }
 

@@ -1,14 +1,14 @@
 /**
  * Ties calls to the client's request that causes them, without a parameter in every layer between a protocol and the router.
  *
- * Invariant: `current` is set only while synchronous code runs, so a timer or another request never inherits it. Code that
- * calls after it has waited must keep the origin and pass it in `CallOptions`. `AsyncLocalStorage` would do that by itself,
- * but on Node 22 it slows every promise of the thread.
+ * Invariant: `current` is set only while synchronous code runs, so a timer or another request never inherits it. Code
+ * that makes a call after waiting must keep the origin and pass it in `CallOptions`. `AsyncLocalStorage` would do that
+ * automatically, but on Node 22 it slows every promise in the thread.
  */
 
 import { StepTimes } from './call.ts'
 
-/** Its times are the sums over the calls that have been answered. */
+/** A client's request. Its times are the sums over its calls that have been answered. */
 export class CallOrigin extends StepTimes {
   static current: CallOrigin | undefined
 

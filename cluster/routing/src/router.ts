@@ -22,7 +22,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined
   /** Whether running the call twice is harmless. Default: only for calls that are not strong. */
   readonly idempotent?: boolean | undefined
-  /** Of an idempotent call: sent instead of its request once an attempt may have run. */
+  /** For an idempotent call, the request to send instead once an earlier attempt may have run. */
   readonly repeatedRequest?: unknown
   /** The call fails with `routing.wrong_shard` unless the shard owns all of these. */
   readonly slots?: readonly number[] | undefined
@@ -100,7 +100,7 @@ export class Router {
     )
   }
 
-  /** Runs `attempt` with the current slot map and the time that is left, again while it fails with `routing.wrong_shard`. */
+  /** Runs `attempt` with the current slot map and the remaining time, and retries it on `routing.wrong_shard`. */
   async withSlotMap<Result>(
     attempt: (map: SlotMap, timeoutMs: number) => Promise<Result>,
     timeoutMs: number = timeoutMsDefault,

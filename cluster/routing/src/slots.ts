@@ -1,16 +1,16 @@
 /**
- * The 16,384 hash slots of Redis Cluster, and which shard has which.
+ * The 16,384 hash slots of Redis Cluster, and their even division among shards.
  *
- * What must hold: the slot of a key is what Redis and its clients compute (CRC16 of the key, or of the part between the
- * first braces where that is not empty); a shard has one run of slots, and every slot has a shard. Both are part of the
- * format of a folder (docs/formats/shards-v1.md), so neither may ever change.
+ * Invariants: a key's slot is the one that Redis and its clients compute, from the CRC16 of the key or of its hash tag.
+ * Each shard has one range of slots, and every slot has a shard. Both are part of the data directory's format
+ * (docs/formats/shards-v1.md), so neither may change.
  */
 
 import { assert } from '@orbitkv/base'
 
 export const slotCount = 16_384
 
-/** CRC16 as XMODEM has it: x^16 + x^12 + x^5 + 1, from 0. */
+/** The XMODEM variant of CRC16: the polynomial x^16 + x^12 + x^5 + 1, with an initial value of 0. */
 const polynomial = 0x1021
 const table = Uint16Array.from({ length: 256 }, (_, byte) => {
   let crc = byte << 8
@@ -32,7 +32,7 @@ export function slotOf(bytes: Uint8Array, start: number, end: number): number {
   return crc & (slotCount - 1)
 }
 
-/** Of a key with a brace: of what is between it and the next closing one, if that is anything. */
+/** Hashes the text between the brace and the next closing one, or the whole key if there is no such text. */
 function slotOfTagged(bytes: Uint8Array, start: number, brace: number, end: number): number {
   let closing = brace + 1
   while (closing < end && bytes[closing] !== closingBrace) closing++
@@ -46,14 +46,14 @@ function slotOfAll(bytes: Uint8Array, start: number, end: number): number {
   return crc & (slotCount - 1)
 }
 
-/** The shard of a slot where there are so many. */
+/** The shard that owns a slot when the slots are divided evenly among `shardCount` shards. */
 export function shardOfSlot(slot: number, shardCount: number): number {
   return Math.floor((slot * shardCount) / slotCount)
 }
 
 export interface SlotRange {
   readonly first: number
-  /** The last of them. */
+  /** The last slot, inclusive. */
   readonly last: number
 }
 

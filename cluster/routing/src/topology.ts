@@ -4,7 +4,7 @@ import { assert } from '@orbitkv/base'
 import type { Address } from '@orbitkv/runtime'
 
 export interface WorkerPlace {
-  /** The first is the one whose server accepts the worker's connections. */
+  /** The server of the first shard accepts the worker's connections. */
   readonly shards: readonly number[]
   /** The port that only this worker listens on. */
   readonly address: Address

@@ -1,7 +1,7 @@
 /**
- * How a worker reaches every shard: its own ones in its thread, those of other workers over a link to each of them.
+ * Connects a worker to every shard: to its own shards within its thread, and to other workers' shards over a link.
  *
- * What must hold: all servers of all workers are added before any of them accepts clients, so that whoever connects finds them.
+ * Invariant: every worker adds its servers before any worker accepts clients, so a connection always finds its server.
  */
 
 import { assert } from '@orbitkv/base'
@@ -10,10 +10,10 @@ import { type Doorbell, Link } from './link.ts'
 import { loopback } from './loopback.ts'
 import { newRing, type RingMemory } from './ring.ts'
 
-/** The memory between each two workers: `rings[from][to]`. */
+/** The shared memory between each pair of workers: `rings[from][to]`. */
 export type Rings = readonly (readonly (RingMemory | undefined)[])[]
 
-/** One direction between two workers: a turn's commands and replies, many times over. */
+/** The size of one ring, which is many times the commands and replies of a typical turn. */
 const ringBytes = 1024 * 1024
 
 export function newRings(workerCount: number, bytes: number = ringBytes): Rings {
@@ -22,19 +22,19 @@ export function newRings(workerCount: number, bytes: number = ringBytes): Rings 
   )
 }
 
-/** What accepts lanes: a server of a shard. */
+/** A shard's server, which accepts lanes. */
 interface LaneServer {
   acceptLane(connection: Connection, shard: number): void
 }
 
 export interface CrossingOptions {
   readonly worker: number
-  /** By worker. */
+  /** The shards of each worker. */
   readonly shards: readonly (readonly number[])[]
   readonly rings: Rings
-  /** To each other worker. */
+  /** Returns the doorbell to another worker. */
   readonly doorbell: (worker: number) => Doorbell
-  /** Runs `run` soon, with other work between. */
+  /** Schedules `run` to run soon, after other pending work. */
   readonly later: (run: () => void) => void
 }
 

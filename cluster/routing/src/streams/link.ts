@@ -1,20 +1,21 @@
 /**
- * The way between two workers: many connections over one ring in each direction.
+ * The link between two workers, which multiplexes many connections over one ring in each direction.
  *
- *   a message: u32 connection | u32 kind (1 open, 2 data, 3 closed, 4 pause, 5 resume) | u32 bytes | bytes; of `open` the bytes are the u32 shard
+ *   u32 connection | u32 kind (1 open, 2 data, 3 closed, 4 pause, 5 resume) | u32 length | bytes (open: u32 shard)
  *
- * Who writes rings the other's doorbell once for all it writes until the other looks, so a turn's commands cost one call.
+ * A writer rings the other side's doorbell only once until that side reads, so a turn's commands cost one wake-up.
  *
- * What must hold: a message is in the ring whole or not at all. What finds no room waits at its connection, in order; it is
- * bounded by what lanes and clients may have waiting. The ring itself is always read, or two workers could wait for one another:
- * who pauses a connection still gets what was on its way, and the other side sends no more until it is resumed.
+ * Invariants: the ring never holds part of a message. Messages that do not fit wait in order at their connection, and
+ * the limits of lanes and clients bound that queue. The ring is always read, because two workers could otherwise
+ * deadlock. A paused connection therefore still receives data in flight, but the other side sends no more until it is
+ * resumed.
  */
 
 import { assert } from '@orbitkv/base'
 import type { Address, Connection } from '@orbitkv/runtime'
 import { type RingMemory, RingReader, RingWriter } from './ring.ts'
 
-/** Calls another thread, and is called by it. */
+/** Wakes another thread, and is woken by it. */
 export interface Doorbell {
   ring(): void
   onRing: () => void
@@ -24,11 +25,11 @@ export interface LinkOptions {
   readonly incoming: RingMemory
   readonly outgoing: RingMemory
   readonly doorbell: Doorbell
-  /** One side says true, so that the numbers of their connections are apart. */
+  /** True on exactly one side, so that the two sides choose different connection ids. */
   readonly isFirst: boolean
-  /** The other side opens a connection to a shard of this side. */
+  /** Called when the other side opens a connection to one of this side's shards. */
   readonly onConnection: (shard: number, connection: Connection) => void
-  /** Runs `run` soon, with other work between. */
+  /** Schedules `run` to run soon, after other pending work. */
   readonly later: (run: () => void) => void
 }
 
@@ -58,7 +59,8 @@ export class Link {
     this.#options = options
     this.#writer = new RingWriter(options.outgoing)
     this.#reader = new RingReader(options.incoming)
-    // A quarter: several connections find room side by side, and a long value is copied on while the rest is written.
+    // With at most a quarter of the ring per message, several connections fit at once, and the reader can copy the
+    // start of a long value while the rest is written.
     this.#payloadBytesMax = (this.#writer.capacityBytes >> 2) - headerBytes
     this.#payload = new Uint8Array(this.#payloadBytesMax)
     this.#nextId = options.isFirst ? 2 : 3
@@ -73,7 +75,7 @@ export class Link {
     return connection
   }
 
-  /** Writes a message, or of data as much as there is room for; returns where it stopped, -1 if there is no room at all. */
+  /** Writes a message, or as much of a data message as fits. Returns where it stopped, or -1 if nothing fits. */
   write(id: number, kind: number, bytes: Uint8Array, start: number, end: number): number {
     let at = start
     do {
@@ -96,7 +98,7 @@ export class Link {
     return at > start ? at : -1
   }
 
-  /** The connection has more to write than there was room for. */
+  /** Queues a connection that has more to write until the ring has room. */
   wait(connection: LinkConnection, bytes: number): void {
     this.#waiting.add(connection)
     const needed = headerBytes + Math.min(bytes, this.#payloadBytesMax)
@@ -127,12 +129,12 @@ export class Link {
     for (const connection of [...this.#waiting]) {
       this.#waiting.delete(connection)
       connection.goOn()
-      // The ring is full again: it is somebody else's turn once there is room.
+      // The ring is full again. The connection has gone to the back of the queue, so another writes next.
       if (this.#waiting.has(connection)) return
     }
   }
 
-  /** Hands out what lies in the ring now; what comes meanwhile has its turn later, so that the loop is never held. */
+  /** Delivers only the messages that are in the ring now, so that a fast writer cannot block the event loop. */
   #read(): void {
     const reader = this.#reader
     reader.answer()
@@ -156,7 +158,7 @@ export class Link {
       this.#options.onConnection(shard, this.#add(id))
       return
     }
-    // Undefined where this side has closed it meanwhile.
+    // The connection is undefined if this side has already closed it.
     const connection = this.#connections.get(id)
     if (kind === dataKind) connection?.onData(this.#payload, 0, bytes)
     else if (kind === pauseKind || kind === resumeKind) connection?.hold(kind === pauseKind)
@@ -170,7 +172,7 @@ export class Link {
 interface Message {
   readonly kind: number
   readonly bytes: Uint8Array
-  /** What is before it is written. */
+  /** The offset of the first byte that has not been written yet. */
   start: number
   readonly end: number
 }
@@ -184,11 +186,11 @@ class LinkConnection implements Connection {
   pendingBytes = 0
   readonly #id: number
   readonly #link: Link
-  /** What found no room yet, in order; `send` is not called again before it is out, so there is at most one with data. */
+  /** Unwritten messages, in order. `send` is not called again until they are written, so at most one has data. */
   readonly #rest: Message[] = []
-  /** The other side takes no more for now. */
+  /** The other side has paused the connection. */
   #isHeld = false
-  /** Whether this side takes any, and what the other was told of it. */
+  /** Whether this side has paused the connection, and whether the other side was last told that it has. */
   #isPaused = false
   #hasToldPause = false
   #isClosed = false
@@ -209,10 +211,10 @@ class LinkConnection implements Connection {
     return this.#write(dataKind, bytes, start, end)
   }
 
-  /** There may be room again. */
+  /** Continues writing, because the ring may have room again. */
   goOn(): void {
     if (!this.#tellPause()) return
-    // What was given before the end still goes, held or not.
+    // Data that was sent before `end` is written even if the other side has paused.
     if (this.#rest.length === 0 || (this.#isHeld && !this.#isClosed)) return
     while (this.#rest.length > 0) {
       const first = this.#rest[0]
@@ -233,7 +235,7 @@ class LinkConnection implements Connection {
     this.#tellPause()
   }
 
-  /** The other side takes no more, or again. */
+  /** Called when the other side pauses or resumes the connection. */
   hold(isHeld: boolean): void {
     this.#isHeld = isHeld
     if (!isHeld) this.goOn()
@@ -262,7 +264,7 @@ class LinkConnection implements Connection {
     closed()
   }
 
-  /** Goes before what waits; false if there is no room. */
+  /** Sends a pending pause or resume ahead of the queued messages. Returns false if there is no room. */
   #tellPause(): boolean {
     if (this.#isPaused === this.#hasToldPause || this.#isClosed) return true
     if (this.#link.write(this.#id, this.#isPaused ? pauseKind : resumeKind, noBytes, 0, 0) < 0) {

@@ -1,7 +1,8 @@
 /**
  * A connection within one thread: what one end sends, the other receives at once.
  *
- * What must hold: `send` hands over everything at once. Who pauses keeps it then, and the other end sends no more until it is resumed.
+ * `send` always delivers all its bytes at once, even to a paused end, which must keep them. It then returns false, and
+ * the sender waits until that end resumes.
  */
 
 import type { Address, Connection } from '@orbitkv/runtime'

@@ -3,9 +3,10 @@
  *
  *   control, 32-bit words: 0 bytes written, 1 bytes read (both modulo 2^32), 2 the reader was rung, 3 the writer waits
  *
- * What must hold: one thread writes and one reads. The counters only grow; their difference is what lies in the ring, so it
- * is at most its size, a power of two. Who sets a flag looks at the counters once more, so that no call is lost: the writer
- * rings unless it knows that the reader was rung and has not looked since; the reader rings back if the writer waits.
+ * Invariants: one thread writes and one reads. The counters only grow, and their difference is the number of unread
+ * bytes, at most the ring's size. A thread that changes a flag reads the counters again, so that no wake-up is lost.
+ * The writer rings the doorbell unless the reader has yet to answer an earlier ring. The reader rings back if the
+ * writer is waiting.
  */
 
 import { assert } from '@orbitkv/base'
@@ -46,7 +47,7 @@ export class RingWriter {
     return this.#bytes.length - ((this.#written - Atomics.load(this.#control, readAt)) >>> 0)
   }
 
-  /** Copies into the ring what the caller knows to fit. The reader sees it after `publish`. */
+  /** Copies bytes into the ring. The caller must know that they fit. The reader sees them after `publish`. */
   write(bytes: Uint8Array, start: number, end: number): void {
     const at = this.#written & this.#mask
     const first = Math.min(end - start, this.#bytes.length - at)
@@ -55,13 +56,13 @@ export class RingWriter {
     this.#written = (this.#written + end - start) | 0
   }
 
-  /** Shows the reader what was written; true if it has to be rung. */
+  /** Makes the written bytes visible to the reader. Returns true if the caller must ring the doorbell. */
   publish(): boolean {
     Atomics.store(this.#control, writtenAt, this.#written)
     return Atomics.exchange(this.#control, rungAt, 1) === 0
   }
 
-  /** The reader is to ring when it has made room; false if there is room for so many bytes by now. */
+  /** Asks the reader to ring once it has made room. Returns false if `bytes` already fit. */
   awaitRoom(bytes: number): boolean {
     Atomics.store(this.#control, waitingAt, 1)
     return this.freeBytes < bytes
@@ -80,7 +81,7 @@ export class RingReader {
     this.#mask = this.#bytes.length - 1
   }
 
-  /** To be called before looking for bytes: what is written from now on rings again. */
+  /** Call this before looking for bytes, so that any later write rings the doorbell again. */
   answer(): void {
     Atomics.store(this.#control, rungAt, 0)
   }
@@ -89,7 +90,7 @@ export class RingReader {
     return (Atomics.load(this.#control, writtenAt) - this.#read) >>> 0
   }
 
-  /** Copies so many bytes, which are there, out of the ring. */
+  /** Copies bytes out of the ring. The caller must know that they are available. */
   read(target: Uint8Array, offset: number, bytes: number): void {
     const at = this.#read & this.#mask
     const first = Math.min(bytes, this.#bytes.length - at)
@@ -98,7 +99,7 @@ export class RingReader {
     this.#read = (this.#read + bytes) | 0
   }
 
-  /** Gives back the room of what was read; true if the writer waits for it and has to be rung. */
+  /** Frees the space of the bytes that were read. Returns true if the writer is waiting and must be woken. */
   release(): boolean {
     Atomics.store(this.#control, readAt, this.#read)
     return Atomics.exchange(this.#control, waitingAt, 0) === 1
