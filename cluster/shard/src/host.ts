@@ -13,7 +13,7 @@ import { foreignSlotDeletes, type Ownership, ownershipChange, readOwnership } fr
 import type { Service, ServiceDefinition, Shard, ShardRole } from './service.ts'
 
 const tickMs = 100
-/** A call that holds the event loop for less is not worth describing. */
+/** A call that blocks the event loop for less than this is not reported to `onSlowCall`. */
 const slowCallMs = 1
 const standalone: ShardRole = { role: 'leader', epoch: 0 }
 
@@ -21,7 +21,7 @@ export class ShardHost implements Endpoint {
   readonly router: Router
   /** Told of each call that held the event loop for a millisecond or more before it first waited. */
   onSlowCall: (description: string, ms: number) => void = () => {}
-  /** Work that holds the event loop for long calls this often, with the time that it may still take. */
+  /** Long work that blocks the event loop calls this repeatedly, with the time that it may still take. */
   onBusy: (remainingMs: number) => void = () => {}
   readonly #options: ShardHostOptions
   readonly #definitions = new Map<string, ServiceDefinition>()

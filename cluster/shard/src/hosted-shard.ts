@@ -68,7 +68,7 @@ export class HostedShard implements Shard {
     this.#ownershipRevision = store.publishedRevision
     // Every read depends on the ownership record, which a split may have written just now.
     if (role === 'leader') store.owner.holdReads()
-    // Every long poll listens to it.
+    // Every long poll listens to this signal, so the number of listeners has no useful limit.
     setMaxListeners(0, this.signal)
   }
 
@@ -154,7 +154,7 @@ export class HostedShard implements Shard {
     if (owner.revision !== revision) this.commit().catch((error: unknown) => this.reportError(error))
   }
 
-  /** A slow quorum is no reason to give up. After any other failure, the next leader or restart goes on. */
+  /** A sweep that met a slow quorum is retried. After any other failure, the next leader or restart resumes it. */
   readonly #sweepFailed = (error: unknown): void => {
     if (hasCode(error, 'replication.not_acknowledged')) this.#isSweeping = false
     this.reportError(error)

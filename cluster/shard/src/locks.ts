@@ -1,8 +1,9 @@
 /**
  * Exclusive locks on the slots of one shard, held by transactions that span shards and by a split.
  *
- * A request joins the queues of all its slots at once, so requests on one shard cannot deadlock, and each slot is granted
- * in arrival order. Work that takes no lock must check `isFree` and run in the same step, or else queue like the rest.
+ * A request joins the queues of all its slots at once, so requests on one shard cannot deadlock, and each slot is
+ * granted in arrival order. Work that takes no lock must check `isFree` and run in the same synchronous step, or else
+ * acquire the lock.
  */
 
 import { assert } from '@orbitkv/base'
@@ -22,7 +23,7 @@ interface Request {
   readonly slots: LockedSlots
   readonly successors: Request[]
   predecessors: number
-  /** Since when it has waited or, once granted, held the lock. */
+  /** When the request began to wait or, once granted, to hold the lock. */
   sinceMs: number
   waiter?: { readonly resolve: (unlock: Unlock) => void; readonly reject: (error: Error) => void; timer: Timer }
 }
@@ -53,7 +54,7 @@ export class SlotLocks {
     return this.#request(slots, this.#predecessorsOf(slots))
   }
 
-  /** Resolves once all that is held or requested now has been released. It delays nobody, and fails as `acquire` does. */
+  /** Resolves once all current holders and waiters have released. It blocks no request, and fails as `acquire` does. */
   async barrier(): Promise<undefined> {
     await this.#request([], this.#predecessorsOf('all'))
   }
@@ -64,7 +65,7 @@ export class SlotLocks {
     return this.#unlockOf(this.#enqueue(slots, new Set()))
   }
 
-  /** Refuses those who wait and those who ask later. Locks that are held stay held. */
+  /** Rejects waiting and later requests. Locks that are held stay held. */
   close(): void {
     this.#isClosed = true
     for (const request of this.#waiting)
@@ -75,7 +76,7 @@ export class SlotLocks {
     return new Promise((resolve, reject) => {
       if (this.#isClosed) throw routingErrors.not_leader({ shard: this.#shard })
       if (this.#waiting.size >= waitersMax) throw routingErrors.overloaded({ max: waitersMax })
-      // Behind a holder that is stuck, every request would wait in vain, and delay what is pipelined after it.
+      // Fail at once if a holder is stuck. Waiting would be futile, and would delay the requests pipelined behind.
       const stuckSinceMs = this.#clock.monotonic() - lockWaitMsMax
       for (const earlier of predecessors) if (earlier.sinceMs <= stuckSinceMs) throw this.#locked()
       const request = this.#enqueue(slots, predecessors)

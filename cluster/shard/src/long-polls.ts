@@ -1,14 +1,14 @@
 /**
  * The requests that wait on a shard for something to happen, by topic: the watches of keys, etcd, actors and orders.
  *
- * A wait is short, so that the caller learns that its leader is alive, and the caller keeps its own position, so that it can go on
- * under another leader. A service calls `wakeAll` when it drains or stops.
+ * Waits are short, so that the caller learns that its leader is alive. The caller keeps its own position, so that it
+ * can resume under another leader. A service calls `wakeAll` when it drains or stops.
  */
 
 import { second } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 
-/** The watches of one kind that a shard serves. It is well above 10,000, since every protocol's clients add to it. */
+/** The most watches of one kind on a shard. It is well above 10,000, since the clients of all protocols share it. */
 export const longPollsMax = 50_000
 
 export interface LongPollOptions {

@@ -1,7 +1,8 @@
 /**
  * The slots that a shard owns, recorded in its own log once it takes part in a split. Spec: docs/formats/splits-v1.md
  *
- * The record, not the slot map, decides what a shard serves: a node's map may be stale. A shard without one never split.
+ * This record, not the slot map, decides what a shard serves, because a node's map may be stale. A shard without the
+ * record has never been part of a split.
  */
 
 import { type Change, copyValue, deleteRangeChange, engineErrors, type Keyspace, putChange } from '@orbitkv/engine'
@@ -24,7 +25,7 @@ export interface Freeze {
   /** The child takes the slots from this one on. */
   readonly first: number
   readonly attempt: number
-  /** Of the batch that holds this record: the last one that parent and child share. */
+  /** The position of the batch that holds this record, which is the last batch that parent and child share. */
   readonly position: number
 }
 

@@ -1,4 +1,4 @@
-/** Keeps background work to a share of the time. Its steps take longer on a busy node, so it slows down there by itself. */
+/** Limits background work to a share of the time. Steps take longer on a busy node, so the rests there grow too. */
 
 import type { Clock } from '@orbitkv/runtime'
 

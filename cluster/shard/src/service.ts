@@ -53,14 +53,14 @@ export interface Service<Request = unknown> {
    */
   isRead?(request: Request): boolean
   /**
-   * Whether `call` may end at a read that would wait for the disk, and be called again after the load. It must change
-   * nothing in memory before its first write, or before `Loads.beforeEffect`. Otherwise its reads block the thread, except
-   * for those that it makes through `loadAndRun`.
+   * Whether `call` may be abandoned at a miss and repeated after the load. It must then change nothing in memory before
+   * its first write or `Loads.beforeEffect`. If a request is not restartable, its disk reads block the thread unless
+   * they go through `loadAndRun`.
    */
   isRestartable?(request: Request): boolean
   /** Reads the keys that a restartable request names, with `gather`, so that they load together. */
   load?(request: Request): void
-  /** Requests with the same order run as they arrived, even if one of them waits for a load. */
+  /** Requests that return the same value here run in arrival order, even if one of them waits for a load. */
   orderOf?(request: Request): string | number | undefined
   /** Called about every 100 ms. The host commits what it writes. Reads belong in `runInBackground`. */
   tick?(): void

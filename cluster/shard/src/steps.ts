@@ -1,5 +1,5 @@
 /**
- * The way of every request through a shard. `Steps` takes it for each call, and Redis for each run of commands.
+ * The steps of every request on a shard. `Steps` runs them for each call, and Redis for each run of commands.
  *
  * 1. Admit: the role and the slots are checked. This never waits.
  * 2. Load: what the request touches is brought into memory. A read that would wait for the disk or the cold tier ends the
@@ -85,11 +85,11 @@ class Request {
   readonly #times: StepTimes | undefined
   #stepStartedMs = 0
   #mark = 0
-  /** Of the latest attempt: a value or a promise, which is rejected if the service threw. */
+  /** The result of the latest attempt: a value or a promise, which is rejected if the service threw. */
   #result: unknown
 
   constructor(shard: Shard, call: Call) {
-    // Only the leader can tell a revision that is still to come from one that was lost, so it takes a strong read.
+    // Only the leader can tell a future revision from a lost one, so a read ahead of this replica becomes strong.
     this.#call = call.minRevision > shard.store.publishedRevision ? { ...call, consistency: 'strong' } : call
     this.#shard = shard
     this.service = admit(shard, this.#call)
@@ -167,8 +167,8 @@ function admit(shard: Shard, call: Call): Service {
 // ---- load and run. A `step` is synchronous, and must have changed nothing when one of its reads misses.
 
 /**
- * Runs `step` until an attempt misses nothing. After each other attempt it yields the wait for its loads. This form is for
- * a caller that must continue from the step without a gap, or that may give up while it waits.
+ * Runs `step` until an attempt has no miss. After each miss, it yields a promise for the loads. Use this form to
+ * continue synchronously after the step, or to be able to give up while waiting.
  */
 export function* attempts<Result>(step: () => Result): Generator<Promise<void>, Result, unknown> {
   for (const loads = new Loads(); ; yield loads.wait()) {
@@ -198,8 +198,8 @@ export function loadAndRun<Result>({ signal, store }: Shard, step: () => Result)
 const waitingTasks = new WeakSet<object>()
 
 /**
- * Runs the step of a periodic task, unless the task's previous step still waits. It is no part of the caller's
- * attempt. A step that has waited is committed, and its failure is reported.
+ * Runs a step of a periodic task outside the caller's attempt, unless the task's previous step is still waiting. If the
+ * step has to wait, this function commits it afterwards and reports any failure.
  */
 export function runInBackground(shard: Shard, task: object, step: () => void): void {
   const loading = waitingTasks.has(task) ? undefined : Loads.outside(() => loadAndRun(shard, step))
@@ -216,9 +216,7 @@ export function runInBackground(shard: Shard, task: object, step: () => void): v
 /** The part of a store that holds replies. Without `CommittedReads`, every reply waits for a commit. */
 export type Committer = Pick<Owner, 'settle' | 'settled'> & Partial<CommittedReads>
 
-/**
- * What a reply waits for: a commit at that level, or with `current` only the certainty that no other replica is ahead.
- */
+/** What a reply waits for: a commit at that level or, with `current`, only proof that no other replica is ahead. */
 export type Hold = AckLevel | 'current'
 
 /** Taken before a request or a run of commands executes, and passed to `holdOf` afterwards. */
