@@ -25,14 +25,14 @@ export interface StoredBatch {
 export class BitFlips {
   count = 0
   readonly #random: Random
-  /** Of any shard, since a split copies batches with their positions. */
+  /** The damaged positions of all shards together, since a split copies batches with their positions. */
   readonly #positions = new Set<number>()
 
   constructor(random: Random) {
     this.#random = random
   }
 
-  /** One bit in each replica of a machine, most often near the end of its log. Returns the places. */
+  /** Flips one bit in each replica on a machine, most often near the end of its log. Returns the places. */
   flipAtRandom(machine: Machine): string[] {
     const random = this.#random
     const shards = entriesOf(machine.disk, replicasPath).filter((name) => /^\d+$/.test(name))

@@ -20,7 +20,7 @@ export interface SimulationOptions {
   readonly split?: NodeOptions['split']
   /** Each start of a node draws its number of workers from these. Default: one. */
   readonly workers?: readonly number[]
-  /** For the first nodes, each time they start. */
+  /** Overrides the options of the initial nodes each time they start. */
   readonly node?: Partial<NodeOptions>
   /** Default: the log engine, with small files. */
   readonly openStore?: OpenStore

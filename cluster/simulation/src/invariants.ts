@@ -9,7 +9,7 @@ export class Invariants {
   /** By position - 1: the entry's epoch, and the epoch of the replica on which it was first seen committed. */
   readonly #committed: { readonly epoch: number; readonly seenIn: number }[] = []
 
-  /** The highest that has had a leader. */
+  /** The highest epoch that has had a leader. */
   get newestEpoch(): number {
     return Math.max(0, ...this.#leaders)
   }

@@ -62,13 +62,13 @@ export interface World {
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
   readonly onWorker: ((worker: RunningWorker) => Promise<void>) | undefined
-  /** For a process that starts now. */
+  /** The number of workers for a process that starts now. */
   workerCount(): number
   packetBytesMaxOf(host: string): number
   onEvent(machine: Machine, event: string, fields?: Readonly<Record<string, string | number>>): void
 }
 
-/** Each has an event loop of its own, which can pause while the others run. */
+/** Each worker has its own event loop, which can pause while the others run. */
 export interface RunningWorker {
   readonly process: SimulatedProcess
   readonly host: ShardHost
@@ -102,7 +102,7 @@ export class Machine {
   failure: Error | undefined
   readonly #world: World
   readonly #overrides: Partial<NodeOptions>
-  /** Each fails a client's call. */
+  /** One function for each client call in flight, which fails that call. */
   readonly #calls = new Set<(error: Error) => void>()
   /** The syncs that hang. */
   readonly #hung: (() => void)[] = []
@@ -204,7 +204,7 @@ export class Machine {
     if (running === this.running) this.crash('keep-all')
   }
 
-  /** Holds an event loop as a script does. One that would take longer than its limit stays stuck. */
+  /** Blocks an event loop as a script does. A script that would exceed its limit stays stuck. */
   async runScript(durationMs: number, limitMs = 5000): Promise<void> {
     if (this.running === undefined) return
     const { process, host } = this.#nextWorker()!
@@ -229,7 +229,7 @@ export class Machine {
     process.resume()
   }
 
-  /** Leaves so many bytes of the disk free; without an argument, plenty. */
+  /** Leaves `bytes` of the disk free. Without an argument, it restores the disk's full size. */
   setFreeBytes(bytes?: number): void {
     this.disk.capacityBytes = diskBytes
     if (bytes !== undefined) this.disk.capacityBytes -= this.disk.freeBytes('/') - bytes

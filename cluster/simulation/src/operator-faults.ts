@@ -9,11 +9,11 @@ import type { Machine } from './machine.ts'
 const revisionsLostMax = 40
 const farOffMs = 8 * hour
 
-/** Call once the cluster is healthy: no backup is older than that. */
+/** Call this once the cluster is healthy. No restore goes back before that point. */
 export function operatorFaults(cluster: SimulatedCluster): Record<string, (_: unknown, victim: Machine) => void> {
   const { coordinator, random } = cluster
   const oldest = coordinator.revision
-  // The same machine throughout a run, since a majority that agrees on a wrong time is believed.
+  // A run always uses the same machine, because the cluster would trust a majority that agrees on a wrong time.
   let farOff: Machine | undefined
   let isWatched = false
   return {

@@ -10,7 +10,7 @@ import type { Machine } from './machine.ts'
 import { registerService } from './registers.ts'
 import { electAmong } from './sudden-election.ts'
 
-/** It starts from three healthy replicas whose key holds `first`. */
+/** A drill starts from three healthy replicas whose key holds `first`. */
 type Drill = (cluster: SimulatedCluster, leader: Machine, a: Machine, b: Machine) => Promise<void>
 
 export const recoveryDrills: Readonly<Record<string, Drill>> = {
@@ -62,7 +62,7 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     b.crash()
     leader.diskDelayMsMax = a.diskDelayMsMax = 300
     await Promise.all([put(leader, 'one of two'), cluster.clock.sleep(1).then(() => put(leader, 'second'))])
-    // The commit marks are not synced, so nothing shows that the hole was.
+    // Commit marks are not synced, so after the power cut nothing shows that the damaged batch had committed.
     for (const machine of [leader, a]) machine.crash('drop-all')
     flipText(a, 'one of two')
     flipText(leader, 'second')
@@ -118,7 +118,7 @@ export const recoveryDrills: Readonly<Record<string, Drill>> = {
     for (const value of ['stale1', 'stale2', 'stale3']) await put(leader, value, { acknowledgement: 'one' })
     kill(...cluster.machines)
     flipText(leader, 'stale1')
-    // So that the other two cannot decide alone.
+    // This tail is torn too, so that the other two replicas cannot decide alone.
     tearTail(a)
     cluster.heal()
     await expectRecovered(cluster, 'first')
@@ -428,7 +428,7 @@ async function expectNewLeader(cluster: SimulatedCluster, former: Machine, clien
   await put(client, 'second'.padEnd(20_000))
 }
 
-/** Without consent it only shows the plan, which it then carries out. */
+/** Runs a forced recovery twice: without consent, which only shows the plan, and then with it. */
 async function force(cluster: SimulatedCluster): Promise<{ node: string; losses: readonly string[] }> {
   const shown: { node: string; losses: readonly string[] }[] = []
   const options = { peers: [], onForced: (plans: readonly (typeof shown)[number][]) => shown.push(...plans) }

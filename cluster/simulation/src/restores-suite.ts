@@ -26,7 +26,10 @@ async function assertRecovers(cluster: SimulatedCluster): Promise<void> {
   await put(cluster.machines[0], keys)
 }
 
-/** Restarts every node with the coordinator and node.json as they are now, as a node of cluster version 1 left them after a restore. */
+/**
+ * Returns a function that restarts every node with the coordinator and node.json as they are at this call. A restore
+ * leaves nodes of cluster version 1 in that state.
+ */
 function amnesia(cluster: SimulatedCluster): () => Promise<void> {
   const { machines, coordinator } = cluster
   const { revision } = coordinator

@@ -11,7 +11,7 @@ type Scenario = (cluster: SimulatedCluster, leader: Machine, ...others: Machine[
 /** By name. operating.test.ts runs them all, and guards.test.ts some with a guard removed. */
 export const scenarios = new Map<string, () => Promise<void>>()
 
-/** Adds one that starts from a healthy cluster with the key-value service. The leader is that of shard 0. */
+/** Adds a scenario that starts from a healthy cluster with the key-value service. `leader` leads shard 0. */
 export function scenario(name: string, run: Scenario, options: Partial<SimulationOptions> = {}): void {
   scenarios.set(name, async () => {
     const services = [transactionService({ randomUint32: () => cluster.random.uint32() }), kvService()]
@@ -32,7 +32,7 @@ export async function put(machine: Machine, keys: readonly string[], ttl?: numbe
   await machine.request((router) => new KvSession(router).write({ kind: 'write', conditions: [], mutations }))
 }
 
-/** Those of the keys that exist. */
+/** Returns the keys that exist. */
 export async function present(machine: Machine, keys: readonly string[]): Promise<string[]> {
   const found = await machine.request((router) =>
     Promise.all(keys.map((key) => new KvSession(router).get(Buffer.from(key)))),

@@ -25,7 +25,7 @@ const replacementEpochs = 2
 interface Sickness {
   /** The problem that the status must name, if any one is certain. */
   readonly problem?: string
-  /** Resolves when `recoveryMs` starts to count. What goes on must end when `isOver`. */
+  /** Resolves when `recoveryMs` starts to count. Any fault that continues must end once `isOver` returns true. */
   readonly begin: (cluster: SimulatedCluster, victim: Machine, isOver: () => boolean) => unknown
 }
 

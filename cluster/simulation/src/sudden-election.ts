@@ -4,7 +4,7 @@ import { electLeader, type LogHead, nodeOf, votersOf } from '@orbitkv/replicatio
 import type { SimulatedCluster } from './cluster.ts'
 import type { Machine } from './machine.ts'
 
-/** Only these machines hear of it. */
+/** Runs an election that only these machines hear of. */
 export async function electAmong(
   { admin }: SimulatedCluster,
   shard: number,
