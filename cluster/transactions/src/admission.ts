@@ -1,8 +1,8 @@
 /**
  * Limits the transactions that one coordinator runs at a time; the others wait in arrival order, before they take a lock.
  *
- * Those that run together pass through each step in one turn of the event loop, and hold their locks until all have. So an
- * unlimited burst keeps the node silent, and the waits for its locks time out.
+ * Transactions that run together pass through each step in one turn of the event loop, and hold their locks until all
+ * have finished it. An unlimited burst would therefore block the node's event loop, and lock waits would time out.
  */
 
 import { routingErrors } from '@orbitkv/routing'
@@ -10,14 +10,14 @@ import type { Clock } from '@orbitkv/runtime'
 
 const runningMax = 512
 const waitingMax = 65_536
-/** One that takes longer is waiting for a lock or for a shard that is down, and gives its slot to the next. */
+/** A transaction that takes longer is waiting for a lock or an unavailable shard, and gives up its place. */
 const runningMsMax = 1000
 
 export class Admission {
   readonly #clock: Clock
-  /** When each started, oldest first. */
+  /** The start time of each running transaction, oldest first. */
   readonly #running = new Map<string, number>()
-  /** Empty unless all slots are taken. */
+  /** Empty unless `runningMax` transactions are running. */
   readonly #waiting = new Map<string, () => void>()
 
   constructor(clock: Clock) {
@@ -36,7 +36,7 @@ export class Admission {
     for (const [next, start] of this.#waiting) {
       this.#waiting.delete(next)
       this.#running.set(next, this.#clock.monotonic())
-      // In a later turn, since transactions that are refused at once would otherwise empty the queue in this one.
+      // Start in a later turn. Otherwise transactions that fail at once could drain the whole queue in this one.
       void this.#clock.turn().then(start)
       break
     }

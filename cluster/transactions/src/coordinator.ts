@@ -48,7 +48,7 @@ export class Coordinator {
   /** Decisions that some participant may not have applied, and that nobody is sending. */
   #unsent: Decided[]
   #retryAtMs = 0
-  /** Decisions that all have applied, and the revisions that include them. */
+  /** The decisions that every participant has applied, and each shard's revision that includes them. */
   #applied: string[] = []
   readonly #appliedRevisions = new Map<number, number>()
 
@@ -126,7 +126,7 @@ export class Coordinator {
     return { ...decision, results: results ?? new Map() }
   }
 
-  /** Those of the transactions that will never commit. */
+  /** Returns the ids of the given transactions that will never commit. */
   aborted(ids: readonly string[]): string[] {
     return ids.filter((id) => !this.#known.has(id))
   }
@@ -137,7 +137,7 @@ export class Coordinator {
     if (this.#applied.length > 0) runInBackground(this.#shard, this, () => this.#forgetApplied())
     if (this.#unsent.length === 0 || clock.monotonic() < this.#retryAtMs) return
     this.#retryAtMs = clock.monotonic() + retryMs
-    // One that fails is queued again.
+    // `#commit` queues a decision again if sending it fails.
     for (const decided of this.#unsent.splice(0)) this.#commit(decided, 'quorum').catch(() => {})
   }
 
@@ -148,7 +148,7 @@ export class Coordinator {
     try {
       return (await router.call<Step<Vote<Value>>>(shard, serviceName, message, { slots })).value
     } catch (error) {
-      // Whatever became of the part, the transaction does not commit.
+      // Whether or not the part was prepared, the transaction aborts, so its outcome is known.
       throw lostReplyCodes.some((code) => hasCode(error, code)) ? routingErrors.unavailable({ shard }) : error
     }
   }

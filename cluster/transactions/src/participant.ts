@@ -67,7 +67,7 @@ export class PreparedParts {
     assert(!this.#held.has(message.id), 'a part is prepared once')
     const vote = participantOf(this.#shard, message.service).vote(message.work)
     if (!vote.canCommit) {
-      // A service may have taken a miss for a refusal.
+      // The service may have mistaken a miss for a refusal. If so, this throws the miss and the vote runs again.
       Loads.beforeEffect()
       unlock()
       return { value: vote, revision: 0 }
@@ -110,7 +110,7 @@ export class PreparedParts {
     })
   }
 
-  /** Asks about old parts. Committed ones need no asking: their coordinator sends the decision until it is applied. */
+  /** Asks coordinators whether old parts were aborted. A coordinator resends a commit until it is applied. */
   tick(): void {
     const oldMs = this.#shard.clock.monotonic() - inquireAfterMs
     const old: Prepared[] = []
@@ -142,7 +142,7 @@ export class PreparedParts {
     unlock()
   }
 
-  /** In a cluster the host holds the reply until a quorum has synced. A lone store may be set to sync later than that. */
+  /** In a cluster, the host holds the reply until a quorum has synced. A standalone store must be synced here. */
   async #durable<Value>(value: Value): Promise<Step<Value>> {
     const { revision } = this.#shard.store.owner
     if (this.#shard.epoch === 0) await this.#shard.sync()

@@ -9,7 +9,7 @@ export const serviceName = 'transactions'
 /** What one shard does in a transaction. `work` is plain data, which is stored until the transaction ends. */
 export interface Part<Work = unknown> {
   readonly slots: LockedSlots
-  /** With `all`: the shard's last slot in the map that the part was made by, which the shard must still own. */
+  /** With `all`: the shard's last slot in the coordinator's slot map. The shard must still own that slot. */
   readonly lastSlot?: number
   readonly work: Work
 }
@@ -19,9 +19,12 @@ export interface Vote<Value = unknown> {
   readonly value: Value
 }
 
-/** Implemented by a service. Both methods run under the part's locks, perhaps on different leaders. After a miss they, and `Plan.decide`, run again. */
+/**
+ * A service implements this. Both methods run under the part's locks, possibly on different leaders. After a miss they
+ * run again, and so does `Plan.decide`.
+ */
 export interface Participant<Work = unknown, Value = unknown, Result = unknown> {
-  /** Writes nothing. It must refuse or throw for whatever would make `apply` fail for good. */
+  /** Must write nothing, and must refuse or throw for anything that would make `apply` fail permanently. */
   vote(work: Work): Vote<Value>
   /** Writes the work and `records` as one batch. If it throws with nothing written, it is called again later. */
   apply(work: Work, records: readonly Change[]): Result
@@ -39,8 +42,8 @@ export interface Plan<Work, VoteValue, Value> {
   readonly parts: ReadonlyMap<number, Part<Work>>
   readonly acknowledgement: Acknowledgement
   /**
-   * Takes the place of the coordinator's `apply`. `records` is undefined if a shard refused, whose vote is then the last.
-   * To commit, it must write `records` in the batch of its own work.
+   * Runs on the coordinator instead of `apply`. If a shard refused, its vote is the last and `records` is undefined. To
+   * commit, this method must write `records` in the same batch as its own work.
    */
   decide(votes: readonly Vote<VoteValue>[], records: readonly Change[] | undefined): Decision<Value>
 }

@@ -70,7 +70,7 @@ export function readDecisions(owner: ShardOwner): Decided[] {
   }))
 }
 
-/** Records that the state depends on these revisions of other shards, where it does not yet. */
+/** Returns the changes that record a dependency on these revisions of other shards, unless one is already recorded. */
 export function dependencyChanges(owner: ShardOwner, revisionByShard: Iterable<readonly [number, number]>): Change[] {
   const changes: Change[] = []
   for (const [shard, revision] of revisionByShard) {

@@ -1,4 +1,4 @@
-/** The transaction service of a shard's leader, and the way in for the services that use it. */
+/** The transaction service of a shard's leader, and the functions through which other services use it. */
 
 import { MiB } from '@orbitkv/base'
 import { defaultLimits, engineErrors, userKeyBytesMax } from '@orbitkv/engine'
@@ -12,7 +12,7 @@ import { type Message, type Outcome, type Plan, serviceName } from './protocol.t
 
 export interface TransactionServiceOptions {
   readonly randomUint32: RandomUint32
-  /** As the stores were opened with. */
+  /** The limit that the stores were opened with. */
   readonly valueBytesMax?: number
 }
 
@@ -35,7 +35,7 @@ export function coordinate<Work, VoteValue, Value, Result>(
   return serviceOf(shard).coordinator.run(plan)
 }
 
-/** For a vote: throws the error with which the store would refuse sizes like these, when it would be too late. */
+/** Throws the error that the store would throw for these sizes. A vote calls it, since `apply` would be too late. */
 export function checkSize(shard: Shard, sizes: { keyBytes?: number; valueBytes?: number; partBytes?: number }): void {
   const { keyBytes = 0, valueBytes = 0, partBytes = 0 } = sizes
   const { valueBytesMax } = serviceOf(shard)
