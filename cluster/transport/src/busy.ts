@@ -2,8 +2,8 @@
  * Notices that a node's event loop is held by work that will end, so that its peers do not take its silence for a failure.
  * Spec: docs/formats/peer-v1.md
  *
- * They are sent from inside that work, on connections that carry nothing else. A TLS socket passes on only one write
- * until the loop turns, so any other traffic could hold a notice back.
+ * Notices are sent from inside that work, on connections that carry nothing else. A TLS socket sends only one write
+ * until the event loop turns, so any other traffic could delay a notice.
  */
 
 import type { Clock } from '@orbitkv/runtime'
@@ -14,7 +14,7 @@ export const busyStream = 'busy'
 export interface BusyNotice {
   /** How long the sender may stay busy without a further notice. */
   readonly forMs: number
-  /** Its lease at the coordinator, which it cannot renew meanwhile. */
+  /** The sender's lease at the coordinator, which its peers renew while it is busy. */
   readonly lease?: string | undefined
 }
 
@@ -41,7 +41,10 @@ export class BusyNotices {
     return notice !== undefined && this.#clock.monotonic() < notice.untilMs
   }
 
-  /** A notice that may be the last to get out covers all of the work. If another gets out, it takes its place. */
+  /**
+   * The first notice covers all remaining work, because it may be the last write that leaves the socket. If a second
+   * one can be sent, it replaces the first with the usual short duration.
+   */
   send(notice: BusyNotice, remainingMs: number): void {
     for (const link of this.#subscribers) {
       if (link.backlogBytes === 0) link.send({ ...notice, forMs: notice.forMs + remainingMs })

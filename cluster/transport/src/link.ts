@@ -37,7 +37,7 @@ const spareBytes = 256 * KiB
 const sharedPayloadBytesMax = 4 * MiB
 const noBytes = Buffer.alloc(0)
 
-/** Frames are built here, unless they are larger. It is given up to a connection that cannot send at once. */
+/** A reusable buffer for small frames. A connection that cannot send immediately keeps it. */
 let spare = Buffer.allocUnsafeSlow(spareBytes)
 
 /** A piece of a payload of `total` bytes. The parts of one payload come in order, and before those of the next. */
@@ -49,13 +49,13 @@ interface Part {
 export class Link {
   /** Self-checked bytes in the message are valid only during the call. */
   onMessage: (message: unknown) => void = () => {}
-  /** While this holds, silence does not count. */
+  /** While this returns true, the peer's silence does not count toward the timeout. */
   isPeerBusy: () => boolean = () => false
-  /** Resolves to the reason. */
+  /** Resolves to the reason once the link has closed. */
   readonly closed: Promise<Error>
   /** Until the handshake sets this, frames must be small and traffic does not extend the timeout. */
   isAuthenticated = false
-  /** The handshake itself is in version 1. */
+  /** The protocol version of the frames. The handshake itself uses version 1. */
   version = 1
   readonly #connection: Connection
   readonly #clock: Clock
@@ -111,8 +111,8 @@ export class Link {
   }
 
   /**
-   * Throws `peer.bad_message` and sends nothing if the message cannot be encoded. `mayQueue` is for a message that later ones may
-   * overtake, to a peer that understands parts.
+   * Throws `peer.bad_message` and sends nothing if the message cannot be encoded. Set `mayQueue` only if later messages
+   * may overtake this one and the peer understands parts.
    */
   send(message: unknown, mayQueue = false): void {
     this.#send(message, mayQueue)
@@ -139,7 +139,7 @@ export class Link {
     checkSize(frame.length - headerBytes, frameBytesMax)
     frame.writeUInt32LE(frame.length - headerBytes, 0)
     frame.writeUInt32LE(crc32(frame.subarray(headerBytes, valueEnd)), 4)
-    // Behind a backlog, a small frame would keep all of the spare buffer alive.
+    // Behind a backlog, the frame is copied. Otherwise a small frame would keep the whole spare buffer alive.
     const bytes = this.backlogBytes > 0 && frame.buffer === spare.buffer ? Buffer.from(frame) : frame
     const isOut = this.#connection.send(bytes, 0, bytes.length)
     if (!isOut && bytes.buffer === spare.buffer) spare = Buffer.allocUnsafeSlow(spareBytes)

@@ -39,7 +39,7 @@ interface Session {
 
 /** Calls are refused while this much is queued for their node. */
 const backlogBytesMax = 32 * MiB
-/** Below a channel's own limit, so that clients' calls, such as the polls of many watches, leave room for replication. */
+/** This is below a channel's limit, so that client calls, such as the polls of watches, leave room for replication. */
 const inFlightPerMethodMax = 60_000
 const silentPeerWaitShare = 1 / 8
 const linksMax = 8192
@@ -67,7 +67,7 @@ export class Peers {
     this.#notices = new BusyNotices(options.clock)
   }
 
-  /** Those that this node calls, and that have announced to be busy now. */
+  /** The peers that this node calls and that have announced that they are busy. */
   get busyPeers(): BusyPeer[] {
     return this.#notices.busyPeers
   }
@@ -76,7 +76,7 @@ export class Peers {
     return this.#notices.isBusy(sessionKey(peer))
   }
 
-  /** Tells the nodes that call this one, without a turn of the event loop. The work ends within `remainingMs`. */
+  /** Notifies this node's callers without waiting for the event loop. The work ends within `remainingMs`. */
   announceBusy(notice: BusyNotice, remainingMs: number): void {
     this.#notices.send(notice, remainingMs)
   }
@@ -131,7 +131,10 @@ export class Peers {
     this.#streamHandlers.set(name, handler)
   }
 
-  /** An authenticated connection without framing or keep-alives. The opener speaks first, and each side closes its own. */
+  /**
+   * Opens an authenticated connection without framing or keep-alives. The opener must send first, and each side closes
+   * its own end.
+   */
   async openStream(peer: Peer, name: string): Promise<Connection> {
     return this.#release(await this.#dial(peer, name))
   }
@@ -161,8 +164,9 @@ export class Peers {
   }
 
   /**
-   * A frozen node accepts connections and never answers. A call that waited for the handshake to time out would miss the
-   * election of its successor by seconds. The attempt itself goes on.
+   * Fails a call early if its peer timed out before, while the connection attempt continues. A frozen node accepts
+   * connections but never answers, so waiting for the handshake's timeout would miss its successor's election by
+   * seconds.
    */
   #impatiently(session: Promise<Session>, { host, port }: Peer): Promise<Session> {
     const { clock, timeoutMs } = this.#options
@@ -216,7 +220,7 @@ export class Peers {
       })
     try {
       return await authenticate(await this.#connect({ host, port }), secret).catch(async (error: unknown) => {
-        // After any failure, since a listener closes at once and its refusal may be lost.
+        // Any failure tries the previous secret, since a listener closes at once and its refusal may be lost.
         if (previousSecret === undefined) throw error
         return authenticate(await this.#connect({ host, port }), previousSecret)
       })
