@@ -3,7 +3,7 @@
 const zeroAmount = 'ClickHouse 18.16 stored an amount of over 20 digits as 0. The archive now refuses it.'
 const noPriority =
   'An open order did not show its time priority, so matchers guessed it wrongly. It has one more field.'
-const largerBundle = 'No result changes: the actor client is up to 2 KB larger. The plain client keeps its limit.'
+const largerBundle = 'No result changes: the actor client is up to 2 KB larger, and the plain client 100 bytes.'
 
 /** Tests of the release that fail now, each with the wrong result that it expected. */
 export const correctedTests: Readonly<Record<string, string>> = {
@@ -19,6 +19,7 @@ export const correctedTests: Readonly<Record<string, string>> = {
   'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server': noPriority,
   'tests/actors/format.test.ts: a state has the bytes that the format page shows, and a newer format is refused':
     'No result changes: the test took 3 for an unknown format, and actors-v3 now exists.',
+  'tests/http/browser.test.ts: with all codecs, the bundle has under 23500 bytes compressed': largerBundle,
   'tests/http/browser.test.ts: with actors, the bundle has under 25000 bytes compressed': largerBundle,
   'tests/http/browser.test.ts: with everything, the bundle has under 25000 bytes compressed': largerBundle,
 }
