@@ -13,7 +13,7 @@ import {
   toKeyRange,
   type Write,
 } from '@orbitkv/kv'
-import { fromPlainError, type Router } from '@orbitkv/routing'
+import { CallOrigin, fromPlainError, type Router } from '@orbitkv/routing'
 import { storeErrors } from '@orbitkv/store'
 import * as v from 'valibot'
 import type { Caller } from '../access.ts'
@@ -99,9 +99,12 @@ function batchRoute(router: Router): Route {
       checkClusterVersion(router, operations)
       const results = new Array<Result>(operations.length)
       const admitted = new Map<number, Get | Write>()
+      // The later slices run after a wait, and their deletes must reach the request's record too.
+      const origin = CallOrigin.current
       await mapInSlices(operations, request.slice, (operation, index) => {
         try {
-          admitted.set(index, admit(request, operation, index))
+          const allowed = CallOrigin.within(origin, () => admit(request, operation, index))
+          admitted.set(index, allowed)
         } catch (refusal) {
           if (!(refusal instanceof OrbitError)) throw refusal
           results[index] = { error: errorBody(refusal) }
