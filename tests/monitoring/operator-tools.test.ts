@@ -66,3 +66,12 @@ test('--log-level hides lesser lines, and an error at start-up follows --log-for
   assert.match(JSON.parse(misconfigured.stderr).message, /log\.level|ORBIT_LOG_LEVEL/)
   assert.equal(misconfigured.code, 3)
 })
+
+test('a bundle waits for a profile that is longer than the default timeout of the client', async (t) => {
+  const { path } = temporaryFolder(t)
+  const server = await startServer(['--data', join(path, 'data'), '--workers', '1', '--http-port', '0'])
+  t.after(() => server.stop())
+  const bundle = join(path, 'bundle')
+  await orbitOk(['debug', 'bundle', '--url', server.listeners.http.url, '--to', bundle, '--seconds', '16'])
+  assert.ok(JSON.parse(readFileSync(join(bundle, 'worker-0.cpuprofile'), 'utf8')).samples.length > 0)
+})

@@ -30,7 +30,8 @@ export async function debug(context: Context): Promise<number> {
 }
 
 async function fetchFiles(context: Context, seconds: number): Promise<Record<string, string>> {
-  const options = { ...connectOptions(context), discover: false, timeoutMs: (seconds + 30) * second }
+  const timeout = (seconds + 30) * second
+  const options = { ...connectOptions(context), discover: false, timeout, attemptTimeout: timeout }
   const client = await connect(context.args.text('url') ?? defaultUrl, options)
   try {
     const status = await client.api.call({ method: 'GET', path: '/v1/status' })
