@@ -28,8 +28,8 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 const nodeOldest = [22, 18]
 // The exit code for an unsuitable installation. It equals the "configuration" code in src/cli/exit-codes.ts.
 const exitConfiguration = 3
-// SIGHUP is not handled here or in the child, so `nohup orbit serve` works. Without nohup, the launcher exits and the
-// IPC channel closes.
+// SIGHUP is not passed on: it ends the launcher, and the closed IPC channel stops the child. To make such a child reload,
+// signal the pid that it prints.
 const passedSignals = ['SIGINT', 'SIGTERM']
 const parentCheckMs = 250
 const flags = ['--conditions=orbit-source', '--disable-warning=ExperimentalWarning']
