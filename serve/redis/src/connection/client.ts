@@ -319,7 +319,8 @@ export class Client implements Session, GateClient, ReplySlotClient {
 
   /** Called after the client's commands have run. If it reads no more input, closes it once they are answered. */
   closeIfDone(): void {
-    if (this.#phase === 'open' || this.#activity === 'stalled') return
+    // A command that is loading has not blocked yet, and may never do so.
+    if (this.#phase === 'open' || this.#activity === 'stalled' || this.#activity === 'loading') return
     if (!this.#isWaitingRemotely) this.closeAfterReply()
     // Treat a client in a blocking command as gone. A client that waits for any other command, such as WATCH, stays
     // open, because it may have more commands to run.

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type Engine, Loads } from '@orbitkv/engine'
+import type { Connection } from '@orbitkv/runtime'
 import type { EngineStore } from '@orbitkv/store'
 import { latin1 } from '../protocol/text.ts'
 import { TestCluster } from '../workers/cluster-suite.ts'
@@ -161,6 +162,25 @@ test('a write that was loading when CLIENT PAUSE began waits for its end', async
   assert.equal(await operator.call('GET', 'cold'), '$-1\r\n')
   await operator.call('CLIENT', 'UNPAUSE')
   assert.equal(writer.received, ':1\r\n')
+  await setup.close()
+})
+
+test('a half-closed client gets all its replies if its blocking command only waits for the disk', async () => {
+  const setup = await startTestServer()
+  const [client, other] = [await setup.connect(), await setup.connect()]
+  await other.call('RPUSH', 'cold', 'a')
+  const disk = new SlowDisk(setup.store)
+  await client.say('BLPOP cold 0\r\nINCR hot\r\nBLPOP colder 0\r\n')
+  // The simulated network has no half-close, so signal the end of input to the server directly.
+  ;(client.connection as unknown as { peer: Connection }).peer.onEnd?.()
+  for (let round = 0; round < 4; round++) {
+    disk.finish()
+    await setup.pass(100)
+  }
+  assert.equal(client.received, '*2\r\n$4\r\ncold\r\n$1\r\na\r\n:1\r\n')
+  assert.ok(client.isClosed)
+  await other.call('RPUSH', 'colder', 'b')
+  assert.equal(await other.call('LLEN', 'colder'), ':1\r\n', 'the element was not consumed')
   await setup.close()
 })
 
