@@ -35,7 +35,7 @@ test('bash sources the script and completes commands, flags, choices, files and 
   const script = await scriptOf('bash', folder.path)
   execFileSync('bash', ['-n', script])
   const offers = (...words: string[]) => bashOffers(script, ['orbit', ...words], folder.path)
-  assert.deepEqual(offers('s'), ['serve', 'scan', 'stats'])
+  assert.deepEqual(offers('s').sort(), ['scan', 'serve', 'slow', 'stats'])
   assert.ok(offers('').includes('import'))
   assert.deepEqual(offers('scan', '--re'), ['--reverse'])
   assert.deepEqual(offers('serve', '--durability', ''), ['always', 'interval', 'none'])
