@@ -167,7 +167,10 @@ async function serve(t: TestContext, env: Record<string, string>) {
     'viewer on >pw ~* +@read',
     'off off >pw ~* +@all',
   ]
-  users.push(...['orders', 'actors', 'redis', 'http', 'websocket', 'etcd'].map((name) => `${name} on >pw ~* +@all`))
+  // An administrator could connect while over a limit, and the client would then wait instead of failing.
+  users.push(
+    ...['orders', 'actors', 'redis', 'http', 'websocket', 'etcd'].map((name) => `${name} on >pw ~* +@all -@admin`),
+  )
   writeFileSync(join(folder, 'users.acl'), users.map((user) => `user ${user}\n`).join(''))
   writeFileSync(join(folder, 'orders.toml'), 'instruments."*" = { tick = "1", lot = "1" }\n')
   const args = ['--acl-file=users.acl', '--http-port=0', '--etcd-port=0', '--orders=orders.toml', '--orders-port=0']

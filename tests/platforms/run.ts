@@ -68,9 +68,9 @@ async function install(tarball: string): Promise<void> {
 
 /** The package leaves the test suites out, so they are bundled from source. What they import comes from the package where it is there. */
 async function bundleContractSuite(): Promise<void> {
+  const entries = [...goldenTests, 'tests/platforms/contract-suite.ts']
   await build({
-    entryPoints: [join(import.meta.dirname, 'contract-suite.ts')],
-    inject: goldenTests.map((file) => join(root, file)),
+    stdin: { contents: entries.map((file) => `import './${file}'`).join('\n'), resolveDir: root },
     outfile: join(project, 'contract-suite.mjs'),
     bundle: true,
     format: 'esm',
