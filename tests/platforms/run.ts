@@ -87,6 +87,12 @@ async function bundleContractSuite(): Promise<void> {
             const file = `${folder}/${exports[['.', ...subpath].join('/')].default}`
             return existsSync(join(project, file)) ? { path: file, external: true } : undefined
           })
+          // The engine's suites must share its state with the installed engines.
+          plugin.onResolve({ filter: /^\.\.\// }, ({ resolveDir }) =>
+            resolveDir === join(root, 'storage/engine/src/suite')
+              ? plugin.resolve('@orbitkv/engine', { kind: 'import-statement', resolveDir })
+              : undefined,
+          )
           // A module keeps its place relative to fixtures/.
           plugin.onLoad({ filter: /\.ts$/ }, ({ path }) => {
             const at = (file: string) => `new URL('./${relative(root, file).replaceAll('\\', '/')}', import.meta.url)`
