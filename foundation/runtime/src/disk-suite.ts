@@ -355,7 +355,8 @@ export function diskSuite(name: string, make: () => DiskUnderTest): void {
       assert.deepEqual(mapping.bytes.subarray(6), bytes.subarray(6))
       // A stray write is private to the mapping and survives the eviction.
       assert.equal(mapping.bytes[5], bytes[5] ^ 1)
-      if (disk.kind === 'native' && process.platform === 'linux') {
+      // qemu accepts the advice and ignores it.
+      if (disk.kind === 'native' && process.platform === 'linux' && process.env.TEST_PLATFORM !== 'arm64') {
         await file.sync()
         mapping.advise('page-out')
         await file.dropCached(0, bytes.length)
