@@ -9,7 +9,6 @@
 
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
@@ -68,7 +67,7 @@ async function packageOf(folder: string | undefined) {
   const manifest = resolve(folder, 'package.json')
   const launcher = resolve(folder, JSON.parse(readFileSync(manifest, 'utf8')).bin.orbit)
   const client: typeof import('orbitkv/client') = await import(
-    pathToFileURL(createRequire(manifest).resolve('orbitkv/client')).href
+    pathToFileURL(resolve(folder, 'dist/node_modules/orbitkv/dist/client.js')).href
   )
   return { client, launcher }
 }

@@ -13,7 +13,7 @@
 import { assert, hasCode, KiB, OrbitError } from '@orbitkv/base'
 import { align8, freeBuffer } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import { type Clock, type Disk, type DiskFile, diskErrors, noteLoadedStore } from '@orbitkv/runtime'
+import { type Clock, type Disk, type DiskFile, diskErrors, mappingsSeeWrites, noteLoadedStore } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
 import { segmentFileName } from './layout.ts'
@@ -388,7 +388,8 @@ export class Log {
       this.bytesOf[number] = noBytes
       this.wordsOf[number] = noWords
     }
-    if (segment.mapping !== undefined) {
+    const { mapping } = segment
+    if (mapping !== undefined) {
       const image = this.images.take(align8(Math.max(config.segmentBytes, segment.end)))
       segment.file.read(image, 0, address.bytes, 0)
       // Not released, because an open range scan may hold a view of the part that is kept. It is freed with the last
@@ -415,7 +416,14 @@ export class Log {
         disk.remove(path)
         await disk.syncDirectory(this.directory)
       }
-      segment.file.truncate(address.bytes)
+      try {
+        segment.file.truncate(address.bytes)
+      } catch (error) {
+        if (mapping === undefined || mappingsSeeWrites(disk)) throw error
+        // Windows refuses to shorten a mapped file.
+        mapping.release()
+        segment.file.truncate(address.bytes)
+      }
     } catch (error) {
       throw this.poisonWith(error)
     }
