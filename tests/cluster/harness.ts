@@ -62,6 +62,8 @@ export interface NodeOptions {
   readonly host?: string
   /** The `orbit` of another version. */
   readonly launcher?: string
+  /** Replaces the flags that run our source, which an installed package lacks. */
+  readonly nodeFlags?: readonly string[]
   /** A command that runs the node, such as `nsenter`. */
   readonly wrapper?: readonly string[]
   /** Default: 1. */
@@ -139,7 +141,11 @@ export class TestCluster {
       'http-port': ports.http,
       'metrics-port': ports.metrics,
     }
-    const main = [process.execPath, ...nodeFlags, options.launcher ?? join(root, 'apps/node/src/main.ts')]
+    const main = [
+      process.execPath,
+      ...(options.nodeFlags ?? nodeFlags),
+      options.launcher ?? join(root, 'apps/node/src/main.ts'),
+    ]
     const command = [...wrapper, ...main, 'serve', '--json', ...flagsOf(flags), ...(this.#options.args ?? []), ...args]
     const env: Record<string, string> = {
       NODE_COMPILE_CACHE: join(root, 'node_modules/.cache/compiled'),

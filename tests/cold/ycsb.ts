@@ -4,17 +4,15 @@
  *
  *   npm run test:ycsb -- [--package node_modules/orbitkv] [--backend mmap] [--keys 600000] [--memory-mib 384] [--seconds 10]
  *
- * With --package, the nodes and the client are those of an installed package. The data goes in TMPDIR.
+ * With --package, the nodes are those of an installed package. The data goes in TMPDIR.
  */
 
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { MiB, Random } from '@orbitkv/base'
 import { Durations } from '@orbitkv/metrics'
-import type { Client } from 'orbitkv/client'
+import { type Client, connect } from 'orbitkv/client'
 import { chooser, keyOf, valueBytes, valueOf } from '../../bench/cold/data.ts'
 import { diskBytesRead, makeColdGroup } from '../../bench/cold/limits.ts'
 import { missingEtcd, TestCluster } from '../cluster/harness.ts'
@@ -62,16 +60,6 @@ const workloads: Record<string, (db: Client, number: number) => Promise<unknown>
   E: (db, number) => (random.chance(20) ? insert(db) : scan(db, number)),
 }
 
-async function packageOf(folder: string | undefined) {
-  if (folder === undefined) return { client: await import('orbitkv/client') }
-  const manifest = resolve(folder, 'package.json')
-  const launcher = resolve(folder, JSON.parse(readFileSync(manifest, 'utf8')).bin.orbit)
-  const client: typeof import('orbitkv/client') = await import(
-    pathToFileURL(resolve(folder, 'dist/node_modules/orbitkv/dist/client.js')).href
-  )
-  return { client, launcher }
-}
-
 /** The bytes that the nodes have read from disk, and their event loops alone. */
 function diskReads({ nodes }: TestCluster): { all: number; loops: number } {
   const sum = (bytesOf: (pid: number) => number): number => nodes.reduce((total, { pid }) => total + bytesOf(pid!), 0)
@@ -91,15 +79,15 @@ async function run(db: Client, operate: (typeof workloads)[string], choose: () =
   return latencies
 }
 
-const { client, launcher } = await packageOf(options.package)
+const launcher = options.package && resolve(options.package, 'tools/package/orbit.mjs')
 const cluster = new TestCluster({ after() {} }, { env: { ORBIT_PERSISTENCE_BACKEND: options.backend } })
 const groups = [0, 1, 2].map(() => makeColdGroup(limitBytes, cluster.directory))
 const cleanUp = (): Promise<void> =>
   cluster.close().then(() => groups.splice(0).forEach((group) => void group.remove()))
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => void cleanUp().then(() => process.exit(1)))
 try {
-  await cluster.start((index) => ({ wrapper: groups[index].enter([]), ...(launcher && { launcher }) }))
-  const db = await client.connect(
+  await cluster.start((index) => ({ wrapper: groups[index].enter([]), ...(launcher && { launcher, nodeFlags: [] }) }))
+  const db = await connect(
     cluster.nodes.map(({ url }) => url),
     { timeout: 60_000 },
   )
