@@ -30,6 +30,8 @@ export interface Cost {
   readonly seconds: number
   /** The size of the store's files afterwards. */
   readonly diskBytes: number
+  /** The log that opening replayed, if the backend reports it. */
+  readonly replayedBytes: number
   /** For overwrites: the bytes written so far, and the size of the files, at equal intervals. */
   readonly samples: readonly { readonly writtenBytes: number; readonly diskBytes: number }[]
 }
@@ -43,6 +45,7 @@ const killedAtBytesMax = 400e6
 
 const plan = JSON.parse(process.argv[3]) as Plan
 const samples: Cost['samples'][number][] = []
+let replayedBytes = 0
 const pool = new Random(2).bytes(2 ** 20 + plan.valueBytes)
 
 /** Keys are 21 bytes long, and their order is unrelated to their numbers. */
@@ -113,6 +116,7 @@ const steps = {
   },
   open: () =>
     withStore((store) => {
+      replayedBytes = Number(store.stats().details['openingReplayedBytes'] ?? 0)
       report()
       assertWhole(store)
     }),
@@ -129,7 +133,7 @@ const steps = {
     }),
 }
 
-function counters(): Omit<Cost, 'diskBytes' | 'samples'> {
+function counters(): Omit<Cost, 'diskBytes' | 'replayedBytes' | 'samples'> {
   const io = readFileSync('/proc/self/io', 'latin1')
   const field = (name: string): number => Number(new RegExp(`^${name}: (\\d+)`, 'm').exec(io)?.[1])
   const { majorPageFault, userCPUTime, systemCPUTime } = process.resourceUsage()
@@ -150,7 +154,7 @@ function diskBytes(): number {
 
 function report(): void {
   const spent = Object.entries(counters()).map(([name, value]) => [name, value - start[name as keyof typeof start]])
-  writeSync(1, JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), samples }))
+  writeSync(1, JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), replayedBytes, samples }))
 }
 
 const start = counters()

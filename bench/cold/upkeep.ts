@@ -5,7 +5,7 @@
  * - `steady`: a store is overwritten at random, twice over. The second half shows the bytes written and the disk space.
  *
  * Each step is a process under a memory limit (upkeep-child.ts), and starts with the store's files out of the page cache.
- * The steps that write no keys are limited to the reads of a cloud volume.
+ * The steps that write no keys are limited to the reads of a cloud volume. `--peers` selects backends.
  */
 
 import { spawn } from 'node:child_process'
@@ -13,7 +13,7 @@ import { once } from 'node:events'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { MiB } from '@orbitkv/base'
+import { GiB, MiB } from '@orbitkv/base'
 import type { Backend } from 'orbitkv'
 import { isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
@@ -31,17 +31,20 @@ export interface UpkeepOptions {
 }
 
 const keyBytes = 21
+/** A store of over 10 GB gets less than a fifth of its size. */
+const limitBytesMax = 2 * GiB
 
 export const upkeepParts: ColdParts = {
   names: ['lifecycle', 'steady'],
   async run(options) {
-    const { keys, note } = options
-    const mmap = { backend: 'mmap', keys, limitBytes: limitBytesFor(keys), note } as const
+    const { keys, note, peers } = options
+    const limitBytes = Math.min(limitBytesFor(keys), limitBytesMax)
+    const backends = (['mmap', 'lsm_tree'] as const).filter((backend) => peers?.includes(backend) ?? true)
     const found: Partial<Findings>[] = []
     if (isSelected(options, 'lifecycle'))
-      found.push(await lifecycle(mmap), await lifecycle({ ...mmap, backend: 'lsm_tree' }))
-    if (isSelected(options, 'steady'))
-      found.push(await steady(mmap), await steady({ ...mmap, keys: keys >>> 2, valueBytes: 4000 }))
+      for (const backend of backends) found.push(await lifecycle({ backend, keys, limitBytes, note }))
+    if (isSelected(options, 'steady') && backends.includes('mmap'))
+      found.push(await steady({ backend: 'mmap', keys, limitBytes, note }))
     return joinFindings(found)
   },
 }
@@ -50,46 +53,44 @@ export function lifecycle(options: UpkeepOptions): Promise<Partial<Findings>> {
   const { backend, keys } = options
   // Overwrites go to the oldest quarter of the keys, so that few of them make enough garbage to start compaction.
   const writes = { overwrites: Math.ceil(keys / 10), overwrittenKeys: Math.ceil(keys / 4) }
-  return withSteps(
-    options,
-    { ...writes, options: { garbagePercentMax: 5, garbageBytesMin: MiB } },
-    async (run, path) => {
-      const costs = new Map<string, Cost>()
-      const measure = async (name: string, step: Step): Promise<Cost> => {
-        const cost = await run(step)
-        options.note(`${backend}, ${name}: ${JSON.stringify({ ...cost, samples: undefined })}`)
-        costs.set(name, cost)
-        return cost
-      }
-      await measure('load', 'load')
-      const { diskBytes } = await measure('overwrite a tenth', 'overwriteAndKill')
-      const reopened = await measure('open after a kill during compaction', 'open')
-      await measure('verify', 'verify')
-      await measure('back up', 'backUp')
-      rmSync(`${path}-backup`, { recursive: true })
-      const limits: Limit[] = []
-      const limit = (name: string, unit: string, value: number, bound: number, isAtMost = true): void =>
-        void limits.push({ part: 'lifecycle', name: `${backend}: ${name}`, unit, value, bound, isAtMost })
-      if (backend === 'mmap') {
-        limit('open after a kill', 'reads/GB', reopened.reads / (diskBytes / 1e9), 2000)
-        rmSync(join(path, 'shard-000', 'checkpoint'))
-        const replayed = await measure('open without a checkpoint', 'open')
-        limit('open without a checkpoint', 'x the store', replayed.readBytes / replayed.diskBytes, 1.3)
-        limit('open without a checkpoint', 'KB/read', replayed.readBytes / replayed.reads / 1000, 64, false)
-        const compacted = await measure('compact', 'compact')
-        limit('compact', 'x the store', compacted.readBytes / replayed.diskBytes, 2.5)
-        limit('compact', 'KB/read', compacted.readBytes / compacted.reads / 1000, 64, false)
-      } else await measure('compact', 'compact')
-      const title = `${backend}: ${keys} keys under ${options.limitBytes / MiB} MiB`
-      const columns = ['reads', 'page faults', 'MB read', 'MB written', 'MB on disk', 'CPU s', 's']
-      const rows = Array.from(costs, ([name, cost]) => ({ name, values: valuesOf(cost) }))
-      return { limits, grids: [{ part: 'lifecycle', title, columns, rows }] }
-    },
-  )
+  const eager = backend === 'mmap' ? { garbagePercentMax: 5, garbageBytesMin: MiB } : {}
+  return withSteps(options, { ...writes, options: eager }, async (run, path) => {
+    const costs = new Map<string, Cost>()
+    const measure = async (name: string, step: Step): Promise<Cost> => {
+      const cost = await run(step)
+      options.note(`${backend}, ${name}: ${JSON.stringify({ ...cost, samples: undefined })}`)
+      costs.set(name, cost)
+      return cost
+    }
+    await measure('load', 'load')
+    const { diskBytes } = await measure('overwrite a tenth', 'overwriteAndKill')
+    const reopened = await measure('open after a kill during compaction', 'open')
+    await measure('verify', 'verify')
+    await measure('back up', 'backUp')
+    rmSync(`${path}-backup`, { recursive: true })
+    const limits: Limit[] = []
+    const limit = (name: string, unit: string, value: number, bound: number, isAtMost = true): void =>
+      void limits.push({ part: 'lifecycle', name: `${backend}: ${name}`, unit, value, bound, isAtMost })
+    if (backend === 'mmap') {
+      limit('open after a kill', 'reads/GB', reopened.reads / (diskBytes / 1e9), 2000)
+      rmSync(join(path, 'shard-000', 'checkpoint'))
+      const replayed = await measure('open without a checkpoint', 'open')
+      limit('open without a checkpoint', 'x the store', replayed.readBytes / replayed.diskBytes, 1.3)
+      limit('open without a checkpoint', 'KB/read', replayed.readBytes / replayed.reads / 1000, 64, false)
+      const compacted = await measure('compact', 'compact')
+      limit('compact', 'x the store', compacted.readBytes / replayed.diskBytes, 2.5)
+      limit('compact', 'KB/read', compacted.readBytes / compacted.reads / 1000, 64, false)
+    } else await measure('compact', 'compact')
+    const title = `${backend}: ${keys} keys under ${options.limitBytes / MiB} MiB`
+    const columns = ['reads', 'page faults', 'MB read', 'MB written', 'MB on disk', 'MB replayed', 'CPU s', 's']
+    const rows = Array.from(costs, ([name, cost]) => ({ name, values: valuesOf(cost) }))
+    return { limits, grids: [{ part: 'lifecycle', title, columns, rows }] }
+  })
 }
 
-function valuesOf({ reads, faults, readBytes, writtenBytes, diskBytes, cpuSeconds, seconds }: Cost): number[] {
-  return [reads, faults, readBytes / 1e6, writtenBytes / 1e6, diskBytes / 1e6, cpuSeconds, seconds]
+function valuesOf(cost: Cost): number[] {
+  const sizes = [cost.readBytes, cost.writtenBytes, cost.diskBytes, cost.replayedBytes]
+  return [cost.reads, cost.faults, ...sizes.map((bytes) => bytes / 1e6), cost.cpuSeconds, cost.seconds]
 }
 
 export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
@@ -122,9 +123,12 @@ async function withSteps(
 ): Promise<Partial<Findings>> {
   const folder = temporaryFolder('orbit-upkeep-')
   const group = makeColdGroup(limitBytes, folder.path)
-  const options = { backend, durability: 'none', historyMs: 0, ...writes.options } as const
-  const plan: Plan = { ...writes, path: join(folder.path, 'store'), keys, valueBytes, options }
+  const path = join(folder.path, 'store')
   const run = async (step: Step): Promise<Cost> => {
+    // Only the overwrites get the chosen settings, so that no other step counts the reads of a background compaction.
+    const chosen = step.startsWith('overwrite') ? writes.options : {}
+    const options = { backend, durability: 'none', historyMs: 0, ...chosen } as const
+    const plan: Plan = { ...writes, path, keys, valueBytes, options }
     await evictFiles(folder.path)
     group.throttle(step === 'load' || step.startsWith('overwrite') ? 0 : throttledReadsPerSecond)
     const script = join(import.meta.dirname, 'upkeep-child.ts')
@@ -136,7 +140,7 @@ async function withSteps(
     return JSON.parse(output) as Cost
   }
   try {
-    return await measure(run, plan.path)
+    return await measure(run, path)
   } finally {
     folder.remove()
     group.remove()
