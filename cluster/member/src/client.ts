@@ -16,8 +16,11 @@ export class ClusterClient {
   readonly peers: Peers
   readonly clock: Clock
   readonly #options: ClientOptions
-  #plan = new Map<number, string[]>()
+  /** The placement, and the plan that it gives with the preferred leaders. Each is kept until its inputs change. */
+  #placed = new Map<number, string[]>()
+  #plan = this.#placed
   #planInputs = ''
+  #leaders: string | undefined
   #isPlanChecked = false
 
   constructor(options: ClientOptions) {
@@ -60,9 +63,12 @@ export class ClusterClient {
       ...Array.from(this.metadata.all('shards').keys(), Number),
     ])
     const leaders = this.metadata.get('shared', leadersDocument)?.text
-    const inputs = JSON.stringify([[...shards], nodes, replicas, leaders])
-    if (inputs !== this.#planInputs) this.#plan = preferLeaders(place([...shards], nodes, replicas), leaders)
+    const inputs = JSON.stringify([[...shards], nodes, replicas])
+    const isPlaced = inputs === this.#planInputs
+    if (!isPlaced) this.#placed = place([...shards], nodes, replicas)
+    if (!isPlaced || leaders !== this.#leaders) this.#plan = preferLeaders(this.#placed, leaders)
     this.#planInputs = inputs
+    this.#leaders = leaders
     this.#isPlanChecked = true
     return this.#plan
   }

@@ -21,12 +21,13 @@ export async function preferLeader(metadata: Metadata, shard: number, node: stri
   }))
 }
 
-/** Puts each preferred leader first, if the plan gives it a replica of that shard. */
+/** Returns a copy of the plan with each preferred leader first, if the plan gives it a replica of that shard. */
 export function preferLeaders(plan: Map<number, string[]>, text: string | undefined): Map<number, string[]> {
   const preferences = parsePreferences(text)
+  const preferred = new Map(plan)
   for (const [shard, nodes] of plan) {
     const index = nodes.indexOf(preferences[shard])
-    if (index > 0) nodes.unshift(...nodes.splice(index, 1))
+    if (index > 0) preferred.set(shard, [nodes[index], ...nodes.toSpliced(index, 1)])
   }
-  return plan
+  return preferred
 }

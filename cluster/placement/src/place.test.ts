@@ -1,8 +1,9 @@
 /** Zones, balance and stability of the placement. */
 
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import { test } from 'node:test'
-import { etcdShard, shardCountMax } from '@orbitkv/routing'
+import { etcdShard, shardCountMax, workerOfShard } from '@orbitkv/routing'
 import { defaultShardCount, place } from './place.ts'
 
 const shards = Array.from({ length: 120 }, (_, shard) => shard)
@@ -85,7 +86,7 @@ test('workers move no replica, and each leads its share of the shards', () => {
   }
 })
 
-test('by default each of 3,200 workers leads one shard, and replicas stay even and zones apart', () => {
+test('by default each of 3,200 workers leads one shard, replicas stay even and zones apart, and few of them move', () => {
   const many = Array.from({ length: 100 }, (_, index) => ({
     id: `${index % 3}-${index}`,
     zone: `${index % 3}`,
@@ -99,6 +100,11 @@ test('by default each of 3,200 workers leads one shard, and replicas stay even a
   for (const [id, { length }] of Map.groupBy([...placed.values()].flat(), (id) => id))
     assert.ok(length <= 1.15 * 96, id)
   assert.deepEqual(place(all, many.toReversed(), 3), placed)
+  for (const changed of [[...many, { id: '0-new', zone: '0', workers: 32 }], many.slice(1)]) {
+    const after = place(all, changed, 3)
+    const moved = all.flatMap((shard) => after.get(shard)!.filter((id) => !placed.get(shard)!.includes(id)))
+    assert.ok(moved.length <= 2 * 96, `${moved.length} moved`)
+  }
 })
 
 test('with up to 1,024 shards, workers move no replica even if some then lead nothing', () => {
@@ -114,4 +120,31 @@ test('with up to 1,024 shards, workers move no replica even if some then lead no
       (ids) => ids.toSorted(),
     )
   assert.deepEqual(holders(32), holders(1))
+})
+
+test('plans of up to 1,024 shards are those that nodes of cluster version 2 compute', () => {
+  const digest = createHash('sha256')
+  for (const [size, shardCount, zones] of [
+    [3, 6, 1],
+    [5, 100, 2],
+    [12, 96, 3],
+    [100, 1024, 5],
+  ]) {
+    const many = Array.from({ length: size }, (_, i) => ({ id: `n${i}`, zone: `z${i % zones}`, workers: 1 + (i % 4) }))
+    digest.update(JSON.stringify([...place([...Array(shardCount).keys()], many, 3)]))
+  }
+  assert.equal(digest.digest('hex').slice(0, 16), 'e87e1f4f2cbf7227')
+})
+
+test('beyond 1,024 shards, unequal nodes keep replicas zones apart and no worker leads two while another is idle', () => {
+  const many = Array.from({ length: 60 }, (_, i) => ({
+    id: `${i % 3}-${i}`,
+    zone: `${i % 3}`,
+    workers: i % 2 ? 32 : 16,
+  }))
+  const placed = place([...Array(1100).keys(), etcdShard], many, 3)
+  const workerOf = (shard: number, id: string): string =>
+    `${id}/${workerOfShard(shard, many.find((node) => node.id === id)!.workers)}`
+  for (const ids of placed.values()) assert.deepEqual(ids.map((id) => id[0]).sort(), ['0', '1', '2'])
+  assert.equal(new Set(Array.from(placed, ([shard, [leader]]) => workerOf(shard, leader))).size, placed.size)
 })

@@ -6,7 +6,8 @@
  * whereas matching shard by shard would displace long chains. Spreading over zones takes precedence over balance.
  */
 
-import { earlyShardCountMax, serviceShardMin, workerOfShard } from '@orbitkv/routing'
+import { earlyShardCountMax, serviceShardMin } from '@orbitkv/routing'
+import { chooseLeaders, employWorkers, type Holder, type Unit, workerOf } from './leaders.ts'
 import { hashes, Ring, ringSize } from './ring.ts'
 
 export interface PlacementNode {
@@ -20,7 +21,7 @@ export interface PlacementNode {
 /** A node's capacity relative to the mean. A lower value balances better, but moves more replicas. */
 const slack = 1.08
 
-interface Load extends PlacementNode {
+interface Load extends Holder {
   readonly capacity: number
   replicas: number
 }
@@ -48,14 +49,17 @@ export function place(
   for (const { zone } of nodes) zoneSizes.set(zone, (zoneSizes.get(zone) ?? 0) + 1)
   const meanIn = (zone: string): number =>
     zoneSizes.size === count ? shards.length / zoneSizes.get(zone)! : (shards.length * count) / nodes.length
-  const loads = nodes.map((node) => ({ ...node, capacity: capacityOf(node.id, meanIn(node.zone)), replicas: 0 }))
+  const loads = nodes.map(({ id, zone, workers = 1 }): Load => {
+    const units = Array.from({ length: workers }, (): Unit => ({ led: 0 }))
+    return { id, zone, workers: units, led: 0, capacity: capacityOf(id, meanIn(zone)), replicas: 0 }
+  })
   const ring = new Ring<Load>(loads)
   const chosen = new Map(shards.toSorted((a, b) => a - b).map((shard) => [shard, [] as Load[]]))
   matchClosest(ring, chosen, count, zoneSizes.size)
   for (const [shard, own] of chosen) {
     while (own.length < count) add(own, leastLoaded(ring, shard, own))
   }
-  chooseLeaders(chosen, shards.length / nodes.length, ({ id }) => id)
+  chooseLeaders(chosen, shards.length / nodes.length, (node) => node)
   const workerCount = nodes.reduce((sum, { workers = 1 }) => sum + workers, 0)
   if (workerCount > nodes.length) {
     chooseLeaders(chosen, shards.length / workerCount, workerOf)
@@ -84,12 +88,13 @@ function matchClosest(ring: Ring<Load>, chosen: ReadonlyMap<number, Load[]>, cou
     const pairs: { own: Load[]; node: Load; distance: number }[] = []
     for (const shard of open) {
       for (; !shard.next.done && shard.next.value.distance < distanceMax; shard.next = shard.walk.next()) {
-        pairs.push({ own: shard.own, ...shard.next.value })
+        const { node, distance } = shard.next.value
+        if (node.replicas < node.capacity) pairs.push({ own: shard.own, node, distance })
       }
     }
     for (const { own, node } of pairs.sort((a, b) => a.distance - b.distance)) {
-      const isSpread = inZone(own, node) <= Math.floor(own.length / zoneCount)
-      if (own.length < count && node.replicas < node.capacity && isSpread) add(own, node)
+      const hasRoom = own.length < count && node.replicas < node.capacity
+      if (hasRoom && inZone(own, node) <= Math.floor(own.length / zoneCount)) add(own, node)
     }
     open = open.filter(({ own, next }) => own.length < count && !next.done)
   }
@@ -102,71 +107,8 @@ function leastLoaded(ring: Ring<Load>, shard: number, own: readonly Load[]): Loa
   return candidates.reduce((best, node) => (order(node, best) < 0 ? node : best))
 }
 
-/** Puts each shard's leader first. The first replica leads, unless its node or worker leads more than its share. */
-function chooseLeaders(
-  shards: ReadonlyMap<number, Load[]>,
-  mean: number,
-  unitOf: (node: Load, shard: number) => string,
-): void {
-  const leaders = new Map<string, number>()
-  const count = (unit: string): number => leaders.get(unit) ?? 0
-  const adjust = (unit: string, change: number): unknown => leaders.set(unit, count(unit) + change)
-  const placed = [...shards].filter(([, own]) => own.length > 0)
-  for (const [shard, [first]] of placed) adjust(unitOf(first, shard), 1)
-  for (let isChanged = true; isChanged; ) {
-    isChanged = false
-    for (const [shard, own] of placed) {
-      const units = own.map((node) => unitOf(node, shard))
-      const [first] = units
-      const least = units.reduce((best, unit) => (count(unit) < count(best) ? unit : best))
-      if (count(first) - count(least) < 2) continue
-      if (count(first) <= Math.ceil(mean) && count(least) >= Math.floor(mean)) continue
-      adjust(first, -1)
-      adjust(least, 1)
-      own.unshift(...own.splice(units.indexOf(least), 1))
-      isChanged = true
-    }
-  }
-}
-
-/**
- * Gives each worker that leads no shard one from a worker that leads several. If the receiving node has no replica of
- * that shard, it takes over the replica in its zone.
- */
-function employWorkers(shards: ReadonlyMap<number, Load[]>, nodes: readonly Load[]): void {
-  const led = Map.groupBy(shards.keys(), (shard) => workerOf(shards.get(shard)![0], shard))
-  const idle = nodes
-    .toSorted((a, b) => (a.id < b.id ? -1 : 1))
-    .flatMap((node) => Array.from({ length: node.workers ?? 1 }, (_, worker) => ({ node, worker })))
-    .filter(({ node, worker }) => !led.has(workerOf(node, worker)))
-  const donors = [...led.values()].filter(({ length }) => length > 1)
-  for (const { node, worker } of idle) {
-    // Each node ranks the shards in its own order, so that a change elsewhere seldom changes its choice.
-    const [salt] = hashes(`worker/${node.id}`, 1)
-    const rank = (shard: number): number =>
-      (shards.get(shard)!.includes(node) ? 0 : ringSize) + (Math.imul(salt ^ shard, 0x9e3779b1) >>> 0)
-    const fits = (shard: number): boolean => workerOfShard(shard, node.workers ?? 1) === worker
-    const offers = donors.filter((own) => own.length > 1 && own.some(fits))
-    const [shard] = offers
-      .flat()
-      .filter(fits)
-      .sort((a, b) => rank(a) - rank(b))
-    if (shard === undefined) continue
-    const donor = offers.find((own) => own.includes(shard))!
-    donor.splice(donor.indexOf(shard), 1)
-    const own = shards.get(shard)!
-    const replaced = own.includes(node) ? node : (own.find(({ zone }) => zone === node.zone) ?? own[0])
-    own.splice(own.indexOf(replaced), 1)
-    own.unshift(node)
-  }
-}
-
-function workerOf({ id, workers = 1 }: Load, shard: number): string {
-  return `${id}/${workerOfShard(shard, workers)}`
-}
-
 function inZone(own: readonly Load[], { zone }: Load): number {
-  return own.filter((node) => node.zone === zone).length
+  return own.reduce((sum, node) => sum + Number(node.zone === zone), 0)
 }
 
 function add(own: Load[], node: Load): void {

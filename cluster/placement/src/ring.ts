@@ -5,6 +5,8 @@ import { createHash } from 'node:crypto'
 const virtualNodes = 256
 export const ringSize = 2 ** 32
 const nodesMax = 2 ** 20
+/** The point of each shard, of which a cluster has a few thousand at most. Hashing them is a good part of a placement. */
+const shardPoints = new Map<number, number>()
 
 export class Ring<Node extends { readonly id: string }> {
   readonly #nodes: readonly Node[]
@@ -23,14 +25,16 @@ export class Ring<Node extends { readonly id: string }> {
 
   /** Every node once, clockwise from the shard's point, with its distance from there. */
   *walk(shard: number): Generator<{ readonly node: Node; readonly distance: number }> {
-    const start = hashes(`shard/${shard}`, 1)[0]
+    const start = shardPoints.get(shard) ?? hashes(`shard/${shard}`, 1)[0]
+    shardPoints.set(shard, start)
     const seen = new Set<Node>()
     for (let index = this.#successor(start); seen.size < this.#nodes.length; index++) {
       const point = this.#points[index % this.#points.length]
-      const node = this.#nodes[point % nodesMax]
+      const hash = Math.floor(point / nodesMax)
+      const node = this.#nodes[point - hash * nodesMax]
       if (seen.has(node)) continue
       seen.add(node)
-      yield { node, distance: (Math.floor(point / nodesMax) - start + ringSize) % ringSize }
+      yield { node, distance: hash < start ? hash - start + ringSize : hash - start }
     }
   }
 
