@@ -41,6 +41,11 @@ export interface OpenOptions extends Partial<OpenValues> {
    */
   readonly syncOnLoop?: boolean
   /**
+   * Whether writes below durability `always` also wait for data on disk off the event loop. Such a write is then visible
+   * only once it resolves, instead of one microtask after its call. Default: false.
+   */
+  readonly deferUnsyncedWrites?: boolean
+  /**
    * The number of stores that are expected to share `memoryBytesMax`, or else the container's memory. With
    * `memoryBytesMax`, each gets a smaller share if more are opened. Default: 1.
    */
@@ -83,6 +88,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     readOnly = false,
     replica = false,
     syncOnLoop = true,
+    deferUnsyncedWrites = false,
     memoryShares = 1,
     randomUint32 = realRandomUint32,
     progress,
@@ -97,7 +103,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     const found = path === '' ? 'an empty string' : String(path)
     throw storeErrors.bad_argument({ name: 'path', expected: 'a directory path', found })
   }
-  for (const [name, flag] of Object.entries({ replica, syncOnLoop })) {
+  for (const [name, flag] of Object.entries({ replica, syncOnLoop, deferUnsyncedWrites })) {
     if (typeof flag !== 'boolean')
       throw storeErrors.bad_argument({ name, expected: 'true or false', found: String(flag) })
   }
@@ -153,6 +159,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
           valueBytesMax,
           randomUint32,
           syncOnLoop,
+          deferUnsyncedWrites,
           memory,
           disk: own,
           targetDisk: disk ?? realDisk(),

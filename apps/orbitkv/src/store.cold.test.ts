@@ -60,8 +60,9 @@ test('asynchronous calls on cold data read nothing from disk on the event loop',
   const path = mkdtempSync(join(tmpdir(), 'orbit-cold-'))
   const mapFile = t.mock.method(Segment.prototype, 'mapFile')
   const settings = { segmentBytes: 256 * KiB, zeroAheadBytes: 16 * KiB, reserveBytes: 0, imageBytesMax: 0 }
+  const writes = { durability: 'none', deferUnsyncedWrites: true } as const
   // The clock stands still, so that no background work reads the disk.
-  const store = await open(path, { ...settings, backend: 'mmap', durability: 'none', clock: new SimulatedClock() })
+  const store = await open(path, { ...settings, ...writes, backend: 'mmap', clock: new SimulatedClock() })
   t.after(() => store.close().then(() => rmSync(path, { recursive: true })))
   const { revision, lease } = await fill(store)
   const users = usersOf(store)

@@ -10,7 +10,7 @@ import { decodeText } from '@orbitkv/bytes'
 import { deleteRangeChange } from '@orbitkv/engine'
 import { injectMisses } from '@orbitkv/engine/suite'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
-import { jsonOf, open, type Store, utf8, type WatchOptions } from './index.ts'
+import { type Durability, jsonOf, open, type Store, utf8, type WatchOptions } from './index.ts'
 import { entriesOf, smallSegments } from './store-suite.ts'
 
 const steps = 400
@@ -26,7 +26,7 @@ async function changesOf(store: Store, options: WatchOptions): Promise<unknown[]
 
 async function history(seed: number, isCold: boolean): Promise<{ outcomes: unknown[]; misses: number }> {
   const disk = new SimulatedDisk()
-  const settings = { ...smallSegments, imageBytesMax: 0, durability: 'none' } as const
+  const settings = { ...smallSegments, imageBytesMax: 0, durability: 'none', deferUnsyncedWrites: true } as const
   const store = await open('/store', { ...settings, disk, clock: new SimulatedClock() })
   const injected = injectMisses(store, { seed, share: isCold ? 0.2 : 0 })
   disk.readsAreResident = !isCold
@@ -89,6 +89,45 @@ for (const seed of seedsFor('store-loads', { kept: [], fresh: 4 })) {
     assert.ok(cold.misses > steps / 10, `${cold.misses} misses`)
   })
 }
+
+async function coldStore(durability: Durability): Promise<Store> {
+  const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock(), durability })
+  await store.put('key', 'old')
+  injectMisses(store, { seed: 1, share: 1 })
+  return store
+}
+
+test('a cold write that needs no sync is visible after one microtask, although it is not awaited', async () => {
+  await using store = await coldStore('none')
+  const numbers = store.keyspace('numbers', { key: utf8, value: jsonOf<number>() })
+  await store.flush()
+  void store.put('key', 'new')
+  void store.batch().put('other', 'new').commit()
+  void store.delete('other')
+  void numbers.merge('count', (count = 0) => count + 1)
+  assert.equal(decodeText(store.get('key')!), 'old')
+  await null
+  assert.deepEqual([decodeText(store.get('key')!), store.has('other'), numbers.get('count')], ['new', false, 1])
+})
+
+test('a compaction, a backup and a lease come after the cold writes that were called before them', async () => {
+  await using store = await coldStore('always')
+  const calls = [
+    () => store.compact(),
+    () => store.compactTo(store.publishedRevision),
+    () => store.holdFiles().then((hold) => hold.release()),
+    () => store.leases.grant(1000),
+  ]
+  for (const call of calls) {
+    const { publishedRevision } = store
+    const written = store.put('key', 'new')
+    assert.equal(store.stats().writesWaiting, 0, 'the write waits for the disk')
+    const called = call()
+    assert.ok(store.stats().writesWaiting > 0, String(call))
+    assert.equal(await written, publishedRevision + 1)
+    await called
+  }
+})
 
 test('a watch reports each key of a large range delete once, however often it misses', async () => {
   const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock(), durability: 'none' })

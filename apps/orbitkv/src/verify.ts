@@ -27,7 +27,7 @@ const tableFiles: Readonly<Record<string, RegExp>> = {
  */
 export async function verifyStore(path: string, options: VerifyOptions = {}): Promise<VerifyReport> {
   const { disk = realDisk(), clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
-  const { progress, tiering, table, syncOnLoop: _sync, memoryShares: _shares, ...settings } = rest
+  const { progress, tiering, table, syncOnLoop: _, deferUnsyncedWrites: _defer, memoryShares: _n, ...settings } = rest
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
   const stoppedBy = (faults: readonly Fault[]): VerifyReport => {
     const unchecked = [`the rest of ${path}, which cannot be opened`]

@@ -64,7 +64,7 @@ export class StoreBatch implements BatchBuilder {
     const durability = this.#target.durabilityOf(options)
     const isInAttempt = Loads.mayMiss
     this.#committed = true
-    return this.#target.inTurn(this.#changes, (changes) => {
+    return this.#target.inTurn(this.#changes, durability, (changes) => {
       try {
         return this.#target.commit(changes, { durability })
       } catch (error) {

@@ -70,6 +70,8 @@ export interface EngineStoreOptions {
   readonly valueBytesMax?: number
   /** Whether syncs may run on the event loop while the disk is fast. Default: true. */
   readonly syncOnLoop?: boolean
+  /** Whether writes that need no sync may wait in the write queue too. Default: false. */
+  readonly deferUnsyncedWrites?: boolean
   /** This store's share of the process's memory budget. It is released when the store closes. */
   readonly memory?: MemoryShare | undefined
   /** The source of random numbers. Default: an unpredictable one. */
@@ -97,7 +99,7 @@ export class EngineStore extends StoreReader implements Store {
 
   constructor(engine: Engine, options: EngineStoreOptions) {
     super(engine, defaultKeyspace, published, new ReadMeter(options.clock))
-    const { path, config, randomUint32 = realRandomUint32, unsoundTransactions, syncOnLoop = true } = options
+    const { path, config, randomUint32 = realRandomUint32, syncOnLoop = true } = options
     const clock = new SteadyClock(options.clock)
     const committer = new Committer(engine, clock, config, syncOnLoop)
     const gate = new CommitGate(engine, committer, path)
@@ -120,7 +122,7 @@ export class EngineStore extends StoreReader implements Store {
     this.#log = engine.replication && new StoreReplicaLog(engine.replication, { ...parts, syncOnLoop })
     this.#cacheSettings = { bytesMax: config.cacheBytesMax, policy: config.cachePolicy, keys: config.cacheKeys }
     try {
-      this.#writes = new WritePath({ ...parts, meter: this.meter, randomUint32, unsoundTransactions })
+      this.#writes = new WritePath({ ...options, ...parts, meter: this.meter, randomUint32 })
       if (gate.role === 'leader') this.#writes.start()
     } catch (error) {
       history.stop()
@@ -341,6 +343,7 @@ export class EngineStore extends StoreReader implements Store {
     const newest = this.engine.publishedRevision
     if (revision > newest) throw engineErrors.not_yet({ asked: revision, newest })
     if (revision <= this.#history.oldestRevision) return
+    this.#writes.queue.drain()
     this.#writes.appendHousekeeping([this.#history.compactChange(revision)])
     await this.#writes.settle()
     await this.#history.compactTo(revision)
@@ -348,6 +351,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async compact(options?: CompactOptions): Promise<number> {
     this.assertReadable()
+    this.#writes.queue.drain()
     if (options?.keepHistory !== true) await this.#history.dropUnpinned()
     // The store may have been closed meanwhile.
     this.assertReadable()
@@ -407,6 +411,7 @@ export class EngineStore extends StoreReader implements Store {
 
   async holdFiles(): Promise<FilesHold> {
     this.assertReadable()
+    this.#writes.queue.drain()
     if (this.engine.holdFiles !== undefined) return this.engine.holdFiles()
     throw engineErrors.not_supported({ engine: this.engine.name, what: 'be copied by files' })
   }

@@ -58,6 +58,7 @@ export interface WritePathOptions {
   readonly space: SpaceGuard
   readonly watches: WatchHub
   readonly assertOpen: () => void
+  readonly deferUnsyncedWrites?: boolean
   readonly unsoundTransactions?: 'keys' | 'ranges' | undefined
 }
 
@@ -188,7 +189,7 @@ export class WritePath {
   commit(changes: readonly Change[], options: WriteOptions, expected?: number): Promise<number> {
     this.assertOpen()
     const durability = this.durabilityOf(options)
-    if (this.queue.isNeeded && !this.transactions.runsAlone) return this.#commitInTurn(changes, durability, expected)
+    if (this.queue.isNeeded) return this.#commitInTurn(changes, durability, expected)
     return this.#commit(changes, durability, expected)
   }
 
@@ -206,13 +207,17 @@ export class WritePath {
   }
 
   #commitInTurn(changes: readonly Change[], durability: Durability, expected: number | undefined): Promise<number> {
-    return this.queue.run(changes, (own) => this.#commit(own, durability, expected))
+    return this.inTurn(changes, durability, (own) => this.#commit(own, durability, expected))
   }
 
   /** Runs a user's write after those called before it, once the records that it reads are in memory. */
-  inTurn<Result>(changes: readonly Change[], write: Write<Result>): Promise<Result> {
+  inTurn<Result>(changes: readonly Change[], durability: Durability, write: Write<Result>): Promise<Result> {
     // A write from inside a synchronous transaction must fail, not wait.
-    return this.transactions.runsAlone ? write(changes) : this.queue.run(changes, write)
+    if (this.transactions.runsAlone) return write(changes)
+    if (durability === 'always' || this.#options.deferUnsyncedWrites) return this.queue.run(changes, write)
+    // A write that needs no sync is visible after one microtask, and a program that does not await it relies on that.
+    this.queue.drain()
+    return write(changes)
   }
 
   /** Loads what appending the changes would read. Returns undefined if that is in memory. Never rejects. */
@@ -224,7 +229,7 @@ export class WritePath {
   remove(deletion: Change, options: DeleteOptions): Promise<boolean> {
     const durability = this.durabilityOf(options)
     const expected = expectedRevision(options)
-    return this.inTurn([deletion], async ([change]) => {
+    return this.inTurn([deletion], durability, async ([change]) => {
       const record = this.engine.get(change.keyspace, change.key, change.keyStart, change.keyEnd, latest)
       const isLive = record !== undefined && (record.expiresAt === 0 || record.expiresAt > this.now())
       if (record === undefined && (expected ?? 0) === 0) {

@@ -119,7 +119,7 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)
     const writing = { durability: this.#host.durabilityOf(options) }
     let result: { readonly revision: number | undefined; readonly value: Value | undefined } | undefined
-    return this.#host.inTurn([this.#deleteChange(key)], async ([deletion]) => {
+    return this.#host.inTurn([this.#deleteChange(key)], writing.durability, async ([deletion]) => {
       const record = this.#host.engine.get(deletion.keyspace, deletion.key, 0, deletion.keyEnd, latest)
       const live = record !== undefined && !isExpired(this.#newest, record) ? record : undefined
       const lifetime = { expiresAt: expiry ?? live?.expiresAt ?? 0, lease: givenLease ?? live?.lease ?? 0 }

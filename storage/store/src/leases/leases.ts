@@ -134,6 +134,7 @@ export class StoreLeases implements Leases {
   async grant(ttl: number, options: GrantOptions = {}): Promise<number> {
     const { clock } = this.#options
     this.#options.assertWritable()
+    this.#options.queue.drain()
     Loads.beforeEffect()
     checkOptions(options)
     const { id = this.#unusedId() } = options
