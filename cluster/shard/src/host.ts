@@ -138,7 +138,8 @@ export class ShardHost implements Endpoint {
 /** A host whose only shard, 0, is this store. Background failures become process warnings by default. */
 export function hostStore(store: Store, clock: Clock, onError: ShardHostOptions['onError'] = warn): ShardHost {
   const router = new Router({ slots: SlotMap.even(1), locate: () => host }, clock)
-  const host: ShardHost = new ShardHost({ clock, router, onError })
+  // A program may make any number of calls at once, and must not be refused because some of their data is on disk.
+  const host: ShardHost = new ShardHost({ clock, router, onError, waitingCallsMax: Number.POSITIVE_INFINITY })
   host.attach(0, store)
   return host
 }

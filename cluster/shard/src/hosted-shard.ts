@@ -27,6 +27,8 @@ export interface ShardHostOptions {
   readonly router: Router
   /** Receives failures of background work. */
   readonly onError: (error: unknown, shard: number) => void
+  /** Replaces the limit on the calls of a shard that wait for the disk. */
+  readonly waitingCallsMax?: number
 }
 
 export class HostedShard implements Shard {
@@ -48,7 +50,7 @@ export class HostedShard implements Shard {
   #callsInFlight = 0
   #onIdle: (() => void) | undefined
   readonly #onError: ShardHostOptions['onError']
-  readonly #steps = new Steps(this)
+  readonly #steps: Steps
   readonly #lifetime = new AbortController()
   /** The commits that calls of the current turn share. */
   readonly #nextCommits = new Map<CommitLevel, Promise<void>>()
@@ -61,6 +63,7 @@ export class HostedShard implements Shard {
     this.clock = options.clock
     this.router = options.router
     this.#onError = options.onError
+    this.#steps = new Steps(this, options.waitingCallsMax)
     this.signal = this.#lifetime.signal
     this.locks = new SlotLocks(id, this.clock)
     this.load = new LoadMeter(this.clock)

@@ -6,11 +6,11 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { Loads } from '@orbitkv/engine'
 import { openLogEngine } from '@orbitkv/engine-log'
-import { type Call, SlotMap } from '@orbitkv/routing'
+import { type Call, Router, SlotMap } from '@orbitkv/routing'
 import { MemoryDisk } from '@orbitkv/runtime'
 import { SimulatedClock } from '@orbitkv/runtime/simulated'
 import { EngineStore, storeConfig } from '@orbitkv/store'
-import { hostStore, runInBackground } from './index.ts'
+import { runInBackground, ShardHost } from './index.ts'
 import { waitingCallsMax } from './steps.ts'
 
 interface Read {
@@ -23,7 +23,9 @@ async function setUp(context: TestContext, ...coldKeys: string[]) {
   const engine = await openLogEngine('/data', { disk: new MemoryDisk(), clock, config: { reserveBytes: 0 } })
   Object.defineProperty(engine, 'mayMiss', { value: true })
   const store = new EngineStore(engine, { path: '/data', clock, config: storeConfig.parse({}) })
-  const host = hostStore(store, clock, assert.ifError)
+  const router = new Router({ slots: SlotMap.even(1), locate: () => host }, clock)
+  const host: ShardHost = new ShardHost({ clock, router, onError: assert.ifError })
+  host.attach(0, store)
   context.after(() => {
     host.stop()
     return store.close()

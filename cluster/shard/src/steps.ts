@@ -31,10 +31,12 @@ export class Steps {
   readonly #shard: Shard
   /** For each order with a waiting call: resolves once the last of its calls has run. */
   readonly #lastByOrder = new Map<unknown, Promise<void>>()
+  readonly #waitingCallsMax: number
   #waitingCalls = 0
 
-  constructor(shard: Shard) {
+  constructor(shard: Shard, callsMax: number = waitingCallsMax) {
     this.#shard = shard
+    this.#waitingCallsMax = callsMax
   }
 
   async serve(call: Call): Promise<Reply> {
@@ -65,7 +67,7 @@ export class Steps {
 
   /** Makes later calls of the same order wait, until the returned function is called. */
   #beginWait(order: unknown): () => void {
-    if (this.#waitingCalls === waitingCallsMax) throw routingErrors.overloaded({ max: waitingCallsMax })
+    if (this.#waitingCalls === this.#waitingCallsMax) throw routingErrors.overloaded({ max: this.#waitingCallsMax })
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#waitingCalls++
     if (order !== undefined) this.#lastByOrder.set(order, promise)

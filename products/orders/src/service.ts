@@ -170,6 +170,8 @@ export function ordersService(
 }
 
 const restartableKinds = new Set(['encoded', 'cancelAll', 'configure', 'halt'])
+/** The reads of the store that the shard restarts, so that no later call overtakes them. */
+const restartableReads = new Set(['get', 'orderHistory', 'executions', 'events'])
 
 export class OrdersService implements Service<OrdersRequest> {
   readonly #shard: Shard
@@ -215,8 +217,9 @@ export class OrdersService implements Service<OrdersRequest> {
     })
   }
 
-  /** A `settle` function is the user's code, which runs once. Reads load through `#read`. */
+  /** A `settle` function is the user's code, which runs once. Lists load through `#read`. */
   isRestartable(request: OrdersRequest): boolean {
+    if (restartableReads.has(request.kind)) return true
     if (this.#settings.settle !== undefined) return false
     return request.kind === 'execute' ? request.settle === undefined : restartableKinds.has(request.kind)
   }
@@ -287,7 +290,7 @@ export class OrdersService implements Service<OrdersRequest> {
   #follow(): void {
     const { role, store } = this.#shard
     if (role === 'leader' || this.#loader.pending !== undefined) return
-    if (this.#book.revision !== store.owner.revision) this.#loader.update(this.#book)
+    if (this.#book.revision !== store.owner.revision) Loads.outside(() => this.#loader.update(this.#book))
   }
 
   /**
@@ -326,13 +329,13 @@ export class OrdersService implements Service<OrdersRequest> {
       case 'list':
         return request.listing === 'open' ? listOpen(book, request) : this.#listKept(request)
       case 'executions':
-        return this.#read((book) => executionsOf(book, request.query))
+        return executionsOf(book, request.query)
       case 'depth':
         return book.depth(request.instrument, request.levels)
       case 'nextDepth':
         return this.#nextDepth(request.instrument, request.levels, request.after)
       case 'events':
-        return this.#read((book) => this.#events(book, request.query, request.wait))
+        return this.#events(book, request.query, request.wait)
       case 'rules':
         return structuredClone(book.instruments.loaded(request.instrument).source)
       case 'instruments':
@@ -343,7 +346,7 @@ export class OrdersService implements Service<OrdersRequest> {
   /** Runs a step that may read the store. A follower's book is brought up to date before each attempt. */
   #read<Result>(step: (book: Book) => Result): Result | Promise<Awaited<Result>> {
     return loadAndRun(this.#shard, () => {
-      Loads.outside(() => this.#follow())
+      this.#follow()
       return this.#loader.pending?.then(() => this.#read(step)) ?? step(this.#book)
     }) as Result | Promise<Awaited<Result>>
   }
@@ -380,7 +383,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #get(ref: OrderRef): Promise<Order | undefined> {
-    const found = await this.#read((book) => getOrder(book, ref))
+    const found = getOrder(this.#book, ref)
     if (found === undefined || !('batch' in found)) return found
     const order = await this.#findArchived(ref.instrument, found)
     if (order === undefined) throw ordersErrors.archive_mismatch({ instrument: ref.instrument, id: found.id })
@@ -388,7 +391,7 @@ export class OrdersService implements Service<OrdersRequest> {
   }
 
   async #orderHistory(query: OrderHistoryQuery): Promise<OrderHistoryPage> {
-    const { orders, next } = await this.#read((book) => orderHistoryOf(book, query))
+    const { orders, next } = orderHistoryOf(this.#book, query)
     const found = orders.map((one) => ('batch' in one ? this.#findArchived(query.instrument, one) : one))
     return { orders: (await Promise.all(found)).filter((order) => order !== undefined), next }
   }
@@ -398,6 +401,7 @@ export class OrdersService implements Service<OrdersRequest> {
     const { batch, id, side, state, user, clientOrderId } = receipt
     const { archive } = this.#settings
     if (archive === undefined) throw ordersErrors.archive_unavailable({ reason: 'none is configured' })
+    Loads.beforeEffect()
     let order: Order | undefined
     try {
       order = await archive.find({ instrument, batch, id }, this.#shard.signal, { side, state })
