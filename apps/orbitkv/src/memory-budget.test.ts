@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { test } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
 import { Worker } from 'node:worker_threads'
 import { GiB, KiB, MiB } from '@orbitkv/base'
 import { largeBufferPlacement } from '@orbitkv/bytes'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
-import { IndexTotal, MemoryShare } from '@orbitkv/runtime'
+import { IndexTotal, MemoryShare, memoryLeftBytes } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { openConfig } from './config.ts'
 import { type OpenOptions, open, type Store } from './index.ts'
@@ -45,7 +46,11 @@ test('a store that is opened in a container without a budget gets the lowered si
   assert.equal(imageBytes, 24 * MiB)
 })
 
-test('stores share an index budget, refuse only new keys beyond it, and open when they are over it', async (t) => {
+test('stores share an index budget, refuse only new keys beyond it when memory runs out, and open when they are over it', async (t) => {
+  const container = t.mock.method(process, 'constrainedMemory', () => 1 * MiB)
+  if (memoryLeftBytes() > 0) return t.skip('this system has swap, or does not report private memory')
+  // Waits until the store sees the container's size.
+  while (indexBudgetBytes() > 56 * MiB) await setTimeout(50)
   // Stands for the indexes of other shards, which leave 2 MiB.
   const others = new IndexTotal()
   t.after(() => {
@@ -77,10 +82,13 @@ test('stores share an index budget, refuse only new keys beyond it, and open whe
     await raised.close()
   }
 
-  // Indexes far above `memoryBytesMax` are no reason to refuse a key.
+  // Indexes far above their budget and `memoryBytesMax` are no reason to refuse a key while there is memory.
   others.ownBytes = 2 * options.memoryBytesMax
   const budgeted = await openSmall(options)
+  await assert.rejects(budgeted.put('another', value), { code: 'engine.index_full' })
+  container.mock.restore()
   await budgeted.put('another', value)
+  assert.deepEqual([budgeted.stats().details.indexFull, budgeted.stats().details.indexBytesMax], [false, 0])
   await budgeted.close()
 })
 

@@ -24,7 +24,14 @@ export { IndexTotal } from './index-total.ts'
 export { removeUnverifiedLocks } from './lock-entries.ts'
 export type { Log, LogLevel } from './log.ts'
 export { MemoryDisk } from './memory-disk.ts'
-export { comfortBytes, hugePageBytes, memoryBytes, numaNodeCount, ownMemoryBytes } from './memory-info.ts'
+export {
+  comfortBytes,
+  hugePageBytes,
+  memoryBytes,
+  memoryLeftBytes,
+  numaNodeCount,
+  ownMemoryBytes,
+} from './memory-info.ts'
 export { MemoryShare, memoryBytesPerStore, shareOfBudget } from './memory-share.ts'
 export type { Address, Connection, Listener, ListenOptions, Network } from './network.ts'
 export { openFilesLeft } from './open-files.ts'

@@ -1,6 +1,6 @@
 /**
  * The memory limit of this process, and its use of anonymous memory, huge pages and NUMA nodes. Only Linux reports the
- * latter three, so they are for statistics only.
+ * latter three.
  */
 
 import fs from 'node:fs'
@@ -31,8 +31,18 @@ export function comfortBytes(): number {
 
 /** The process's resident anonymous memory, which excludes file pages. */
 export function ownMemoryBytes(): number | undefined {
+  return procBytes('/proc/self/status', /^RssAnon:\s+(\d+) kB$/m)
+}
+
+/** How much more anonymous memory the process can take, swap included, before it is killed. Infinite except on Linux. */
+export function memoryLeftBytes(): number {
+  const swapBytes = procBytes('/proc/meminfo', /^SwapFree:\s+(\d+) kB$/m) ?? Number.POSITIVE_INFINITY
+  return memoryBytes() + swapBytes - (ownMemoryBytes() ?? 0)
+}
+
+function procBytes(path: string, kibibytes: RegExp): number | undefined {
   try {
-    const match = /^RssAnon:\s+(\d+) kB$/m.exec(fs.readFileSync('/proc/self/status', 'latin1'))
+    const match = kibibytes.exec(fs.readFileSync(path, 'latin1'))
     return match === null ? undefined : Number(match[1]) * 1024
   } catch {
     return undefined

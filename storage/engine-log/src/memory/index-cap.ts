@@ -2,7 +2,8 @@
  * Enforces the limit on index memory. The check runs before a batch is appended, so a rejected batch changes nothing.
  *
  * The limit is the store's own, `indexBytesMax`, or else a budget for the indexes of all stores in the process. Stores
- * draw on that as they grow, so keys need not be spread evenly over them.
+ * draw on that as they grow, so keys need not be spread evenly over them. The budget exists only to prevent a kill, so
+ * the indexes may exceed it for as long as the process has memory left.
  *
  * Only new keys are rejected. Overwrites, deletes and batches that add no more keys than they delete always succeed:
  * retention and compaction reclaim their memory, and without them a full index could never shrink.
@@ -12,8 +13,9 @@
  * exceed the limit by an eighth while the holes left by the deletes are compacted.
  */
 
+import { MiB } from '@orbitkv/base'
 import { type Change, engineErrors } from '@orbitkv/engine'
-import { IndexTotal } from '@orbitkv/runtime'
+import { IndexTotal, memoryLeftBytes } from '@orbitkv/runtime'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { IndexUsage } from './index-usage.ts'
 
@@ -23,11 +25,14 @@ import { IndexUsage } from './index-usage.ts'
  */
 const allowances = [65_536, 4096, 256, 16]
 
+/** The memory that indexes over their budget leave for requests, compaction and code: a share of the budget, or a minimum. */
+const reserve = { share: 0.04, bytesMin: 32 * MiB }
+
 export class IndexCap {
-  /** The limit on index memory, or 0 for none. */
-  readonly #bytesMax: number
-  /** Whether the other stores' indexes count towards the limit. */
-  readonly #isShared: boolean
+  /** The limit on index memory as of the last check, or 0 for none. */
+  #bytesMax: number
+  /** If it is not 0, the other stores' indexes count towards the limit. */
+  readonly #budgetBytes: number
   readonly #total = new IndexTotal()
   readonly #usage: IndexUsage
   readonly #other: { readonly bytes: number }
@@ -37,7 +42,7 @@ export class IndexCap {
   /** `other` reports memory outside the index that also counts towards the limit. `budgetBytes` applies if `bytesMax` is 0. */
   constructor(bytesMax: number, index: VersionIndex, other: { readonly bytes: number }, budgetBytes = 0) {
     this.#bytesMax = bytesMax || budgetBytes
-    this.#isShared = bytesMax === 0
+    this.#budgetBytes = bytesMax === 0 ? budgetBytes : 0
     this.#usage = new IndexUsage(index.parts)
     this.#other = other
     this.#allowed = this.#bytesMax === 0 ? Number.POSITIVE_INFINITY : 0
@@ -67,16 +72,27 @@ export class IndexCap {
 
   /** `indexFull` is true if a new key would be rejected now. */
   stats(): { indexBytesMax: number; indexFull: boolean } {
+    this.#followMemory(1)
     const indexFull = this.#bytesMax > 0 && !this.#fits(1, this.#usage.reusableBytes())
-    return { indexBytesMax: this.#bytesMax, indexFull }
+    return { indexBytesMax: this.#budgetBytes === 0 || indexFull ? this.#bytesMax : 0, indexFull }
   }
 
   #check(changes: readonly Change[]): void {
     this.publishSize()
+    this.#followMemory(changes.length + allowances[0])
     if (!this.#fits(changes.length, 0)) this.#checkEach(changes)
     this.#allowed = allowances.find((count) => this.#fits(changes.length + count, 0)) ?? 0
     // Near the limit, deletes must free as much memory as possible.
     this.#usage.isShort = this.#allowed !== allowances[0]
+  }
+
+  /** Sets the limit to the budget, or to what the process has room for if `keys` more would exceed the budget. */
+  #followMemory(keys: number): void {
+    if (this.#budgetBytes === 0) return
+    this.#bytesMax = this.#budgetBytes
+    if (this.#fits(keys, 0)) return
+    const reserveBytes = Math.max(reserve.bytesMin, Math.floor(reserve.share * this.#budgetBytes))
+    this.#bytesMax = Math.max(this.#budgetBytes, this.#bytes + memoryLeftBytes() - reserveBytes)
   }
 
   #checkEach(changes: readonly Change[]): void {
@@ -102,6 +118,6 @@ export class IndexCap {
   }
 
   get #bytes(): number {
-    return this.#usage.bytes + this.#other.bytes + (this.#isShared ? this.#total.othersBytes : 0)
+    return this.#usage.bytes + this.#other.bytes + (this.#budgetBytes > 0 ? this.#total.othersBytes : 0)
   }
 }
