@@ -119,6 +119,7 @@ export class ClusterNode implements Locator {
         given.host.router.clusterVersion < clusterVersions.second
           ? []
           : this.#membership.neighbours().filter(({ node }) => this.#watch.answers(node!)),
+      clusterVersion: () => given.host.router.clusterVersion,
       patienceMs,
       report: given.report,
     })

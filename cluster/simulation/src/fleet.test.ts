@@ -135,6 +135,25 @@ scenario(
   { workers: [2] },
 )
 
+scenario(
+  'below cluster version 3, a node asks a peer for whole listings only',
+  async (cluster, machine) => {
+    const calls = mock.method(machine.running!.node.client.peers, 'call')
+    machine.blocked.add('coordinator')
+    await cluster.clock.sleep(6000)
+    await machine.running!.node.client.metadata.refresh()
+    const relayed = calls.mock.calls.flatMap(({ arguments: [, method, body] }) =>
+      method === 'coordinator' ? [body] : [],
+    )
+    assert.deepEqual(
+      new Set((relayed as unknown[][]).filter(([kind]) => kind === 'list').map(String)),
+      new Set(['list']),
+    )
+    cluster.heal()
+  },
+  { node: { clusterVersionMax: clusterVersions.second } },
+)
+
 test('a cluster of more than 1,024 shards admits no older node', async () => {
   // It waits for more nodes than there are, so it creates no shards.
   const initial = { size: 100, shards: 1025, replicas: 3 }

@@ -9,6 +9,7 @@
  * Invariant: the unanswered commands of a client for one target and mode are all on one lane, which keeps them in order.
  */
 
+import { clusterVersions } from '@orbitkv/routing'
 import type { Clock, Timer } from '@orbitkv/runtime'
 import type { RedisLimits } from '../config.ts'
 import type { Client } from '../connection/client.ts'
@@ -61,6 +62,8 @@ export class Lanes implements LaneHost {
   readonly #pools = new WeakMap<Lane, Pool>()
   readonly #private = new Map<Client, Map<number, PrivateLane>>()
   readonly #withCommands = new Set<Lane>()
+  /** The lanes that have yet to ask for reports of waits, which needs cluster version 3. */
+  readonly #unreported = new WeakSet<Lane>()
   #stallCheck: Timer | undefined
   #isClosed = false
 
@@ -71,6 +74,12 @@ export class Lanes implements LaneHost {
 
   get isClosed(): boolean {
     return this.#isClosed
+  }
+
+  /** Whether every server knows the lane commands of cluster version 3. */
+  get hasThirdVersion(): boolean {
+    const { router } = this.#options.placement
+    return router === undefined || router.clusterVersion >= clusterVersions.third
   }
 
   /** Whether a command run directly on the shard could overtake one that the client has forwarded to it. */
@@ -114,10 +123,15 @@ export class Lanes implements LaneHost {
     const waitMs = placement.workers.includes(target) ? limits.clusterTimeoutMs : openMsMax
     const lane = new Lane(placement.connect(target, waitMs), this)
     switchMode(lane, defaultMode, mode)
-    if (target >= 0) lane.sendWords([laneCommand, 'LOADS'], discardReply)
+    if (target >= 0) this.#unreported.add(lane)
+    this.#askForLoads(lane)
     pool.lanes.push(lane)
     this.#pools.set(lane, pool)
     return lane
+  }
+
+  #askForLoads(lane: Lane): void {
+    if (this.hasThirdVersion && this.#unreported.delete(lane)) lane.sendWords([laneCommand, 'LOADS'], discardReply)
   }
 
   /**
@@ -236,6 +250,7 @@ export class Lanes implements LaneHost {
       lane.silentMs = lane.isBusy ? lane.silentMs + stallCheckMs : 0
       if (lane.silentMs > limits.clusterTimeoutMs + stallCheckMs)
         lane.close(new Error('the leader did not reply in time'))
+      if (!lane.isClosed) this.#askForLoads(lane)
     }
   }
 }
