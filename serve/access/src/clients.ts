@@ -18,6 +18,8 @@ export interface ClientTableOptions {
   readonly clock?: Clock
   /** The budget for the unsent replies and incomplete requests of this worker. */
   readonly buffersBytesMax?: number
+  /** Beyond this total, streams pause at a small backlog. Default: a quarter of the budget. */
+  readonly congestedBytes?: number
   /** From `newClientCounters`. The tables of a node share it. */
   readonly counters?: SharedArrayBuffer
   /** Called before a connection is closed to stay within the budget. */
@@ -26,7 +28,7 @@ export interface ClientTableOptions {
 
 /** Incomplete requests may take half of the budget, up to this size. */
 const inputBytesMaxMax = 256 * MiB
-/** A stream pauses at this backlog, or at the smaller one once a quarter of the budget is in use. */
+/** A stream pauses at this backlog, or at the smaller one once the table holds `congestedBytes`. */
 const backlogBytesMax = 4 * MiB
 const congestedBacklogBytesMax = 128 * KiB
 /** A connection whose buffers have not shrunk for this long is evicted before the others. */
@@ -47,6 +49,7 @@ export class ClientTable {
   readonly entries: Set<ClientEntry> = new Set()
   readonly clock: Clock
   readonly buffersBytesMax: number
+  readonly congestedBytes: number
   bufferedBytes = 0
   /** The part of `bufferedBytes` that is incomplete requests. */
   inputBytes = 0
@@ -59,10 +62,12 @@ export class ClientTable {
   readonly #connectionsMaxOf: (user: string) => number
 
   constructor(
-    { clock = realClock, buffersBytesMax = GiB, counters = newClientCounters(), onEviction }: ClientTableOptions = {},
+    options: ClientTableOptions = {},
     connectionsMaxOf: (user: string) => number = () => Number.POSITIVE_INFINITY,
   ) {
+    const { clock = realClock, buffersBytesMax = GiB, counters = newClientCounters(), onEviction } = options
     this.clock = clock
+    this.congestedBytes = options.congestedBytes ?? buffersBytesMax / 4
     this.buffersBytesMax = buffersBytesMax
     this.#counters = new BigInt64Array(counters)
     this.#onEviction = onEviction
@@ -163,8 +168,8 @@ export class ClientEntry {
 
   /** The unsent bytes at which a stream of this connection should wait for its client. */
   get backlogBytesMax(): number {
-    const { bufferedBytes, buffersBytesMax } = this.#table
-    return bufferedBytes > buffersBytesMax / 4 ? congestedBacklogBytesMax : backlogBytesMax
+    const { bufferedBytes, congestedBytes } = this.#table
+    return bufferedBytes > congestedBytes ? congestedBacklogBytesMax : backlogBytesMax
   }
 
   /** Records the connection's user. If the user is at the limit, it changes nothing and returns `access.too_many_connections`. */

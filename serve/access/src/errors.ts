@@ -29,7 +29,7 @@ export const accessErrors = defineErrors('access', {
   },
   buffers_full: {
     retry: 'later',
-    text: 'the clients of this worker have more than {max} bytes buffered; see redis.buffers_bytes_max',
+    text: 'the clients of this worker have more than {max} bytes buffered; see server.buffers_bytes_max',
   },
   bad_file: { retry: 'no', text: '{faults}' },
 })

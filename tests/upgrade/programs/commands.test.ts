@@ -5,7 +5,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { temporaryFolder } from '../../support/files.ts'
-import { orbit, orbitOk, preferThisProcess } from '../../support/orbit.ts'
+import { orbit, orbitOk, preferThisProcess, startServer } from '../../support/orbit.ts'
 
 preferThisProcess()
 
@@ -54,4 +54,9 @@ test('an actor module runs an import whose names it never mentions, but none of 
   await orbitOk(['config', 'check'], { folder })
   const ran = ['setup', 'shapes'].filter((name) => existsSync(join(folder, `${name}.ts.ran`)))
   assert.deepEqual(ran, ['setup'])
+})
+
+test('SIGHUP ends a server', async (t) => {
+  const server = await startServer(['--data', temporaryFolder(t).path])
+  assert.equal((await server.stop('SIGHUP')).signal, 'SIGHUP')
 })

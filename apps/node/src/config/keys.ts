@@ -8,6 +8,7 @@
 import { accessConfig } from '@orbitkv/access/config'
 import { backupConfig } from '@orbitkv/backup/config'
 import {
+  bytes,
   choice,
   count,
   duration,
@@ -129,6 +130,19 @@ const ownKeys = [
       min: 0,
       max: 10 * minute,
       why: 'how long shutdown waits for running requests',
+    }),
+  ),
+  configKey(
+    'server.reload_on_sighup',
+    flag({ default: false, why: 'SIGHUP reads the certificates and users again, instead of ending the server' }),
+  ),
+  configKey(
+    'server.buffers_bytes_max',
+    bytes({
+      default: 0,
+      min: 0,
+      max: 1024 * GiB,
+      why: "budget for the clients' buffers on each worker, at least 128 MiB; 0 means redis.buffers_bytes_max plus 1 GiB",
     }),
   ),
   configKey('monitoring.enabled', flag({ default: true, why: 'serve Prometheus metrics' })),

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { type AccessRegistry, accessConfig, type ClientTableOptions } from '@orbitkv/access'
-import { MiB, minute } from '@orbitkv/base'
+import { GiB, MiB, minute } from '@orbitkv/base'
 import { type AccessSettings, createAccessRegistry } from '@orbitkv/redis'
 import { memoryBytes } from '@orbitkv/runtime'
 import { accessSettings } from '../config/keys.ts'
@@ -12,8 +12,10 @@ import type { WorkerContext } from './component.ts'
 import { onReload } from './reload.ts'
 import { usersFile } from './users-file.ts'
 
-/** `redis.buffers_bytes_max` may be set lower, for Redis alone, but the other protocols need room for their largest requests. */
+/** The protocols need room for their largest requests. */
 const buffersBytesMin = 128 * MiB
+/** What the default budget allows the other protocols, beside all that Redis's own limit allows. */
+const otherBuffersBytes = 1 * GiB
 
 /**
  * Creates the registry of users and their permissions. Get it with `worker.shared(accessRegistry)`, so that all
@@ -51,15 +53,18 @@ function reloadUsers(registry: AccessRegistry, { logger }: WorkerContext): void 
     )
 }
 
-function clientTableOptions({ config, clock, logger, workerCount, clientCounters }: WorkerContext): ClientTableOptions {
-  const isSet = config.effective('redis.buffers_bytes_max').origin.kind !== 'default'
+export function clientTableOptions(worker: WorkerContext): ClientTableOptions {
+  const { config, clock, logger, workerCount, clientCounters } = worker
+  const redisBytes = config.get('redis.buffers_bytes_max')
+  const wantedBytes = config.get('server.buffers_bytes_max') || redisBytes + otherBuffersBytes
   const shareBytes = Math.floor((config.get('store.memory_bytes_max') || memoryBytes()) / 4 / workerCount)
-  const wantedBytes = Math.min(config.get('redis.buffers_bytes_max'), isSet ? Number.POSITIVE_INFINITY : shareBytes)
   let loggedMs = Number.NEGATIVE_INFINITY
   return {
     clock,
     counters: clientCounters,
     buffersBytesMax: Math.max(buffersBytesMin, wantedBytes),
+    // Pausing a stream refuses nothing, so it may follow the memory budget.
+    congestedBytes: Math.max(buffersBytesMin, Math.min(wantedBytes, shareBytes, GiB)) / 4,
     onEviction({ protocol, user = '', remote, bufferedBytes }, reason) {
       if (clock.monotonic() < loggedMs + minute) return
       loggedMs = clock.monotonic()

@@ -23,7 +23,7 @@ export async function serve(context: Context): Promise<number> {
     level: config.get('log.level'),
     debug: (env.ORBIT_DEBUG ?? '') !== '',
   })
-  interrupts.onHangup(requestReload)
+  if (config.get('server.reload_on_sighup')) interrupts.onHangup(requestReload)
   await prioritizeEventLoops()
   const options = {
     config,
