@@ -1,8 +1,9 @@
 /** `orbit serve` and its launcher: startup, logging, draining, signals, and leaving no orphan process. */
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
+import { writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import { test } from 'node:test'
@@ -84,6 +85,35 @@ for (const workers of ['1', '2']) {
     assert.equal((await run.finished).code, 0)
   })
 }
+
+test('with TLS and users, the suggested commands work once their placeholders are filled in', {
+  skip: missingOpenssl() || (spawnSync('redis-cli', ['--version']).status !== 0 && 'redis-cli is not installed'),
+}, async (context) => {
+  const folder = temporaryFolder(context).path
+  const authority = makeAuthority(folder, 'authority')
+  const [own, client] = [authority.issue('server'), authority.issue('client')]
+  writeFileSync(join(folder, 'users.acl'), 'user default off\nuser ada on >secret ~* +@all\n')
+  const files = ['--tls-cert', own.certificateFile, '--tls-key', own.keyFile, '--tls-ca', authority.certificateFile]
+  const ports = ['--metrics-port', '0', '--tls-port', String(await freePort())]
+  const args = ['serve', '--backend', 'memory', '--acl-file', 'users.acl', ...ports, ...files]
+  const run = new Run(args, { folder, env: { ORBIT_REDIS_TLS_ONLY: 'true' } })
+  const [, redisCli, variables, get] = await run.says(/from a shell +redis-cli (.*)\nwith orbit +(.*) npx orbit (.*)\n/)
+  const values: Record<string, string> = {
+    'CA.pem': authority.certificateFile,
+    'CLIENT.pem': client.certificateFile,
+    'CLIENT.key': client.keyFile,
+    HOST: '127.0.0.1',
+    USER: 'ada',
+    PASSWORD: 'secret',
+  }
+  const filled = (text: string) => text.replace(/\b[A-Z]+(\.\w+)?\b/g, (name) => values[name]).split(' ')
+
+  assert.match(spawnSync('redis-cli', filled(redisCli), { input: 'secret\n', encoding: 'utf8' }).stdout, /OK\n$/)
+  const env = Object.fromEntries(filled(variables).map((assignment) => assignment.split('=')))
+  assert.equal((await orbitOk(filled(get), { folder, env })).stdout, 'hello')
+  run.child.kill('SIGTERM')
+  assert.equal((await run.finished).code, 0)
+})
 
 test('a client presents its certificate if the server requires one, and a missing one is reported', {
   skip: missingOpenssl(),

@@ -1,5 +1,6 @@
 /** What `orbit serve` prints on standard output once it listens. */
 
+import type { Listener } from '../../../server/component.ts'
 import { listenerAt } from '../../../server/listener.ts'
 import type { Server } from '../../../server/server.ts'
 import { counted } from '../../../text.ts'
@@ -37,7 +38,6 @@ export async function announce({ output, config, json }: Context, server: Server
   }
   const { styles } = output
   const row = (label: string, text: string | undefined): string => `${styles.dim(label.padEnd(16))}${text}`
-  const cliFlags = `${url.startsWith('rediss:') ? '--tls ' : ''}${host === '127.0.0.1' ? '' : `-h ${host} `}-p ${port}`
   const workerPorts = workers.map((worker) => worker.port).join(', ')
   await output.lines([
     `${styles.bold(`OrbitKV ${version}`)} serves ${data ?? 'memory only (nothing is saved)'} at ${styles.accent(url)} (${backend}, durability ${durability})`,
@@ -47,16 +47,39 @@ export async function announce({ output, config, json }: Context, server: Server
         ]
       : []),
     '',
-    row('from a shell', `redis-cli ${cliFlags} set greeting hello`),
-    row('with orbit', `npx orbit get --url ${url} greeting`),
-    row(
-      'from TypeScript',
-      `import { createClient } ${fromRedis}; const client = await createClient({ url: '${url}' }).connect()`,
-    ),
+    ...Object.entries(firstCommands(config, redis!)).map(([label, command]) => row(label, command)),
     ...(redisTls === undefined ? [] : [row('over TLS', `port ${redisTls.port}`)]),
     ...others.map(([name, listener]) => row(name, listener.url)),
     ...(metrics === null ? [] : [row('metrics', metrics)]),
     '',
     'Ctrl-C stops it.',
   ])
+}
+
+/** Commands that reach the server. Capitals stand for what only the user knows, such as the name in the certificate. */
+function firstCommands(config: Context['config'], { host, port, url = '' }: Listener): Record<string, string> {
+  const isTls = url.startsWith('rediss:')
+  const hasUsers = config.get('redis.acl_file') !== ''
+  const flags: string[] = []
+  const variables: string[] = []
+  if (isTls) {
+    flags.push('--tls --cacert CA.pem')
+    variables.push('NODE_EXTRA_CA_CERTS=CA.pem')
+  }
+  if (isTls && config.get('redis.tls_auth_clients') === 'yes') {
+    flags.push('--cert CLIENT.pem --key CLIENT.key')
+    variables.push('ORBIT_CLIENT_CERT_FILE=CLIENT.pem ORBIT_CLIENT_KEY_FILE=CLIENT.key')
+  }
+  if (hasUsers || config.get('redis.requirepass') !== '') {
+    flags.push(hasUsers ? '--user USER --askpass' : '--askpass')
+    variables.push('ORBIT_REDIS_PASSWORD=PASSWORD')
+  }
+  if (isTls || host !== '127.0.0.1') flags.push(`-h ${isTls ? 'HOST' : host}`)
+  const target = (isTls ? `rediss://HOST:${port}` : url).replace('//', hasUsers ? '//USER@' : '//')
+  const code = `import { createClient } ${fromRedis}; const client = await createClient({ url: '${url}' }).connect()`
+  return {
+    'from a shell': ['redis-cli', ...flags, `-p ${port} set greeting hello`].join(' '),
+    'with orbit': [...variables, `npx orbit get --url ${target} greeting`].join(' '),
+    ...(variables.length === 0 && { 'from TypeScript': code }),
+  }
 }
