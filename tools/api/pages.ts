@@ -128,11 +128,11 @@ class Page {
   #settingsTable(item: Item): string {
     const members = sorted(item.members.filter((member) => this.#settings.has(member)))
     const ofOpen = Object.keys(openConfig.settings)
-    if (item.name !== 'OpenOptions' && ofOpen.every((name) => members.some((member) => member.name === name)))
+    if (item.name !== 'OpenOptions' && ofOpen.every((name) => item.members.some((member) => member.name === name)))
       return 'It has the settings of [`OpenOptions`](orbitkv.md#openoptions).'
     const rows = members.map((member) => {
       const setting = this.#settings.get(member)!
-      const meaning = `${setting.why[0].toUpperCase()}${setting.why.slice(1)}.`
+      const meaning = `${setting.why.replace(/^[a-z](?!\w*:\/\/)/, (letter) => letter.toUpperCase())}.`
       return [code(member.name), shown(setting, setting.default), rangeOf(setting), meaning]
     })
     const note = 'Sizes are numbers of bytes, and durations are numbers of milliseconds.'
