@@ -141,7 +141,6 @@ class Backup {
     const known = kind === 'full' ? new PieceIndex() : chain.pieces
     const missing = this.#missing(known, kind === 'archive')
     if (kind !== 'archive' && this.#hold.cold !== undefined) this.#coldObjects = this.#hold.cold.objects()
-    await this.#checkTables(missing.map(({ file }) => file))
     // An archive that precedes a full backup must not release the files, because the full backup still reads them.
     const isLast = kind !== 'archive' || this.#kind !== 'full'
     if (isLast) await this.#release(this.#hold.files.filter((file) => !missing.some((range) => range.file === file)))
@@ -150,15 +149,11 @@ class Backup {
     return kind === 'archive' ? end() : this.#exclusive(end)
   }
 
-  /**
-   * Verifies the files of a table backend before they are copied. Unlike segments, they cannot be verified during the
-   * copy, because only the backend can check them.
-   */
-  async #checkTables(files: readonly HeldFile[]): Promise<void> {
-    const { clock, bytesPerSecond = 0, signal } = this.#options
-    const rate = new RateLimit(clock, bytesPerSecond)
+  /** Only its backend can verify a table's file. It does so just before the copy, which then finds the file cached. */
+  async #checkTable(file: HeldFile, rate: RateLimit): Promise<void> {
+    const { clock, signal } = this.#options
     try {
-      await this.#hold.verify?.(files, async (bytes) => {
+      await this.#hold.verify?.([file], async (bytes) => {
         await rate.take(bytes, signal)
         await clock.turn()
         if (signal?.aborted === true) throw backupErrors.stopped()
@@ -231,6 +226,7 @@ class Backup {
     // A full backup may be preceded by a short archive. Report progress only for the full copy.
     const progress = isArchive && this.#kind === 'full' ? undefined : this.#options.progress
     const total = ranges.reduce((sum, { file, from }) => sum + file.bytes - from, 0)
+    const checkRate = new RateLimit(clock, this.#options.bytesPerSecond ?? 0)
     let done = 0
     progress?.(0, total)
     return copyRanges(ranges, {
@@ -247,6 +243,7 @@ class Backup {
         done += bytes
         progress?.(done, total)
       },
+      checkTable: (file) => this.#checkTable(file, checkRate),
       copied: async (file) => {
         if (isLast) await this.#release([file])
       },

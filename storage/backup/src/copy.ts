@@ -42,6 +42,8 @@ export interface CopyOptions {
   readonly present: ReadonlySet<string>
   readonly signal: AbortSignal | undefined
   readonly progress: (bytes: number) => void
+  /** Rejects if a file of a table is damaged. */
+  readonly checkTable: (file: HeldFile) => Promise<void>
   /** Called when a file's range has been copied completely. */
   readonly copied: (file: HeldFile) => Promise<void>
 }
@@ -93,6 +95,7 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   const wanted = ranges.flatMap(({ file, from }) => piecesOf(file, from, options.clock))
   const piecesLeft = new Map<HeldFile, number>()
   for (const { file } of wanted) piecesLeft.set(file, (piecesLeft.get(file) ?? 0) + 1)
+  const tableChecks = new Map<HeldFile, Promise<void>>()
   const pieces: Piece[] = []
   let next = 0
   let hasFailed = false
@@ -104,6 +107,10 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
       const length = range.to - range.from
       if (buffer.length < length) buffer = Buffer.allocUnsafeSlow(length)
       try {
+        if (range.file.kind === 'table') {
+          if (!tableChecks.has(range.file)) tableChecks.set(range.file, options.checkTable(range.file))
+          await tableChecks.get(range.file)
+        }
         pieces[i] = await copyPiece(range, buffer.subarray(0, length), options)
         const left = (piecesLeft.get(range.file) as number) - 1
         piecesLeft.set(range.file, left)

@@ -16,7 +16,7 @@ import {
   type TableCursor,
   type TableLoss,
   type TableRange,
-  type VerifyReport,
+  type TableReport,
 } from '@orbitkv/engine'
 import type { DiskFile } from '@orbitkv/runtime'
 import { PageSet, Pages, pageBytes } from './pages.ts'
@@ -123,7 +123,7 @@ export class TreeReader {
  * Reads every page and entry from the file, and with `mayMiss` off the event loop. Each slice seeks again in the state of
  * `meta()`, so no old pages are pinned.
  */
-export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, mayMiss = false): Promise<VerifyReport> {
+export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, mayMiss = false): Promise<TableReport> {
   const faults = new Map<number, Fault>()
   const onLoss = ({ file, offset, problem }: Fault): void => void faults.set(offset, { file, offset, problem })
   let free = { pages: new PageSet(), transaction: 0 }
@@ -135,6 +135,7 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, m
     onLoss(fault)
   }
   const checked = new PageSet()
+  const keyCounts = new Array<number>(256).fill(0)
   let recordsChecked = 0
   let bytesChecked = 0
   let from: Uint8Array | undefined = noKey
@@ -156,6 +157,7 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, m
         bytesChecked += key.length + value.length
         // A damaged branch may lead back to earlier keys.
         if (compareKeys(key, start) < 0) continue
+        keyCounts[key[0]!]!++
         from = keyAfter(key)
         if (bytesChecked >= endBytes) return
       }
@@ -167,7 +169,7 @@ export async function verifyTree(data: DiskFile, meta: () => Meta, pace: Pace, m
     await retryCold(() => readSlice(startBytes + verifiedBytesPerSlice))
     await pace(bytesChecked - startBytes)
   }
-  return { faults: [...faults.values()], batchesChecked: 0, recordsChecked, bytesChecked }
+  return { faults: [...faults.values()], batchesChecked: 0, recordsChecked, bytesChecked, keyCounts }
 }
 
 /** Each list is a count and then page numbers. Zero is padding, and -n makes the next number the first of n pages. */

@@ -5,26 +5,22 @@ import {
   faultOf,
   MissGate,
   type Pace,
-  retryCold,
   type TableCheckpoint,
   type TableContext,
   type TableFiles,
   type TableLoss,
+  type TableReport,
   type TierFile,
-  type VerifyReport,
 } from '@orbitkv/engine'
 import { bytesOf, filesOf } from './compaction/policy.ts'
-import { Block } from './files/block.ts'
+import { FileCheck, type Unflushed } from './file-check.ts'
 import { OpenFiles } from './files/file-bytes.ts'
 import type { FileCache } from './files/file-cache.ts'
 import { endsBefore, findFile } from './files/run-source.ts'
-import { restOfFile, SortedFile } from './files/sorted-file.ts'
+import { SortedFile } from './files/sorted-file.ts'
 import { type FileMeta, type Manifest, manifestName, readManifest, writeManifest } from './manifest.ts'
 import type { Entry } from './merge.ts'
 import { SalvagedFile } from './salvage.ts'
-
-/** Verification yields to the event loop after this many blocks. */
-const blocksPerTurn = 128
 
 export class LiveFiles implements TableFiles {
   readonly cache: FileCache
@@ -107,64 +103,54 @@ export class LiveFiles implements TableFiles {
       const path = `${directory}/${copyName}`
       const copy = { name: manifestName, path, bytes: await writeManifest(disk, path, manifest), immutable: false }
       const sorted = files.map(({ name, bytes }) => ({ name, path: `${directory}/${name}`, bytes, immutable: true }))
-      const verify = async (names: readonly string[], pace: Pace): Promise<readonly Fault[]> => {
-        const wanted = new Set(names)
-        return (
-          await this.#verifyFiles(
-            files.filter(({ name }) => wanted.has(name)),
-            pace,
-          )
-        ).faults
+      const verify = (names: readonly string[], pace: Pace): Promise<Fault[]> => {
+        const wanted = files.filter(({ name }) => names.includes(name))
+        return this.#checkEach(wanted, new FileCheck(this.#openFiles, pace))
       }
-      return { files: [...sorted, copy], release, verify }
+      return { files: [...sorted, copy], release, verify, verifiesByFile: true }
     } catch (error) {
       await release()
       throw error
     }
   }
 
-  /** Checks the manifest and the files that are live now. Those that compaction replaces meanwhile need no check. */
-  async verify(pace: Pace = () => this.#context.clock.turn()): Promise<VerifyReport> {
+  /**
+   * Checks the manifest and the files that are live now. It reads them as one merge, which also counts the keys. If the tree
+   * changes or is damaged, it reads the remaining files one by one. Those that compaction replaces meanwhile need no check.
+   */
+  async verify(state: Unflushed, pace: Pace): Promise<TableReport> {
     const { disk, directory } = this.#context
-    const files = filesOf(this.manifest.runs)
+    const runs = this.manifest.runs.map(({ files }) => files)
     // A tree that was never opened for writing has no manifest.
-    if (files.length > 0) readManifest(disk, `${directory}/${manifestName}`)
-    return this.#verifyFiles(files, pace)
+    if (runs.length > 0) readManifest(disk, `${directory}/${manifestName}`)
+    const check = new FileCheck(this.#openFiles, pace)
+    const keyCounts = await check.read(runs, state).catch((error) => {
+      if (faultOf(error) === undefined) throw error
+      return undefined
+    })
+    const faults = await this.#checkEach(runs.flat(), check)
+    const checked = [...check.checked]
+    const recordsChecked = checked.reduce((sum, { entries }) => sum + entries, 0)
+    return { faults, batchesChecked: 0, recordsChecked, bytesChecked: bytesOf(checked), keyCounts }
   }
 
-  /** Reads every block off the event loop, bypassing the cache. Reports the first corruption in each file. */
-  async #verifyFiles(files: readonly FileMeta[], pace: Pace): Promise<VerifyReport> {
+  /** Resolves to the first corruption in each file. */
+  async #checkEach(files: readonly FileMeta[], check: FileCheck): Promise<Fault[]> {
     const faults: Fault[] = []
-    const block = new Block()
-    let recordsChecked = 0
-    let bytesChecked = 0
     for (const meta of files) {
-      if (!this.#byName.has(meta.name) && !this.#holds.has(meta.name)) continue
+      if (check.checked.has(meta) || (!this.#byName.has(meta.name) && !this.#holds.has(meta.name))) continue
       const release = this.#hold([meta.name])
-      const file = new SortedFile(meta, this.#openFiles)
       try {
-        const blockCount = await retryCold(() => file.blockCount)
-        for (let index = 0; index < blockCount && !this.#isClosed; ) {
-          const [first, end] = [index, Math.min(index + blocksPerTurn, blockCount)]
-          await retryCold(() => {
-            for (; index < end; index++) {
-              file.loadBlock(index, block, false, restOfFile)
-              recordsChecked += block.count
-            }
-          })
-          await pace(Math.round(((end - first) * meta.bytes) / blockCount))
-        }
-        bytesChecked += meta.bytes
+        await check.read([[meta]], { memtables: [], isOutdated: () => this.#isClosed })
       } catch (error) {
         const fault = faultOf(error)
         if (fault === undefined) throw error
         faults.push(fault)
       } finally {
-        file.close()
         await release()
       }
     }
-    return { faults, batchesChecked: 0, recordsChecked, bytesChecked }
+    return faults
   }
 
   /** Resolves once the space of removed files is free. */

@@ -177,6 +177,31 @@ test('compaction and verification read in large pieces, past the block cache and
   await tree.close()
 })
 
+test('verification counts the keys while it reads, unless the tree changes or is damaged', async () => {
+  const disk = new SimulatedDisk()
+  const tree = await openTree(disk, '/tree', { lsmMemtableBytes: 4096 * KiB, lsmCompression: 'none' })
+  for (const batch of [puts(0, 2000, 'a'.repeat(1000)), puts(1000, 1500, 'b'.repeat(1000))]) {
+    write(tree, batch)
+    await untilIdle(tree)
+  }
+  write(tree, [
+    ['a', ''],
+    [keyOf(1), undefined],
+  ])
+  disk.readsAreResident = false
+  const quiet = await tree.verify!()
+  assert.deepEqual([quiet.keyCounts?.[0x61], quiet.keyCounts?.[0x6b]], [1, 2499])
+  const busy = await tree.verify!(async () => write(tree, puts(0, 1)))
+  assert.deepEqual(busy, { ...quiet, keyCounts: undefined })
+
+  const paths = disk.list('/tree').flatMap((name) => (name.endsWith('.sst') ? `/tree/${name}` : []))
+  const damaged = [paths[0]!, paths.at(-1)!]
+  for (const path of damaged) disk.flipBit(path, 10, 0)
+  const { faults, keyCounts } = await tree.verify!()
+  assert.deepEqual([faults.map(({ file }) => file).sort(), keyCounts], [damaged, undefined])
+  await tree.close()
+})
+
 test('indexes stay within their limit, and are read again when needed', async () => {
   const disk = new SimulatedDisk()
   const sizes = { lsmMemtableBytes: 16 * KiB, lsmCacheBytes: 64 * KiB, indexBytesMax: 1 * KiB, indexBytes: 0 }

@@ -22,8 +22,8 @@ import {
   type TableCursor,
   type TableFiles,
   type TableRange,
+  type TableReport,
   type TableStats,
-  type VerifyReport,
 } from '@orbitkv/engine'
 import type { Timer } from '@orbitkv/runtime'
 import { hashKey } from './bloom.ts'
@@ -73,6 +73,8 @@ export class LsmTree implements Table {
   /** The deadline until which writers block for a flush. After it, they are refused immediately. */
   #stallEndsMs: number | undefined
   #isCompacting = false
+  /** Counts the changes of the memtables and files. */
+  #generation = 0
   #snapshotTimer: Timer | undefined
   #closing: Promise<void> | undefined
 
@@ -126,6 +128,7 @@ export class LsmTree implements Table {
       void this.#startFlush()
     }
     this.#active.apply(batch)
+    this.#generation++
     this.#emptyRanges.noteWritten(batch)
   }
 
@@ -160,9 +163,12 @@ export class LsmTree implements Table {
     return true
   }
 
-  async verify(pace?: Pace): Promise<VerifyReport> {
+  async verify(pace: Pace = () => this.#context.clock.turn()): Promise<TableReport> {
     this.#assertOpen()
-    const report = await this.#files.verify(pace)
+    const generation = this.#generation
+    const memtables = this.#memtables.map((memtable) => new MemtableSource(memtable, false))
+    const isOutdated = (): boolean => this.#generation !== generation || this.#closing !== undefined
+    const report = await this.#files.verify({ memtables, isOutdated }, pace)
     this.#assertOpen()
     return report
   }
@@ -298,6 +304,7 @@ export class LsmTree implements Table {
   #receive({ kind, manifest, writtenBytes, isIdle, failure }: Report): void {
     const error = failure && toError(failure)
     this.#files.install(manifest)
+    this.#generation++
     this.#counters.writtenBytes = writtenBytes
     this.#isCompacting = !isIdle
     if (kind !== 'compact') {

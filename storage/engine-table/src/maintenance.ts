@@ -271,8 +271,13 @@ export class Maintenance {
         const [newest] = batches.walk(position - 1)
         const hold = this.#held.hold(position, newest, oldest.time)
         const release = async (): Promise<void> => (this.#isStopped ? undefined : checkpoint.release())
+        const check = (names: readonly string[], pace: Pace): Promise<readonly Fault[]> =>
+          this.#check(async (paced) => (await checkpoint.verify?.(names, paced)) ?? [], pace)
+        const allNames = checkpoint.files.map(({ name }) => name)
+        let ofAll: Promise<readonly Fault[]> | undefined
         const verify = async (names: readonly string[], pace: Pace): Promise<readonly Fault[]> => {
-          const faults = await this.#check(async (paced) => (await checkpoint.verify?.(names, paced)) ?? [], pace)
+          if (checkpoint.verifiesByFile !== true) ofAll ??= check(allNames, pace)
+          const faults = await (ofAll ?? check(names, pace))
           stored.damage ??= faults[0]
           return faults
         }

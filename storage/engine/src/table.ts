@@ -127,7 +127,14 @@ export interface TableCheckpoint {
   readonly files: readonly TableFile[]
   /** Verifies the named files, and possibly others. */
   verify?(names: readonly string[], pace: Pace): Promise<readonly Fault[]>
+  /** True if `verify` reads no others, so that each file can be checked just before it is copied. */
+  readonly verifiesByFile?: boolean
   release(): Promise<void>
+}
+
+export interface TableReport extends VerifyReport {
+  /** The number of keys with each first byte, if the check read them all. It spares the caller a second pass. */
+  readonly keyCounts?: readonly number[] | undefined
 }
 
 export interface TableStats {
@@ -181,7 +188,7 @@ export interface Table {
    */
   compact(garbageBytes?: number): Promise<boolean>
   /** Checks the files, bypassing any cache, while reads and writes continue. Absent if reading every entry is the only check. */
-  verify?(pace?: Pace): Promise<VerifyReport>
+  verify?(pace?: Pace): Promise<TableReport>
   stats(): TableStats
   /** Stops background work and closes the files. It need not flush. */
   close(): Promise<void>

@@ -69,17 +69,17 @@ export class RunSource implements Source, ReadAhead {
     if (isForward && (index < 0 || endsBefore(this.#files[index]!, key, 0, key.length))) index++
     const file = this.#files[index]
     if (file === undefined) return false
-    this.#fileIndex = index
-    this.#blockIndex = file.findBlock(key, 0, key.length)
-    this.#loadBlock(true)
+    this.#loadBlock(index, file.findBlock(key, 0, key.length), true)
     const before = this.#block.findSlot(key, 0, key.length)
     this.#slot = isForward ? before - 1 : before
     return this.next()
   }
 
+  /** A miss leaves the source where it was. */
   next(): boolean {
-    this.#slot += this.#step
-    if ((this.#slot < 0 || this.#slot >= this.#block.count) && !this.#nextBlock()) return false
+    const slot = this.#slot + this.#step
+    if (slot >= 0 && slot < this.#block.count) this.#slot = slot
+    else if (!this.#nextBlock()) return false
     this.#block.load(this.#slot, this.entry)
     return true
   }
@@ -91,24 +91,26 @@ export class RunSource implements Source, ReadAhead {
 
   #nextBlock(): boolean {
     const isForward = this.#step > 0
-    this.#blockIndex += this.#step
-    if (this.#blockIndex < 0 || this.#blockIndex >= this.#files[this.#fileIndex]!.blockCount) {
-      if (this.#range === undefined) this.#files[this.#fileIndex]!.close()
-      this.#fileIndex += this.#step
-      const file = this.#files[this.#fileIndex]
-      if (file === undefined) return false
-      this.#blockIndex = isForward ? 0 : file.blockCount - 1
+    const file = this.#files[this.#fileIndex]!
+    const blockIndex = this.#blockIndex + this.#step
+    if (blockIndex >= 0 && blockIndex < file.blockCount) this.#loadBlock(this.#fileIndex, blockIndex, false)
+    else {
+      const next = this.#files[this.#fileIndex + this.#step]
+      if (next !== undefined) this.#loadBlock(this.#fileIndex + this.#step, isForward ? 0 : next.blockCount - 1, false)
+      if (this.#range === undefined) file.close()
+      if (next === undefined) return false
     }
-    this.#loadBlock(false)
     this.#slot = isForward ? 0 : this.#block.count - 1
     return true
   }
 
   /** Only a seek fills the cache, so that a long scan does not evict the blocks that point reads use. */
-  #loadBlock(isSeeking: boolean): void {
+  #loadBlock(fileIndex: number, blockIndex: number, isSeeking: boolean): void {
     const block = this.#block
     this.#isSeeking = isSeeking
-    this.#files[this.#fileIndex]!.loadBlock(this.#blockIndex, block, isSeeking, this.#range ? this : restOfFile)
+    this.#files[fileIndex]!.loadBlock(blockIndex, block, isSeeking, this.#range ? this : restOfFile)
+    this.#fileIndex = fileIndex
+    this.#blockIndex = blockIndex
     const length = block.end - block.start
     if (length > blockBytesMax) return
     this.#buffer ??= spareBuffers.pop() ?? new Uint8Array(blockBytesMax)
