@@ -76,6 +76,8 @@ export class LsmTree implements Table {
   /** Counts the changes of the memtables and files. */
   #generation = 0
   #snapshotTimer: Timer | undefined
+  /** A failed flush also appears in `stats`, and in the write that it blocks. */
+  #observeFlush = (flushed: Promise<void>): void => void flushed.catch(() => {})
   #closing: Promise<void> | undefined
 
   constructor(context: TableContext, config: LsmConfig, manifest: Manifest, sizes: LsmSizes) {
@@ -125,7 +127,7 @@ export class LsmTree implements Table {
     if (!this.#active.hasRoom(batch)) {
       this.#blockForFlush()
       this.#rotate(Memtable.capacityFor(batch))
-      void this.#startFlush()
+      this.#observeFlush(this.flush())
     }
     this.#active.apply(batch)
     this.#generation++
@@ -146,6 +148,10 @@ export class LsmTree implements Table {
       await this.#startFlush()
       this.#assertOpen()
     }
+  }
+
+  observeFlushes(observe: (flushed: Promise<void>) => void): void {
+    this.#observeFlush = observe
   }
 
   async checkpoint(): Promise<TableCheckpoint> {
@@ -347,8 +353,7 @@ export class LsmTree implements Table {
   #scheduleSnapshot(): void {
     if (this.#config.lsmSnapshotIntervalMs === 0) return
     this.#snapshotTimer = this.#context.clock.after(this.#config.lsmSnapshotIntervalMs, () => {
-      if (this.#memtables.length === 1 && !this.#active.isEmpty) this.#rotate(0)
-      void this.#startFlush()
+      this.#observeFlush(this.flush())
       this.#scheduleSnapshot()
     })
   }

@@ -72,6 +72,8 @@ export class Maintenance {
   #isFlushQueued = false
   #isStopped = false
   #unflushedBytes = 0
+  /** The position up to which the table has flushed by itself. */
+  #selfFlushedPosition = 0
   /** The active segment when the sealed ones were last summarized. */
   #summarizedBefore: Segment | undefined
   #tableBytes = 0
@@ -94,6 +96,7 @@ export class Maintenance {
         options.stored.damage ??= fault
       },
     })
+    options.stored.table.observeFlushes?.((flushed) => this.#noteFlush(flushed))
     options.log.space.stateHeadroomBytes = (availableBytes) => {
       const { diskBytes, headroomBytes } = this.tableStats()
       return Math.min(headroomBytes, headroomShareMax * (availableBytes + diskBytes + options.log.storedBytes))
@@ -117,6 +120,17 @@ export class Maintenance {
     this.#summarizedBefore ??= log.active
     if (this.#unflushedBytes >= config.checkpointBytes) this.flushSoon()
     else if (log.active !== this.#summarizedBefore) this.#summarizeSoon()
+  }
+
+  /** The table's own flush serves as a checkpoint. Another one soon after it would only add a small run to compact. */
+  #noteFlush(flushed: Promise<void>): void {
+    const { position } = this.#options.stored.meta
+    this.#unflushedBytes = 0
+    const advance = (): void => {
+      this.#selfFlushedPosition = position
+    }
+    // The table reports its own failures.
+    flushed.then(advance, () => undefined)
   }
 
   /** A table also flushes by itself. With the summaries in that flush, opening skips the segments that it holds. */
@@ -225,17 +239,19 @@ export class Maintenance {
 
   async #compact(scope: 'garbage' | 'all', pause: () => Promise<void>): Promise<number> {
     const { engine, batches } = this.#parts
-    const { log } = this.#options
+    const { log, stored } = this.#options
     await batches.keepSpaceForDeletes()
     await this.#drainAll(pause)
     while (!(await retryCold(() => engine.retain(engine.oldestRevision)))) await this.#pause(pause)
-    if (scope === 'garbage' && this.#urgentGarbageBytes === 0) return this.#reclaim()
+    if (scope === 'garbage' && this.#urgentGarbageBytes === 0) {
+      return (await this.#reclaim(this.#selfFlushedPosition)) || this.#reclaim(stored.meta.position)
+    }
     await batches.idle()
     if (log.active.lastBatch.revision <= engine.oldestRevision) {
       batches.seal()
       log.sealActive()
     }
-    return (await this.#reclaim()) + (await this.#compactTable(scope))
+    return (await this.#reclaim(stored.meta.position)) + (await this.#compactTable(scope))
   }
 
   async #compactTable(scope: 'garbage' | 'all'): Promise<number> {
@@ -372,16 +388,16 @@ export class Maintenance {
     return position
   }
 
-  /** Deletes the segments that are no longer needed, and resolves to their size. */
-  async #reclaim(): Promise<number> {
-    const { disk, path, storeId, log, directory, stored } = this.#options
-    const segments = this.#unneeded(stored.meta.position)
+  /** Deletes the unneeded segments up to a position that the table holds, and resolves to their size. */
+  async #reclaim(position: number): Promise<number> {
+    const { disk, path, storeId, log, directory } = this.#options
+    const segments = this.#unneeded(position)
     const last = segments.at(-1)
     if (last === undefined) return 0
     const { oldestRevision } = this.#parts.engine
     // The new first segment must be durable before the manifest refers to it.
     await this.#parts.batches.sync()
-    await this.#flushTable()
+    if (position > this.#selfFlushedPosition) await this.#flushTable()
     const base = segments.findLast(({ lastBatch }) => lastBatch.position > 0)?.lastBatch ?? log.contents.base
     const { generation } = log.contents
     const logStart = log.logAfter(last.number).number

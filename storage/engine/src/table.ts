@@ -179,6 +179,11 @@ export interface Table {
   warm?(range: TableRange, entries: number): Promise<void> | undefined
   /** Makes every batch written before the call durable. Reads and writes continue meanwhile. Only one may run at a time. */
   flush(): Promise<void>
+  /**
+   * Registers a callback for the flushes that the table starts by itself. Such a flush holds every batch whose `write` has
+   * returned, and the callback receives its outcome.
+   */
+  observeFlushes?(observe: (flushed: Promise<void>) => void): void
   /** Pins files that hold every batch written before the call, and possibly later ones. Reads and writes continue meanwhile. */
   checkpoint(): Promise<TableCheckpoint>
   /**
