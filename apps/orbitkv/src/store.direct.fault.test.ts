@@ -17,6 +17,30 @@ function machine(settings: OpenOptions = {}, seed = 1) {
   return { disk, clock, open: (more: OpenOptions = {}) => open(path, { ...options, ...more }) }
 }
 
+/** Counts the calls that would block on a real disk because a direct write is running. */
+function countWaits(disk: SimulatedDisk): { count: number } {
+  const waits = { count: 0 }
+  const openDirect = disk.openDirect.bind(disk)
+  disk.openDirect = (path) => {
+    const file = openDirect(path)
+    let running = 0
+    const blocking = (run: () => void): void => {
+      waits.count += running
+      run()
+    }
+    return {
+      write(...args) {
+        running++
+        return file.write(...args).finally(() => running--)
+      },
+      allocate: (offset, length) => blocking(() => file.allocate(offset, length)),
+      wait: () => blocking(() => file.wait()),
+      close: () => blocking(() => file.close()),
+    }
+  }
+  return waits
+}
+
 test('a synced write is one direct write, unless the setting or the disk rules that out', async () => {
   for (const kind of ['on', 'off', 'unsupported'] as const) {
     const { disk, open } = machine({ directCommits: kind === 'off' ? 'off' : 'on' })
@@ -74,6 +98,37 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
     }
     assert.ok(directWrites > 10)
   })
+
+  test(`${backend}: the event loop never waits for a direct write that hangs`, async () => {
+    for (const ending of ['completes', 'fails', 'power cut', 'kill'] as const) {
+      const { disk, open } = machine({ backend })
+      const waits = countWaits(disk)
+      const store = await open()
+      await store.put('first', 'v')
+      disk.counts.directWrites = 0
+      if (ending === 'fails') disk.fail({ operation: 'sync', pathEnd: '.log', error: 'failed' })
+      const hold = disk.holdSyncs()
+      const puts = [store.put('hung', 'v')]
+      await turn()
+      const value = 'v'.repeat(3 * KiB)
+      // These need more space, and then several new segments.
+      for (let i = 0; i < 20; i++) puts.push(store.put(`key-${i}`, value, { durability: i % 2 ? 'none' : 'always' }))
+      const outcomes = Promise.allSettled([...puts, store.verify()])
+      await turn()
+      assert.deepEqual([disk.counts.directWrites, waits.count], [1, 0], ending)
+      if (ending === 'power cut') disk.crash()
+      if (ending === 'kill') disk.kill()
+      hold.release()
+      const acknowledged = (await outcomes).slice(0, -1).filter(({ status }) => status === 'fulfilled')
+      assert.equal(acknowledged.length, ending === 'completes' ? puts.length : 0, ending)
+      if (ending === 'completes') disk.crash()
+      await store.close().catch(() => {})
+      const reopened = await open()
+      const keys = entriesOf(reopened).length
+      assert.ok(keys >= 1 + acknowledged.length && keys <= 2 + acknowledged.length, `${ending}: ${keys} keys`)
+      assert.deepEqual((await reopened.verify()).faults, [], ending)
+    }
+  })
 }
 
 test('a stray write to a view does not reach the file when its block is written again', async () => {
@@ -109,6 +164,23 @@ test('commits are buffered while a reader is registered', async () => {
   clock.advance(100)
   for (const key of ['a', 'b']) await store.put(key, 'v')
   assert.ok(disk.counts.directWrites > 0)
+})
+
+test('a reader that opens while a full segment awaits its write misses nothing', async () => {
+  const { disk, clock, open } = machine()
+  const store = await open()
+  await store.put('first', 'v')
+  const hold = disk.holdSyncs()
+  const puts = [store.put('hung', 'v')]
+  await turn()
+  for (let i = 0; i < 10; i++) puts.push(store.put(`key-${i}`, 'v'.repeat(3 * KiB)))
+  const opening = open({ readOnly: true })
+  for (let step = 0; step < 10; step++) await turn().then(() => clock.advance(100))
+  hold.release()
+  const reader = await opening
+  assert.equal(entriesOf(reader).length, 1)
+  await Promise.all(puts)
+  assert.equal(entriesOf(reader).length, 12)
 })
 
 test("the disk monitor sees a direct write's age and its failure", async () => {

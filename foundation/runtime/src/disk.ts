@@ -106,8 +106,8 @@ export interface DiskFile {
 }
 
 /**
- * A file for writes that bypass the page cache and are durable when they end. While one runs, the file must get no other
- * write, through any handle.
+ * A file for writes that bypass the page cache and are durable when they end. While one runs, other writes to the file,
+ * through any handle, must lie beyond its end.
  */
 export interface DirectFile {
   /** Like `DiskFile.allocate`. It may block until the running write has ended. */

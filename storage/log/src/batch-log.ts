@@ -183,16 +183,21 @@ export class BatchLog {
     this.#options.onSealed(batch.seal())
   }
 
+  /** Returns the highest written position. While a direct write runs, later batches are left to the next call or sync. */
   write(): number {
+    return this.#log.isWritingDirectly ? this.durablePosition : this.#writeAll()
+  }
+
+  #writeAll(): number {
     this.seal()
     this.#log.write()
     if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
     return this.#state.appendedPosition
   }
 
-  /** Ensures that the published batches are in the file. Unlike `write`, it rarely has to wait for a direct commit. */
+  /** Ensures that the published batches are in the file. They are, unless a batch was published before its sync. */
   writePublished(): void {
-    if (this.#unannounced !== undefined) this.write()
+    if (this.#unannounced !== undefined) this.#writeAll()
   }
 
   sync(): Promise<number> {

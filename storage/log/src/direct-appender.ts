@@ -3,7 +3,7 @@
  * docs/decisions/log.md
  *
  * Invariants:
- * 1. The file gets no other write while a direct one runs, since the two would share a block and could land in any order.
+ * 1. No other append starts while a direct write runs, since the two would share a block and could land in any order.
  * 2. The last block is written again from a private copy, so a stray write to the image never reaches committed bytes.
  */
 
@@ -29,7 +29,7 @@ const blockStart = (offset: number): number => offset - (offset % directBlockByt
 const blockEnd = (offset: number): number => blockStart(offset + directBlockBytes - 1)
 
 export class DirectAppender {
-  readonly #segment: Segment
+  readonly segment: Segment
   readonly #file: DirectFile
   /** The file's last, partly filled block, up to offset `#tailEnd`. */
   readonly #tail = new Uint8Array(directBlockBytes)
@@ -40,13 +40,13 @@ export class DirectAppender {
   #runningEnd = 0
 
   constructor(segment: Segment, file: DirectFile) {
-    this.#segment = segment
+    this.segment = segment
     this.#file = file
   }
 
   /** Whether the unwritten bytes can be written as whole blocks, within the allocated space. */
   get fits(): boolean {
-    const { end, writtenEnd, zeroedEnd } = this.#segment
+    const { end, writtenEnd, zeroedEnd } = this.segment
     return blockEnd(end) <= zeroedEnd && blockEnd(end) - blockStart(writtenEnd) <= writeBytesMax
   }
 
@@ -60,7 +60,7 @@ export class DirectAppender {
 
   /** Writes the unwritten bytes durably. Everything before them must be durable. */
   commit(): Promise<void> {
-    const segment = this.#segment
+    const segment = this.segment
     const { end, writtenEnd, zeroedEnd } = segment
     assert(!this.isRunning, 'commits do not overlap')
     assert(segment.durableEnd === writtenEnd, 'a direct write does not sync what the page cache holds')
@@ -88,7 +88,7 @@ export class DirectAppender {
    * in part, so these are whole blocks too. Returns false, having done nothing, if an ordinary write will do.
    */
   writeToCache(): boolean {
-    const { file, writtenEnd, end } = this.#segment
+    const { file, writtenEnd, end } = this.segment
     assert(!this.isRunning, 'the running write was waited for')
     if (writtenEnd >= this.#filledEnd || !this.fits) return false
     const from = blockStart(writtenEnd)
@@ -101,13 +101,13 @@ export class DirectAppender {
   }
 
   #endRunning(): void {
-    if (this.isRunning) this.#segment.writtenEnd = this.#segment.durableEnd = this.#runningEnd
+    if (this.isRunning) this.segment.writtenEnd = this.segment.durableEnd = this.#runningEnd
     this.#runningEnd = 0
   }
 
   /** Assembles the tail, the unwritten bytes and zeros up to the end of the block, and keeps the new tail. */
   #takeBlocks(): Uint8Array {
-    const { file, bytes, writtenEnd, end } = this.#segment
+    const { file, bytes, writtenEnd, end } = this.segment
     const from = blockStart(writtenEnd)
     // After an ordinary write, the block is in the page cache.
     if (this.#tailEnd !== writtenEnd) file.read(this.#tail, 0, writtenEnd - from, from)

@@ -18,12 +18,6 @@ import type { Segment } from './segments/segment.ts'
 /** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
 const blockingSyncBytesMax = 512 * KiB
 
-/**
- * After the event loop has waited for a direct write, commits are buffered for this many times as long as it waited. On a slow
- * disk, a log therefore blocks the event loop for at most 1% of the time.
- */
-const bufferedPerWait = 100
-
 type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher'>
 
 export class LogWriter {
@@ -35,10 +29,9 @@ export class LogWriter {
   writtenBytes = 0
   readonly #options: LogOptions
   readonly #log: WrittenLog
-  /** Present if the active segment can be written directly. */
+  /** Present if the segment that was last passed to `begin` can be written directly. */
   #direct: DirectAppender | undefined
   #observeSync: ((ms: number) => void) | undefined
-  #bufferedUntilMs = 0
   /** Whether commits are direct as a rule. If not, new space is zeroed in the page cache, as buffered ones need. */
   #expectsDirect = true
   #isDirectoryDirty = false
@@ -52,7 +45,11 @@ export class LogWriter {
 
   /** Whether new space is only allocated, and left for direct writes to fill. */
   get isDirect(): boolean {
-    return this.#direct !== undefined && this.#expectsDirect
+    return this.#direct?.segment === this.#log.active && this.#expectsDirect
+  }
+
+  get isWritingDirectly(): boolean {
+    return this.#direct?.isRunning === true && this.poison === undefined
   }
 
   observeSyncs(observe: (ms: number) => void): void {
@@ -77,7 +74,8 @@ export class LogWriter {
   /** Extends the active segment's file with space that reads as zeros. */
   readonly extend = (offset: number, length: number): void => {
     const { file } = this.#log.active
-    if (this.isDirect) this.#afterDirect(() => this.#direct!.allocate(offset, length))
+    // Allocating would wait for a running direct write. Writing zeros beyond it does not.
+    if (this.isDirect && !this.isWritingDirectly) this.#direct!.allocate(offset, length)
     else if (!this.#options.config.zeroAhead) file.allocate(offset, length)
     else {
       this.#unsyncedBytes += length
@@ -85,16 +83,16 @@ export class LogWriter {
     }
   }
 
-  /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
-  write(): void {
-    const segment = this.#log.active
+  /** Writes a segment's appended bytes to its file, without syncing. Blocks while a direct write is running. */
+  write(segment: Segment = this.#log.active): void {
     if (segment.writtenEnd === segment.end) return
     this.assertHealthy()
-    if (this.#direct?.isRunning) this.#afterDirect(() => this.waitForDirect())
+    this.#waitForDirect()
     const { bytes, writtenEnd, end } = segment
     if (writtenEnd === end) return
+    const direct = this.#direct?.segment === segment ? this.#direct : undefined
     try {
-      if (!this.#direct?.writeToCache()) segment.file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)
+      if (!direct?.writeToCache()) segment.file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)
     } catch (error) {
       throw this.poisonWith(error)
     }
@@ -129,14 +127,6 @@ export class LogWriter {
     return true
   }
 
-  waitForDirect(): void {
-    try {
-      if (this.#direct?.isRunning) this.#direct.wait()
-    } catch (error) {
-      throw this.poisonWith(error)
-    }
-  }
-
   assertHealthy(): void {
     if (this.poison !== undefined) throw engineErrors.poisoned({ path: this.#options.directory, reason: this.poison })
   }
@@ -158,8 +148,7 @@ export class LogWriter {
     if (this.#direct === undefined || this.#isDirectoryDirty || this.poison !== undefined) return false
     const { active, publisher } = this.#log
     // A reader in another process would have to fetch every batch from the disk.
-    const isAllowed = !publisher?.readers && this.#options.clock.monotonic() >= this.#bufferedUntilMs
-    this.#expectsDirect = isAllowed && active.durableEnd === active.writtenEnd
+    this.#expectsDirect = !publisher?.readers && active.durableEnd === active.writtenEnd
     return this.#expectsDirect && this.#unsyncedBytes === 0 && active.end > active.writtenEnd && this.#direct.fits
   }
 
@@ -218,12 +207,12 @@ export class LogWriter {
     this.durable = target
   }
 
-  /** Runs an operation that blocks until the running direct write, if there is one, has ended. */
-  #afterDirect(run: () => void): void {
-    const { clock } = this.#options
-    const startedMs = this.#direct?.isRunning ? clock.monotonic() : undefined
-    run()
-    if (startedMs !== undefined) this.#bufferedUntilMs = startedMs + (clock.monotonic() - startedMs) * bufferedPerWait
+  #waitForDirect(): void {
+    try {
+      if (this.#direct?.isRunning) this.#direct.wait()
+    } catch (error) {
+      throw this.poisonWith(error)
+    }
   }
 
   /** The first segment after segment `after` that has written bytes which are not durable. */

@@ -6,7 +6,7 @@
  *
  * Invariants:
  * 1. Bytes are appended only to space that `reserve` has allocated, so a full disk fails a write before anything changes.
- * 2. Every segment but the active one is completely written.
+ * 2. A segment's batches are written only after all earlier segments have been. Those in `#full` may be incomplete.
  * 3. Bytes that recovery found above the last known sync are written again before they count as durable.
  */
 
@@ -96,6 +96,8 @@ export class Log {
   readonly bytesOf: Uint8Array[] = []
   readonly wordsOf: Uint32Array[] = []
   #active: Segment | undefined
+  /** Segments that take no more appends, oldest first. They are written and sealed once no direct write is running. */
+  #full: Segment[] = []
   /** The segment manifest. Compaction replaces it once the new one is durable. */
   contents: SegmentManifest = emptySegmentManifest
   /** Tells readers in other processes and threads how far they may read. Absent if this log was opened by a reader. */
@@ -287,8 +289,8 @@ export class Log {
   }
 
   /**
-   * Allocating blocks while a direct write runs. So before one starts, this allocates for the appends that may arrive
-   * meanwhile, as long as space is plentiful. Otherwise `reserve` allocates, and enforces the limits.
+   * While a direct write runs, new space costs a buffered commit. So before one starts, this allocates for the appends that
+   * may arrive meanwhile, as long as space is plentiful. Otherwise `reserve` allocates, and enforces the limits.
    */
   #preallocateAhead(): void {
     const { end, writtenEnd, zeroedEnd, capacity } = this.active
@@ -355,19 +357,26 @@ export class Log {
     return this.space.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
   }
 
+  get isWritingDirectly(): boolean {
+    return this.#writer.isWritingDirectly
+  }
+
   /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
   write(): void {
+    this.#sealFull()
     this.#writer.write()
   }
 
   /** Makes every byte appended before the call durable. Calls must not overlap. */
   async sync(): Promise<void> {
+    this.#sealFull()
     if (this.#writer.isDirect) this.#preallocateAhead()
     await this.#writer.sync()
   }
 
   /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
   trySync(): boolean {
+    this.#sealFull()
     return this.#writer.trySync()
   }
 
@@ -377,6 +386,7 @@ export class Log {
     const segment = this.segment(address.segment)
     assert(address.bytes <= segment.end, 'the truncation point is within the segment')
     this.#cuts++
+    this.#full = this.#full.filter(({ number }) => number < address.segment)
     const laterPaths: string[] = []
     for (let number = this.segments.length - 1; number > address.segment; number--) {
       const later = this.segments[number]
@@ -461,14 +471,11 @@ export class Log {
     this.windows.close()
   }
 
-  /** Seals the active segment and starts a new one with room for `bytes`. */
+  /** Starts a new segment with room for `bytes`, and seals the active one as soon as that does not block. */
   #startSegment(bytes: number, deletesOnly: boolean): void {
     const { disk, clock, config, storeId, randomUint32 } = this.#options
-    const sealed = this.#active
-    if (sealed !== undefined && sealed.mapping === undefined) {
-      this.#writer.waitForDirect()
-      this.write()
-    }
+    const full = this.#active?.mapping === undefined ? this.#active : undefined
+    if (full !== undefined && !this.isWritingDirectly) this.write()
     if (!deletesOnly && disk.openFilesLeft() <= reservedDescriptors) {
       throw diskErrors.too_many_open_files({ path: `a new segment in ${this.directory}` })
     }
@@ -484,10 +491,26 @@ export class Log {
     this.#index?.begin(segment)
     this.#publishImage(segment)
     this.#active = segment
-    this.#writer.begin(segment, true)
-    if (sealed !== undefined && sealed.mapping === undefined) {
-      this.#truncateZeros(sealed)
-      this.seal(sealed)
+    if (full === undefined) this.#writer.begin(segment, true)
+    else this.#full.push(full)
+    if (!this.isWritingDirectly) this.#sealFull()
+  }
+
+  /** Writes and seals the full segments, and moves the writer on to the active one. */
+  #sealFull(): void {
+    if (this.#full.length === 0) return
+    this.#writer.assertHealthy()
+    const full = this.#full.splice(0).filter((segment) => this.segments[segment.number] === segment)
+    for (const segment of full) this.#writer.write(segment)
+    this.#writer.begin(this.active, true)
+    for (const segment of full) {
+      try {
+        this.#truncateZeros(segment)
+        this.seal(segment)
+      } catch (error) {
+        // The segment keeps its zeros and its image, which must not fail a commit.
+        if (!(error instanceof OrbitError)) throw error
+      }
     }
   }
 

@@ -38,8 +38,9 @@ export class SimulatedDirectFile implements DirectFile {
     this.#context = context
   }
 
-  get isWriting(): boolean {
-    return this.#running !== undefined
+  /** The offset at which the running write ends; 0 if there is none. */
+  get runningEnd(): number {
+    return this.#running === undefined ? 0 : this.#running.offset + this.#running.bytes.length
   }
 
   allocate(offset: number, length: number): void {

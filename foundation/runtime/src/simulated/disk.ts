@@ -374,7 +374,7 @@ export class SimulatedDisk implements Disk {
   }
 
   #write(path: string, image: FileImage, source: Uint8Array, start: number, length: number, offset: number): void {
-    assert(!this.#direct.get(image)?.isWriting, 'a file gets no other write while a direct one runs')
+    assert(offset >= (this.#direct.get(image)?.runningEnd ?? 0), 'other writes lie beyond a running direct one')
     this.counts.writes++
     const fault = this.#faults.next('write', path)
     if (fault !== undefined) {
@@ -409,7 +409,7 @@ export class SimulatedDisk implements Disk {
   }
 
   #resize(path: string, image: FileImage, size: number): void {
-    assert(!this.#direct.get(image)?.isWriting, 'a file is not resized while a direct write runs')
+    assert(!this.#direct.get(image)?.runningEnd, 'a file is not resized while a direct write runs')
     this.#step('truncate', path)
     checkFileBytes(path, size)
     const before = image.allocatedBytes
