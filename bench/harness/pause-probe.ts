@@ -16,9 +16,10 @@ const scheduler = openSync('/proc/thread-self/schedstat', 'r')
 const text = Buffer.alloc(64)
 let collections: PerformanceEntry[] = []
 
-function sample(): { atMs: number; runningMs: number; queuedMs: number } {
+function sample(): Record<'atMs' | 'runningMs' | 'queuedMs' | 'idleMs', number> {
   const [running, queued] = text.toString('latin1', 0, readSync(scheduler, text, 0, text.length, 0)).split(' ')
-  return { atMs: performance.now(), runningMs: Number(running) / 1e6, queuedMs: Number(queued) / 1e6 }
+  const idleMs = performance.nodeTiming.idleTime
+  return { atMs: performance.now(), idleMs, runningMs: Number(running) / 1e6, queuedMs: Number(queued) / 1e6 }
 }
 
 function record(from: ReturnType<typeof sample>, to: ReturnType<typeof sample>): void {
@@ -29,6 +30,7 @@ function record(from: ReturnType<typeof sample>, to: ReturnType<typeof sample>):
     ms: to.atMs - from.atMs,
     runningMs: to.runningMs - from.runningMs,
     queuedMs: to.queuedMs - from.queuedMs,
+    idleMs: to.idleMs - from.idleMs,
     collectingMs: collections.reduce((sum, { startTime, duration }) => sum + (startTime < to.atMs ? duration : 0), 0),
   }
   appendFileSync(process.env.PAUSE_FILE!, `${JSON.stringify(pause)}\n`)

@@ -12,13 +12,16 @@ export interface Pause {
   /** The thread's time on a core, and waiting for one. In the rest it was blocked. */
   readonly runningMs: number
   readonly queuedMs: number
+  /** The loop's time in the kernel's poll. Beyond the probe's timer, the machine was late to wake it. */
+  readonly idleMs: number
   readonly collectingMs: number
 }
 
-const causes = ['garbage collection', 'running code', 'waiting for a core', 'blocked'] as const
+const causes = ['garbage collection', 'running code', 'waiting for a core', 'blocked', 'woken late'] as const
 
-export function causeOf({ ms, runningMs, queuedMs, collectingMs }: Pause): (typeof causes)[number] {
+export function causeOf({ ms, runningMs, queuedMs, idleMs, collectingMs }: Pause): (typeof causes)[number] {
   if (collectingMs > ms / 2) return 'garbage collection'
+  if (idleMs > ms / 2) return 'woken late'
   const times = [runningMs, queuedMs, ms - runningMs - queuedMs]
   return causes[1 + times.indexOf(Math.max(...times))]
 }
