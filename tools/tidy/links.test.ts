@@ -9,6 +9,15 @@ test('relative links in Markdown resolve', () => {
   assert.deepEqual(checkLinks(repositoryFiles(), existsInRepository), [])
 })
 
+test('every code block in Markdown is closed', () => {
+  const pages = repositoryFiles().filter(({ path }) => path.endsWith('.md'))
+  const unclosed = pages.filter(({ text }) => (text.match(/^ *```/gm) ?? []).length % 2 === 1)
+  assert.deepEqual(
+    unclosed.map(({ path }) => path),
+    [],
+  )
+})
+
 test('canary: broken links are found', () => {
   const exists = (path: string) => path === 'docs/b.md' || path === 'docs/a.md'
   const target = fileNamed('docs/b.md', '## Two words, and `code`\n')
