@@ -10,6 +10,7 @@ import {
   type BatchDirectory,
   HeldFiles,
   type Log,
+  type LogAddress,
   type LogBase,
   Scrub,
   type Segment,
@@ -89,6 +90,9 @@ export class Maintenance {
   #cooldownTimer: Timer | undefined
   /** Set during the delay after a checkpoint. */
   #spacingTimer: Timer | undefined
+  /** How much has been logged since the log became durable up to `after`. */
+  #unsynced: { readonly after?: LogAddress; bytes: number } = { bytes: 0 }
+  #syncing: Promise<unknown> | undefined
   #compactions = 0
   #compactedBytes = 0
 
@@ -161,6 +165,20 @@ export class Maintenance {
   wroteLog(bytes: number): void {
     this.#checkpoints.wroteLog(bytes)
     this.#checkpointIfDue()
+    this.#syncIfDue(bytes)
+  }
+
+  /** After a crash, opening reads and writes the unsynced log a second time. Checkpoints of a large index are too rare to bound it. */
+  #syncIfDue(bytes: number): void {
+    const { log, config, sync } = this.#options
+    if (this.#unsynced.after !== log.durable) this.#unsynced = { after: log.durable, bytes: 0 }
+    this.#unsynced.bytes += bytes
+    if (this.#unsynced.bytes < config.checkpointBytes || config.checkpointBytes === 0 || this.#isStopping) return
+    this.#unsynced.bytes = 0
+    // The caller may be in the middle of a batch. A failed sync poisons the log, which the next write reports.
+    this.#syncing = Promise.resolve()
+      .then(sync)
+      .catch(() => {})
   }
 
   #checkpointIfDue(): void {
@@ -189,6 +207,20 @@ export class Maintenance {
     return spacingMs
   }
 
+  /** Commits the pending compactions at once, with a checkpoint if one can be written. Call it inside `exclusive`. */
+  async commitNow(): Promise<void> {
+    if (this.#pending.bytes === 0) return
+    if (!this.#options.log.space.lacksRoom) await this.#hurried(() => this.#checkpoints.create())
+    await this.#commitPending()
+  }
+
+  /** Runs a checkpoint without sleeps between its time slices. */
+  async #hurried(checkpoint: () => Promise<number>): Promise<void> {
+    this.#waiting++
+    await checkpoint()
+    this.#waiting--
+  }
+
   /** Commits the pending compactions at the cost of the checkpoint, unless a new one has. Then removes their inputs. */
   async #commitPending(): Promise<void> {
     if (this.#pending.bytes > 0 && this.#options.log.poison === undefined) {
@@ -203,7 +235,7 @@ export class Maintenance {
       const { clock, log, index, retain } = this.#options
       const pendingBytes = this.#pending.bytes
       if (pendingBytes > 0 && !this.#isStopping && !this.#hasRoomToDefer(0)) {
-        await this.#commitPending()
+        await this.commitNow()
         if (scope === 'garbage') return pendingBytes
       }
       if (scope === 'all') await this.sealActive()
@@ -242,11 +274,7 @@ export class Maintenance {
     const { clock, log, memory, retain } = this.#options
     const fits = log.storedBytes <= shareBytesOf(memory)
     const how = { order: fits ? 'keys' : 'records', pause, isStopping: () => this.#isStopping } as const
-    const checkpoint = async (): Promise<void> => {
-      this.#waiting++
-      await this.#checkpoint()
-      this.#waiting--
-    }
+    const checkpoint = (): Promise<void> => this.#hurried(() => this.#checkpoint())
     let freedBytes = 0
     for (const pass of fits ? [inputs] : inPasses(inputs, this.#passBytesMax)) {
       if (this.#checkpoints.isWanted && this.#checkpoints.isEssential) await checkpoint()
@@ -288,10 +316,9 @@ export class Maintenance {
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
     const oldestNow = (): number => horizon().revision
-    // Objects in cold storage are deleted once no segment in memory refers to them, so no file on disk may either.
-    const isCold = how.mover !== undefined || inputs.some(({ mayHaveColdValues }) => mayHaveColdValues)
     const inputBytes = inputs.reduce((sum, { end }) => sum + end, 0)
-    const defers = !isCold && this.#checkpoints.isKept && this.#hasRoomToDefer(inputBytes)
+    if (!this.#hasRoomToDefer(inputBytes)) await this.commitNow()
+    const defers = this.#checkpoints.isKept && this.#hasRoomToDefer(inputBytes)
     const commit = async (contents: SegmentManifest): Promise<void> => {
       if (defers) log.contents = contents
       else await this.#pending.commit(contents)
@@ -314,10 +341,13 @@ export class Maintenance {
     return compacted
   }
 
-  /** Whether the disk and the quota have room to keep the inputs of pending compactions, and `bytes` more of them. */
+  /**
+   * Whether the disk and the quota have room to keep the inputs of pending compactions, and `bytes` more of them. While
+   * space is short, they are kept only until they outweigh the checkpoint that commits them.
+   */
   #hasRoomToDefer(bytes: number): boolean {
     const { path, disk, config, log, index } = this.#options
-    if (log.space.lacksRoom || this.#isShortOfSpace) return false
+    if (log.space.lacksRoom || (this.#pending.bytes > index.bytes && this.#isShortOfSpace)) return false
     const leftBytes = config.storedBytesMax === 0 ? Number.POSITIVE_INFINITY : config.storedBytesMax - log.storedBytes
     return Math.min(leftBytes, disk.freeBytes(path)) >= freeSpaceFactor * (this.#pending.bytes + bytes + index.bytes)
   }
@@ -385,6 +415,7 @@ export class Maintenance {
     this.#cooldownTimer?.cancel()
     this.#spacingTimer?.cancel()
     while (this.#running !== undefined) await this.#running
+    await this.#syncing
     this.held.end()
   }
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { KiB, Random } from '@orbitkv/base'
-import type { Engine } from '@orbitkv/engine'
+import type { Engine, RecordView } from '@orbitkv/engine'
 import { exportSnapshot, installSnapshot } from '@orbitkv/log'
 import { type Disk, diskErrors, type MemoryShare } from '@orbitkv/runtime'
 import type { CrashMode } from '@orbitkv/runtime/simulated'
@@ -21,11 +21,11 @@ function open(disk: Disk, settings: object = {}, { path = '/store', readOnly = f
 }
 
 /** Opens a store that has a checkpoint and garbage. */
-async function storeWithGarbage(keys = 300) {
+async function storeWithGarbage(keys = 300, overwrites = (2 * keys) / 3) {
   const [disk, workload] = [new BlankingDisk(), new Workload(new Random(1), keys)]
   const loader = await open(disk)
   workload.load(loader)
-  workload.write(loader, keys / 15, 8)
+  workload.write(loader, overwrites / 10, 8)
   await loader.close()
   const engine = await open(disk)
   assert.equal(engine.stats().details.openedFromCheckpoint, true)
@@ -119,6 +119,41 @@ describe('pending compactions', () => {
     const reopened = await open(disk)
     assert.equal(reopened.stats().details.openingReplayedBytes, 0)
     workload.assertHeldBy(reopened)
+    await reopened.close()
+  })
+
+  test('the checkpoint is kept while the disk has less free space than garbage', async () => {
+    const { disk, workload, engine } = await storeWithGarbage(1500, 6000)
+    const freeBytes = (engine.space?.().deadBytes as number) * 0.9
+    disk.freeBytes = () => freeBytes
+    for (let pass = 0; pass < 12; pass++) {
+      assert.ok((await engine.compact('garbage')) > 0)
+      assert.ok(disk.exists(`${shard}/checkpoint`), `after pass ${pass}`)
+    }
+    workload.assertHeldBy(engine)
+    await engine.close()
+  })
+
+  test('moving values to the cold tier keeps the checkpoint, and is committed before objects are listed', async () => {
+    const { disk, engine } = await storeWithGarbage(600)
+    const { tiers } = engine as Required<Engine>
+    const pointer = { object: '0123456789abcdef', offset: 0, bytes: 400, checksum: 0 }
+    const writer = {
+      accepts: ({ revision }: RecordView) => revision % 4 === 0,
+      add: () => pointer,
+      isFull: false,
+      upload: async () => {},
+    }
+    const pause = async (): Promise<void> => assert.ok(disk.exists(`${shard}/checkpoint`))
+    await tiers?.offload({ time: 0, revision: engine.publishedRevision }, writer, pause)
+    await engine.compact('all', pause)
+    await tiers?.recall({ read: () => assert.fail(), fetch: async () => new Uint8Array(400) }, pause)
+    assert.deepEqual(await tiers?.referencedObjects(pause), new Set())
+    disk.crash({ mode: 'random', random: new Random(1) })
+    await closeCrashed(engine)
+    const reopened = await open(disk)
+    assert.equal(reopened.stats().details.openedFromCheckpoint, true)
+    assert.deepEqual(await reopened.tiers?.referencedObjects(pause), new Set())
     await reopened.close()
   })
 

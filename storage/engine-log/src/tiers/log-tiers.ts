@@ -93,9 +93,11 @@ export class LogTiers implements EngineTiers {
   async #objectsBySegment(pause: Pause): Promise<Map<Segment, ReadonlySet<string>>> {
     const { maintenance, assertWritable } = this.#options
     for (;;) {
-      const segments = await maintenance.exclusive(async () =>
-        this.#sorted().filter(({ mayHaveColdValues }) => mayHaveColdValues),
-      )
+      const segments = await maintenance.exclusive(async () => {
+        // The caller may delete any other object, so a crash must not bring back the inputs of a pending compaction.
+        await maintenance.commitNow()
+        return this.#sorted().filter(({ mayHaveColdValues }) => mayHaveColdValues)
+      })
       // Fail if the store is damaged or a write has failed: it may hold pointers to cold storage that this scan misses.
       assertWritable()
       const unknown = segments.filter((segment) => !this.#objects.has(segment))
