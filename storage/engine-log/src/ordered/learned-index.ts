@@ -137,6 +137,23 @@ export class LearnedIndex {
     return this.#find(key, start, end, segment, offset8)
   }
 
+  /**
+   * Like `find`, for a key that is known to have an entry, but reads no record: if only one entry stores the key's 8 bytes,
+   * it is the key's. Returns false if there are several or none; use `find` in that case.
+   */
+  findSole(key: Uint8Array, start: number, end: number): boolean {
+    // No entry has this location, so the search stops at the first slot with the key's 8 bytes.
+    this.#find(key, start, end, -1, 0)
+    const tree = this.#tree
+    const words = tree.wordsOf(this.#leaf)
+    const [base, slots] = [tree.word(this.#leaf, nodeBase), tree.word(this.#leaf, nodeSlots)]
+    let entries = 0
+    for (let slot = this.#slot; slot < slots && isHead(words, base + slot * slotWords, tree.high, tree.low); slot++) {
+      if (words[base + slot * slotWords + slotA] !== 0 && entries++ === 0) this.#slot = slot
+    }
+    return entries === 1 && this.#outside === 0
+  }
+
   /** If `atSegment` is not 0, an entry is recognized by its location instead of its key. */
   #find(key: Uint8Array, start: number, end: number, atSegment: number, atOffset8: number): boolean {
     const tree = this.#tree

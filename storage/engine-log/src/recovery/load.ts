@@ -3,6 +3,7 @@
  * the rest of the log. Changes nothing on disk, so writers (open.ts) and readers (readers/) share it.
  */
 
+import { align8 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
 import {
   BatchDirectory,
@@ -130,6 +131,9 @@ export function* loadEngine(options: LoadOptions): Steps<Loaded> {
   while (reader === undefined && !engine.retain(engine.oldestRevision)) yield
   index.newKeys = index.replay = index.records.copies = undefined
   copies?.free()
+  // A machine with more memory wrote larger segments. Appending to one would keep all of it in memory.
+  const { newestLog } = log
+  if (reader === undefined && newestLog !== undefined && newestLog.capacity > align8(segmentBytes)) log.seal(newestLog)
   faults.push(...recovered.faults)
   gaps.push(...recovered.gaps)
   const { committedPosition = 0 } = options

@@ -6,6 +6,7 @@
  * by the 4 bytes after the common prefix, and affects only speed.
  */
 
+import type { Segment } from '@orbitkv/log'
 import { LocationList } from '../sorted/location-list.ts'
 import { prefetchKeysMax } from '../versions/prefetch.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
@@ -43,6 +44,13 @@ export class NewKeys {
     while (shared < most && key[start + shared] === first[shared]) shared++
     this.#shared = shared
     if (locations.length === this.#keysPerRun) this.flush()
+  }
+
+  /** Whether the key of the put at a location may be in the buffer. It cannot be if every buffered key is newer. */
+  mayHold({ kind, number }: Segment, offset8: number): boolean {
+    const locations = this.#locations
+    if (locations.length === 0 || kind === 'sorted') return false
+    return number === locations.segment(0) ? offset8 >= locations.offset8(0) : number > locations.segment(0)
   }
 
   flush(): void {

@@ -6,7 +6,7 @@ import { KiB, MiB, Random, seedsFor } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { deleteChange, putChange } from '@orbitkv/engine'
 import { encodeRecord, LogRecord } from '@orbitkv/log'
-import type { MemoryShare } from '@orbitkv/runtime'
+import { type MemoryShare, realClock } from '@orbitkv/runtime'
 import { closeCrashed } from '../crashed-engine-suite.ts'
 import { openLogEngine } from '../open.ts'
 import { PointHash } from '../point/point-hash.ts'
@@ -61,12 +61,13 @@ describe('opening in order', () => {
     const [disk, workload] = [new BlankingDisk(), new Workload(new Random(1), 6000)]
     const loader = await open(disk, 0)
     workload.load(loader)
+    // The ordered index still points to the first record of these keys.
+    workload.write(loader, 100)
     await loader.close()
     await (await open(disk, 64 * KiB)).close()
     const writer = await open(disk, 1024 * MiB)
     workload.write(writer, 300)
-    // Deleting a key that was overwritten would read its first record, to find it in the ordered index.
-    const untouched = [...workload.revisions].filter(([, revision]) => revision <= 600).slice(0, 200)
+    const untouched = [...workload.revisions].filter(([, revision]) => revision <= 700).slice(0, 200)
     for (const [key] of untouched) workload.revisions.delete(key)
     const changes = untouched.map(([key]) => deleteChange(0, encodeText(key)))
     writer.append({ changes, revision: writer.appendedRevision + 1, time: 0 })
@@ -85,6 +86,35 @@ describe('opening in order', () => {
     assert.ok(Math.abs(estimatedBytes / deadBytes - 1) < 0.07, `${estimatedBytes} of ${deadBytes} bytes`)
     engine.retain(engine.publishedRevision)
     await engine.compact('all')
+    workload.assertHeldBy(engine)
+    await engine.close()
+  })
+
+  test('a store with a large index syncs its log between checkpoints, so that opening rewrites little of it', async () => {
+    const [disk, workload] = [new BlankingDisk(), new Workload(new Random(1), 6000)]
+    const loader = await open(disk, 32 * KiB)
+    workload.load(loader)
+    await loader.close()
+    const engine = await open(disk, 32 * KiB)
+    for (let batches = 0; batches < 60; batches++) {
+      workload.write(engine, 1)
+      await realClock.turn()
+      const { appendedPosition, durablePosition } = engine.stats()
+      assert.ok(appendedPosition - durablePosition <= 10, `${appendedPosition - durablePosition} batches of 4.7 KB`)
+    }
+    assert.equal(engine.stats().details.checkpoints, 0)
+    await engine.close()
+  })
+
+  test('a segment that was written with more memory is mapped, and the log continues in a new one', async () => {
+    const [disk, workload] = [new BlankingDisk(), new Workload(new Random(1), 1000)]
+    const large = await openLogEngine('/store', { disk, config: { ...config, segmentBytes: 1 * MiB, zeroAhead: true } })
+    workload.load(large)
+    disk.kill()
+    await closeCrashed(large)
+    const engine = await open(disk, 0)
+    assert.equal(engine.stats().segments, 2)
+    workload.write(engine, 5, 3)
     workload.assertHeldBy(engine)
     await engine.close()
   })

@@ -232,12 +232,28 @@ export class VersionIndex {
     const ordered = space.index
     if (!isPut) {
       this.deletedCount++
-      // During replay the key may be missing from the ordered index because it is still queued in `newKeys`. The queue
-      // skips deleted keys when it is flushed.
-      if (this.records.findExpected(ordered, key, start, end, olderSegment, olderOffset8)) ordered.remove()
+      if (this.#findOrdered(ordered, key, start, end, olderSegment, olderOffset8)) ordered.remove()
     } else if (this.newKeys !== undefined) this.newKeys.add(key, start, end, segment, offset8)
     else if (ordered.find(key, start, end)) ordered.replace(segment, offset8)
     else ordered.insert(key, start, end, segment, offset8)
+  }
+
+  /**
+   * Finds a live key in its ordered index, given its newest record. Replay avoids reading a record for this. It may also
+   * not find a key that is still queued in `newKeys`, which skips deleted keys when it is flushed.
+   */
+  #findOrdered(
+    ordered: LearnedIndex,
+    key: Uint8Array,
+    start: number,
+    end: number,
+    segment: number,
+    offset8: number,
+  ): boolean {
+    const isPresent = this.newKeys?.mayHold(this.#log.segment(segment), offset8) === false
+    if (isPresent && (ordered.findAt(key, start, end, segment, offset8) || ordered.findSole(key, start, end)))
+      return true
+    return this.records.findExpected(ordered, key, start, end, segment, offset8)
   }
 
   /** Marks the record at a location as not the newest of its key. */
