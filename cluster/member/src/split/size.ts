@@ -10,10 +10,8 @@
 import { MiB } from '@orbitkv/base'
 import { copyKey } from '@orbitkv/engine'
 import { attempts } from '@orbitkv/shard'
-import { dataBytesOf, type ShardOwner, type Store, type StoreStats } from '@orbitkv/store'
+import { dataBytesOf, namedKeyspaceMin, type ShardOwner, type Store, type StoreStats } from '@orbitkv/store'
 
-/** The keyspaces of Redis and the services. Higher numbers belong to named keyspaces, which are not measured. */
-const keyspaceCount = 1024
 const recordOverheadBytes = 32
 const sampleLimits = { records: 128, bytes: 1 * MiB }
 const stepLimits = { records: 1024, bytes: 2 * MiB }
@@ -105,8 +103,10 @@ function liveLogBytes({ logBytes, keysLive, keysIndexed, versionsRetained, detai
   return Math.round((usedBytes * keysLive) / Math.max(1, keysIndexed + versionsRetained))
 }
 
+/** Leaves out the named keyspaces with indexes. No sweep shrinks them, so they would split a shard repeatedly. */
 function usedKeyspaces(owner: ShardOwner): number[] {
-  return Array.from({ length: keyspaceCount }, (_, id) => id).filter((id) => owner.count(id, { limit: 1 }) > 0)
+  const named = owner.keyspaces.all().flatMap(({ id, indexes }) => (indexes.length === 0 ? [id] : []))
+  return [...Array(namedKeyspaceMin).keys(), ...named].filter((id) => owner.count(id, { limit: 1 }) > 0)
 }
 
 /** `last` is undefined at the end of the keyspace. */
