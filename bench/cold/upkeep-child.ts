@@ -7,7 +7,8 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, statSync, writeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Random } from '@orbitkv/base'
-import { type OpenOptions, open, type Store, verifyStore } from 'orbitkv'
+import { threadDiskReads } from '@orbitkv/runtime'
+import { convert, type OpenOptions, open, type Store, verifyStore } from 'orbitkv'
 
 export interface Plan {
   readonly path: string
@@ -32,6 +33,9 @@ export interface Cost {
   readonly diskBytes: number
   /** The log that opening replayed, if the backend reports it. */
   readonly replayedBytes: number
+  /** For `background`: what an idle store read, and the share of reads of a working set that missed beside each task. */
+  readonly idleBytes?: number
+  readonly missShares?: Readonly<Record<string, number>>
   /** For overwrites: the bytes written so far, and the size of the files, at equal intervals. */
   readonly samples: readonly { readonly writtenBytes: number; readonly diskBytes: number }[]
 }
@@ -42,6 +46,10 @@ const batchKeys = 256
 const sampleCount = 200
 /** A compaction is killed once it has written this much, or a tenth of the store. */
 const killedAtBytesMax = 400e6
+
+/** The working set is among the newest keys, which compaction leaves in place. Its pages take an eighth of the memory. */
+const workingShare = 1 / 200
+const idleMs = 5000
 
 const plan = JSON.parse(process.argv[3]) as Plan
 const samples: Cost['samples'][number][] = []
@@ -93,6 +101,26 @@ function assertWhole(store: Store): void {
   }
 }
 
+/** Reads the working set while `task` runs, and once more afterwards. Returns the share of reads that waited for the disk. */
+async function readBeside(store: Store, task: Promise<unknown>): Promise<number> {
+  const keys = Math.ceil(plan.keys * workingShare)
+  let [reads, faults, endsAt] = [0, 0, Number.POSITIVE_INFINITY]
+  const ended = task.finally(() => {
+    endsAt = reads + keys
+  })
+  for (; reads < endsAt; await sleep(20)) {
+    faults -= threadDiskReads().faults
+    for (const end = reads + 50; reads < end; reads++) store.get(keyOf(plan.keys - 1 - (reads % keys) * 100))
+    faults += threadDiskReads().faults
+  }
+  await ended
+  return faults / reads
+}
+
+async function compacted(store: Store): Promise<void> {
+  while (Number(store.stats().details['reclaimableBytes']) > store.stats().logBytes / 19) await sleep(200)
+}
+
 async function withStore(run: (store: Store) => unknown): Promise<void> {
   const store = await open(plan.path, plan.options)
   await run(store)
@@ -100,8 +128,8 @@ async function withStore(run: (store: Store) => unknown): Promise<void> {
 }
 
 const steps = {
-  load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(report),
-  overwrite: () => withStore((store) => overwrite(store).then(report)),
+  load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(() => report()),
+  overwrite: () => withStore((store) => overwrite(store).then(() => report())),
   async overwriteAndKill(): Promise<void> {
     const store = await open(plan.path, plan.options)
     await overwrite(store)
@@ -124,7 +152,25 @@ const steps = {
     assert.deepEqual((await verifyStore(plan.path)).faults, [])
     report()
   },
-  backUp: () => withStore((store) => store.backup(`${plan.path}-backup`)).then(report),
+  backUp: () => withStore((store) => store.backup(`${plan.path}-backup`)).then(() => report()),
+  async background(): Promise<void> {
+    const store = await open(plan.path, { ...plan.options, compaction: false })
+    await sleep(1000)
+    const { readBytes } = counters()
+    await sleep(idleMs)
+    const idleBytes = counters().readBytes - readBytes
+    await store.close()
+    await withStore(async (store) => {
+      await readBeside(store, Promise.resolve())
+      const missShares = {
+        compaction: await readBeside(store, compacted(store)),
+        verify: await readBeside(store, store.verify()),
+        backup: await readBeside(store, store.backup(`${plan.path}-backup`)),
+      }
+      report({ idleBytes, missShares })
+    })
+  },
+  convert: () => convert(plan.path, { backend: 'lsm_tree' }).then(() => report()),
   compact: () =>
     withStore(async (store) => {
       await store.compact()
@@ -133,7 +179,7 @@ const steps = {
     }),
 }
 
-function counters(): Omit<Cost, 'diskBytes' | 'replayedBytes' | 'samples'> {
+function counters(): Pick<Cost, 'reads' | 'faults' | 'readBytes' | 'writtenBytes' | 'cpuSeconds' | 'seconds'> {
   const io = readFileSync('/proc/self/io', 'latin1')
   const field = (name: string): number => Number(new RegExp(`^${name}: (\\d+)`, 'm').exec(io)?.[1])
   const { majorPageFault, userCPUTime, systemCPUTime } = process.resourceUsage()
@@ -152,9 +198,12 @@ function diskBytes(): number {
   return names.reduce((sum, name) => sum + (statSync(`${plan.path}/${name}`, { throwIfNoEntry: false })?.size ?? 0), 0)
 }
 
-function report(): void {
+function report(more: Partial<Cost> = {}): void {
   const spent = Object.entries(counters()).map(([name, value]) => [name, value - start[name as keyof typeof start]])
-  writeSync(1, JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), replayedBytes, samples }))
+  writeSync(
+    1,
+    JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), replayedBytes, samples, ...more }),
+  )
 }
 
 const start = counters()

@@ -3,6 +3,7 @@
  *
  * - `lifecycle`: a store is loaded, overwritten, killed during a compaction, reopened, verified, backed up and compacted.
  * - `steady`: a store is overwritten at random, twice over. The second half shows the bytes written and the disk space.
+ * - `background`: what an idle store reads, whether upkeep leaves a working set cached, and what `convert` reads.
  *
  * Each step is a process under a memory limit (upkeep-child.ts), and starts with the store's files out of the page cache.
  * The steps that write no keys are limited to the reads of a cloud volume. `--peers` selects backends.
@@ -14,7 +15,7 @@ import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { GiB, MiB } from '@orbitkv/base'
-import type { Backend } from 'orbitkv'
+import type { Backend, OpenOptions } from 'orbitkv'
 import { isSelected } from '../harness/bench.ts'
 import { type Findings, joinFindings, type Limit } from '../harness/report.ts'
 import { temporaryFolder } from '../harness/temporary-folder.ts'
@@ -31,11 +32,12 @@ export interface UpkeepOptions {
 }
 
 const keyBytes = 21
+const eagerCompaction = { garbagePercentMax: 5, garbageBytesMin: MiB }
 /** A store of over 10 GB gets less than a fifth of its size. */
 const limitBytesMax = 2 * GiB
 
 export const upkeepParts: ColdParts = {
-  names: ['lifecycle', 'steady'],
+  names: ['lifecycle', 'steady', 'background'],
   async run(options) {
     const { keys, note, peers } = options
     const limitBytes = Math.min(limitBytesFor(keys), limitBytesMax)
@@ -45,25 +47,28 @@ export const upkeepParts: ColdParts = {
       for (const backend of backends) found.push(await lifecycle({ backend, keys, limitBytes, note }))
     if (isSelected(options, 'steady') && backends.includes('mmap'))
       found.push(await steady({ backend: 'mmap', keys, limitBytes, note }))
+    if (isSelected(options, 'background') && backends.includes('mmap'))
+      found.push(await background({ backend: 'mmap', keys, limitBytes, note }))
     return joinFindings(found)
   },
 }
 
 export function lifecycle(options: UpkeepOptions): Promise<Partial<Findings>> {
   const { backend, keys } = options
-  // Overwrites go to the oldest quarter of the keys, so that few of them make enough garbage to start compaction.
-  const writes = { overwrites: Math.ceil(keys / 10), overwrittenKeys: Math.ceil(keys / 4) }
-  const eager = backend === 'mmap' ? { garbagePercentMax: 5, garbageBytesMin: MiB } : {}
-  return withSteps(options, { ...writes, options: eager }, async (run, path) => {
+  return withSteps(options, garbageOf(keys), async (run, path) => {
     const costs = new Map<string, Cost>()
-    const measure = async (name: string, step: Step): Promise<Cost> => {
-      const cost = await run(step)
+    const measure = async (name: string, step: Step, chosen?: OpenOptions): Promise<Cost> => {
+      const cost = await run(step, chosen)
       options.note(`${backend}, ${name}: ${JSON.stringify({ ...cost, samples: undefined })}`)
       costs.set(name, cost)
       return cost
     }
     await measure('load', 'load')
-    const { diskBytes } = await measure('overwrite a tenth', 'overwriteAndKill')
+    const { diskBytes } = await measure(
+      'overwrite a tenth',
+      'overwriteAndKill',
+      backend === 'mmap' ? eagerCompaction : {},
+    )
     const reopened = await measure('open after a kill during compaction', 'open')
     await measure('verify', 'verify')
     await measure('back up', 'backUp')
@@ -95,7 +100,7 @@ function valuesOf(cost: Cost): number[] {
 
 export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
   const { backend, keys, valueBytes = 1000 } = options
-  return withSteps(options, { overwrites: 2 * keys, overwrittenKeys: keys, options: {} }, async (run) => {
+  return withSteps(options, { overwrites: 2 * keys, overwrittenKeys: keys }, async (run) => {
     await run('load')
     const { samples } = await run('overwrite')
     const dataBytes = keys * (keyBytes + valueBytes)
@@ -116,17 +121,40 @@ export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
   })
 }
 
+function background(options: UpkeepOptions): Promise<Partial<Findings>> {
+  return withSteps(options, garbageOf(options.keys), async (run, path) => {
+    await run('load')
+    await run('overwrite', { compaction: false })
+    const { idleBytes = 0, missShares = {} } = await run('background', eagerCompaction)
+    rmSync(`${path}-backup`, { recursive: true })
+    const converted = await run('convert')
+    options.note(`convert: ${JSON.stringify(converted)}`)
+    const limit = (name: string, unit: string, value: number, bound: number): Limit => {
+      return { part: 'background', name: `mmap: ${name}`, unit, value, bound, isAtMost: true }
+    }
+    const limits = [
+      limit('an idle store', 'bytes read', idleBytes, 0),
+      ...Object.entries(missShares).map(([task, share]) => limit(`misses beside ${task}`, '%', 100 * share, 5)),
+      limit('convert to lsm_tree', 'reads/1,000 keys', (1000 * converted.reads) / options.keys, 100),
+    ]
+    return { limits }
+  })
+}
+
+/** Overwrites go to the oldest quarter of the keys, so that few of them make enough garbage for `eagerCompaction`. */
+function garbageOf(keys: number): Pick<Plan, 'overwrites' | 'overwrittenKeys'> {
+  return { overwrites: Math.ceil(keys / 10), overwrittenKeys: Math.ceil(keys / 4) }
+}
+
 async function withSteps(
   { backend, keys, valueBytes = 1000, limitBytes }: UpkeepOptions,
-  writes: Pick<Plan, 'overwrites' | 'overwrittenKeys' | 'options'>,
-  measure: (run: (step: Step) => Promise<Cost>, path: string) => Promise<Partial<Findings>>,
+  writes: Pick<Plan, 'overwrites' | 'overwrittenKeys'>,
+  measure: (run: (step: Step, chosen?: OpenOptions) => Promise<Cost>, path: string) => Promise<Partial<Findings>>,
 ): Promise<Partial<Findings>> {
   const folder = temporaryFolder('orbit-upkeep-')
   const group = makeColdGroup(limitBytes, folder.path)
   const path = join(folder.path, 'store')
-  const run = async (step: Step): Promise<Cost> => {
-    // Only the overwrites get the chosen settings, so that no other step counts the reads of a background compaction.
-    const chosen = step.startsWith('overwrite') ? writes.options : {}
+  const run = async (step: Step, chosen?: OpenOptions): Promise<Cost> => {
     const options = { backend, durability: 'none', historyMs: 0, ...chosen } as const
     const plan: Plan = { ...writes, path, keys, valueBytes, options }
     await evictFiles(folder.path)
