@@ -4,10 +4,13 @@ import assert from 'node:assert/strict'
 import { cpSync, readdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { realDisk } from '@orbitkv/runtime'
+import { KiB } from '@orbitkv/base'
+import type { Engine } from '@orbitkv/engine'
+import { openLogEngine } from '@orbitkv/engine-log'
+import { comfortBytes, MemoryDisk, realClock, realDisk } from '@orbitkv/runtime'
 import { type Backend, convert, removeWarmFiles, tiersOf } from 'orbitkv'
 import { orbit, preferThisProcess } from '../support/orbit.ts'
-import { assertWhole, directories, fill, openTiered, smallFiles } from './stores.ts'
+import { assertWhole, directories, fill, keyCount, keyOf, openTiered, smallFiles, valueOf } from './stores.ts'
 
 preferThisProcess()
 
@@ -58,5 +61,25 @@ test('the command warns of a backend without tiers', async (t) => {
   const { code, stderr } = await orbit(['convert', '--data', data, '--to', 'btree'], { folder: root })
   assert.equal(code, 0)
   assert.match(stderr, /btree has no tiers/)
+  await assertWholeAt(data)
+})
+
+test('a store that is larger than memory is read in the order of its files, and a lost record is noticed', async (t) => {
+  const { data, warmDirectory, coldTarget } = await tieredStore(t, 'mmap', ['cold', 'warm'])
+  const store = await openTiered(data, { warmDirectory, coldTarget })
+  for (let index = 0; index < keyCount; index += 3) await store.put(keyOf(index), valueOf(index))
+  await store.close()
+  const engine = await openLogEngine('/other', { disk: new MemoryDisk() })
+  const scanFiles = t.mock.method(Object.getPrototypeOf(engine) as Required<Engine>, 'scanFiles')
+  await engine.close()
+  t.mock.method(process, 'constrainedMemory', () => 64 * KiB)
+  while (comfortBytes() > 64 * KiB) await realClock.sleep(50)
+
+  const options = { ...smallFiles, backend: 'lsm_tree', tiering: { coldTarget } } as const
+  scanFiles.mock.mockImplementationOnce(() => () => undefined)
+  await assert.rejects(convert(data, options), { code: 'convert.mismatch', message: /records, not/ })
+  scanFiles.mock.resetCalls()
+  await convert(data, options)
+  assert.notEqual(scanFiles.mock.calls[0]?.result, undefined)
   await assertWholeAt(data)
 })

@@ -1,14 +1,14 @@
 /**
  * Changes the backend of a closed store, in place. Spec: docs/formats/table-v1.md
  *
- * The new store is built in `DIR/convert/` and compared with the old one record by record. The old store is untouched
- * until one rename commits the conversion. If the process crashes after that, the next `open` completes it.
+ * The new store is built in `DIR/convert/` and read back, to compare the checksums of its records with those
+ * of the old one. The old store is untouched until one rename commits the conversion. If the process crashes after that, the next `open` completes it.
  */
 
 import { rm } from 'node:fs/promises'
 import { defineErrors } from '@orbitkv/base'
-import { equalBytes } from '@orbitkv/bytes'
-import { copyKey, copyValue, type Engine, engineErrors, type RecordView } from '@orbitkv/engine'
+import { crc32c } from '@orbitkv/bytes'
+import { type Engine, engineErrors, type RecordView, stepsAsync } from '@orbitkv/engine'
 import { importLogStore, readCommitMark } from '@orbitkv/log'
 import { dataDirectoryNames, hasStore, lockPath, logDirectoryOf, manifestName, manifestPath } from '@orbitkv/log/layout'
 import { type Disk, diskErrors, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
@@ -76,16 +76,28 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
     const environment = { path, disk, clock: realClock, randomUint32: realRandomUint32, isReadOnly: true }
     await withTiering(source, tiering, environment, () => source)
     const total = source.keyspaces().reduce((sum, keyspace) => sum + source.count(keyspace, {}), 0)
-    const read = (step: 'copy' | 'verify'): AsyncGenerator<RecordView> =>
-      recordsOf(source, (done) => {
+    const digests = { copy: new Digest(), verify: new Digest() }
+    async function* counted(step: 'copy' | 'verify', all: AsyncIterable<RecordView>): AsyncGenerator<RecordView> {
+      const digest = digests[step]
+      const report = (): void => {
         signal?.throwIfAborted()
-        progress?.(step, done, total)
-      })
+        progress?.(step, digest.records, total)
+      }
+      for await (const record of all) {
+        if (digest.records % recordsPerReport === 0) report()
+        digest.add(record)
+        yield record
+      }
+      report()
+    }
+    // An LSM tree sorts what it is given. A scan of the files would include a replica's uncommitted writes.
+    const inAnyOrder = (to === 'lsm_tree' || to === 'rocksdb') && source.appendedPosition === source.publishedPosition
     try {
-      await build(staging, values, { disk, source, replica, records: read('copy') })
+      await build(staging, values, { disk, source, replica, records: counted('copy', recordsOf(source, inAnyOrder)) })
       const copy = await openEngine(staging, values, { disk, replica, createIfMissing: false })
       try {
-        const problem = (await compare(read('verify'), recordsOf(copy))) ?? shipTail(source, copy)
+        for await (const _ of counted('verify', recordsOf(copy, false)));
+        const problem = compare(digests.copy, digests.verify, total) ?? shipTail(source, copy)
         if (problem !== undefined) throw convertErrors.mismatch({ path, problem })
       } finally {
         await copy.close()
@@ -148,36 +160,45 @@ async function build(
   return importTableStore(path, { ...options, backend: values.backend, openTable })
 }
 
-async function* recordsOf(engine: Engine, report?: (recordsDone: number) => void): AsyncGenerator<RecordView> {
-  let done = 0
+/** Yields all records, by keyspace. With `inAnyOrder`, a keyspace is read in the order of the files if that is faster. */
+async function* recordsOf(engine: Engine, inAnyOrder: boolean): AsyncGenerator<RecordView> {
   for (const keyspace of engine.keyspaces()) {
-    for await (const record of engine.rangeAsync(keyspace, {})) {
-      if (done++ % recordsPerReport === 0) report?.(done - 1)
-      yield record
-    }
+    const firstStep = inAnyOrder ? engine.scanFiles?.(keyspace) : undefined
+    yield* firstStep === undefined ? engine.rangeAsync(keyspace, {}) : stepsAsync(firstStep, realClock)
   }
-  report?.(done)
 }
 
-const comparedFields = ['keyspace', 'revision', 'createRevision', 'version', 'expiresAt', 'lease', 'tag'] as const
+const comparedFields = [
+  'keyspace',
+  'revision',
+  'createRevision',
+  'version',
+  'expiresAt',
+  'lease',
+  'tag',
+  'keyBytes',
+] as const
 
-/** Compares two streams of records. Returns a description of the first difference, or undefined if they are equal. */
-async function compare(
-  source: AsyncIterable<RecordView>,
-  copy: AsyncIterator<RecordView>,
-): Promise<string | undefined> {
-  let index = 0
-  for await (const record of source) {
-    const other: RecordView | undefined = (await copy.next()).value
-    if (other === undefined) return `it ends after ${index} records`
-    const isSame =
-      comparedFields.every((field) => record[field] === other[field]) &&
-      equalBytes(copyKey(record), copyKey(other)) &&
-      equalBytes(copyValue(record), copyValue(other))
-    if (!isSame) return `at record ${index}`
-    index++
+/** The number of records and the sum of their checksums, which do not depend on their order. */
+class Digest {
+  records = 0
+  sum = 0
+  readonly #fields = new Float64Array(comparedFields.length)
+  readonly #fieldBytes = new Uint8Array(this.#fields.buffer)
+
+  add(record: RecordView): void {
+    const { valueStart, valueBytes, bytes, keyStart, keyBytes } = record
+    for (const [i, field] of comparedFields.entries()) this.#fields[i] = record[field]
+    const ofKey = crc32c(crc32c(0, this.#fieldBytes, 0, this.#fieldBytes.length), bytes, keyStart, keyStart + keyBytes)
+    this.sum = (this.sum + crc32c(ofKey, bytes, valueStart, valueStart + valueBytes)) % 2 ** 52
+    this.records++
   }
-  return (await copy.next()).done === true ? undefined : `it has more than ${index} records`
+}
+
+/** Describes how a copy of `total` records differs from what was read, or returns undefined if it does not. */
+function compare(read: Digest, copied: Digest, total: number): string | undefined {
+  if (copied.records !== total) return `it has ${copied.records} records, not ${total}`
+  return read.records === total && read.sum === copied.sum ? undefined : 'the checksums of the records do not match'
 }
 
 /**

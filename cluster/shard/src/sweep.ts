@@ -1,7 +1,8 @@
 /** Deletes the keys that a split has left on a shard that no longer owns their slots. */
 
-import { type Change, copyKey, deleteChange, type Keyspace, type RecordView } from '@orbitkv/engine'
+import { type Change, copyKey, deleteChange, type Keyspace, type RecordView, type ScanStep } from '@orbitkv/engine'
 import { slotOf } from '@orbitkv/routing'
+import type { ShardOwner } from '@orbitkv/store'
 import type { Shard } from './service.ts'
 import { attempts } from './steps.ts'
 
@@ -17,23 +18,34 @@ export function* sweepKeys(
   deleteWith: (record: RecordView) => readonly Change[] | undefined,
 ): Generator<Promise<void> | undefined> {
   const { owner } = shard.store
-  /** Returns the last key of the step, unless the keyspace has ended. */
-  function sweepAfter(after: Uint8Array | undefined): Uint8Array | undefined {
+  function sweep(step: ScanStep): ScanStep | undefined {
     const changes: Change[] = []
-    let seen = 0
-    for (const record of owner.range(keyspace, { limit: keysPerStep, ...(after && { gt: after }) })) {
+    const next = step((record) => {
       const key = copyKey(record)
       const others = shard.owns(slotOf(key, 0, key.length)) ? undefined : deleteWith(record)
       if (others !== undefined) changes.push(deleteChange(keyspace, key), ...others)
-      after = key
-      seen++
-    }
+    })
     if (changes.length > 0) owner.write(changes)
-    return seen === keysPerStep ? after : undefined
+    return next
   }
-  let last: Uint8Array | undefined
-  do {
-    last = yield* attempts(() => sweepAfter(last))
+  for (
+    let next: ScanStep | undefined = owner.scanFiles?.(keyspace) ?? scanKeys(owner, keyspace);
+    next !== undefined;
     yield
-  } while (last !== undefined)
+  ) {
+    const step: ScanStep = next
+    next = yield* attempts(() => sweep(step))
+  }
+}
+
+function scanKeys(owner: ShardOwner, keyspace: Keyspace, after?: Uint8Array): ScanStep {
+  return (visit) => {
+    let last: Uint8Array | undefined
+    let seen = 0
+    for (const record of owner.range(keyspace, { limit: keysPerStep, ...(after && { gt: after }) })) {
+      if (++seen === keysPerStep) last = copyKey(record)
+      visit(record)
+    }
+    return last && scanKeys(owner, keyspace, last)
+  }
 }

@@ -15,8 +15,10 @@ import {
   type Fault,
   type FilesHold,
   type Health,
+  type Keyspace,
   type LogReplication,
   markCopied,
+  type ScanStep,
   type Space,
   type StatePlace,
   type VerifyReport,
@@ -36,9 +38,10 @@ import {
 } from '@orbitkv/log'
 import type { DiskLock, MemoryShare } from '@orbitkv/runtime'
 import type { Opening } from './checkpoint/checkpoints.ts'
+import { scanFiles } from './file-scan.ts'
 import { IndexingWriter } from './indexing-writer.ts'
 import { IndexCap } from './memory/index-cap.ts'
-import { Memory } from './memory/memory.ts'
+import { Memory, shareBytesOf } from './memory/memory.ts'
 import type { Horizon } from './sorted/compaction-policy.ts'
 import { Maintenance } from './sorted/maintenance.ts'
 import { LogState, type LogStateOptions } from './state.ts'
@@ -47,6 +50,8 @@ import { LogTiers } from './tiers/log-tiers.ts'
 
 /** How often a replica persists its commit position, measured by the batches' timestamps. */
 const commitMarkEveryMs = 100
+/** On a cloud volume, one random read takes as long as reading this much in sequence. */
+const bytesPerRandomRead = 40_000
 
 export interface LogEngineOptions extends LogStateOptions {
   readonly storeId: string
@@ -266,6 +271,15 @@ export class LogEngine extends LogState implements Engine {
   async compact(scope: 'garbage' | 'all' = 'garbage', pause?: () => Promise<void>): Promise<number> {
     this.assertWritable()
     return this.#maintenance.compact(scope, pause)
+  }
+
+  scanFiles(keyspace: Keyspace): ScanStep | undefined {
+    this.assertOpen()
+    const { storedBytes } = this
+    const keys = this.index.existing(keyspace)?.index.size ?? 0
+    if (storedBytes <= shareBytesOf(this.#options.memory) || storedBytes > keys * bytesPerRandomRead) return undefined
+    this.#batches.seal()
+    return scanFiles(this, this.#log, this.index, keyspace)
   }
 
   get #horizon(): Horizon {

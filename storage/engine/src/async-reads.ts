@@ -2,7 +2,7 @@
 
 import type { Clock } from '@orbitkv/runtime'
 import { ColdRecord, withFetchedValue } from './cold.ts'
-import type { At, Keyspace, Range, State } from './contract.ts'
+import type { At, Keyspace, Range, ScanStep, State } from './contract.ts'
 import { Loads, retryCold } from './loads.ts'
 import { copyKey, copyRecord, type RecordView } from './record.ts'
 
@@ -65,6 +65,19 @@ export async function* scanAsync(
     }
   } finally {
     cursor?.return?.()
+  }
+}
+
+/** Runs a scan's steps without blocking on the disk. The caller owns the records. */
+export async function* stepsAsync(first: ScanStep, clock: Clock): AsyncGenerator<RecordView> {
+  for (let next: ScanStep | undefined = first; next !== undefined; await clock.turn()) {
+    const step: ScanStep = next
+    let records: RecordView[] = []
+    next = await retryCold(() => {
+      records = []
+      return step((record) => records.push(owned(record)))
+    })
+    for (const record of records) yield record instanceof ColdRecord ? await record.fetch() : record
   }
 }
 

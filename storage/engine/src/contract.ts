@@ -353,6 +353,12 @@ export interface State {
   readonly versionsRetained: number
 }
 
+/**
+ * One step of a scan: visits a bounded number of records, and returns the next step unless the scan has ended. Each view is
+ * valid during its visit. Inside an attempt (loads.ts), a step may throw a miss, and can then be repeated.
+ */
+export type ScanStep = (visit: (record: RecordView) => void) => ScanStep | undefined
+
 /** A log and its state, with the maintenance of their files. */
 export interface Engine extends Log, State {
   readonly name: string
@@ -372,6 +378,11 @@ export interface Engine extends Log, State {
   readonly reclaimableBytes: number
   /** Queries the file system, so do not call it for every write. Absent if the engine has no disk to manage. */
   space?(): Space
+  /**
+   * Starts a scan of a keyspace's latest records in the order of the files. It visits each key that is not written
+   * meanwhile: once, or more often if compaction runs. Returns undefined, or is absent, if `range` reads as fast.
+   */
+  scanFiles?(keyspace: Keyspace): ScanStep | undefined
   /** Checks every byte on disk, bypassing the memory mappings. */
   verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport>
   stats(): EngineStats

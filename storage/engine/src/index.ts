@@ -1,6 +1,6 @@
 /** The engine contract: its interfaces, changes, records, errors and limits. */
 
-export { readAsync, scanAsync } from './async-reads.ts'
+export { readAsync, scanAsync, stepsAsync } from './async-reads.ts'
 export { deleteChange, deleteRangeChange, type PutOptions, putChange } from './change.ts'
 export { readCheckedJson, writeCheckedJson } from './checked-json.ts'
 export * from './cold.ts'

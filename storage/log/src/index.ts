@@ -75,5 +75,5 @@ export {
   type SortedImage,
   SortedWriter,
 } from './segments/sorted-segment.ts'
-export { walkBatches } from './segments/walk.ts'
+export { loadKnownHead, walkBatches } from './segments/walk.ts'
 export { holdTableFiles } from './table-files.ts'

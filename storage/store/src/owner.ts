@@ -13,6 +13,7 @@ import {
   published,
   type Range,
   type RecordView,
+  type ScanStep,
 } from '@orbitkv/engine'
 import { noteProgress } from '@orbitkv/runtime'
 import type { KeyspaceDirectory } from './keyspaces/keyspaces.ts'
@@ -124,6 +125,11 @@ export class StoreOwner implements ShardOwner {
       yield record
       if (--left <= 0) return
     }
+  }
+
+  scanFiles(keyspace: Keyspace): ScanStep | undefined {
+    this.#writes.queue.drain()
+    return this.#engine.scanFiles?.(keyspace)
   }
 
   count(keyspace: Keyspace, range: Range = {}): number {

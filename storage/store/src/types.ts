@@ -13,6 +13,7 @@ import type {
   Keyspace,
   Range,
   RecordView,
+  ScanStep,
   VerifyReport,
 } from '@orbitkv/engine'
 
@@ -472,6 +473,8 @@ export interface ShardOwner extends Owner, CommittedReads, Loader {
    * the delete is no longer in the retained history.
    */
   deletedAt(keyspace: Keyspace, key: Uint8Array): number | undefined
+  /** For a leader: see `Engine.scanFiles`. The scan includes keys that have expired but are not deleted yet. */
+  scanFiles?(keyspace: Keyspace): ScanStep | undefined
   /** Iterates over the committed batches after a retained revision. See `Log.changes`. */
   changes(afterRevision: number): IterableIterator<CommittedBatch>
 }

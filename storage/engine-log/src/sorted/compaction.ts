@@ -505,6 +505,7 @@ class Compaction {
 
   async move(): Promise<void> {
     const { index, log } = this.#options
+    for (const input of this.#inputs) index.relocation.replaced.add(input)
     for (const { segment, firstMoved, entry } of this.#outputs) {
       index.relocation.admit(segment.number, segment.end)
       log.adopt(segment)

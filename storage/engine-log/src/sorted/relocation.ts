@@ -17,7 +17,7 @@
  * deletion of one key by a range delete.
  */
 
-import type { Log, LogRecord } from '@orbitkv/log'
+import type { Log, LogRecord, Segment } from '@orbitkv/log'
 import type { IndexParts, KeyspaceIndex } from '../versions/index-parts.ts'
 import { prefetchKeysMax } from '../versions/prefetch.ts'
 import { deadBit, segmentMask } from '../versions/versions.ts'
@@ -46,6 +46,8 @@ const linkTagsMax = 2 ** 32 - 2
 const stepsPerCheck = prefetchKeysMax
 
 export class Relocation {
+  /** The segments whose records have begun to move to their copies. */
+  readonly replaced: WeakSet<Segment> = new WeakSet()
   readonly #log: Log
   readonly #parts: IndexParts
   // Scratch space for one step of `sweep`: index entries as (leaf, slot) pairs, the record locations that they hold,

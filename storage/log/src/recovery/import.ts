@@ -18,7 +18,7 @@ export interface ImportOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly randomUint32: RandomUint32
-  /** Puts, ordered by keyspace and key. */
+  /** Puts. An `mmap` store needs them ordered by keyspace and key. */
   readonly records: AsyncIterable<RecordView>
   /** Position, revision and time of the last batch that the records reflect. */
   readonly base: LogBase

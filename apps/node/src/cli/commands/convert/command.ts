@@ -7,7 +7,7 @@ export const convertCommand: Command = {
   name: 'convert',
   summary: 'change the storage backend of a data directory',
   description: [
-    'Copies every store in the directory to another backend, compares the copy record by record, and then replaces the original. Keys keep their values, revisions, expiries and leases; older history is dropped. Warm and cold data moves into the directory, for which it needs [data_tiering].',
+    'Copies every store in the directory to another backend, verifies the copy, and then replaces the original. Keys keep their values, revisions, expiries and leases; older history is dropped. Warm and cold data moves into the directory, for which it needs [data_tiering].',
     'Stop the server first. It needs free space for a second copy of one shard. An interrupted conversion loses nothing: run it again.',
   ],
   operands: [],
