@@ -48,6 +48,9 @@ test('the data of every kind is added up by prefix', async (t) => {
   assert.equal(seen.hiddenBytes, 142 + 138 + 133 + 180)
   assert.deepEqual(await redis.call('ACL', 'LOG'), [])
   assert.equal((await post({ prefix: 'app:' }, viewer)).status, 403)
+  await redis.call('ACL', 'SETUSER', 'viewer', '-scan')
+  assert.deepEqual((await use({}, viewer)).prefixes.map(({ prefix }) => prefix).filter(Boolean), [])
+  assert.equal((await post({ prefix: 'queue:' }, viewer)).status, 403)
   assert.equal((await post({ limit: 0 })).status, 400)
 
   const { stdout } = await orbitOk(['disk', '\x1b', '--url', http.url])

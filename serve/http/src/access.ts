@@ -156,9 +156,9 @@ export class Caller {
     return this.#rights.every((rights) => rights.allowsAlways(command))
   }
 
-  /** Whether the caller may read a key, or every key with a prefix. Unlike `authorize`, it records no denial. */
-  mayRead(key: Uint8Array, isPrefix = false): boolean {
-    const command = this.#access.users.catalogue.numberOf('get') ?? -1
+  /** Whether the caller may read a key, or every key with a prefix, with a command. It records no denial. */
+  mayRead(name: string, key: Uint8Array, isPrefix: boolean): boolean {
+    const command = this.#access.users.catalogue.numberOf(name) ?? -1
     return this.#rights.every((rights) =>
       isPrefix
         ? rights.denies(useOf(command, undefined, true)) === undefined && rights.allowsPrefix(command, key)

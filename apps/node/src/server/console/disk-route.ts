@@ -1,4 +1,4 @@
-/** The route that adds up the disk use of every shard by prefix, and hides the names that the caller may not read. */
+/** The route that adds up the disk use of every shard by prefix, and hides the names that the caller may not list and read. */
 
 import { bytesOf, textOf } from '@orbitkv/access'
 import { type ApiRequest, fields, type Route, route } from '@orbitkv/http'
@@ -10,6 +10,8 @@ import { type Group, type SurveyReply, surveyMsMax } from '../disk-use/survey.ts
 
 /** The shards share this budget of records, but each gets the minimum. */
 const records = { total: 8192, perShardMin: 64 }
+/** Repeated requests find every key's name, as SCAN does, and the size of its value. */
+const rights = ['scan', 'get']
 const limitDefault = 20
 const limitMax = 1000
 const reply = v.object({
@@ -37,7 +39,7 @@ export function diskRoute({ router, config }: WorkerContext): Route {
     async handle({ caller, body: { prefix = new Uint8Array(0), limit = limitDefault } }) {
       caller.authorize('info')
       // The size of a chosen prefix would reveal whether its keys exist.
-      if (prefix.length > 0) caller.authorizePrefix('get', prefix)
+      if (prefix.length > 0) for (const right of rights) caller.authorizePrefix(right, prefix)
       const hasEtcd = config.get('etcd.port') >= 0 && (prefix.length === 0 || caller.mayDoAll)
       const shards = [...router.slots.shards, ...(hasEtcd ? [etcdShard] : [])]
       const recordsMax = Math.max(records.perShardMin, Math.floor(records.total / shards.length))
@@ -59,10 +61,10 @@ function summarize(
   limit: number,
 ): Omit<DiskUse, 'unavailableShards'> {
   const groups = merge(surveys.flatMap((survey) => survey.groups))
+  const maySee = (name: string): boolean =>
+    rights.every((right) => caller.mayRead(right, bytesOf(name), /[:/]$/.test(name)))
   // The etcd API has users of its own, so only an administrator sees its names here.
-  const visible = groups.filter(({ kind, name }) =>
-    kind === 'etcd' ? caller.mayDoAll : name === '' || caller.mayRead(bytesOf(name), /[:/]$/.test(name)),
-  )
+  const visible = groups.filter(({ kind, name }) => (kind === 'etcd' ? caller.mayDoAll : name === '' || maySee(name)))
   // A single sample says nothing about the size of its own group.
   const listed = visible.filter(({ reads, records }) => reads > 1 || records === 1).slice(0, limit)
   const [liveBytes, visibleBytes, listedBytes] = [groups, visible, listed].map((some) =>

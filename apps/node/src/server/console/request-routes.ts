@@ -107,7 +107,7 @@ function describeKeys({ keys, protocol }: SlowRow, caller: Caller): Partial<Slow
 /** etcd's keys are guarded by its own roles, so they need every right here. A truncated key stands for all with its start. */
 function maySee(caller: Caller, protocol: ClientProtocol, key: string, isPrefix: boolean): boolean {
   if (protocol === 'etcd') return caller.mayDoAll
-  return caller.mayRead(bytesOf(key), isPrefix || key.length >= recordedKeyBytesMax)
+  return caller.mayRead('get', bytesOf(key), isPrefix || key.length >= recordedKeyBytesMax)
 }
 
 function toJson(text: string): v.InferInput<typeof bytes> {
