@@ -9,14 +9,12 @@ import { ActorLog } from '../actors/log.ts'
 import { ActorMetrics } from '../actors/metrics.ts'
 import { watchModule } from '../actors/module.ts'
 import { checkStoredVersions } from '../actors/stored-versions.ts'
-import type { Component, WorkerContext, WorkerShare } from '../component.ts'
+import type { Component, WorkerContext } from '../component.ts'
 import { httpExtensions } from '../http-extensions.ts'
 import { tracerHandle } from '../tracer.ts'
-import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
-export function share(workerCount: number): WorkerShare<PeerPorts>[] {
-  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
-}
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Component> {
   const { config, clock, host, logger, router } = worker

@@ -3,9 +3,11 @@
 import { bytesOf, type ClientEntry, type ClientProtocol, type ClientTable, clientProtocols } from '@orbitkv/access'
 import type { Family } from '@orbitkv/metrics'
 import { accessRegistry } from '../access.ts'
-import type { Component, WorkerContext, WorkerShare } from '../component.ts'
+import type { Component, WorkerContext } from '../component.ts'
 import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
-import { type PeerPorts, portMesh } from '../workers/ports.ts'
+import type { PeerPorts } from '../workers/ports.ts'
+
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 /** A connection must match every field that is given. */
 export interface ClientFilter {
@@ -46,10 +48,6 @@ export interface NodeClients {
 /** Holds the worker's access to the clients of all nodes once it has started. Get it with `worker.shared(clientsHandle)`. */
 export function clientsHandle(): Partial<NodeClients> {
   return {}
-}
-
-export function share(workerCount: number): WorkerShare<PeerPorts>[] {
-  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
 }
 
 export function start(worker: WorkerContext, ports: PeerPorts): Component {

@@ -2,8 +2,10 @@
 
 import { openFilesLeft } from '@orbitkv/runtime'
 import { certificatesInUse } from '../certificates.ts'
-import type { Component, WorkerContext, WorkerShare } from '../component.ts'
-import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
+import type { Component, WorkerContext } from '../component.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
+
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 export interface WorkerProfile {
   readonly worker: number
@@ -17,10 +19,6 @@ export interface WorkerProfile {
  */
 export function profilesHandle(): { take?: (durationMs: number) => Promise<(WorkerProfile | undefined)[]> } {
   return {}
-}
-
-export function share(workerCount: number): WorkerShare<PeerPorts>[] {
-  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
 }
 
 export function start(worker: WorkerContext, ports: PeerPorts): Component {

@@ -6,7 +6,7 @@ import type { Component, WorkerContext } from '../component.ts'
 import { type Gathered, onEveryWorker, ownNodeId } from '../console/every-node.ts'
 import type { PeerPorts } from '../workers/ports.ts'
 
-export { share } from './clients.ts'
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 export interface RequestsQuery {
   readonly of: 'slow' | 'busiest'

@@ -5,12 +5,10 @@ import { comfortBytes } from '@orbitkv/runtime'
 import { type OpenOptions, open } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
 import { shardPath } from '../../directory/sharded.ts'
-import type { Component, WorkerContext, WorkerShare } from '../component.ts'
-import { channelOver, type PeerPorts, portMesh } from '../workers/ports.ts'
+import type { Component, WorkerContext } from '../component.ts'
+import { channelOver, type PeerPorts } from '../workers/ports.ts'
 
-export function share(workerCount: number): WorkerShare<PeerPorts>[] {
-  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
-}
+export { sharePortMesh as share } from '../workers/ports.ts'
 
 export async function start(worker: WorkerContext, ports: PeerPorts): Promise<Component> {
   const { config, layout } = worker

@@ -3,6 +3,7 @@
 import { MessageChannel, type MessagePort } from 'node:worker_threads'
 import { Channel, type ChannelMessage, type ChannelOptions } from '@orbitkv/routing'
 import { realClock } from '@orbitkv/runtime'
+import type { WorkerShare } from '../component.ts'
 
 /** A worker's port to each other worker, by index. */
 export type PeerPorts = readonly (MessagePort | undefined)[]
@@ -18,6 +19,11 @@ export function portMesh(workerCount: number): PeerPorts[] {
     }
   }
   return mesh
+}
+
+/** The `share` of a component whose workers only need ports to each other. */
+export function sharePortMesh(workerCount: number): WorkerShare<PeerPorts>[] {
+  return portMesh(workerCount).map((ports) => ({ data: ports, transfer: ports.filter((port) => port !== undefined) }))
 }
 
 export function channelOver<Request, Response>(
