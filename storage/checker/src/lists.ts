@@ -3,17 +3,11 @@
  * key gives its version order, and every other read must be a prefix of it.
  */
 
-import { assert } from '@orbitkv/base'
 import { cycleAnomalies } from './cycles.ts'
 import { DependencyGraph } from './graph.ts'
 import type { Anomaly, CheckOptions, Key, ListHistory, ListOperation, Value, Verdict } from './history.ts'
 import { verdictOf } from './history.ts'
-
-interface Appended {
-  readonly transaction: number
-  /** Whether it is its transaction's last append to the key. Only then may others see it at the end of the list. */
-  isLast: boolean
-}
+import { recordWrites, type Written } from './writes.ts'
 
 /** A read of a list as it was before the transaction itself changed it. */
 interface ExternalRead {
@@ -22,7 +16,7 @@ interface ExternalRead {
 }
 
 interface KeyHistory {
-  readonly appended: Map<Value, Appended>
+  readonly written: Map<Value, Written>
   readonly reads: ExternalRead[]
 }
 
@@ -30,11 +24,11 @@ export function checkLists(history: ListHistory, { realTime = false }: CheckOpti
   const anomalies: Anomaly[] = []
   const keys = new Map<Key, KeyHistory>()
   const historyOf = (key: Key): KeyHistory => {
-    const keyHistory = keys.get(key) ?? { appended: new Map(), reads: [] }
+    const keyHistory = keys.get(key) ?? { written: new Map(), reads: [] }
     keys.set(key, keyHistory)
     return keyHistory
   }
-  for (const [transaction, { operations }] of history.entries()) recordAppends(operations, transaction, historyOf)
+  for (const [transaction, { operations }] of history.entries()) recordWrites(operations, transaction, historyOf)
   for (const [transaction, { operations, outcome }] of history.entries()) {
     if (outcome === 'committed') recordReads(operations, transaction, historyOf, anomalies)
   }
@@ -42,25 +36,6 @@ export function checkLists(history: ListHistory, { realTime = false }: CheckOpti
   for (const [key, keyHistory] of keys) addKey(graph, key, keyHistory, history, anomalies)
   if (realTime) graph.addRealTime(history)
   return verdictOf([...anomalies, ...cycleAnomalies(graph)])
-}
-
-function recordAppends(
-  operations: readonly ListOperation[],
-  transaction: number,
-  historyOf: (key: Key) => KeyHistory,
-): void {
-  const lastOf = new Map<Key, Appended>()
-  for (const operation of operations) {
-    if (operation.kind !== 'append') continue
-    const { key, value } = operation
-    const { appended } = historyOf(key)
-    assert(!appended.has(value), `the history appends ${value} to ${key} once`)
-    const before = lastOf.get(key)
-    if (before !== undefined) before.isLast = false
-    const write = { transaction, isLast: true }
-    lastOf.set(key, write)
-    appended.set(value, write)
-  }
 }
 
 /** Records a transaction's external reads, and reports reads that contradict its own operations. */
@@ -96,7 +71,7 @@ function recordReads(
 function addKey(
   graph: DependencyGraph,
   key: Key,
-  { appended, reads }: KeyHistory,
+  { written: appended, reads }: KeyHistory,
   history: ListHistory,
   anomalies: Anomaly[],
 ): void {
@@ -152,7 +127,7 @@ function addKey(
 function writersOf(
   key: Key,
   { transaction, values }: ExternalRead,
-  appended: ReadonlyMap<Value, Appended>,
+  appended: ReadonlyMap<Value, Written>,
   history: ListHistory,
   anomalies: Anomaly[],
 ): number[] | undefined {

@@ -4,17 +4,11 @@
  * Unknown orderings never count as anomalies.
  */
 
-import { assert } from '@orbitkv/base'
 import { cycleAnomalies } from './cycles.ts'
 import { DependencyGraph } from './graph.ts'
 import type { Anomaly, CheckOptions, Key, RegisterHistory, RegisterOperation, Value, Verdict } from './history.ts'
 import { verdictOf } from './history.ts'
-
-interface Written {
-  readonly transaction: number
-  /** Whether it is its transaction's last write to the key. */
-  isLast: boolean
-}
+import { recordWrites, type Written } from './writes.ts'
 
 interface KeyHistory {
   readonly written: Map<Value, Written>
@@ -40,25 +34,6 @@ export function checkRegisters(history: RegisterHistory, { realTime = false }: C
   for (const [key, keyHistory] of keys) addKey(graph, key, keyHistory, history, anomalies)
   if (realTime) graph.addRealTime(history)
   return verdictOf([...anomalies, ...cycleAnomalies(graph)])
-}
-
-function recordWrites(
-  operations: readonly RegisterOperation[],
-  transaction: number,
-  historyOf: (key: Key) => KeyHistory,
-): void {
-  const lastOf = new Map<Key, Written>()
-  for (const operation of operations) {
-    if (operation.kind !== 'write') continue
-    const { key, value } = operation
-    const { written } = historyOf(key)
-    assert(!written.has(value), `the history writes ${value} to ${key} once`)
-    const before = lastOf.get(key)
-    if (before !== undefined) before.isLast = false
-    const write = { transaction, isLast: true }
-    lastOf.set(key, write)
-    written.set(value, write)
-  }
 }
 
 function recordReads(
