@@ -28,6 +28,7 @@ export {
   type Retry,
 } from './errors.ts'
 export { exceededJsonLimit, type JsonLimits } from './json-limits.ts'
+export { MinHeap } from './min-heap.ts'
 export { Mutex } from './mutex.ts'
 export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'

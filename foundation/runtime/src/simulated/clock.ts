@@ -7,7 +7,7 @@
 
 // Imported because a test runner's fake timers may replace the member of `process`.
 import { nextTick } from 'node:process'
-import { assert } from '@orbitkv/base'
+import { assert, MinHeap } from '@orbitkv/base'
 import { type Clock, realClock, type Timer } from '../clock.ts'
 
 interface Entry extends Timer {
@@ -25,8 +25,7 @@ export class SimulatedClock implements Clock {
   /** The wall clock minus the monotonic clock. */
   #wallOffsetMs: number
   #order = 0
-  /** A binary min-heap. */
-  readonly #heap: Entry[] = []
+  readonly #timers = new MinHeap(isBefore)
 
   /** `startMs` is the initial wall time in Unix milliseconds; by default, the start of 2024. */
   constructor(startMs = Date.UTC(2024, 0, 1)) {
@@ -51,7 +50,7 @@ export class SimulatedClock implements Clock {
         entry.isCancelled = true
       },
     }
-    this.#push(entry)
+    this.#timers.push(entry)
     return entry
   }
 
@@ -104,7 +103,7 @@ export class SimulatedClock implements Clock {
   #runNext(untilMs: number): boolean {
     const next = this.#peek()
     if (next === undefined || next.dueMs > untilMs) return false
-    this.#pop()
+    this.#timers.shift()
     this.#monotonicMs = Math.max(this.#monotonicMs, next.dueMs)
     next.run()
     return true
@@ -113,39 +112,10 @@ export class SimulatedClock implements Clock {
   /** The earliest timer that was not cancelled. */
   #peek(): Entry | undefined {
     for (;;) {
-      const first = this.#heap[0]
+      const first = this.#timers.first
       if (first === undefined || !first.isCancelled) return first
-      this.#pop()
+      this.#timers.shift()
     }
-  }
-
-  #push(entry: Entry): void {
-    const heap = this.#heap
-    let place = heap.length
-    heap.push(entry)
-    while (place > 0) {
-      const parent = (place - 1) >> 1
-      if (!isBefore(entry, heap[parent])) break
-      heap[place] = heap[parent]
-      place = parent
-    }
-    heap[place] = entry
-  }
-
-  #pop(): void {
-    const heap = this.#heap
-    const last = heap.pop()
-    if (last === undefined || heap.length === 0) return
-    let place = 0
-    for (;;) {
-      let child = 2 * place + 1
-      if (child >= heap.length) break
-      if (child + 1 < heap.length && isBefore(heap[child + 1], heap[child])) child++
-      if (!isBefore(heap[child], last)) break
-      heap[place] = heap[child]
-      place = child
-    }
-    heap[place] = last
   }
 }
 

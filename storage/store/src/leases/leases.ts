@@ -12,7 +12,7 @@
  * 2. A lease that has started to end cannot be renewed, and finishes ending after a restart.
  */
 
-import { hasCode, OrbitError } from '@orbitkv/base'
+import { hasCode, MinHeap, OrbitError } from '@orbitkv/base'
 import {
   type Change,
   deleteChange,
@@ -31,7 +31,6 @@ import { checkOptions } from '../options.ts'
 import type { WriteOptions } from '../types.ts'
 import type { WritePath } from '../write-path.ts'
 import { leasedKey, leaseKey, leaseValue, parseLease, parseLeased } from './lease-records.ts'
-import { LeaseTimers } from './lease-timers.ts'
 import type { GrantOptions, Leases } from './types.ts'
 
 /** Keys deleted per batch, which takes about ten milliseconds. A lease with more keys needs several batches. */
@@ -80,7 +79,8 @@ export type LeasesOptions = Pick<
 export class StoreLeases implements Leases {
   readonly #options: LeasesOptions
   readonly #leases = new Map<number, Lease>()
-  #timers = new LeaseTimers()
+  /** When to check the leases. Each has one entry, which may be earlier than necessary. */
+  #timers = new MinHeap(isEarlier)
   #timer: Timer | undefined
   #timerAtMs = Number.POSITIVE_INFINITY
   #stopped = false
@@ -96,7 +96,7 @@ export class StoreLeases implements Leases {
     this.#stopped = false
     const { clock } = this.#options
     this.#leases.clear()
-    this.#timers = new LeaseTimers()
+    this.#timers = new MinHeap(isEarlier)
     this.#timerAtMs = Number.POSITIVE_INFINITY
     const nowMs = clock.monotonic()
     for (const record of this.#storedLeases()) {
@@ -414,4 +414,13 @@ export class StoreLeases implements Leases {
 
 function leasePut(id: number, record: Parameters<typeof leaseValue>[0]): Change {
   return putChange(leaseKeyspace, leaseKey(id), leaseValue(record))
+}
+
+interface LeaseTimer {
+  readonly id: number
+  readonly atMs: number
+}
+
+function isEarlier(a: LeaseTimer, b: LeaseTimer): boolean {
+  return a.atMs < b.atMs
 }
