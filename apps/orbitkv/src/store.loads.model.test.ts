@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { decodeText } from '@orbitkv/bytes'
 import { deleteRangeChange } from '@orbitkv/engine'
@@ -90,15 +90,16 @@ for (const seed of seedsFor('store-loads', { kept: [], fresh: 4 })) {
   })
 }
 
-async function coldStore(durability: Durability): Promise<Store> {
+async function coldStore(t: TestContext, durability: Durability): Promise<Store> {
   const store = await open('/store', { disk: new SimulatedDisk(), clock: new SimulatedClock(), durability })
+  t.after(() => store.close())
   await store.put('key', 'old')
   injectMisses(store, { seed: 1, share: 1 })
   return store
 }
 
-test('a cold write that needs no sync is visible after one microtask, although it is not awaited', async () => {
-  await using store = await coldStore('none')
+test('a cold write that needs no sync is visible after one microtask, although it is not awaited', async (t) => {
+  const store = await coldStore(t, 'none')
   const numbers = store.keyspace('numbers', { key: utf8, value: jsonOf<number>() })
   await store.flush()
   void store.put('key', 'new')
@@ -110,8 +111,8 @@ test('a cold write that needs no sync is visible after one microtask, although i
   assert.deepEqual([decodeText(store.get('key')!), store.has('other'), numbers.get('count')], ['new', false, 1])
 })
 
-test('a compaction, a backup and a lease come after the cold writes that were called before them', async () => {
-  await using store = await coldStore('always')
+test('a compaction, a backup and a lease come after the cold writes that were called before them', async (t) => {
+  const store = await coldStore(t, 'always')
   const calls = [
     () => store.compact(),
     () => store.compactTo(store.publishedRevision),
