@@ -140,16 +140,26 @@ async function measureNeighbour({ backend, server, group }: Subject, { keys, rou
     const latenciesMs = (await get(server, 1, roundMs, () => 0)).sort((a, b) => a - b)
     return 1000 * latenciesMs[Math.floor(0.99 * latenciesMs.length)]
   }
+  const hotBeside = async (keysRead: number): Promise<number> => {
+    const readers = Array.from({ length: coldReaders }, () => get(server, 1, roundMs, () => random.below(keysRead)))
+    const [p99] = await Promise.all([hot(), ...readers])
+    return p99
+  }
   group.throttle(throttledReadsPerSecond)
   for (let round = 0; round < rounds; round++) {
     samples.add('alone', await hot())
-    const readers = Array.from({ length: coldReaders }, () => get(server, 1, roundMs, () => random.below(keys)))
-    samples.add('beside', await hot())
-    await Promise.all(readers)
+    samples.add('beside', await hotBeside(keys))
+    // Readers of cached keys show how much of the delay is a wait for the CPU.
+    samples.add('beside cached', await hotBeside(1))
   }
   const name = `${backend}, p99 of a cached key beside ${coldReaders} cold readers`
-  const labels = { part: 'served-neighbour', name, unit: 'µs', lessIsBetter: true, other: 'alone', target: 0.5 }
-  return { comparisons: [samples.compare({ ...labels, ours: 'beside', theirs: 'alone' })] }
+  const labels = { part: 'served-neighbour', name, unit: 'µs', lessIsBetter: true, ours: 'beside' }
+  return {
+    comparisons: [
+      samples.compare({ ...labels, other: 'alone', theirs: 'alone', target: 0.5 }),
+      samples.compare({ ...labels, other: 'beside readers of a cached key', theirs: 'beside cached' }),
+    ],
+  }
 }
 
 /** Keeps `depth` GETs in flight on a new connection, and returns the latency of each. The last value is checked. */

@@ -37,7 +37,7 @@ async function setUp(context: TestContext, ...coldKeys: string[]) {
     const loaded = cold.get(key)?.promise
     if (loaded === undefined) return
     requested.add(key)
-    throw Loads.missed(loaded)
+    Loads.throwMiss(loaded)
   }
   host.register({
     name: 'reads',

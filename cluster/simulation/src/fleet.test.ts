@@ -59,7 +59,7 @@ scenario('a leader loads old log for a lagging follower without blocking', async
     isLoaded = !isLoaded
     if (!isLoaded) return read(after, Math.min(bytesMax, 10_000))
     misses++
-    throw Loads.missed(cluster.clock.sleep(5))
+    Loads.throwMiss(cluster.clock.sleep(5))
   })
   behind.start()
   await cluster.verify()

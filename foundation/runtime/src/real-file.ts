@@ -85,7 +85,15 @@ export abstract class RealFile implements DiskFile {
   async readAsync(target: Uint8Array, start: number, length: number, offset: number): Promise<number> {
     const fd = this.#descriptor()
     checkSpan(target, start, length, offset)
-    return await this.#whilePending('read', () => this.readAsyncFrom(fd, target, start, length, offset))
+    // `#whilePending` would cost a second promise for each read.
+    this.#pending++
+    try {
+      return await this.readAsyncFrom(fd, target, start, length, offset)
+    } catch (error) {
+      throw diskFailure(error, 'read', this.path)
+    } finally {
+      this.#endPending()
+    }
   }
 
   /** Reads on libuv's threads. */
@@ -184,9 +192,13 @@ export abstract class RealFile implements DiskFile {
     } catch (error) {
       throw diskFailure(error, operation, this.path)
     } finally {
-      this.#pending--
-      if (this.#pending === 0 && !this.#open) this.#closeDescriptor()
+      this.#endPending()
     }
+  }
+
+  #endPending(): void {
+    this.#pending--
+    if (this.#pending === 0 && !this.#open) this.#closeDescriptor()
   }
 
   #closeDescriptor(): void {

@@ -111,7 +111,7 @@ export class Pages {
     const bytes = mapping?.bytes
     this.start = (first & (pagesPerMapping - 1)) * pageBytes
     if (bytes !== undefined && this.start + count * pageBytes <= bytes.length) {
-      if (this.mayMiss && mapping?.isResident?.(this.start, count * pageBytes) === false) throw this.#miss(first, count)
+      if (this.mayMiss && mapping?.isResident?.(this.start, count * pageBytes) === false) this.#miss(first, count)
       this.bytes = bytes
       return true
     }
@@ -136,10 +136,10 @@ export class Pages {
   }
 
   /** Brings pages into the page cache, together with the adjacent ones that miss in this turn. */
-  #miss(first: number, count: number): unknown {
+  #miss(first: number, count: number): never {
     const failure = this.#failure
     this.#failure = undefined
-    if (failure !== undefined) return failure
+    if (failure !== undefined) throw failure
     let queued = this.#queued
     if (queued === undefined || first > queued.end || first + count < queued.first) {
       const span = { first, end: first, loaded: Promise.resolve().then((): Promise<void> => this.#read(span)) }
@@ -147,7 +147,7 @@ export class Pages {
     }
     queued.first = Math.min(queued.first, first)
     queued.end = Math.max(queued.end, first + count)
-    return Loads.missed(queued.loaded)
+    Loads.throwMiss(queued.loaded)
   }
 
   /** The next miss reports a failure, because touching an unreadable mapped page would end the process. */
@@ -182,7 +182,7 @@ export class Pages {
       const readBytes = this.mayMiss
         ? this.file.readResident(bytes, 0, bytes.length, offset)
         : this.file.read(bytes, 0, bytes.length, offset)
-      if (readBytes < 0) throw this.#miss(first, count)
+      if (readBytes < 0) this.#miss(first, count)
       if (readBytes < bytes.length) return false
       if (this.#copies.size >= copiesMax) this.#copies.clear()
       if (count === 1) this.#copies.set(first, bytes)

@@ -41,7 +41,7 @@ export class Loader {
   requireKey(key: Uint8Array): void {
     const id = Buffer.from(key).toString('latin1')
     if (this.#isFresh(this.#keys.get(id))) return
-    throw this.#miss(ownBytes(key), (loadedMs) => {
+    this.#miss(ownBytes(key), (loadedMs) => {
       if (this.#keys.size === keysMax)
         for (const old of [...this.#keys.keys()].slice(0, keysMax / 2)) this.#keys.delete(old)
       this.#keys.delete(id)
@@ -98,18 +98,18 @@ export class Loader {
       }
     }
     const read = { start: ownBytes(start), end: ownBytes(end), reverse, entries: Math.max(entries, Loads.readAhead) }
-    throw this.#miss(read, (loadedMs, reached) => {
+    return this.#miss(read, (loadedMs, reached) => {
       if (this.#ranges.length === rangesMax) this.#ranges.shift()
       this.#ranges.push({ ...read, ...(reached && (reverse ? { start: reached } : { end: reached })), loadedMs })
     })
   }
 
-  #miss(read: Uint8Array | TableRange, note: (loadedMs: number, reached: Uint8Array | undefined) => void): Error {
+  #miss(read: Uint8Array | TableRange, note: (loadedMs: number, reached: Uint8Array | undefined) => void): never {
     const loaded = readOnThread({ ...this.#database, read }).then(({ reached, hasReadDisk }) => {
       if (hasReadDisk) this.#diskLoads++
       note(this.#context.clock.monotonic(), reached)
     })
-    return Loads.missed(loaded)
+    Loads.throwMiss(loaded)
   }
 
   #isFresh(loaded: Loaded | undefined): boolean {

@@ -38,7 +38,7 @@ function setUp(settings = {}) {
     const require = (key: Uint8Array): void => {
       const id = key.join()
       if (!table.isCold || loaded.has(id)) return
-      if (Loads.mayMiss) throw Loads.missed(context.clock.turn().then(() => void loaded.add(id)))
+      if (Loads.mayMiss) Loads.throwMiss(context.clock.turn().then(() => void loaded.add(id)))
       table.blocked++
     }
     return {

@@ -182,7 +182,7 @@ export class StoredVersions {
   /** Turns the fetch of a table that implements `warm` into a miss. The read that follows reports any error. */
   #warm(range: TableRange): void {
     const fetched = Loads.mayMiss ? this.table.warm?.(range, range.entries ?? 1) : undefined
-    if (fetched !== undefined) throw Loads.missed(fetched.catch(() => {}))
+    if (fetched !== undefined) Loads.throwMiss(fetched.catch(() => {}))
   }
 
   #getScratchKey(keyBytes: number): Uint8Array | undefined {

@@ -23,7 +23,7 @@ function pages(): { read: (page: number) => void; blocked: number[] } {
   const [resident, blocked] = [new Set<number>(), [] as number[]]
   const read = (page: number): void => {
     if (resident.has(page)) return
-    if (Loads.mayMiss) throw Loads.missed(Promise.resolve().then(() => void resident.add(page)))
+    if (Loads.mayMiss) Loads.throwMiss(Promise.resolve().then(() => void resident.add(page)))
     blocked.push(page)
   }
   return { read, blocked }

@@ -127,17 +127,27 @@ export class Loads {
   }
 
   /**
-   * Returns the miss that an engine throws for a read that would wait for the disk. Call it only if `mayMiss` is true.
-   * `loaded` must resolve when the read should be retried, and must never reject.
+   * Throws the miss of a read that would wait for the disk. Call it only if `mayMiss` is true. `loaded` must resolve when the
+   * read should be retried, and must never reject.
+   *
+   * V8 finds the source position of each `throw`, which is slow in optimized code. It never optimizes a function that only throws.
    */
-  static missed(loaded: Promise<void>): Error {
+  static throwMiss(loaded: Promise<void>): never {
+    throw Loads.#missed(loaded)
+  }
+
+  static #missed(loaded: Promise<void>): Error {
     assert(running !== undefined, 'only an attempt misses')
     running.#started ??= []
     if (running.#started.at(-1) !== loaded) {
       running.#started.push(loaded)
       loadCounts.misses++
     }
-    running.miss ??= Object.assign(Object.create(diskMiss) as Error, { fetched: loaded })
+    if (running.miss === undefined) {
+      const miss: Error & { fetched: Promise<void> } = Object.create(diskMiss)
+      miss.fetched = loaded
+      running.miss = miss
+    }
     return running.miss
   }
 

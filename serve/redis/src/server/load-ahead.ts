@@ -32,7 +32,7 @@ const elementKey = new ElementKey()
 export function loadAhead(client: Client, { executor, shards }: Turns, placement: Placement | undefined): void {
   const { parser, database } = client
   const loads = new Loads()
-  loads.run(() => {
+  const touchKeys = (): void => {
     for (let keyCount = 0; keyCount < keysAheadMax && parser.lookAhead(args, commandsAheadMax); ) {
       const command = executor.find(args)
       if (command?.keys === undefined || !hasArity(command, args.count)) continue
@@ -45,7 +45,8 @@ export function loadAhead(client: Client, { executor, shards }: Turns, placement
         if (runsHere && shard?.databases.mayMiss) touch(shard.databases.ownerOf(database), command, start, end)
       }
     }
-  })
+  }
+  loads.run(() => Loads.probe(touchKeys))
   if (loads.miss === undefined) return
   client.loadRounds++
   void loads.wait().then(() => --client.loadRounds === 0 && parser.restartLookAhead())

@@ -46,7 +46,7 @@ class SlowDisk {
       return
     }
     if (!this.reads.has(key)) this.reads.set(key, Promise.withResolvers())
-    throw Loads.missed(this.reads.get(key)!.promise)
+    Loads.throwMiss(this.reads.get(key)!.promise)
   }
 }
 

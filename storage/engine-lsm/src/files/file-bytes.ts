@@ -86,6 +86,10 @@ function bufferOf(length: number): Uint8Array {
   return length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length)
 }
 
+async function sumOf(counts: readonly Promise<number>[]): Promise<number> {
+  return (await Promise.all(counts)).reduce((sum, count) => sum + count)
+}
+
 export class FileBytes {
   readonly path: string
   readonly #sizeBytes: number
@@ -117,7 +121,7 @@ export class FileBytes {
     const file = this.#opened
     const cache = this.#cache
     const loading = this.#pieces.get(offset)?.loading
-    if (loading !== undefined && Loads.mayMiss) throw Loads.missed(loading)
+    if (loading !== undefined && Loads.mayMiss) Loads.throwMiss(loading)
     if (cache === undefined) this.#freePieces()
     const usesPageCache = cache !== undefined && this.#mapping?.isResident !== undefined
     if (usesPageCache && !Loads.mayMiss) {
@@ -129,7 +133,7 @@ export class FileBytes {
     const piece = new Piece(offsets, this.#pieces, !usesPageCache)
     if (Loads.mayMiss) {
       piece.loading = this.#load(file, piece)
-      throw Loads.missed(piece.loading)
+      Loads.throwMiss(piece.loading)
     }
     if (cache !== undefined) loadCounts.blocked++
     try {
@@ -188,8 +192,8 @@ export class FileBytes {
       for (let at = 0; at < length; at += partBytes) {
         parts.push(file.readAsync(bytes, isKept ? at : 0, Math.min(partBytes, length - at), offsets[0]! + at))
       }
-      const counts = await Promise.all(parts)
-      if (isKept) piece.readBytes = counts.reduce((sum, count) => sum + count)
+      const readBytes = await (parts.length === 1 ? parts[0]! : sumOf(parts))
+      if (isKept) piece.readBytes = readBytes
     } catch (error) {
       piece.failure = error
     }

@@ -39,7 +39,7 @@ export function injectMisses(target: object, options: MissOptions): InjectedMiss
     // A real scan loads more records with each retry, and so misses less often.
     if (!Loads.mayMiss || fraction() >= (injected.share * 32) / Loads.readAhead) return
     injected.count++
-    throw Loads.missed(delay(fraction()))
+    Loads.throwMiss(delay(fraction()))
   }
 
   function missing<Args extends unknown[], Result>(read: (...args: Args) => Result): (...args: Args) => Result {

@@ -27,10 +27,14 @@ interface Span {
   end: number
 }
 
+interface Load extends Span {
+  readonly loaded: PromiseWithResolvers<void>
+}
+
 /** Only the page cache keeps what is loaded, so all reads share one target. */
 let discarded: Uint8Array | undefined
 /** The newest load, until it starts. */
-let queued: (Span & { readonly loaded: Promise<void> }) | undefined
+let queued: Load | undefined
 const failures = new WeakMap<Segment, Span & { readonly error: unknown; readonly untilMs: number }>()
 /** The pages that were last found in memory, which one attempt does not ask about twice. */
 const resident = { attempt: -1, seed: 0, number: 0, start: 0, end: 0 }
@@ -49,7 +53,7 @@ export function requireBytes(segment: Segment, start: number, end: number, loadE
   const last = pageEnd(segment, end)
   if (last > first && !mapping.isResident(first, last - first)) {
     throwFailure(segment, first, last)
-    throw Loads.missed(load(segment, first, pageEnd(segment, Math.max(end, loadEnd))))
+    Loads.throwMiss(load(segment, first, pageEnd(segment, Math.max(end, loadEnd))))
   }
   if (!isKnown || first < resident.start || first > resident.end) resident.start = first
   resident.attempt = Loads.attempts
@@ -77,20 +81,25 @@ function throwFailure(segment: Segment, start: number, end: number): void {
   if (realClock.monotonic() < failure.untilMs) throw failure.error
 }
 
-/** Starts loading in a microtask, so that the rest of the turn can add adjacent pages. */
+/** A load starts when the next one cannot join it, or else in a microtask. The disk then works while the turn finds more misses. */
 function load(segment: Segment, start: number, end: number): Promise<void> {
   if (queued?.segment === segment && start <= queued.end && end >= queued.start) {
     queued.start = Math.min(queued.start, start)
     queued.end = Math.max(queued.end, end)
-    return queued.loaded
+    return queued.loaded.promise
   }
-  const span = { segment, start, end, loaded: Promise.resolve().then((): Promise<void> => read(span)) }
-  queued = span
-  return span.loaded
+  if (queued === undefined) void Promise.resolve().then(startQueued)
+  else startQueued()
+  queued = { segment, start, end, loaded: Promise.withResolvers() }
+  return queued.loaded.promise
 }
 
-async function read({ segment, start, end }: Span): Promise<void> {
+function startQueued(): void {
+  if (queued !== undefined) void read(queued)
   queued = undefined
+}
+
+async function read({ segment, start, end, loaded }: Load): Promise<void> {
   discarded ??= new Uint8Array(readBytesMax)
   const reads: Promise<number>[] = []
   for (let at = start; at < end; at += readBytesMax) {
@@ -105,4 +114,5 @@ async function read({ segment, start, end }: Span): Promise<void> {
     const span = isRecent ? { start: Math.min(start, earlier.start), end: Math.max(end, earlier.end) } : { start, end }
     failures.set(segment, { segment, ...span, error, untilMs })
   }
+  loaded.resolve()
 }
