@@ -42,7 +42,7 @@ const fillBytes = 1024 * 2 ** 20
 
 async function openOrbit(backend: 'mmap' | 'lsm_tree'): Promise<Database> {
   const { open } = await import('orbitkv')
-  const store = await open(path, { backend, durability: 'none' })
+  const store = await open(path, { backend, durability: 'none', deferUnsyncedWrites: true })
   return {
     fill: (numbers) =>
       numbers.reduce((batch, number) => batch.put(keyOf(number), valueOf(number)), store.batch()).commit(),

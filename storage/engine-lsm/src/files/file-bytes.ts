@@ -2,8 +2,8 @@
  * The bytes of a sorted file, read as loads.ts of @orbitkv/engine requires: inside an attempt, a read that would wait for
  * the disk starts loading a piece of the file and throws the miss.
  *
- * Where the kernel tells which pages are in memory, only the page cache keeps a piece: buffers that await garbage collection
- * would count against no budget. A file without a cache is read once and in order. It keeps only its latest piece.
+ * Where the kernel tells which pages are in memory, only the page cache keeps a piece of several blocks: buffers that await
+ * garbage collection would count against no budget. A file without a cache is read once and in order. It keeps only its latest piece.
  */
 
 import { hasCode, KiB } from '@orbitkv/base'
@@ -51,7 +51,7 @@ const discarded = new Uint8Array(partBytesMax)
 class Piece implements Evictable {
   readonly offsets: ArrayLike<number>
   readonly bytes: Uint8Array<ArrayBuffer>
-  /** Less than the size of `bytes` if the file ended early. */
+  /** Less than the size of the blocks if the file ended early. */
   readBytes = 0
   loading: Promise<void> | undefined
   failure: unknown
@@ -61,9 +61,9 @@ class Piece implements Evictable {
   readonly #pieces: Map<number, Piece>
 
   /** `offsets` has the start of each block, and the end of the last. The piece enters itself in `pieces` under each start. */
-  constructor(offsets: ArrayLike<number>, pieces: Map<number, Piece>, isKept: boolean) {
+  constructor(offsets: ArrayLike<number>, pieces: Map<number, Piece>, bytes: Uint8Array<ArrayBuffer>) {
     this.offsets = offsets
-    this.bytes = isKept ? new Uint8Array(offsets[offsets.length - 1]! - offsets[0]!) : discarded
+    this.bytes = bytes
     this.#pieces = pieces
     for (let i = 0; i < offsets.length - 1; i++) pieces.set(offsets[i]!, this)
   }
@@ -81,6 +81,18 @@ class Piece implements Evictable {
 }
 
 const scratch = new Uint8Array(blockBytesMax + blockTrailerBytes)
+
+/** The buffers of single blocks that have moved to the block cache. */
+const spareBlocks: Uint8Array<ArrayBuffer>[] = []
+const spareBlocksMax = 256
+
+/** A single block is kept, which saves the retry of a lookup two system calls. */
+function targetOf(offsets: ArrayLike<number>, usesPageCache: boolean): Uint8Array<ArrayBuffer> {
+  const length = offsets[offsets.length - 1]! - offsets[0]!
+  if (!usesPageCache) return new Uint8Array(length)
+  if (offsets.length > 2 || length > scratch.length) return discarded
+  return spareBlocks.pop() ?? new Uint8Array(scratch.length)
+}
 
 function bufferOf(length: number): Uint8Array {
   return length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length)
@@ -130,7 +142,7 @@ export class FileBytes {
       if (file.read(bytes, 0, length, offset) === length) return bytes
       throw this.#truncated()
     }
-    const piece = new Piece(offsets, this.#pieces, !usesPageCache)
+    const piece = new Piece(offsets, this.#pieces, targetOf(offsets, usesPageCache))
     if (Loads.mayMiss) {
       piece.loading = this.#load(file, piece)
       Loads.throwMiss(piece.loading)
@@ -148,7 +160,10 @@ export class FileBytes {
   /** Forgets the piece of a single block or index, which the caller keeps by itself. */
   forget(offset: number): void {
     const piece = this.#pieces.get(offset)
-    if (piece?.offsets.length === 2) this.#drop(piece)
+    if (piece?.offsets.length !== 2) return
+    this.#drop(piece)
+    const isSpare = piece.bytes.length === scratch.length && piece.loading === undefined
+    if (isSpare && spareBlocks.length < spareBlocksMax) spareBlocks.push(piece.bytes)
   }
 
   /** Closes the descriptor. The next read reopens the file. */
