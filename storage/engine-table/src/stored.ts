@@ -136,7 +136,7 @@ export class StoredVersions {
         bytes += value.length
       }
     } catch (error) {
-      throw this.#recordCorruption(error)
+      this.#fail(error)
     } finally {
       cursor.close()
     }
@@ -154,7 +154,7 @@ export class StoredVersions {
         if (parseUndoKey(key).keyspace === keyspace) ids.push(idOf(key, undoPrefixBytes, key.length))
       }
     } catch (error) {
-      throw this.#recordCorruption(error)
+      this.#fail(error)
     } finally {
       cursor.close()
     }
@@ -175,7 +175,7 @@ export class StoredVersions {
     try {
       return this.table.cursor(range)
     } catch (error) {
-      throw this.#recordCorruption(error)
+      this.#fail(error)
     }
   }
 
@@ -193,13 +193,14 @@ export class StoredVersions {
     try {
       return this.table.get(scratchKey, 0, keyBytes)
     } catch (error) {
-      throw this.#recordCorruption(error)
+      this.#fail(error)
     }
   }
 
-  #recordCorruption(error: unknown): unknown {
+  /** Records corruption and rethrows. Misses pass here too, so it only throws, for the reason given at `Loads.throwMiss`. */
+  #fail(error: unknown): never {
     this.damage ??= faultOf(error)
-    return error
+    throw error
   }
 }
 
