@@ -5,22 +5,31 @@ import { type Disk, writeFileSynced } from '@orbitkv/runtime'
 
 const checkLineBytes = 'crc32c 01234567\n'.length
 
+export function encodeCheckedJson(value: object): Uint8Array {
+  const json = `${JSON.stringify(value)}\n`
+  return encodeText(checkLine(encodeText(json)) + json)
+}
+
+/** Returns undefined if the checksum does not match. */
+export function decodeCheckedJson(bytes: Uint8Array): unknown {
+  const json = bytes.subarray(checkLineBytes)
+  return decodeText(bytes.subarray(0, checkLineBytes)) === checkLine(json) ? JSON.parse(decodeText(json)) : undefined
+}
+
 /** Creates or overwrites a file, syncs it and returns its size. For an atomic change, stage it and call `commitFile`. */
 export async function writeCheckedJson(disk: Disk, path: string, value: object): Promise<number> {
-  const json = `${JSON.stringify(value)}\n`
-  const bytes = encodeText(checkLine(encodeText(json)) + json)
+  const bytes = encodeCheckedJson(value)
   await writeFileSynced(disk, path, bytes)
   return bytes.length
 }
 
-/** Reads a file written by `writeCheckedJson`. Returns undefined if the checksum does not match. */
-export function readCheckedJson(disk: Disk, path: string): unknown {
+/** Reads a file written by `writeCheckedJson`. Returns undefined if the checksum does not match the first `bytesMax`. */
+export function readCheckedJson(disk: Disk, path: string, bytesMax: number = Number.POSITIVE_INFINITY): unknown {
   const file = disk.open(path, 'read')
   try {
-    const bytes = new Uint8Array(file.size())
+    const bytes = new Uint8Array(Math.min(file.size(), bytesMax))
     file.read(bytes, 0, bytes.length, 0)
-    const json = bytes.subarray(checkLineBytes)
-    return decodeText(bytes.subarray(0, checkLineBytes)) === checkLine(json) ? JSON.parse(decodeText(json)) : undefined
+    return decodeCheckedJson(bytes)
   } finally {
     file.close()
   }

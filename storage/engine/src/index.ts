@@ -2,7 +2,7 @@
 
 export { readAsync, scanAsync, stepsAsync } from './async-reads.ts'
 export { deleteChange, deleteRangeChange, type PutOptions, putChange } from './change.ts'
-export { readCheckedJson, writeCheckedJson } from './checked-json.ts'
+export { decodeCheckedJson, encodeCheckedJson, readCheckedJson, writeCheckedJson } from './checked-json.ts'
 export * from './cold.ts'
 export * from './contract.ts'
 export { markCopied } from './copy-mark.ts'

@@ -7,9 +7,8 @@
  * such file.
  */
 
-import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
-import { commitFile, type Disk, stagedPathOf, writeFileSynced } from '@orbitkv/runtime'
+import { engineErrors, readCheckedJson, writeCheckedJson } from '@orbitkv/engine'
+import { commitFile, type Disk, stagedPathOf } from '@orbitkv/runtime'
 import { segmentManifestPath } from './layout.ts'
 import { formatVersion } from './segments/format.ts'
 
@@ -47,6 +46,8 @@ export interface SegmentManifest {
   readonly sorted: readonly SortedEntry[]
 }
 
+type StoredManifest = SegmentManifest & { readonly format: number; readonly storeId: string }
+
 export const emptySegmentManifest: SegmentManifest = {
   generation: 0,
   oldestRevision: 0,
@@ -64,11 +65,11 @@ export async function stageSegmentManifest(
   storeId: string,
   contents: SegmentManifest,
 ): Promise<void> {
-  const text = encodeText(`${JSON.stringify({ format: formatVersion, storeId, ...contents })}\n`)
-  const bytes = new Uint8Array(checkBytes + text.length)
-  bytes.set(encodeText(checkLine(text)))
-  bytes.set(text, checkBytes)
-  await writeFileSynced(disk, stagedPathOf(segmentManifestPath(directory)), bytes)
+  await writeCheckedJson(disk, stagedPathOf(segmentManifestPath(directory)), {
+    format: formatVersion,
+    storeId,
+    ...contents,
+  })
 }
 
 /** Replaces the manifest with the staged one. After a failure, either version may be on disk. */
@@ -80,36 +81,13 @@ export async function commitSegmentManifest(disk: Disk, directory: string): Prom
 export function readSegmentManifest(disk: Disk, directory: string, storeId: string): SegmentManifest {
   const path = segmentManifestPath(directory)
   if (!disk.exists(path)) return emptySegmentManifest
-  const file = disk.open(path, 'read')
-  let bytes: Uint8Array
-  try {
-    bytes = new Uint8Array(Math.min(file.size(), manifestBytesMax))
-    file.read(bytes, 0, bytes.length, 0)
-  } finally {
-    file.close()
-  }
-  const text = bytes.subarray(checkBytes)
-  if (decodeText(bytes.subarray(0, checkBytes)) !== checkLine(text)) {
+  const stored = readCheckedJson(disk, path, manifestBytesMax) as StoredManifest | undefined
+  if (stored === undefined)
     throw engineErrors.corrupt({ file: path, offset: 0, problem: 'its checksum does not match' })
-  }
-  const {
-    format,
-    storeId: owner,
-    ...contents
-  } = JSON.parse(decodeText(text)) as SegmentManifest & {
-    format: number
-    storeId: string
-  }
+  const { format, storeId: owner, ...contents } = stored
   if (format > formatVersion) throw engineErrors.newer_format({ path, found: format, known: formatVersion })
   if (owner !== storeId) {
     throw engineErrors.corrupt({ file: path, offset: 0, problem: `it belongs to another store, ${owner}` })
   }
   return contents
 }
-
-/** The first line of the file: the CRC-32C of the rest, in eight hexadecimal digits. */
-function checkLine(text: Uint8Array): string {
-  return `crc32c ${crc32c(0, text, 0, text.length).toString(16).padStart(8, '0')}\n`
-}
-
-const checkBytes = 'crc32c 01234567\n'.length

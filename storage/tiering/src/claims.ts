@@ -6,8 +6,7 @@
  */
 
 import { hasCode, messageOf } from '@orbitkv/base'
-import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
+import { decodeCheckedJson, encodeCheckedJson, engineErrors } from '@orbitkv/engine'
 import { tryDelete, tryReplace } from '@orbitkv/objects/write-once'
 import type { Catalog } from './catalog.ts'
 import type { ColdStorage } from './cold-storage.ts'
@@ -15,7 +14,6 @@ import { tierErrors } from './errors.ts'
 
 const formatVersion = 1
 const prefix = 'claims/'
-const checkLineBytes = 'crc32c 01234567\n'.length
 /** Renewals are numbered downwards from here, so that a listing starts with the newest. */
 const firstRenewal = 999_999_999_999
 /** Superseded renewals are listed and deleted once in this many. */
@@ -29,8 +27,7 @@ export interface Claim extends Pick<Catalog, 'owner' | 'objects' | 'borrowed' | 
 
 export async function writeClaim(storage: ColdStorage, claim: Omit<Claim, 'time'>, time: number): Promise<void> {
   const { owner, replica, objects, borrowed } = claim
-  const json = `${JSON.stringify({ format: formatVersion, owner, time, replica, objects, borrowed })}\n`
-  const body = encodeText(checkLine(encodeText(json)) + json)
+  const body = encodeCheckedJson({ format: formatVersion, owner, time, replica, objects, borrowed })
   const bucket = await storage.open()
   const [newest] = await renewalsOf(storage, owner, 1)
   // Object Lock accepts the replacement as a new version, which stores that know no renewals can read too.
@@ -108,15 +105,8 @@ async function readObject(storage: ColdStorage, key: string): Promise<Claim | un
     if (!hasCode(error, 'objects.corrupt')) throw error
     throw tierErrors.bad_claim({ key, where: bucket.where, reason: messageOf(error) }, error)
   }
-  const json = bytes.subarray(checkLineBytes)
-  if (decodeText(bytes.subarray(0, checkLineBytes)) !== checkLine(json)) {
-    throw tierErrors.bad_claim({ key, where: bucket.where, reason: 'checksum mismatch' })
-  }
-  const claim = JSON.parse(decodeText(json)) as Claim & { readonly format: number }
+  const claim = decodeCheckedJson(bytes) as (Claim & { readonly format: number }) | undefined
+  if (claim === undefined) throw tierErrors.bad_claim({ key, where: bucket.where, reason: 'checksum mismatch' })
   if (claim.format <= formatVersion) return claim
   throw engineErrors.newer_format({ path: key, found: claim.format, known: formatVersion })
-}
-
-function checkLine(json: Uint8Array): string {
-  return `crc32c ${crc32c(0, json, 0, json.length).toString(16).padStart(8, '0')}\n`
 }
