@@ -52,7 +52,7 @@ systemctl() {
       if [ "$(service_id)" != "$(id -u):$(id -g)" ]; then
         user=(setpriv --reuid "$(service_id | cut -d: -f1)" --regid "$(service_id | cut -d: -f2)" --clear-groups)
       fi
-      (cd "$(unit WorkingDirectory)" && daemon orbitkv "${user[@]}" $(unit ExecStart)) ;;
+      (cd "$(unit WorkingDirectory)" && daemon orbitkv $(unit Environment) "${user[@]}" $(unit ExecStart)) ;;
     'reload orbitkv') MAINPID=$(cat "$MACHINE/orbitkv.pid") bash -c "$(unit ExecReload | sed 's#^/bin/##')" ;;
     'restart prometheus')
       daemon prometheus prometheus --config.file "$MACHINE/etc/prometheus/prometheus.yml" \
