@@ -4,11 +4,12 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { KiB, MiB } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
-import { copyValue, type Engine, putChange } from '@orbitkv/engine'
+import { copyValue, type Engine, type OpenTable, putChange } from '@orbitkv/engine'
 import { lsmTable } from '@orbitkv/engine-lsm'
 import { openTableEngine } from '@orbitkv/engine-table'
 import { realClock } from '@orbitkv/runtime'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { open as openStore } from './index.ts'
 
 const keysPerBatch = 100
 const keyOf = (number: number): Uint8Array => encodeText(`key${(number * 7919) % 100_003}`)
@@ -64,4 +65,21 @@ test('verify reads the table once', async () => {
   assert.deepEqual(faults, [])
   assert.ok(disk.counts.readBytes - before < 1.1 * bytesChecked, `${disk.counts.readBytes - before} of ${bytesChecked}`)
   await engine.close()
+})
+
+test('unsynced writers wait for a table that is behind, so that their changes do not fill memory', async () => {
+  let behind: PromiseWithResolvers<void> | undefined = Promise.withResolvers()
+  const table: OpenTable = async (context) => Object.assign(await lsmTable()(context), { ready: () => behind?.promise })
+  const options = { backend: 'lsm_tree', durability: 'none', segmentBytes: 8 * MiB } as const
+  const store = await openStore('/store', { ...options, disk: new SimulatedDisk(), table })
+  let written = 0
+  const writing = (async () => {
+    for (; written < 16; written++) await store.put(keyOf(written), new Uint8Array(256 * KiB))
+  })()
+  for (let turn = 0; turn < 50; turn++) await realClock.turn()
+  assert.equal(written, 7)
+  behind.resolve()
+  behind = undefined
+  await writing
+  await store.close()
 })

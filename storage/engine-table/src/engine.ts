@@ -229,14 +229,14 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   async sync(): Promise<number> {
     this.assertWritable()
     const position = await this.#batches.sync()
-    const backlog = this.#tableBacklog
+    const { backlog } = this
     if (backlog !== undefined) await backlog
     return position
   }
 
   trySync(): number | undefined {
     this.assertWritable()
-    return this.#tableBacklog === undefined ? this.#batches.trySync() : undefined
+    return this.backlog === undefined ? this.#batches.trySync() : undefined
   }
 
   observeSyncs(observe: (ms: number) => void): void {
@@ -316,10 +316,11 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     return !this.#log.space.lacksRoom && this.stored.table.ready?.() === undefined
   }
 
-  /** Writers wait for the table once the overlay is a quarter full. */
-  get #tableBacklog(): Promise<void> | undefined {
+  /** Writers wait for the table once the overlay is a quarter full, or sooner if a memory budget has made segments small. */
+  get backlog(): Promise<void> | undefined {
     const { queue, bytes } = this.overlay
-    const isLarge = queue.length >= overlayMax.changes / 4 || bytes >= overlayMax.bytes / 4
+    const share = Math.min(1, Math.max(1 / 8, this.#options.config.segmentBytes / overlayMax.bytes)) / 4
+    const isLarge = queue.length >= share * overlayMax.changes || bytes >= share * overlayMax.bytes
     return isLarge && !this.closed ? (this.stored.table.ready?.() ?? this.#loading) : undefined
   }
 

@@ -278,6 +278,8 @@ export interface Log {
   trySync(): number | undefined
   /** Registers a callback that receives the duration of each log sync. See `Store.observeSyncs`. */
   observeSyncs?(observe: (ms: number) => void): void
+  /** Set while published changes pile up in memory. Writers should await it, as `sync` does. It never rejects. */
+  readonly backlog?: Promise<void> | undefined
   /** Lets ordinary reads see every batch up to `position`. */
   publish(position: number): void
   /** Removes every batch above `position`; refuses to remove a published one (`engine.published`). */

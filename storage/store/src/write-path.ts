@@ -459,13 +459,14 @@ export class WritePath {
 
   /**
    * Like `settleWrite`, for a server's replies. A delay would hold up all of the server's clients, so it is applied
-   * only when compaction is far behind or the disk is nearly full.
+   * only when compaction or the table is far behind, or the disk is nearly full.
    */
   settleReplies(done: Done, durability: Durability | undefined, level: AckLevel | undefined): void {
     const { compactor, space, config } = this.#options
     const settled: Done = (error) => {
       if (error !== undefined) return done(error)
-      const delay = space.stall(true) ?? (compactor.mustServerWait ? compactor.wait(true) : undefined)
+      const delay =
+        space.stall(true) ?? this.engine.backlog ?? (compactor.mustServerWait ? compactor.wait(true) : undefined)
       if (delay === undefined) done()
       else void delay.then(() => done())
     }
@@ -485,7 +486,7 @@ export class WritePath {
 
   get #mustWait(): boolean {
     const { committer, compactor, space, watches } = this.#options
-    if (space.stall(false) !== undefined) return true
+    if (space.stall(false) !== undefined || this.engine.backlog !== undefined) return true
     return committer.mustWait || compactor.mustWait || watches.mustWait || this.evictor?.mustWait === true
   }
 
@@ -495,6 +496,7 @@ export class WritePath {
     if (watches.mustWait) await watches.wait()
     if (compactor.mustWait) await compactor.wait()
     await space.stall(false)
+    await this.engine.backlog
     await this.evictor?.wait()
   }
 }
