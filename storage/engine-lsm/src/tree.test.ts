@@ -12,7 +12,7 @@ import { KiB, Random } from '@orbitkv/base'
 import { encodeText, largeBufferPlacement } from '@orbitkv/bytes'
 import { loadCounts, retryCold } from '@orbitkv/engine'
 import { realClock, realDisk } from '@orbitkv/runtime'
-import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { lsmTable } from './open.ts'
 import { applyTo, get, type Operation, openTree, scan, sorted, untilIdle, write } from './tree-suite.ts'
 
@@ -145,6 +145,25 @@ for (const lsmTuning of ['mixed', 'write_heavy', 'read_heavy'] as const) {
   })
 }
 
+test('twice as many runs wait for a merge while memtables fill quickly, and are merged after a pause', async () => {
+  const [disk, clock] = [new SimulatedDisk(), new SimulatedClock()]
+  disk.makeDirectory('/tree')
+  const tree = await lsmTable({ lsmMemtableBytes: 16 * KiB, lsmCompression: 'none' })({
+    disk,
+    directory: '/tree',
+    clock,
+  })
+  const youngRuns = () => String(tree.stats().details.runs).split('L0').length - 1
+  for (const count of [4000, 100, 100, 100, 100, 100, 100, 100, 100]) {
+    write(tree, puts(0, count))
+    await untilIdle(tree)
+  }
+  assert.equal(youngRuns(), 7)
+  await clock.advanceAwaiting(61_000)
+  while (youngRuns() > 0) await clock.turn()
+  await tree.close()
+})
+
 test('a section that is appended to and trimmed is written about once', async () => {
   const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 64 * KiB, lsmCompression: 'none' })
   const value = 'v'.repeat(1000)
@@ -261,6 +280,19 @@ test('Bloom filters avoid nearly all reads for absent keys, and LZ4 shrinks the 
   const [standard, plain] = [await measure({}), await measure({ lsmBloomFilter: false, lsmCompression: 'none' })]
   assert.ok(standard.blockReads < 60 && plain.blockReads > 2900)
   assert.ok(standard.diskBytes < plain.diskBytes / 3)
+})
+
+test('compression resumes after data that does not shrink', async () => {
+  const tree = await openTree(new SimulatedDisk(), '/tree', { lsmMemtableBytes: 8192 * KiB })
+  const random = new Random(1)
+  const noise = Array.from(
+    { length: 100 },
+    (_, i): Operation => [keyOf(i), Buffer.from(random.bytes(1500)).toString('base64')],
+  )
+  write(tree, [...noise, ...puts(100, 1000, 'v'.repeat(1000))])
+  await tree.flush()
+  assert.ok(tree.stats().diskBytes < 350_000, `${tree.stats().diskBytes} bytes`)
+  await tree.close()
 })
 
 test('a full disk refuses writes and loses nothing, and writes resume once there is space', async () => {

@@ -7,6 +7,8 @@ export interface Tuning {
   readonly strategy: 'leveled' | 'universal'
   /** The number of level 0 runs that triggers a compaction. */
   readonly runsPerMerge: number
+  /** The same while memtables fill quickly. A merge of more runs rewrites the level below less often. */
+  readonly busyRunsPerMerge: number
   /** With this many runs in level 0, flushes wait for compaction. */
   readonly runsMax: number
   readonly lastLevel: number
@@ -38,7 +40,8 @@ export function tuningOf(config: LsmConfig): Tuning {
   return {
     strategy,
     runsPerMerge: preset.runsPerMerge,
-    runsMax: 4 * preset.runsPerMerge,
+    busyRunsPerMerge: (strategy === 'leveled' ? 2 : 1) * preset.runsPerMerge,
+    runsMax: (strategy === 'leveled' ? 6 : 4) * preset.runsPerMerge,
     lastLevel: config.lsmLevelsMax,
     ratio: (strategy === 'leveled' ? config.lsmLevelPercent : config.lsmUniversalPercent) / 100,
     // A level much smaller than one merge of level 0 would only add a rewrite.

@@ -24,6 +24,8 @@ import { type CompactorSetup, type Report, type Request, toFailure } from './pro
 /** A merge yields after reading this many bytes, so that a flush or stop request can run. */
 const sliceBytes = 1024 * KiB
 const retryMs = 10 * second
+/** Writers count as busy for this long after they have filled a memtable. */
+const busyMs = 60 * second
 const firstKey = new Uint8Array(0)
 
 type Flush = Extract<Request, { kind: 'flush' }>
@@ -54,6 +56,8 @@ export class Compactor {
   #stalledFlush: Flush | undefined
   #isFullWanted = false
   #retry: Timer | undefined
+  /** Set while writers are busy. */
+  #busy: Timer | undefined
   #isStopping = false
 
   constructor(disk: Disk, clock: Clock, setup: CompactorSetup, send: (report: Report) => void) {
@@ -67,16 +71,27 @@ export class Compactor {
   }
 
   handle(request: Request): void {
-    if (request.kind === 'flush') this.#stalledFlush = request
+    if (request.kind === 'flush') this.#queueFlush(request)
     else if (request.kind === 'compact-all') this.#isFullWanted = true
     else void this.#stop()
     this.#schedule()
   }
 
+  #queueFlush(flush: Flush): void {
+    this.#stalledFlush = flush
+    if (2 * flush.bytes < flush.image.buffer.byteLength) return
+    this.#busy?.cancel()
+    this.#busy = this.#clock.after(busyMs, () => {
+      this.#busy = undefined
+      this.#schedule()
+    })
+  }
+
   #schedule(): void {
     if (this.#isStopping) return
     const { runs } = this.#manifest
-    const { tuning } = this.#setup
+    let { tuning } = this.#setup
+    if (this.#busy !== undefined) tuning = { ...tuning, runsPerMerge: tuning.busyRunsPerMerge }
     if (this.#compacting === undefined) {
       const kind = this.#isFullWanted ? 'compact-all' : 'compact'
       const job = this.#isFullWanted ? fullJob(runs, tuning) : this.#retry ? undefined : pickJob(runs, tuning)
@@ -118,6 +133,7 @@ export class Compactor {
   async #stop(): Promise<void> {
     this.#isStopping = true
     this.#retry?.cancel()
+    this.#busy?.cancel()
     await Promise.all([this.#flushing, this.#compacting])
     this.#report('stop')
   }

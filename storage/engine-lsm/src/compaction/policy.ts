@@ -17,6 +17,9 @@ export interface Job {
 
 type Weigh = (files: readonly FileMeta[]) => number
 
+/** A job takes up to this many adjacent files of a level, since it rewrites whole files below each end of its range. */
+const filesPerJobMax = 4
+
 export function pickJob(runs: readonly Run[], tuning: Tuning): Job | undefined {
   if (runs.length < 2) return undefined
   const all = filesOf(runs)
@@ -52,9 +55,10 @@ function pickLeveled(runs: readonly Run[], tuning: Tuning, weigh: Weigh): Job | 
   if (bestScore < 1) return undefined
   if (best === undefined) return mergeInto(runs, young, Math.min(baseLevel, levels[0]?.level ?? baseLevel))
   const below = runs.find(({ level }) => level === best.level + 1)?.files ?? []
-  const costs = best.files.map((file) => bytesOf(overlapping(below, [file])) / weigh([file]))
+  const choices = best.files.flatMap((file, index) => [[file], best.files.slice(index, index + filesPerJobMax)])
+  const costs = choices.map((files) => bytesOf(overlapping(below, files)) / weigh(files))
   const cheapest = costs.reduce((found, cost, index) => (cost < costs[found]! ? index : found), 0)
-  return mergeInto(runs, [{ level: best.level, files: [best.files[cheapest]!] }], best.level + 1)
+  return mergeInto(runs, [{ level: best.level, files: choices[cheapest]! }], best.level + 1)
 }
 
 /**

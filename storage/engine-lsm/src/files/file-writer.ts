@@ -24,6 +24,8 @@ import {
 const bufferBytes = 256 * KiB
 /** A block that LZ4 does not shrink below this fraction is stored uncompressed. */
 const compressedShareMax = 7 / 8
+/** After this many such blocks in a row, LZ4 is tried only on one in as many, since it is the largest cost of a compaction. */
+const plainBlocksPerTry = 16
 
 export class FileWriter {
   readonly #identity: Pick<FileMeta, 'number' | 'name' | 'writtenAt'>
@@ -32,6 +34,8 @@ export class FileWriter {
   #block = new Uint8Array(blockBytesMax)
   #view = new DataView(this.#block.buffer)
   #blockEnd = 0
+  /** The blocks since the last compressed one. */
+  #plainBlocks = 0
   readonly #entryOffsets: number[] = []
   readonly #buffer = new Uint8Array(bufferBytes)
   #bufferedBytes = 0
@@ -124,8 +128,10 @@ export class FileWriter {
     }
     const plain = this.#block.subarray(0, end)
     this.#indexBlock(plain)
-    const compressed = this.#tuning.compresses ? lz4.compress(plain) : plain
+    const isTried = this.#plainBlocks < plainBlocksPerTry || this.#plainBlocks % plainBlocksPerTry === 0
+    const compressed = this.#tuning.compresses && isTried ? lz4.compress(plain) : plain
     const payload = compressed.length <= end * compressedShareMax ? compressed : plain
+    this.#plainBlocks = payload === plain ? this.#plainBlocks + 1 : 0
     trailer[0] = payload === plain ? codec.none : codec.lz4
     const checksum = crc32c(blockSeed(this.#identity.number, this.bytes), payload, 0, payload.length)
     trailerView.setUint32(1, crc32c(checksum, trailer, 0, 1), true)
