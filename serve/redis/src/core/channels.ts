@@ -85,11 +85,6 @@ export class Channels {
     for (const pattern of [...subscriptions.patterns]) this.unsubscribePattern(session, pattern)
   }
 
-  /** Whether there is any channel or pattern subscription. Shard channels do not count. */
-  get hasListeners(): boolean {
-    return this.#channels.size > 0 || this.#patterns.size > 0
-  }
-
   receivers(channel: string): Receiver[] {
     const found: Receiver[] = []
     for (const session of this.#channels.get(channel) ?? []) found.push({ session, pattern: undefined })
