@@ -58,12 +58,15 @@ long syscall(long call, ...) {
   if (call != SYS_io_submit || is_sound()) {
     return kernel(call, values[0], values[1], values[2], values[3], values[4], values[5]);
   }
-  for (long i = 0; i < values[1]; i++) {
+  struct iocb **requests = (struct iocb **)values[2];
+  long count = 0;
+  // Like the kernel, this stops at an invalid request.
+  for (; count < values[1] && requests[count]->aio_reserved2 == 0; count++) {
     struct delayed *delayed = malloc(sizeof *delayed);
-    *delayed = (struct delayed){values[0], *((struct iocb **)values[2])[i]};
+    *delayed = (struct delayed){values[0], *requests[count]};
     pthread_t thread;
     if (pthread_create(&thread, NULL, submit_slowly, delayed) != 0) abort();
     pthread_detach(thread);
   }
-  return values[1];
+  return count;
 }

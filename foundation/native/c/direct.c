@@ -50,12 +50,15 @@ enum {
   BLOCK_BYTES = 4096,
   /** The limit on one thread's files. It also counts against the system's fs.aio-max-nr. */
   FILES_MAX = 256,
+  /** AIO_PLUG_THRESHOLD in the kernel. */
+  PADDING = 2,
   ZERO_BYTES_MAX = 1024 * 1024,
   EXT4_MAGIC = 0xef53,
   XFS_MAGIC = 0x58465342,
 };
 
 static _Alignas(BLOCK_BYTES) uint8_t zeros[ZERO_BYTES_MAX];
+static struct iocb invalid_request = {.aio_reserved2 = 1};
 
 struct direct_file {
   bool is_open;
@@ -80,7 +83,7 @@ struct direct_writer {
   int open_files;
   int unsettled;
   int queued;
-  struct iocb *queue[FILES_MAX];
+  struct iocb *queue[FILES_MAX + PADDING];
   struct direct_file files[FILES_MAX];
 };
 
@@ -95,9 +98,14 @@ static void settle(struct direct_file *file, int64_t result) {
   if (--writer->unsettled == 0) uv_unref(writer->completions);
 }
 
+/**
+ * If the disk completes a write before io_submit has finished with it, io_submit itself flushes the disk, and blocks.
+ * Given a longer list, Linux holds the writes back until the call ends. It stops at the padding, and counts only the writes.
+ */
 static void submit(void) {
+  for (int i = 0; i < PADDING; i++) writer->queue[writer->queued + i] = &invalid_request;
   for (int done = 0; done < writer->queued;) {
-    long count = syscall(SYS_io_submit, writer->aio, (long)(writer->queued - done), writer->queue + done);
+    long count = syscall(SYS_io_submit, writer->aio, (long)(writer->queued + PADDING - done), writer->queue + done);
     if (count > 0) done += (int)count;
     else settle(&writer->files[writer->queue[done++]->aio_data], -errno);
   }

@@ -43,6 +43,22 @@ test('writes to several files store a copy of their bytes, followed by zeros', {
   idle.close()
 })
 
+test('starting a write does not put the thread to sleep, even if the disk completes it at once', { skip }, async () => {
+  const sleeps = (): number =>
+    Number(/^voluntary_ctxt_switches:\s+(\d+)/m.exec(readFileSync('/proc/thread-self/status', 'latin1'))![1])
+  const file = create(4 * KiB).file!
+  let blocked = 0
+  for (let i = 0; i < 300; i++) {
+    const before = sleeps()
+    const written = file.write(Buffer.alloc(4 * KiB), 4 * KiB, 0, 0)
+    if (sleeps() > before) blocked++
+    await written
+  }
+  file.close()
+  // A few calls wait for memory or for the device's queue. Those that flush the disk would be 10% on a busy machine.
+  assert.ok(blocked < 15, `${blocked}`)
+})
+
 test('wait and close end a write before they return', { skip }, async () => {
   for (const end of ['wait', 'close'] as const) {
     const { path, file } = create(4 * KiB)
