@@ -4,6 +4,7 @@
  */
 
 import { appendFileSync, openSync, readSync } from 'node:fs'
+import { getPriority } from 'node:os'
 import { type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks'
 import type { Pause } from './pauses.ts'
 
@@ -13,6 +14,7 @@ const tickMs = 2
 const reportDelayMs = 50
 
 const scheduler = openSync('/proc/thread-self/schedstat', 'r')
+const startPriority = getPriority()
 const text = Buffer.alloc(64)
 let collections: PerformanceEntry[] = []
 
@@ -24,6 +26,8 @@ function sample(): Record<'atMs' | 'runningMs' | 'queuedMs' | 'idleMs', number> 
 
 function record(from: ReturnType<typeof sample>, to: ReturnType<typeof sample>): void {
   collections = collections.filter(({ startTime }) => startTime >= from.atMs)
+  // A thread that has lowered its priority, such as the order archive's, serves no requests.
+  if (getPriority() > startPriority) return
   const pause: Pause = {
     pid: process.pid,
     at: performance.timeOrigin + from.atMs,
