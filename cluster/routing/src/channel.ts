@@ -5,6 +5,7 @@
  * transport passes incoming batches to `receive` and calls `close` when it breaks.
  */
 
+import { InFlightMap } from '@orbitkv/base'
 import type { Clock } from '@orbitkv/runtime'
 import type { Call, Reply } from './call.ts'
 import { fromPlainError, type PlainError, routingErrors, toPlainError } from './errors.ts'
@@ -25,7 +26,7 @@ const inFlightMax = 65_536
 
 export class Channel<Request = Call, Response = Reply> {
   readonly #options: ChannelOptions<Request, Response>
-  readonly #inFlight = new Map<number, { resolve(response: Response): void; reject(error: Error): void }>()
+  readonly #inFlight = new InFlightMap<number, { resolve(response: Response): void; reject(error: Error): void }>()
   #outgoing: ChannelMessage[] = []
   #nextId = 1
   #closeReason: string | undefined
@@ -51,8 +52,7 @@ export class Channel<Request = Call, Response = Reply> {
         void this.#serve(id, body as Request)
         continue
       }
-      const caller = this.#inFlight.get(id)
-      this.#inFlight.delete(id)
+      const caller = this.#inFlight.take(id)
       if (kind === 'error') caller?.reject(fromPlainError(body))
       else caller?.resolve(body as Response)
     }
@@ -61,8 +61,7 @@ export class Channel<Request = Call, Response = Reply> {
   /** Calls in flight fail with `routing.outcome_unknown`, later ones with `routing.disconnected`. */
   close(reason: string): void {
     this.#closeReason ??= reason
-    for (const { reject } of this.#inFlight.values()) reject(routingErrors.outcome_unknown({ reason }))
-    this.#inFlight.clear()
+    for (const [id] of this.#inFlight.list()) this.#inFlight.take(id)?.reject(routingErrors.outcome_unknown({ reason }))
   }
 
   async #serve(id: number, request: Request): Promise<void> {

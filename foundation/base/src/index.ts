@@ -27,6 +27,7 @@ export {
   OrbitError,
   type Retry,
 } from './errors.ts'
+export { InFlightMap } from './in-flight-map.ts'
 export { exceededJsonLimit, type JsonLimits } from './json-limits.ts'
 export { MinHeap } from './min-heap.ts'
 export { Mutex } from './mutex.ts'

@@ -5,6 +5,7 @@
  * Invariant: every waiter is called exactly once, and never with success after its leader has stepped down.
  */
 
+import { InFlightMap } from '@orbitkv/base'
 import type { Engine } from '@orbitkv/engine'
 import type { Committer, Done } from './committer.ts'
 import { storeErrors } from './errors.ts'
@@ -22,7 +23,7 @@ export class CommitGate {
   readonly #local: Committer
   readonly #path: string
   #policy: CommitPolicy | undefined
-  readonly #pending = new Set<Done>()
+  readonly #pending = new InFlightMap<Done, Done>()
 
   constructor(engine: Engine, local: Committer, path: string) {
     this.#engine = engine
@@ -59,10 +60,8 @@ export class CommitGate {
     if (this.role !== 'leader') done(storeErrors.not_leader({ path: this.#path }))
     else if (this.#policy === undefined) this.#local.settle(durability, done, now)
     else {
-      const once: Done = (error) => {
-        if (this.#pending.delete(once)) done(error)
-      }
-      this.#pending.add(once)
+      const once: Done = (error) => this.#pending.take(once)?.(error)
+      this.#pending.set(once, done)
       this.#policy.settle(this.#engine.appendedPosition, level, once)
     }
   }
@@ -84,6 +83,6 @@ export class CommitGate {
     this.tenure++
     this.#policy = undefined
     const lost = storeErrors.leadership_lost({ path: this.#path })
-    for (const done of [...this.#local.suspend(), ...this.#pending]) done(lost)
+    for (const done of [...this.#local.suspend(), ...this.#pending.list().map(([once]) => once)]) done(lost)
   }
 }

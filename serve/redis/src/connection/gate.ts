@@ -9,6 +9,7 @@
  * Invariants: a connection's replies keep their order. A reply whose commit failed is never sent.
  */
 
+import { InFlightMap } from '@orbitkv/base'
 import { type Committer, type Hold, release } from '@orbitkv/shard'
 import type { Durability } from '@orbitkv/store'
 import type { Followed } from '../core/session.ts'
@@ -56,14 +57,14 @@ export class Gate {
   /** The commits that the current turn needs and that have not been requested yet. */
   #open: Commit[] = []
   /** When each unfinished commit was requested, oldest first. */
-  readonly #pending = new Map<Commit, number>()
+  readonly #pending = new InFlightMap<Commit, number>()
 
   constructor(onFailure: (error: Error) => void) {
     this.#onFailure = onFailure
   }
 
   get oldestMs(): number | undefined {
-    return this.#pending.values().next().value
+    return this.#pending.oldest
   }
 
   /** Holds the client's replies of this turn until the shard has committed. */
@@ -124,7 +125,7 @@ export class Gate {
 
   #finish(commit: Commit, error: Error | undefined): void {
     if (commit.isDone) return
-    this.#pending.delete(commit)
+    this.#pending.take(commit)
     commit.isDone = true
     commit.error = error
     if (error !== undefined) this.#onFailure(error)
