@@ -3,6 +3,7 @@
 import { OrbitError } from '@orbitkv/base'
 import type { Infer, StreamCall } from '@orbitkv/grpc'
 import type { Pipeline } from '@orbitkv/orders'
+import { TimeSlice } from '@orbitkv/runtime'
 import type { CallOptions, OrdersCall } from './grpc-call.ts'
 import { decodeRequest, ordersMethods } from './messages.ts'
 import type { CommandInput } from './session.ts'
@@ -12,11 +13,10 @@ const { request: requestType, response: responseType } = ordersMethods.execute
 
 /** The most batches of one stream in progress. Further ones wait in HTTP/2 flow control. */
 const pipelinedMax = 16
-/** After this many commands a stream yields, so that earlier batches commit and are answered while later ones run. */
-const commandsPerTurn = 500
+/** The size of a typical command, from which the work of a batch is estimated before it is decoded. */
+const commandBytes = 32
 
 interface Started {
-  readonly count: number
   readonly reply: Promise<Uint8Array>
   /** False if the next batch of its stream must wait for the reply. */
   readonly keepsOrder: boolean
@@ -40,12 +40,14 @@ export async function executeStream(
 ): Promise<void> {
   const pipeline = options.encoded?.pipeline()
   const replies: Promise<void>[] = []
-  let commandCount = 0
+  const slice = new TimeSlice(options.clock, stream.peer)
   call.endWhenRevoked(stream)
   try {
     for await (const request of requests) {
+      // Queued batches yield, so that earlier ones commit and are answered, and other requests are served.
+      if (slice.isOver(0, request.length / commandBytes)) await slice.next()
       if (stream.signal.aborted) break
-      const { count, reply, keepsOrder } = start(options, call, request, pipeline)
+      const { reply, keepsOrder } = start(options, call, request, pipeline)
       const sent = Promise.all([reply, replies.at(-1)]).then(([bytes]) =>
         stream.send(call.counted(responseType, bytes)),
       )
@@ -54,10 +56,6 @@ export async function executeStream(
       if (replies.push(sent) >= pipelinedMax) await replies.shift()
       if (!keepsOrder) await sent
       if (stream.isFull) await stream.drained()
-      commandCount += count
-      if (commandCount < commandsPerTurn) continue
-      commandCount = 0
-      await options.clock.turn()
     }
   } finally {
     await replies.at(-1)
@@ -82,13 +80,13 @@ function execute(
 ): Started {
   call.admit(request)
   if (encoded?.isAvailable) {
-    const { count, reply } = call.session.executeEncoded(encoded, request, pipeline)
-    return { count, reply: reply.catch(failureResponse), keepsOrder: true }
+    const reply = call.session.executeEncoded(encoded, request, pipeline)
+    return { reply: reply.catch(failureResponse), keepsOrder: true }
   }
   const { commands, atomic } = decodeRequest(requestType, request)
   const pending = call.session.execute(commands.map(commandOf), { atomic })
   const reply = pending.then((results) => responseType.encode({ results }), failureResponse)
-  return { count: commands.length, reply, keepsOrder: false }
+  return { reply, keepsOrder: false }
 }
 
 /** The failure of an atomic batch is a response, so that its stream goes on. */

@@ -77,16 +77,12 @@ export class Session {
   }
 
   /** As `execute`, from an `ExecuteRequest` to an `ExecuteResponse`. It throws a refusal of the whole batch at once. */
-  executeEncoded(
-    encoded: EncodedOrders,
-    request: Uint8Array,
-    pipeline?: Pipeline,
-  ): { count: number; reply: Promise<Uint8Array> } {
+  executeEncoded(encoded: EncodedOrders, request: Uint8Array, pipeline?: Pipeline): Promise<Uint8Array> {
     const commands = new EncodedCommands(request, { user: Buffer.from(this.#user), isOperator: this.#isOperator })
     for (const type of operatorCommands) if (commands.has(type)) this.#requireOperator(`${type} orders`)
     if (commands.namesOtherUser) this.#requireOperator('act for other users')
     for (const instrument of commands.instruments) this.#authorize('write', instrument)
-    return { count: commands.count, reply: encoded.execute(commands, pipeline) }
+    return encoded.execute(commands, pipeline)
   }
 
   cancelAll(filter: OrderFilter): Promise<number> {
