@@ -4,7 +4,7 @@
  *
  * Invariants:
  * 1. No other append starts while a direct write runs, since the two would share a block and could land in any order.
- * 2. The last block is written again from a private copy, so a stray write to the image never reaches committed bytes.
+ * 2. The last block is restored from a private copy first, so a stray write to the image never reaches committed bytes.
  */
 
 import { assert, KiB, MiB } from '@orbitkv/base'
@@ -21,9 +21,6 @@ const writeBytesMax = 4 * MiB
 const fillBytes = 512 * KiB
 /** After a larger commit, the zeros would double the bytes written and spare few commits. */
 const fillingBytesMax = fillBytes / 8
-
-/** Where this thread assembles the blocks of a write. */
-let scratch: Uint8Array | undefined
 
 const blockStart = (offset: number): number => offset - (offset % directBlockBytes)
 const blockEnd = (offset: number): number => blockStart(offset + directBlockBytes - 1)
@@ -105,18 +102,16 @@ export class DirectAppender {
     this.#runningEnd = 0
   }
 
-  /** Assembles the tail, the unwritten bytes and zeros up to the end of the block, and keeps the new tail. */
+  /** Returns the image's blocks that have unwritten bytes, between the tail and zeros, and keeps the new tail. */
   #takeBlocks(): Uint8Array {
     const { file, bytes, writtenEnd, end } = this.segment
     const from = blockStart(writtenEnd)
     // After an ordinary write, the block is in the page cache.
     if (this.#tailEnd !== writtenEnd) file.read(this.#tail, 0, writtenEnd - from, from)
-    scratch ??= new Uint8Array(writeBytesMax + directBlockBytes)
-    scratch.set(this.#tail)
-    scratch.set(bytes.subarray(writtenEnd, end), writtenEnd - from)
-    scratch.fill(0, end - from, blockEnd(end) - from)
-    this.#tail.set(scratch.subarray(blockStart(end) - from, end - from))
+    bytes.set(this.#tail.subarray(0, writtenEnd - from), from)
+    bytes.fill(0, end, blockEnd(end))
+    this.#tail.set(bytes.subarray(blockStart(end), end))
     this.#tailEnd = end
-    return scratch
+    return bytes.subarray(from, blockEnd(end))
   }
 }
