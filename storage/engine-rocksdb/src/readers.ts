@@ -40,6 +40,7 @@ class Reader {
   readonly #databases = new Set<string>()
   /** In the order of the tasks. */
   readonly waiting: ((answer: Answer) => void)[] = []
+  hasStarted = false
   hasReadDisk = false
   readonly #worker: Worker
 
@@ -78,6 +79,7 @@ class Reader {
   }
 
   #answer(answer: Answer): void {
+    this.hasStarted = true
     this.hasReadDisk = answer.hasReadDisk
     this.waiting.shift()?.(answer)
     if (this.waiting.length === 0) this.#worker.unref()
@@ -86,14 +88,19 @@ class Reader {
 
 /** Never rejects. */
 export function readOnThread(task: Task): Promise<Answer> {
-  let reader: Reader | undefined
-  for (const other of readers) if (reader === undefined || other.waiting.length < reader.waiting.length) reader = other
-  const isBusy = reader?.hasReadDisk === true && reader.waiting.length > 0
-  if (reader === undefined || (isBusy && readers.size < Math.min(readersMax, memoryBytes() / memoryBytesPerReader))) {
-    reader = new Reader()
-    readers.add(reader)
-  }
+  const [first = startReader(), ...others] = readers
+  let reader = first
+  for (const other of others) if (other.hasStarted && other.waiting.length < reader.waiting.length) reader = other
+  const isBusy = reader.hasReadDisk && reader.waiting.length > 0 && others.every(({ hasStarted }) => hasStarted)
+  // A thread takes far longer to start than a read does, so no request waits for a new reader's first task.
+  if (isBusy && readers.size < Math.min(readersMax, memoryBytes() / memoryBytesPerReader)) void startReader().run(task)
   return reader.run(task)
+}
+
+function startReader(): Reader {
+  const reader = new Reader()
+  readers.add(reader)
+  return reader
 }
 
 /** Waits for the reads of a database, and closes it on every reader. */
