@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { KiB, Random, seedsFor } from '@orbitkv/base'
+import { KiB, MiB, Random, seedsFor } from '@orbitkv/base'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import {
   type Change,
@@ -247,6 +247,24 @@ test('replay leaves the records that it replaces to be loaded after opening', as
   while (!(await retryCold(() => engine.retain(engine.publishedRevision))));
   assert.deepEqual([engine.versionsRetained, table.blocked], [0, 0])
   await engine.close()
+})
+
+test('a write does not block on the records that a long replay has left to be loaded', async () => {
+  const { open, cutPower, table } = setUp({ segmentBytes: 64 * MiB, checkpointBytes: 0 })
+  const first = await open()
+  commit(first, puts(0, 1))
+  await first.close()
+  const second = await open()
+  second.append({ changes: puts(0, 70_000), revision: 2, time: 0 })
+  await second.sync()
+  await cutPower(second)
+
+  table.isCold = true
+  const engine = await open()
+  table.blocked = 0
+  commit(engine, puts(0, 1))
+  assert.deepEqual([engine.stats().details.overlayChanges, table.blocked], [70_001, 0])
+  await cutPower(engine)
 })
 
 test('a table that implements warm is read only after its fetch', async () => {

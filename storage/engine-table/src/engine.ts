@@ -5,7 +5,7 @@
  * flushed in the background, and a log segment is deleted once the flushed table holds it and no retained state needs it.
  */
 
-import { assert, MiB, OrbitError } from '@orbitkv/base'
+import { assert, KiB, MiB, OrbitError } from '@orbitkv/base'
 import {
   type Batch,
   type Capabilities,
@@ -52,8 +52,11 @@ import { OverlayWriter } from './writer.ts'
 const drainAt = { changes: 512, bytes: 1 * MiB }
 /** At this size it is drained even if the table stalls the event loop. */
 const overlayMax = { changes: 65_536, bytes: 64 * MiB }
-/** Opening leaves at most this much of the replayed log in the overlay, and no more than two log segments' worth. */
-const replayedMax = { changes: 49_152, bytes: 48 * MiB }
+/**
+ * Opening leaves up to two log segments' worth of changes in the overlay. With the default sizes, those are the overwrites of
+ * a full memtable, whose memory is unused so far. Small changes count as a KiB each, beyond `changesMin`.
+ */
+const replayed = { bytesMax: 128 * MiB, changesMin: 49_152 }
 /** Above `overlayMax`, each write drains up to this many steps, which a large range delete needs. */
 const stepsPerWrite = 16
 /** Log time between two updates of the commit mark. */
@@ -92,6 +95,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   #loading: Promise<void> | undefined
   /** Whether replay has left its changes in the overlay, because the records that they replace are on the disk. */
   #isReplayCold = false
+  /** `overlayMax`, plus what replay has left until that is drained. */
+  #overlayMax = overlayMax
   #commitMarkTime = 0
 
   constructor(options: TableEngineOptions) {
@@ -150,7 +155,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         this.#isReplayCold = true
       }
     }
-    const limit = { ...replayedMax, bytes: Math.min(replayedMax.bytes, 2 * this.#options.config.segmentBytes) }
+    const bytes = Math.min(replayed.bytesMax, 2 * this.#options.config.segmentBytes)
+    const limit = { bytes, changes: Math.max(replayed.changesMin, bytes / KiB) }
     return this.#isReplayCold && this.#isOverlayAt(limit) ? this.#drainBelow(limit) : undefined
   }
 
@@ -168,7 +174,10 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     batches.epoch = Math.max(batches.epoch, this.#lastEpoch)
     this.retain(this.oldestRevision)
     this.#maintenance.start()
-    if (this.#isReplayCold && this.#isWritable) this.#loading = this.#drainLater()
+    if (!this.#isReplayCold || !this.#isWritable) return
+    const { queue, bytes } = this.overlay
+    this.#overlayMax = { changes: overlayMax.changes + queue.length, bytes: overlayMax.bytes + bytes }
+    this.#loading = this.#drainLater()
   }
 
   // ---- the state that the log drives
@@ -250,11 +259,15 @@ export class TableEngine extends TableState implements Engine, AppliedState {
     }
     if (this.#applier.range !== undefined) this.#maintenance.flushSoon()
     if (this.#refusal !== undefined || !this.#isOverlayAt(drainAt)) return
-    if (!this.#isOverlayAt(overlayMax)) {
+    if (!this.#isOverlayAt(this.#overlayMax)) {
       if (this.#loading === undefined && this.#isTableReady) this.#startDrain()
       return
     }
-    for (let step = 0; step < stepsPerWrite && this.#isOverlayAt(overlayMax) && this.#refusal === undefined; step++) {
+    for (
+      let step = 0;
+      step < stepsPerWrite && this.#isOverlayAt(this.#overlayMax) && this.#refusal === undefined;
+      step++
+    ) {
       Loads.outside(() => this.#drain())
     }
   }
@@ -350,6 +363,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
       return this.#applier.drain()
     })
     if (isDone !== undefined) this.#refusal = undefined
+    if (isDone === true) this.#overlayMax = overlayMax
     return isDone
   }
 
@@ -369,7 +383,8 @@ export class TableEngine extends TableState implements Engine, AppliedState {
   #admit(changes: readonly Change[]): void {
     const { config } = this.#options
     if (this.#refusal !== undefined) Loads.outside(() => this.#drain())
-    if (this.#refusal !== undefined && (!mayUseReserve(changes) || this.#isOverlayAt(overlayMax))) throw this.#refusal
+    if (this.#refusal !== undefined && (!mayUseReserve(changes) || this.#isOverlayAt(this.#overlayMax)))
+      throw this.#refusal
     if (config.storedBytesMax === 0 || mayUseReserve(changes)) return
     const bytes = this.#maintenance.tableBytes + this.storedBytes
     if (bytes > config.storedBytesMax) throw engineErrors.store_full({ bytes, max: config.storedBytesMax })
