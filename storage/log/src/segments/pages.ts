@@ -6,6 +6,8 @@
  * A load changes no state of the store, so it is harmless if its segment is truncated, compacted or closed meanwhile.
  */
 
+/// <reference lib="es2024.promise" />
+
 import { KiB, MiB } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
 import { realClock } from '@orbitkv/runtime'
