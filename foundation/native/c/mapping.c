@@ -10,14 +10,15 @@
  * again when the buffer is detached or swept, and aborts if the count goes negative. There is no notification of a sweep,
  * and Node detaches an exiting thread's buffers before any cleanup hook runs. So the count must always cover all live
  * mappings. But V8 only reacts to growth since its last collection, so the count can be made to grow rarely:
- * - Each thread adds a credit to the count in advance, equal to its mapped bytes or to 16 mappings.
+ * - Each thread adds a credit for 12 mappings to the count in advance, which starts an incremental collection. If it uses
+ *   credits in quick succession, as when a store opens, the next one equals its mapped bytes. A running store avoids that,
+ *   because a step of half the heap's limit makes V8 stop the thread for a whole collection.
  * - A new mapping subtracts its length from the credit, leaving the count unchanged. In between, V8 starts a collection
  *   if the count is more than 64 MiB above its minimum since the last one. Part of the length is therefore subtracted
  *   beforehand. That offsets growth from other sources, so a mapping of just under 64 MiB triggers nothing.
  * - When a mapping is released, V8 subtracts its length itself. The credit does not change.
  *
- * The count is thus other memory + live mappings + credit, with credit >= 0. It never goes negative, and doubling the
- * mapped memory costs one collection instead of one per mapping.
+ * The count is thus other memory + live mappings + credit, with credit >= 0. It never goes negative.
  */
 
 #include "system.h"
@@ -27,9 +28,11 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 /** A credit covers at least this many mappings, so that alternating map and unmap also triggers collections rarely. */
-#define MAPPINGS_A_CREDIT 16
+#define MAPPINGS_A_CREDIT 12
+#define QUICK_SECONDS_MAX 1
 /**
  * Before a mapping's ArrayBuffer is created, 1 / PART_BEFORE of its length is subtracted from the credit (see the file
  * header). The full length is subtracted as well afterwards.
@@ -41,6 +44,7 @@ struct account {
   struct mapping *first;
   int64_t mapped_bytes;
   int64_t credit_bytes;
+  time_t credited_at;
   size_t holders;
 };
 
@@ -94,7 +98,10 @@ static void change_credit(napi_env env, struct account *account, int64_t change)
 static void fill_credit(napi_env env, struct account *account, int64_t length) {
   if (account->credit_bytes >= 2 * length) return;
   int64_t several = MAPPINGS_A_CREDIT * length;
-  change_credit(env, account, account->mapped_bytes > several ? account->mapped_bytes : several);
+  time_t now = time(NULL);
+  bool is_quick = now - account->credited_at <= QUICK_SECONDS_MAX;
+  account->credited_at = now;
+  change_credit(env, account, is_quick && account->mapped_bytes > several ? account->mapped_bytes : several);
 }
 
 struct thread_end {

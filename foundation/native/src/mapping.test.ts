@@ -309,6 +309,25 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     assert.ok(Number(stdout) <= 6, `${stdout} collections`)
   })
 
+  test('a large store that grows slowly never makes V8 collect its heap in one pause', () => {
+    const { stdout, stderr } = runChild(`
+      import { PerformanceObserver } from 'node:perf_hooks'
+      import { setFlagsFromString } from 'node:v8'
+      const images = Array.from({ length: 64 }, () => native.mapMemory(${mappedBytes}))
+      await new Promise((resolve) => setTimeout(resolve, 2100))
+      setFlagsFromString('--trace-gc')
+      let hasCollected = false
+      new PerformanceObserver((list) => {
+        hasCollected ||= list.getEntries().some((entry) => entry.detail.kind === 4)
+      }).observe({ entryTypes: ['gc'] })
+      for (let i = 0; i < 100 && !hasCollected; i++) {
+        images.push(native.mapMemory(${mappedBytes}))
+        await new Promise((resolve) => setTimeout(resolve, 10))
+      }`)
+    assert.equal(stderr, '')
+    assert.match(/^.*Mark-Compact.*$/m.exec(stdout)![0], /since start of marking/)
+  })
+
   const endings = {
     'by itself': '',
     'by process.exit': 'process.exit(0)',
