@@ -131,6 +131,21 @@ for (const backend of ['mmap', 'lsm_tree'] as const) {
   })
 }
 
+test('writeLog makes a write survive a process crash while a direct write runs', async () => {
+  const { disk, open } = machine()
+  const store = await open()
+  await store.put('first', 'v')
+  const hold = disk.holdSyncs()
+  const puts = [store.put('hung', 'v')]
+  await turn()
+  for (let i = 0; i < 10; i++) puts.push(store.put(`key-${i}`, 'v'.repeat(3 * KiB)))
+  store.owner.writeLog()
+  disk.kill()
+  hold.release()
+  await Promise.allSettled([...puts, store.close()])
+  assert.equal(entriesOf(await open()).length, 12)
+})
+
 test('a stray write to a view does not reach the file when its block is written again', async () => {
   const { open } = machine()
   const store = await open()

@@ -288,7 +288,7 @@ export class LogEngine extends LogState implements Engine {
 
   async verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
     this.assertOpen()
-    if (this.#readOnly === undefined && this.#log.poison === undefined) this.#batches.write()
+    if (this.#readOnly === undefined && this.#log.poison === undefined) this.#batches.writePublished()
     const report = await this.#maintenance.verify(this.#faults, progress)
     this.#laterFault ??= report.faults[0]
     return report

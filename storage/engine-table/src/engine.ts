@@ -423,7 +423,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
 
   async verify(progress?: (bytesDone: number, bytesTotal: number) => void): Promise<VerifyReport> {
     this.assertOpen()
-    if (this.#isWritable) this.#batches.write()
+    if (this.#isWritable) this.#batches.writePublished()
     const report = await this.#maintenance.verify(this.#batches.isDamaged ? this.#faults : [], progress)
     if (this.#faults.length === 0) this.#faults = report.faults.slice(0, 1)
     return report

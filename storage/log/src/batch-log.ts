@@ -183,21 +183,16 @@ export class BatchLog {
     this.#options.onSealed(batch.seal())
   }
 
-  /** Returns the highest written position. While a direct write runs, later batches are left to the next call or sync. */
   write(): number {
-    return this.#log.isWritingDirectly ? this.durablePosition : this.#writeAll()
-  }
-
-  #writeAll(): number {
     this.seal()
     this.#log.write()
     if (this.#unannounced !== undefined) this.#announce(this.#unannounced)
     return this.#state.appendedPosition
   }
 
-  /** Ensures that the published batches are in the file. They are, unless a batch was published before its sync. */
+  /** Ensures that the published batches are in the file. Unlike `write`, it rarely has to wait for a direct commit. */
   writePublished(): void {
-    if (this.#unannounced !== undefined) this.#writeAll()
+    if (this.#unannounced !== undefined) this.write()
   }
 
   sync(): Promise<number> {
@@ -258,8 +253,9 @@ export class BatchLog {
     if (count === 0) return
     const last = unpublished[count - 1]
     if (count === unpublished.length) this.seal()
-    // A majority may commit batches that this replica has not written. A registered reader must see them at once.
-    if (this.#log.publisher?.readers && !this.#isWritten(last)) this.write()
+    // A majority may commit batches that this replica has not written. A registered reader must see them at once, and
+    // compaction and the scrub read the file of a full segment as soon as all of it is published.
+    if ((this.#log.publisher?.readers || this.#log.hasFullSegments) && !this.#isWritten(last)) this.write()
     // Unlike splice, pop keeps the array's storage allocated. One batch is the usual case.
     if (unpublished.length === 1) unpublished.pop()
     else unpublished.splice(0, count)

@@ -357,8 +357,9 @@ export class Log {
     return this.space.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
   }
 
-  get isWritingDirectly(): boolean {
-    return this.#writer.isWritingDirectly
+  /** Whether a segment before the active one awaits its last write. */
+  get hasFullSegments(): boolean {
+    return this.#full.length > 0
   }
 
   /** Writes all appended bytes to the file, without syncing. Blocks while a direct write is running. */
@@ -475,7 +476,7 @@ export class Log {
   #startSegment(bytes: number, deletesOnly: boolean): void {
     const { disk, clock, config, storeId, randomUint32 } = this.#options
     const full = this.#active?.mapping === undefined ? this.#active : undefined
-    if (full !== undefined && !this.isWritingDirectly) this.write()
+    if (full !== undefined && !this.#writer.isWritingDirectly) this.write()
     if (!deletesOnly && disk.openFilesLeft() <= reservedDescriptors) {
       throw diskErrors.too_many_open_files({ path: `a new segment in ${this.directory}` })
     }
@@ -493,7 +494,7 @@ export class Log {
     this.#active = segment
     if (full === undefined) this.#writer.begin(segment, true)
     else this.#full.push(full)
-    if (!this.isWritingDirectly) this.#sealFull()
+    if (!this.#writer.isWritingDirectly) this.#sealFull()
   }
 
   /** Writes and seals the full segments, and moves the writer on to the active one. */
