@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { mock, test } from 'node:test'
-import { KiB } from '@orbitkv/base'
+import { KiB, Random } from '@orbitkv/base'
 import { encodeText } from '@orbitkv/bytes'
 import { copyKey, copyValue, type Engine, latest, load, putChange, type RecordView } from '@orbitkv/engine'
 import { Segment } from '@orbitkv/log'
@@ -16,6 +16,7 @@ import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import type { LogEngine } from './engine.ts'
 import { openLogEngine } from './open.ts'
 import { Prefetch } from './versions/prefetch.ts'
+import { Records } from './versions/records.ts'
 
 const config = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0, imageBytesMax: 0 }
 
@@ -242,3 +243,31 @@ test('a scan loads adjacent records in few reads, and no further than its limit'
   }
   await engine.close()
 })
+
+for (const prefix of ['user:', 'users:'])
+  test(`inserts of ${prefix}HEX load the keys that they read to lengthen a leaf's prefix`, async (t) => {
+    const engine = await openLogEngine('/store', { disk: new SimulatedDisk(), config: { reserveBytes: 0 } })
+    const random = new Random(1)
+    const { keyAt } = Records.prototype
+    let read = new Set<string>()
+    Records.prototype.keyAt = function (segment, offset8, into) {
+      read.add(`${segment}/${offset8}`)
+      return keyAt.call(this, segment, offset8, into)
+    }
+    t.after(() => Object.assign(Records.prototype, { keyAt }))
+    const inserts = 12_000
+    let [loadedCount, unloadedMax] = [0, 0]
+    for (let revision = 1; revision <= inserts; revision++) {
+      const change = putChange(0, encodeText(prefix + Buffer.from(random.bytes(8)).toString('hex')), Uint8Array.of(1))
+      read = new Set()
+      await load(1, () => engine.readForWrite(change))
+      const loaded = read
+      read = new Set()
+      engine.append({ changes: [change], revision, time: 0 })
+      loadedCount += loaded.size
+      unloadedMax = Math.max(unloadedMax, [...read].filter((location) => !loaded.has(location)).length)
+    }
+    assert.ok(unloadedMax <= 2, `an insert read ${unloadedMax} keys, of which a split needs two`)
+    assert.ok(loadedCount < 2 * inserts, `${loadedCount} keys were loaded`)
+    await engine.close()
+  })

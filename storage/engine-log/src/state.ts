@@ -142,7 +142,8 @@ export abstract class LogState {
       const { point } = this.index.parts
       const isLive = point.find(keyspace, key, keyStart, keyEnd) && point.segment < deadBit
       // Only creating or deleting a key changes the ordered index.
-      if (isLive !== (kind === 'put')) space.index.find(key, keyStart, keyEnd)
+      if (isLive === (kind === 'put')) return
+      if (!space.index.find(key, keyStart, keyEnd) && kind === 'put') space.index.readForInsert()
     })
   }
 

@@ -57,6 +57,7 @@ type References = Pick<IndexReferences, 'mark'>
 export class LearnedIndex {
   readonly #keys: KeySource
   readonly #tree: LearnedTree
+  readonly #layout: Layout
   readonly #growth: Growth
   readonly #shrink: Shrink
   readonly #references: References
@@ -91,9 +92,9 @@ export class LearnedIndex {
     this.#references = 'mark' in references ? references : { mark: references.note.bind(references) }
     this.#keys = keys
     this.#tree = new LearnedTree(keys, store)
-    const layout = new Layout(this.#tree)
-    this.#growth = new Growth(this.#tree, layout)
-    this.#shrink = new Shrink(this.#tree, layout)
+    this.#layout = new Layout(this.#tree)
+    this.#growth = new Growth(this.#tree, this.#layout)
+    this.#shrink = new Shrink(this.#tree, this.#layout)
     this.#leaf = this.#tree.root
   }
 
@@ -295,6 +296,11 @@ export class LearnedIndex {
   /** After a successful find, points the entry to another location. */
   replace(segment: number, offset8: number): void {
     this.storeAt(this.#leaf, this.#slot, segment, offset8)
+  }
+
+  /** After a failed find, reads the keys that `insert` may need, for the sake of their misses. */
+  readForInsert(): void {
+    if (this.#growth.isFull(this.#leaf)) this.#layout.readKeysForGrowth(this.#leaf)
   }
 
   /** After a failed find of this key, adds it. The record must already be readable at its location. */

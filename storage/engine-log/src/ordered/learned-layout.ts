@@ -10,6 +10,7 @@
 
 import { assert } from '@orbitkv/base'
 import { sharedPrefixBytes } from '@orbitkv/bytes'
+import { gather } from '@orbitkv/engine'
 import { type LeafCopy, leafEntryWords } from './leaf-copy.ts'
 import type { LearnedPool } from './learned-pool.ts'
 import { headDistance, headWord } from './learned-search.ts'
@@ -60,6 +61,9 @@ const densityFull = 0.8
  */
 const stepsPoor = 2.6
 const stepsPoorInOrder = 4.5
+
+/** A quarter of a leaf gets a longer prefix if an eighth of it ties (learned-growth.ts), which is 1/`tiesLoaded` of the leaf. */
+const tiesLoaded = 32
 
 /** Minimum number of entries for trying a model that reads keys as text digits (learned-alphabet.ts). */
 const alphabetEntriesMin = 48
@@ -397,6 +401,20 @@ export class Layout {
     this.setPrefix(node, low, prefixBytes)
     this.recomputeHeads(isBranch, first, to, prefixBytes)
     return true
+  }
+
+  /**
+   * Reads the keys that `extendPrefix` may need when a leaf grows or splits, for the sake of their misses. A longer prefix
+   * can serve only entries whose 8 stored bytes start alike, and is tried only if many of them tie.
+   */
+  readKeysForGrowth(leaf: number): void {
+    this.gather(leaf)
+    const { count, high, a, b } = this
+    for (let from = 0, to = 0; from < count; from = to) {
+      while (to < count && high[to] >>> 24 === high[from] >>> 24) to++
+      if (this.countTies(from, to) * tiesLoaded > count)
+        gather(to - from, (i) => this.#tree.keys.keyAt(a[from + i], b[from + i]))
+    }
   }
 
   /** Sets a node's prefix to the first `prefixBytes` of `key`. The caller must then call `recomputeHeads`. */
