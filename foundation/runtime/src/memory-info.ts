@@ -31,19 +31,21 @@ export function comfortBytes(): number {
 
 /** The process's resident anonymous memory, which excludes file pages. */
 export function ownMemoryBytes(): number | undefined {
-  return procBytes('/proc/self/status', /^RssAnon:\s+(\d+) kB$/m)
+  return readBytes('/proc/self/status', /^RssAnon:\s+(\d+) kB$/m)
 }
 
 /** How much more anonymous memory the process can take, swap included, before it is killed. Infinite except on Linux. */
 export function memoryLeftBytes(): number {
-  const swapBytes = procBytes('/proc/meminfo', /^SwapFree:\s+(\d+) kB$/m) ?? Number.POSITIVE_INFINITY
-  return memoryBytes() + swapBytes - (ownMemoryBytes() ?? 0)
+  const freeSwapBytes = readBytes('/proc/meminfo', /^SwapFree:\s+(\d+) kB$/m) ?? Number.POSITIVE_INFINITY
+  // A container may be allowed less swap than its machine has, and usually none.
+  const swapBytesMax = readBytes('/sys/fs/cgroup/memory.swap.max', /^(\d+)$/m, 1) ?? freeSwapBytes
+  return memoryBytes() + Math.min(freeSwapBytes, swapBytesMax) - (ownMemoryBytes() ?? 0)
 }
 
-function procBytes(path: string, kibibytes: RegExp): number | undefined {
+function readBytes(path: string, pattern: RegExp, unitBytes = 1024): number | undefined {
   try {
-    const match = kibibytes.exec(fs.readFileSync(path, 'latin1'))
-    return match === null ? undefined : Number(match[1]) * 1024
+    const match = pattern.exec(fs.readFileSync(path, 'latin1'))
+    return match === null ? undefined : Number(match[1]) * unitBytes
   } catch {
     return undefined
   }
