@@ -18,6 +18,7 @@ import {
   setUndoKey,
   undoKind,
   undoPrefixBytes,
+  undoRevisionOf,
   undoStart,
 } from './keys.ts'
 import type { Overlay, Pending, PendingRange, PendingVersion } from './overlay.ts'
@@ -62,13 +63,15 @@ export class Applier {
   /** Where the range delete at the head of the overlay continues. */
   #rangeResume: string | undefined
   /** No undo entry sorts before this key. Starting here avoids the table's own tombstones. */
-  #undoResume: Uint8Array = undoStart(0)
-  #undoResumeRevision = 0
+  #undoResume: Buffer
+  #undoResumeRevision: number
 
   constructor({ stored, overlay }: Sources, marks: LogMarks) {
     this.#stored = stored
     this.#overlay = overlay
     this.#marks = marks
+    this.#undoResumeRevision = stored.meta.undoFrom
+    this.#undoResume = undoStart(stored.meta.undoFrom)
   }
 
   /** The number of published changes that are not in the table yet. */
@@ -122,7 +125,7 @@ export class Applier {
         if (rangeResume === undefined) count = 1
       }
     }
-    this.#stored.write(this.#batch, meta)
+    this.#write(meta)
     this.droppedBytes += this.#batchDroppedBytes
     this.#rangeResume = rangeResume
     if (count > 0) this.#overlay.shift(count)
@@ -138,7 +141,7 @@ export class Applier {
     const { keys, bytes } = this.#undoEntries(end)
     if (keys.length > 0) this.#drop(keys, bytes)
     const isDone = keys.length < keysPerStep
-    this.#undoResume = isDone ? end : keyAfter(keys.at(-1) as Buffer)
+    this.#undoResume = isDone ? end : Buffer.from(keyAfter(keys.at(-1) as Buffer))
     this.#undoResumeRevision = oldestRevision + 1
     return isDone
   }
@@ -148,6 +151,10 @@ export class Applier {
     this.#batch.clear()
     this.#batchDroppedBytes = 0
     return { ...copyMeta(this.#stored.meta), oldestRevision: this.#marks.oldestRevision }
+  }
+
+  #write(meta: Meta): void {
+    this.#stored.write(this.#batch, { ...meta, undoFrom: undoRevisionOf(this.#undoResume) })
   }
 
   /** Returns the id to continue at, or undefined if the range is empty. */
@@ -235,7 +242,7 @@ export class Applier {
       this.#addScratchKey(setKeyOf(section.deleted, tombstone), -1)
       countsOf(meta, tombstone.keyspace).deleted--
     }
-    this.#stored.write(this.#batch, meta)
+    this.#write(meta)
     this.droppedBytes += undoBytes
     for (const { keyspace, bytes, keyStart, valueStart } of tombstones.values()) {
       this.#overlay.forgetTombstone(keyspace, idOf(bytes, keyStart, valueStart))

@@ -20,6 +20,7 @@ import {
 } from '@orbitkv/engine'
 import { SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { fileTable } from './file-table-suite.ts'
+import { section, undoStart } from './keys.ts'
 import { loadLibrary } from './library.ts'
 import { openTableEngine } from './open.ts'
 
@@ -31,7 +32,14 @@ const puts = (from: number, to: number) => Array.from({ length: to - from }, (_,
 /** While `table.isCold` is set, each key and each range is on the disk until an attempt has loaded it. */
 function setUp(settings = {}) {
   const disk = new SimulatedDisk()
-  const table = { gets: 0, steps: 0, blocked: 0, isCold: false, failure: undefined as Error | undefined }
+  const table = {
+    gets: 0,
+    steps: 0,
+    starts: [] as Buffer[],
+    blocked: 0,
+    isCold: false,
+    failure: undefined as Error | undefined,
+  }
   const openTable: OpenTable = async (context) => {
     const inner = await fileTable(context)
     const loaded = new Set<string>()
@@ -50,6 +58,7 @@ function setUp(settings = {}) {
       },
       cursor(range) {
         require(range.start)
+        table.starts.push(Buffer.from(range.start))
         const cursor = inner.cursor(range)
         const next = cursor.next.bind(cursor)
         cursor.next = () => {
@@ -265,6 +274,24 @@ test('a write does not block on the records that a long replay has left to be lo
   commit(engine, puts(0, 1))
   assert.deepEqual([engine.stats().details.overlayChanges, table.blocked], [70_001, 0])
   await cutPower(engine)
+})
+
+test('opening does not scan the history that was already dropped', async () => {
+  const { open, table } = setUp()
+  const first = await open()
+  const revisions = [1, 2, 3, 4].map(() => commit(first, puts(0, 600)))
+  while (!first.retain(revisions[2]));
+  await first.close()
+  table.starts.length = 0
+  const engine = await open()
+  const undoStarts = table.starts.filter((start) => start[0] === section.undo)
+  assert.deepEqual(
+    undoStarts.filter((start) => Buffer.compare(start, undoStart(revisions[2])) < 0),
+    [],
+  )
+  while (!engine.retain(revisions[3]));
+  assert.equal(engine.versionsRetained, 0)
+  await engine.close()
 })
 
 test('a table that implements warm is read only after its fetch', async () => {

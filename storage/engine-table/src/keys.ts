@@ -61,8 +61,11 @@ export function undoStart(revision: number): Buffer {
 }
 
 export function parseUndoKey(key: Buffer): { revision: number; kind: number; keyspace: number } {
-  const revision = key.readUInt32BE(1) * 2 ** 32 + key.readUInt32BE(5)
-  return { revision, kind: key[9], keyspace: key.readUInt32BE(10) }
+  return { revision: undoRevisionOf(key), kind: key[9], keyspace: key.readUInt32BE(10) }
+}
+
+export function undoRevisionOf(key: Buffer): number {
+  return key.readUInt32BE(1) * 2 ** 32 + key.readUInt32BE(5)
 }
 
 function writeUndoRevision(key: Buffer, revision: number): Buffer {

@@ -47,6 +47,8 @@ export interface Meta {
   undoVersions: number
   /** The encoded size of those versions. */
   undoBytes: number
+  /** No undo entry has an earlier revision. */
+  undoFrom: number
   keyspaces: Record<number, KeyCounts>
 }
 
@@ -63,6 +65,7 @@ const emptyMeta: Meta = {
   oldestRevision: 0,
   undoVersions: 0,
   undoBytes: 0,
+  undoFrom: 0,
   keyspaces: {},
 }
 const metaKey = Uint8Array.of(section.meta)
