@@ -11,10 +11,18 @@ import { crc32c } from '@orbitkv/bytes'
 import { type Engine, engineErrors, type RecordView, stepsAsync } from '@orbitkv/engine'
 import { importLogStore, readCommitMark } from '@orbitkv/log'
 import { dataDirectoryNames, hasStore, lockPath, logDirectoryOf, manifestName, manifestPath } from '@orbitkv/log/layout'
-import { type Disk, diskErrors, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import {
+  type Disk,
+  diskErrors,
+  memoryLeftBytes,
+  realClock,
+  realDisk,
+  realRandomUint32,
+  shareOfBudget,
+} from '@orbitkv/runtime'
 import { type Backend, type OpenValues, openConfig } from './config.ts'
 import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
-import { fitDefaults } from './memory-budget.ts'
+import { fitDefaults, fitToShare } from './memory-budget.ts'
 import { removeWarmFiles, type TierOptions, withTiering } from './tiering.ts'
 
 export const convertErrors = defineErrors('convert', {
@@ -92,9 +100,11 @@ export async function convert(path: string, options: ConvertOptions): Promise<Co
     }
     // An LSM tree sorts what it is given. A scan of the files would include a replica's uncommitted writes.
     const inAnyOrder = (to === 'lsm_tree' || to === 'rocksdb') && source.appendedPosition === source.publishedPosition
+    // The source's index may have filled the memory, which is a common reason to convert.
+    const fitted = fitToShare(values, shareOfBudget(memoryLeftBytes(), 1), 1)
     try {
-      await build(staging, values, { disk, source, replica, records: counted('copy', recordsOf(source, inAnyOrder)) })
-      const copy = await openEngine(staging, values, { disk, replica, createIfMissing: false })
+      await build(staging, fitted, { disk, source, replica, records: counted('copy', recordsOf(source, inAnyOrder)) })
+      const copy = await openEngine(staging, fitted, { disk, replica, createIfMissing: false })
       try {
         for await (const _ of counted('verify', recordsOf(copy, false)));
         const problem = compare(digests.copy, digests.verify, total) ?? shipTail(source, copy)
