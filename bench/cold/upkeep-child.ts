@@ -129,7 +129,10 @@ async function withStore(run: (store: Store) => unknown): Promise<void> {
 
 const steps = {
   load: () => withStore((store) => write(store, plan.keys, (number) => number)).then(() => report()),
-  overwrite: () => withStore((store) => overwrite(store).then(() => report())),
+  async overwrite(): Promise<void> {
+    await overwrite(await open(plan.path, plan.options))
+    reportAndDie()
+  },
   async overwriteAndKill(): Promise<void> {
     const store = await open(plan.path, plan.options)
     await overwrite(store)
@@ -139,8 +142,7 @@ const steps = {
       isCompacting = false
     })
     while (isCompacting && counters().writtenBytes < killedAtBytes) await sleep(1)
-    report()
-    process.kill(process.pid, 'SIGKILL')
+    reportAndDie()
   },
   open: () =>
     withStore((store) => {
@@ -204,6 +206,11 @@ function report(more: Partial<Cost> = {}): void {
     1,
     JSON.stringify({ ...Object.fromEntries(spent), diskBytes: diskBytes(), replayedBytes, samples, ...more }),
   )
+}
+
+function reportAndDie(): void {
+  report()
+  process.kill(process.pid, 'SIGKILL')
 }
 
 const start = counters()

@@ -2,7 +2,8 @@
  * What a store's upkeep costs when the store is larger than memory, counted in reads and bytes.
  *
  * - `lifecycle`: a store is loaded, overwritten, killed during a compaction, reopened, verified, backed up and compacted.
- * - `steady`: a store is overwritten at random, twice over. The second half shows the bytes written and the disk space.
+ * - `steady`: a store is overwritten at random, twice over, and killed. The second half shows the bytes written and the
+ *   disk space.
  * - `background`: what an idle store reads, whether upkeep leaves a working set cached, and what `convert` reads.
  *
  * Each step is a process under a memory limit (upkeep-child.ts), and starts with the store's files out of the page cache.
@@ -103,6 +104,8 @@ export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
   return withSteps(options, { overwrites: 2 * keys, overwrittenKeys: keys }, async (run) => {
     await run('load')
     const { samples } = await run('overwrite')
+    const reopened = await run('open')
+    options.note(`open after a kill during the writes: ${JSON.stringify(reopened)}`)
     const dataBytes = keys * (keyBytes + valueBytes)
     const half = samples.slice(samples.length / 2)
     const writtenBytes = half[half.length - 1].writtenBytes - half[0].writtenBytes
@@ -112,6 +115,7 @@ export function steady(options: UpkeepOptions): Promise<Partial<Findings>> {
       ['bytes written', 'x those overwritten', writtenBytes / dataBytes, 3],
       ['disk space, third quarter', 'x the data', mean(sizes.slice(0, sizes.length / 2)), 1.5],
       ['disk space, last quarter', 'x the data', mean(sizes.slice(sizes.length / 2)), 1.5],
+      ['open after a kill', 'reads/GB', reopened.reads / (reopened.diskBytes / 1e9), 2000],
       ['disk space, peak', 'x the data', Math.max(...sizes), 1.5],
     ]
     const limits = measured.map(([name, unit, value, bound]) => {
@@ -163,7 +167,7 @@ async function withSteps(
     const [program, ...args] = group.enter([process.execPath, ...process.execArgv, script, step, JSON.stringify(plan)])
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] })
     const [output, [code, signal]] = await Promise.all([text(child.stdout), once(child, 'close')])
-    const isKilledOnPurpose = step === 'overwriteAndKill' && output !== ''
+    const isKilledOnPurpose = step.startsWith('overwrite') && output !== ''
     if (code !== 0 && !isKilledOnPurpose) throw new Error(`the step ${step} ended with ${signal ?? code}`)
     return JSON.parse(output) as Cost
   }
