@@ -10,7 +10,7 @@ import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { KiB, Random } from '@orbitkv/base'
 import { encodeText, largeBufferPlacement } from '@orbitkv/bytes'
-import { loadCounts, retryCold } from '@orbitkv/engine'
+import { loadCounts, retryCold, type TableReport } from '@orbitkv/engine'
 import { realClock, realDisk } from '@orbitkv/runtime'
 import { SimulatedClock, SimulatedDisk } from '@orbitkv/runtime/simulated'
 import { lsmTable } from './open.ts'
@@ -208,7 +208,7 @@ test('verification counts the keys while it reads, unless the tree changes or is
     [keyOf(1), undefined],
   ])
   disk.readsAreResident = false
-  const quiet = await tree.verify!()
+  const quiet: TableReport = await tree.verify!()
   assert.deepEqual([quiet.keyCounts?.[0x61], quiet.keyCounts?.[0x6b]], [1, 2499])
   const busy = await tree.verify!(async () => write(tree, puts(0, 1)))
   assert.deepEqual(busy, { ...quiet, keyCounts: undefined })
@@ -216,7 +216,7 @@ test('verification counts the keys while it reads, unless the tree changes or is
   const paths = disk.list('/tree').flatMap((name) => (name.endsWith('.sst') ? `/tree/${name}` : []))
   const damaged = [paths[0]!, paths.at(-1)!]
   for (const path of damaged) disk.flipBit(path, 10, 0)
-  const { faults, keyCounts } = await tree.verify!()
+  const { faults, keyCounts }: TableReport = await tree.verify!()
   assert.deepEqual([faults.map(({ file }) => file).sort(), keyCounts], [damaged, undefined])
   await tree.close()
 })

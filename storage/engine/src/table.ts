@@ -192,8 +192,11 @@ export interface Table {
    * Without that estimate it tries anyway, unless running out of space would harm the table.
    */
   compact(garbageBytes?: number): Promise<boolean>
-  /** Checks the files, bypassing any cache, while reads and writes continue. Absent if reading every entry is the only check. */
-  verify?(pace?: Pace): Promise<TableReport>
+  /**
+   * Checks the files, bypassing any cache, while reads and writes continue. The report may be a `TableReport`. Absent if
+   * reading every entry is the only check.
+   */
+  verify?(pace?: Pace): Promise<VerifyReport>
   stats(): TableStats
   /** Stops background work and closes the files. It need not flush. */
   close(): Promise<void>
