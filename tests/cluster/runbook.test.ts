@@ -83,7 +83,8 @@ test('the runbook', { skip: missingEtcd }, async (t) => {
     await ask(leader, 'SET', 'session', 'x', 'EX', 3600)
     setClock(leader.id, 8 * hour)
     await statusShows(new RegExp(`is degraded.*node ${leader.id}: its clock is 28800 s ahead`, 's'))
-    assert.match(await metrics(leader), /^orbit_cluster_node_problem\{kind="clock"\} 1$/m)
+    // A status examines the node at once, while the metric changes at the node's next health check.
+    await eventually(async () => /^orbit_cluster_node_problem\{kind="clock"\} 1$/m.test(await metrics(leader)))
     // A status leaves out the nodes that take more than a second to report.
     await eventually(async () =>
       /"problems":\[\{"kind":"clock"/.test(await (await fetch(`${n3.url}/v1/status`)).text()),
