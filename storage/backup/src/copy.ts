@@ -9,7 +9,7 @@ import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
-import type { Clock, Disk } from '@orbitkv/runtime'
+import { type Clock, type Disk, memoryBytes } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
 import type { RateLimit } from './rate.ts'
@@ -19,6 +19,8 @@ import type { BackupRepository } from './repository.ts'
 export const pieceBytesMax = 16 * MiB
 /** Pieces in flight: one is read while the others are encrypted or uploaded. */
 const concurrentPiecesMax = 3
+/** The share of the memory that the pieces in flight may take from the store's cache. One piece is always allowed. */
+const memoryShareMax = 1 / 16
 const readBytes = 4 * MiB
 /** Bytes verified per turn of the event loop, which takes a millisecond or two. */
 const checkBytes = 1 * MiB
@@ -96,16 +98,16 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
   const piecesLeft = new Map<HeldFile, number>()
   for (const { file } of wanted) piecesLeft.set(file, (piecesLeft.get(file) ?? 0) + 1)
   const tableChecks = new Map<HeldFile, Promise<void>>()
+  const bufferBytes = wanted.reduce((most, { from, to }) => Math.max(most, to - from), 0)
   const pieces: Piece[] = []
   let next = 0
   let hasFailed = false
   const work = async (): Promise<void> => {
     // Reuse one buffer per worker, because faulting in fresh memory takes longer than reading from the disk.
-    let buffer = new Uint8Array(0)
+    const buffer = Buffer.allocUnsafeSlow(bufferBytes)
     for (let i = next++; i < wanted.length && !hasFailed; i = next++) {
       const range = wanted[i]
       const length = range.to - range.from
-      if (buffer.length < length) buffer = Buffer.allocUnsafeSlow(length)
       try {
         if (range.file.kind === 'table') {
           if (!tableChecks.has(range.file)) tableChecks.set(range.file, options.checkTable(range.file))
@@ -121,7 +123,9 @@ export async function copyRanges(ranges: readonly FileRange[], options: CopyOpti
       }
     }
   }
-  const ended = await Promise.allSettled(Array.from({ length: Math.min(concurrentPiecesMax, wanted.length) }, work))
+  const piecesThatFit = Math.max(1, Math.floor((memoryShareMax * memoryBytes()) / pieceBytesMax))
+  const workers = Math.min(concurrentPiecesMax, piecesThatFit, wanted.length)
+  const ended = await Promise.allSettled(Array.from({ length: workers }, work))
   for (const result of ended) if (result.status === 'rejected') throw result.reason
   return pieces
 }

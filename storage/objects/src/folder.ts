@@ -92,6 +92,8 @@ export class FolderObjects implements ObjectStore {
       }
       file.write(tail, 0, tail.length, body.length)
       await file.sync()
+      // Backups and cold values are rarely read, so they should not take the page cache from the store.
+      await file.dropCached(0, body.length)
     } catch (error) {
       file.close()
       if (disk.exists(staged)) disk.remove(staged)
