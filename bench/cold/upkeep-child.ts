@@ -33,7 +33,7 @@ export interface Cost {
   readonly diskBytes: number
   /** The log that opening replayed, if the backend reports it. */
   readonly replayedBytes: number
-  /** For `background`: what an idle store read, and the share of reads of a working set that missed beside each task. */
+  /** For `idle` and `background`: what an idle store read, and the share of reads of a working set that missed beside each task. */
   readonly idleBytes?: number
   readonly missShares?: Readonly<Record<string, number>>
   /** For overwrites: the bytes written so far, and the size of the files, at equal intervals. */
@@ -155,23 +155,23 @@ const steps = {
     report()
   },
   backUp: () => withStore((store) => store.backup(`${plan.path}-backup`)).then(() => report()),
-  async background(): Promise<void> {
-    const store = await open(plan.path, { ...plan.options, compaction: false })
-    await sleep(1000)
-    const { readBytes } = counters()
-    await sleep(idleMs)
-    const idleBytes = counters().readBytes - readBytes
-    await store.close()
-    await withStore(async (store) => {
+  idle: () =>
+    withStore(async () => {
+      await sleep(1000)
+      const { readBytes } = counters()
+      await sleep(idleMs)
+      report({ idleBytes: counters().readBytes - readBytes })
+    }),
+  background: () =>
+    withStore(async (store) => {
       await readBeside(store, Promise.resolve())
       const missShares = {
         compaction: await readBeside(store, compacted(store)),
         verify: await readBeside(store, store.verify()),
         backup: await readBeside(store, store.backup(`${plan.path}-backup`)),
       }
-      report({ idleBytes, missShares })
-    })
-  },
+      report({ missShares })
+    }),
   convert: () => convert(plan.path, { backend: 'lsm_tree' }).then(() => report()),
   compact: () =>
     withStore(async (store) => {

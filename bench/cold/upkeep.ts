@@ -129,7 +129,8 @@ function background(options: UpkeepOptions): Promise<Partial<Findings>> {
   return withSteps(options, garbageOf(options.keys), async (run, path) => {
     await run('load')
     await run('overwrite', { compaction: false })
-    const { idleBytes = 0, missShares = {} } = await run('background', eagerCompaction)
+    const { idleBytes = 0 } = await run('idle')
+    const { missShares = {} } = await run('background', eagerCompaction)
     rmSync(`${path}-backup`, { recursive: true })
     const converted = await run('convert')
     options.note(`convert: ${JSON.stringify(converted)}`)
