@@ -19,6 +19,8 @@ export const correctedTests: Readonly<Record<string, string>> = {
   'tests/orders/serve.test.ts: the archive runs by itself, and depth reads the running server': noPriority,
   'tests/actors/format.test.ts: a state has the bytes that the format page shows, and a newer format is refused':
     'No result changes: the test took 3 for an unknown format, and actors-v3 now exists.',
+  'tests/http/access.test.ts: a rate limit binds every interface':
+    'A rate limit locked out an administrator, whose `connect()` failed. The limit still delays the calls that follow.',
   'tests/http/browser.test.ts: with all codecs, the bundle has under 23500 bytes compressed': largerBundle,
   'tests/http/browser.test.ts: with actors, the bundle has under 25000 bytes compressed': largerBundle,
   'tests/http/browser.test.ts: with everything, the bundle has under 25000 bytes compressed': largerBundle,

@@ -75,7 +75,7 @@ export async function runReleasedTests(folder: string, files: readonly string[])
   // node:test refuses to start a run from within another.
   delete process.env.NODE_TEST_CONTEXT
   const execArgv = [...sourceFlags, ...testFlags, `--import=${pathToFileURL(join(folder, 'tools/whole-report.mjs'))}`]
-  for await (const event of run({ cwd: folder, files, concurrency: 3, forceExit: true, timeout: 600_000, execArgv })) {
+  for await (const event of run({ cwd: folder, files, concurrency: 3, forceExit: true, timeout: 240_000, execArgv })) {
     if (event.type !== 'test:pass' && event.type !== 'test:fail') continue
     const name = `${relative(folder, event.data.file ?? folder)}: ${event.data.name}`
     if (event.type === 'test:fail') outcomes.failed.set(name, event.data.details.error.cause)
