@@ -77,11 +77,12 @@ export class CheckpointWriter {
     this.#at += words
   }
 
-  /** Syncs the file if the unsynced bytes have reached the limit. */
+  /** Syncs the file if the unsynced bytes have reached the limit, and frees their page cache, since only opening reads them. */
   async syncSome(): Promise<void> {
     if (this.#unsyncedBytes < unsyncedBytesMax) return
     this.#unsyncedBytes = 0
     await this.#file.sync()
+    await this.#file.dropCached(0, this.#fileBytes)
   }
 
   /** Writes the header and syncs the file, but not its directory entry. Returns the file size. */

@@ -216,3 +216,13 @@ export class Residency {
 function isHot({ heat }: Mapped): boolean {
   return heat >= hotMin
 }
+
+/** Takes a sealed segment out of the page cache. The caller must keep the segment from being dropped meanwhile. */
+export async function evictSegment(segment: Segment, clock: Clock): Promise<void> {
+  // The kernel keeps a page while it is mapped.
+  for (let start = 0; start < (segment.mapping?.bytes.length ?? 0); start += stepBytes) {
+    segment.mapping?.advise('page-out', start, Math.min(stepBytes, segment.mapping.bytes.length - start))
+    await clock.turn()
+  }
+  await segment.file.dropCached(0, segment.end)
+}

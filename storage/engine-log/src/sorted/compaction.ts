@@ -94,6 +94,7 @@ export interface Compacted {
   readonly writtenBytes: number
   /** The segments that were replaced, whose files the caller must remove. */
   readonly inputs: readonly Segment[]
+  readonly outputs: readonly Segment[]
 }
 
 /** Compacts `inputs` into new sorted segments. If it is stopped before it commits, the result is empty. */
@@ -114,7 +115,7 @@ async function run(compaction: Compaction, options: CompactionOptions): Promise<
     await compaction.commit()
   } catch (error) {
     compaction.discard()
-    if (error instanceof Stopped) return { freedBytes: 0, writtenBytes: 0, inputs: [] }
+    if (error instanceof Stopped) return { freedBytes: 0, writtenBytes: 0, inputs: [], outputs: [] }
     throw hasCode(error, 'disk.full') ? engineErrors.full({ path: options.log.directory }, error) : error
   }
   compaction.freeOrder()
@@ -217,6 +218,8 @@ class Compaction {
         },
         step: () => (this.#hasTimeLeft() ? this.#throwIfStopped() : this.#slice()),
       })
+      // The kernel evicts pages that were read once before those that are mapped, and the copy needs these again.
+      segment.mapping?.advise('prefault')
     }
   }
 
@@ -542,7 +545,8 @@ class Compaction {
       log.drop(segment, index.cursors.areNone)
     }
     const writtenBytes = this.#outputs.reduce((sum, { entry }) => sum + entry.bytes, 0)
-    return { freedBytes: Math.max(0, freedBytes - writtenBytes), writtenBytes, inputs: this.#inputs }
+    const outputs = this.#outputs.map(({ segment }) => segment)
+    return { freedBytes: Math.max(0, freedBytes - writtenBytes), writtenBytes, inputs: this.#inputs, outputs }
   }
 
   /**

@@ -22,6 +22,7 @@ import { type Clock, type Disk, type MemoryShare, makeDurableDirectory, type Tim
 import { Checkpoints, type Opening } from '../checkpoint/checkpoints.ts'
 import type { LogConfig } from '../config.ts'
 import { shareBytesOf, usableBytesOf } from '../memory/memory.ts'
+import { evictSegment } from '../memory/residency.ts'
 import type { ValueMover } from '../tiers/value-mover.ts'
 import type { VersionIndex } from '../versions/version-index.ts'
 import { type Compacted, type CompactionOptions, compactSegments } from './compaction.ts'
@@ -46,6 +47,8 @@ const freeSpaceFactor = 4
  * order, so they must stay in the page cache in between.
  */
 const passShare = 1 / 8
+/** In a store of this many times the memory, a compaction's outputs leave the page cache, where they would displace hot pages. */
+const uncachedOutputsFactor = 2
 /**
  * The checkpoint file counts as garbage, but only up to this fraction of the garbage in segments. The store starts
  * compaction at 24% garbage, and a sorted segment is worth rewriting from 15%, so the checkpoint may add at most the
@@ -312,7 +315,7 @@ export class Maintenance {
     inputs: readonly Segment[],
     how: Pick<CompactionOptions, 'order' | 'mover' | 'pause' | 'isStopping'>,
   ): Promise<Compacted> {
-    const { path, disk, log, horizon, keepSpaceForDeletes } = this.#options
+    const { path, disk, clock, log, memory, horizon, keepSpaceForDeletes } = this.#options
     const oldestRevision = horizon().revision
     const directory = shardDirectoryOf(path)
     const oldestNow = (): number => horizon().revision
@@ -338,6 +341,9 @@ export class Maintenance {
     this.#startCooldown()
     this.#checkpointIfDue()
     await (defers ? this.#pending.dropCached(compacted.inputs) : this.#pending.removeInputs())
+    if (log.storedBytes > uncachedOutputsFactor * usableBytesOf(memory)) {
+      for (const segment of compacted.outputs) await evictSegment(segment, clock)
+    }
     return compacted
   }
 
