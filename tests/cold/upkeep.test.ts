@@ -9,8 +9,9 @@ import { encodeText } from '@orbitkv/bytes'
 import { putChange } from '@orbitkv/engine'
 import { openLogEngine } from '@orbitkv/engine-log'
 import { type MemoryShare, realDisk } from '@orbitkv/runtime'
+import { open } from 'orbitkv'
 import { temporaryFolder } from '../support/files.ts'
-import { cannotCount, noise, openStore } from './support.ts'
+import { cannotCount, noise } from './support.ts'
 
 /** The share of the bytes of a folder's files with that ending that is in the page cache. */
 function cachedShare(folder: string, ending: string): number {
@@ -53,7 +54,7 @@ for (const [size, shareBytes, isKept] of [
 
 test('a backup to a folder leaves its copies out of the cache', { skip: cannotCount }, async (t) => {
   const { path } = temporaryFolder(t)
-  const store = await openStore(join(path, 'store'), 'mmap')
+  const store = await open(join(path, 'store'), { durability: 'none' })
   for (let index = 0; index < 50; index++) await store.put(`key${index}`, noise(48 * KiB))
   await store.backup(join(path, 'backup'))
   await store.close()
