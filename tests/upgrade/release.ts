@@ -6,7 +6,7 @@ import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { root } from '../support/files.ts'
 
-const lastRelease = '91957502'
+const lastRelease = 'f4e4ee6d'
 
 /** Builds a commit of this repository in the user's cache directory, and returns its checkout. A later call finds it built. */
 function buildRelease(commit: string): string {
