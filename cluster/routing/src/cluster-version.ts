@@ -15,7 +15,9 @@ export const clusterVersions = {
   second: 2,
   /** The formats and peer messages that docs/formats marks "cluster version 3". */
   third: 3,
+  /** The formats and peer messages that docs/formats/cluster-v4.md lists. */
+  fourth: 4,
 } as const
 
 /** The newest version that this release knows. A standalone server is always at it. */
-export const clusterVersionMax: number = clusterVersions.third
+export const clusterVersionMax: number = clusterVersions.fourth
