@@ -16,5 +16,5 @@ export {
   serviceShardMin,
   shardCountMax,
 } from './slot-map.ts'
-export { type SlotRange, shardOfSlot, slotCount, slotOf, slotsOfShard } from './slots.ts'
+export { type SlotRange, shardName, shardOfSlot, slotCount, slotOf, slotsOfShard } from './slots.ts'
 export { dealShards, type Topology, type WorkerPlace } from './topology.ts'

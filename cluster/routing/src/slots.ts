@@ -64,3 +64,8 @@ export function slotsOfShard(shard: number, shardCount: number): SlotRange {
   const last = Math.ceil(((shard + 1) * slotCount) / shardCount) - 1
   return { first, last }
 }
+
+/** The name of a shard's subdirectory, in a data directory and in a backup target. */
+export function shardName(shard: number): string {
+  return `shard-${String(shard).padStart(3, '0')}`
+}

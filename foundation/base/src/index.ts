@@ -34,6 +34,7 @@ export { Mutex } from './mutex.ts'
 export { Random, seedsFor } from './random.ts'
 export { isBytes, isDate, isError, isPromise, messageOf } from './realms.ts'
 export { TokenBucket } from './token-bucket.ts'
+export { total } from './total.ts'
 export {
   day,
   formatBytes,

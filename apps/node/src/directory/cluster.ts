@@ -3,12 +3,10 @@
  * provided the cluster's initial data. Spec: docs/formats/cluster-v1.md
  */
 
+import { clusterPath, nodeErrors } from '@orbitkv/cluster/directory'
 import { realDisk } from '@orbitkv/runtime'
-import { nodeErrors } from './cluster-errors.ts'
 
-export function clusterPath(dataDirectory: string): string {
-  return `${dataDirectory}/cluster`
-}
+export { clusterPath }
 
 export function isClusterNode(dataDirectory: string): boolean {
   return realDisk().exists(`${clusterPath(dataDirectory)}/node.json`)

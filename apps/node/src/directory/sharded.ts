@@ -9,7 +9,7 @@
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
 import { entriesOf, hasStore, lockName, lockPath, manifestName } from '@orbitkv/log/layout'
-import { SlotMap, type SlotMapData, shardCountMax } from '@orbitkv/routing'
+import { SlotMap, type SlotMapData, shardCountMax, shardName } from '@orbitkv/routing'
 import {
   type Disk,
   type DiskLock,
@@ -21,6 +21,8 @@ import {
 import { open } from 'orbitkv'
 import { cliErrors } from '../errors.ts'
 import { serverErrors } from './errors.ts'
+
+export { shardName }
 
 export interface ShardFolder {
   readonly shards: number
@@ -49,10 +51,6 @@ export interface OpenShardFolderOptions {
 
 export function hasShards(disk: Disk, path: string): boolean {
   return disk.exists(`${path}/${shardsFileName}`)
-}
-
-export function shardName(shard: number): string {
-  return `shard-${String(shard).padStart(3, '0')}`
 }
 
 export function shardPath(path: string, shard: number): string {

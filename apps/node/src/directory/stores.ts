@@ -7,6 +7,8 @@ import type { Configuration } from '../config/load.ts'
 import { cliErrors } from '../errors.ts'
 import { assertNoShardLost, assertNoShardUnlisted, hasShards, readShardsFile, shardName } from './sharded.ts'
 
+export { total } from '@orbitkv/base'
+
 export interface StoreLocation {
   readonly shard: number
   /** The store's subdirectory in the data directory; empty if the store is the data directory itself. */
@@ -41,9 +43,4 @@ export async function readDirectory(config: Configuration, { isDamaged = false }
 
 export function pathOf(root: string, { directory }: Pick<StoreLocation, 'directory'>): string {
   return directory === '' ? root : `${root}/${directory}`
-}
-
-/** Sums one field over all items. */
-export function total<Name extends string>(items: readonly Readonly<Record<Name, number>>[], name: Name): number {
-  return items.reduce((sum, item) => sum + item[name], 0)
 }

@@ -1,10 +1,10 @@
 /** Determines a server's shards, and the worker of each, from the configuration and the data directory. */
 
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import { hasStore, lockPath } from '@orbitkv/log/layout'
 import { dealShards } from '@orbitkv/routing'
 import { type Disk, makeDurableDirectory } from '@orbitkv/runtime'
 import { assertNotClusterNode, clusterPath } from '../directory/cluster.ts'
-import { nodeErrors } from '../directory/cluster-errors.ts'
 import {
   hasShards,
   markShardsCreated,

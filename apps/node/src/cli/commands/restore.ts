@@ -2,10 +2,10 @@
 
 import type { Moment } from '@orbitkv/backup'
 import { formatBytes, messageOf } from '@orbitkv/base'
+import { pickSet } from '@orbitkv/restore'
 import { countUserKeys } from '@orbitkv/store'
 import { type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../config/store-options.ts'
-import { pickSet } from '../../directory/backup/catalog.ts'
 import { Repository } from '../../directory/backup/repository.ts'
 import { type RestoredStore, restoreSet } from '../../directory/backup/restore-set.ts'
 import { pathOf, type StoreLocation, total } from '../../directory/stores.ts'

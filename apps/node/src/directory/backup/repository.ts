@@ -1,13 +1,8 @@
 /** Opens the backup target that the command line or the configuration names, with its encryption key. */
 
-import {
-  type BackupConfig,
-  BackupRepository,
-  type BackupRepositoryOptions,
-  backupConfig,
-  parseKey,
-} from '@orbitkv/backup'
-import { FolderObjects, type ObjectStore, openObjects, s3Config } from '@orbitkv/objects'
+import { type BackupConfig, backupConfig, parseKey } from '@orbitkv/backup'
+import { openObjects, s3Config } from '@orbitkv/objects'
+import { BackupTarget } from '@orbitkv/restore'
 import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { backupSettings, s3Settings } from '../../config/keys.ts'
 import type { Configuration, Env } from '../../config/load.ts'
@@ -20,18 +15,7 @@ export interface RepositoryOptions {
   readonly clock: Clock
 }
 
-/** A backup target: its top level, and a directory for each shard. */
-export class Repository {
-  readonly top: BackupRepository
-  readonly #target: string
-  readonly #parts: Omit<BackupRepositoryOptions, 'objects'>
-
-  private constructor(target: string, objects: ObjectStore, parts: Omit<BackupRepositoryOptions, 'objects'>) {
-    this.#target = target
-    this.#parts = parts
-    this.top = new BackupRepository({ ...parts, objects })
-  }
-
+export class Repository extends BackupTarget {
   /** Opens the configured backup target. If none is set, the error suggests the command-line flag named by `flag`. */
   static async open(
     { config, env, clock }: RepositoryOptions,
@@ -42,48 +26,13 @@ export class Repository {
     if (target === '') throw cliErrors.no_backup_target({ flag })
     const s3 = s3Config.parse(s3Settings(config.get))
     const key = readKey(config, env)
-    const parts = { clock, randomUint32: realRandomUint32, isPatient, ...(key === undefined ? {} : { key }) }
-    return new Repository(target, await openObjects(target, { disk: realDisk(), ...parts, s3 }), parts)
-  }
-
-  get where(): string {
-    return this.top.where
-  }
-
-  at(directory: string): BackupRepository {
-    if (directory === '') return this.top
-    // Each local directory has its own lock, so that shards do not block each other.
-    const objects =
-      this.top.objects instanceof FolderObjects
-        ? new FolderObjects(`${this.#target}/${directory}`, { disk: realDisk(), ...this.#parts })
-        : underPrefix(this.top.objects, directory)
-    return new BackupRepository({ ...this.#parts, objects })
-  }
-
-  close(): void {
-    this.top.objects.close()
+    const parts = { disk: realDisk(), clock, randomUint32: realRandomUint32, isPatient, ...(key && { key }) }
+    return new Repository(target, await openObjects(target, { ...parts, s3 }), parts)
   }
 }
 
 export function scheduleConfig(config: Configuration): BackupConfig {
   return backupConfig.parse(backupSettings(config.get))
-}
-
-function underPrefix(objects: ObjectStore, directory: string): ObjectStore {
-  const prefix = `${directory}/`
-  return {
-    where: `${prefix} of ${objects.where}`,
-    put: (key, ...rest) => objects.put(prefix + key, ...rest),
-    get: (key, ...rest) => objects.get(prefix + key, ...rest),
-    getRange: (key, ...rest) => objects.getRange(prefix + key, ...rest),
-    head: (key, ...rest) => objects.head(prefix + key, ...rest),
-    delete: (key, ...rest) => objects.delete(prefix + key, ...rest),
-    sweep: (key, ...rest) => objects.sweep(prefix + key, ...rest),
-    async *list(start, ...rest) {
-      for await (const key of objects.list(prefix + start, ...rest)) yield key.slice(prefix.length)
-    },
-    close: () => {},
-  }
 }
 
 /** Reads the key from a file or the environment, never from the command line, which other users can see. */

@@ -7,17 +7,8 @@
  * Both reply with a `BackupStatus` as JSON. The state belongs to one worker, so a client polls on the same connection.
  */
 
-import type { Manifest } from '@orbitkv/backup'
 import { messageOf } from '@orbitkv/base'
-
-export type RequestedKind = 'full' | 'incremental'
-
-export interface StoreBackup {
-  /** The store's path inside the data directory; empty for the directory itself. */
-  readonly directory: string
-  readonly manifest: Omit<Manifest, 'pieces' | 'files' | 'contents'>
-  readonly because: string
-}
+import type { RequestedKind, StoreBackup } from '@orbitkv/restore'
 
 export interface BackupResult {
   readonly path: string

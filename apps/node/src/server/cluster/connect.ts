@@ -1,6 +1,7 @@
 /** Builds the options with which nodes and commands connect to the coordinator and to peers. */
 
 import type { ClientOptions } from '@orbitkv/cluster'
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import { connectEtcd } from '@orbitkv/coordination'
 import {
   type Address,
@@ -13,7 +14,6 @@ import {
 import type { ConfigPath } from '../../config/keys.ts'
 import type { Configuration } from '../../config/load.ts'
 import { readOperatorFile, whyUnreadable } from '../../config/operator-file.ts'
-import { nodeErrors } from '../../directory/cluster-errors.ts'
 
 export async function clientOptions(config: Configuration, clock: Clock, endpoints: string): Promise<ClientOptions> {
   const username = config.get('cluster.coordinator_user')

@@ -8,13 +8,13 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { SetMember } from '@orbitkv/backup'
 import type { Family } from '@orbitkv/metrics'
-import { serviceShardMin } from '@orbitkv/routing'
+import { BackupService, backUpAll, backupServiceName } from '@orbitkv/restore'
+import { realDisk } from '@orbitkv/runtime'
 import type { Shard } from '@orbitkv/shard'
 import { etcdDirectory } from '../../config/etcd-keys.ts'
 import { Repository, scheduleConfig } from '../../directory/backup/repository.ts'
 import { shardName } from '../../directory/sharded.ts'
-import { backupRequests, type StoreBackup } from '../backup/requests.ts'
-import { type BackupRequest, BackupService } from '../backup/service.ts'
+import { backupRequests } from '../backup/requests.ts'
 import { clusterOf } from '../cluster/handle.ts'
 import type { Component, WorkerContext } from '../component.ts'
 
@@ -37,6 +37,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
       vault: repository.at(directory),
       directory,
       config: scheduleConfig(config),
+      disk: realDisk(),
       logger,
       member: async (storeId) =>
         directory === '' ? undefined : memberOf(worker, { shard: shard.id, directory, storeId }),
@@ -44,14 +45,15 @@ export async function start(worker: WorkerContext): Promise<Component> {
     services.set(shard.id, service)
     return service
   }
+  const serviceShards = worker.serviceShards.map(({ id }) => id)
   let lastArchiveMs: number | undefined
   worker.onStop(() => Promise.all(Array.from(services.values(), (one) => stopService(worker, one, lastArchiveMs))))
-  host.register({ name: serviceName(0), start: startService })
-  for (const { id } of worker.serviceShards) host.register({ name: serviceName(id), shard: id, start: startService })
+  host.register({ name: backupServiceName(0), start: startService })
+  for (const id of serviceShards) host.register({ name: backupServiceName(id), shard: id, start: startService })
   worker.shared(backupRequests).run = async (kind) => ({
     path: config.get('persistence.mmap.data_dir'),
     target: repository.where,
-    stores: await backUpAll(worker, { id: randomUUID(), kind }),
+    stores: await backUpAll(worker.router, serviceShards, { id: randomUUID(), kind }),
   })
   if (worker.index === 0) {
     logger.tell('info', 'backups', { to: repository.where })
@@ -69,10 +71,6 @@ function hasUnservedEtcdData({ config }: WorkerContext): boolean {
   return config.get('etcd.port') < 0 && existsSync(join(config.get('persistence.mmap.data_dir'), etcdDirectory))
 }
 
-function serviceName(shard: number): string {
-  return shard < serviceShardMin ? 'backup' : `backup/${shard}`
-}
-
 function directoryOf({ layout, serviceShards }: WorkerContext, shard: number): string {
   return serviceShards.find(({ id }) => id === shard)?.directory ?? (layout.kind === 'single' ? '' : shardName(shard))
 }
@@ -85,18 +83,6 @@ async function memberOf(worker: WorkerContext, store: Omit<SetMember, 'set'>): P
   const hold = await host.shard(0)!.store.holdFiles()
   await hold.release()
   return { ...store, set: hold.storeId }
-}
-
-async function backUpAll({ router, serviceShards }: WorkerContext, request: BackupRequest): Promise<StoreBackup[]> {
-  const backUp = async (shard: number): Promise<StoreBackup> => {
-    for (;;) {
-      const { value } = await router.call<StoreBackup | undefined>(shard, serviceName(shard), request, {
-        idempotent: true,
-      })
-      if (value !== undefined) return value
-    }
-  }
-  return Promise.all([...router.slots.shards, ...serviceShards.map(({ id }) => id)].map(backUp))
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Output that the backup and restore commands share. */
 
-import type { StoreBackup } from '../../../server/backup/requests.ts'
+import type { StoreBackup } from '@orbitkv/restore'
 import type { Context } from '../../context.ts'
 import { Progress } from '../../terminal/progress.ts'
 

@@ -1,15 +1,16 @@
 /** `orbit restore --cluster`: restores this node's part of a new cluster, together with the other nodes. */
 
+import { rm } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import type { Moment } from '@orbitkv/backup'
 import { formatBytes, formatDuration, messageOf } from '@orbitkv/base'
 import { etcdStoreOptions } from '@orbitkv/etcd'
+import { type ClusterProgress, ClusterRestore, type RestoredShardOptions } from '@orbitkv/restore'
 import { etcdShard } from '@orbitkv/routing'
+import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { tierErrors } from '@orbitkv/tiering'
 import { open, type Store, tiersOf } from 'orbitkv'
 import { storeOptions } from '../../../config/store-options.ts'
-import { type ClusterProgress, ClusterRestore } from '../../../directory/backup/cluster/restore.ts'
-import type { RestoredShardOptions } from '../../../directory/backup/cluster/shard.ts'
 import { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -36,7 +37,15 @@ export async function restoreCluster(context: Context, moment: Moment): Promise<
   const repository = await Repository.open(context, '--from', { isPatient: true })
   const { coordinator } = await clientOptions(config, clock, endpoints)
   const restore = new ClusterRestore({
-    ...{ repository, moment, path, coordinator, size, clock },
+    repository,
+    moment,
+    path,
+    coordinator,
+    size,
+    clock,
+    disk: realDisk(),
+    randomUint32: realRandomUint32,
+    remove: (directory) => rm(directory, { recursive: true, force: true }),
     setId: args.text('store'),
     patienceMs: config.get('cluster.join_timeout'),
     replicas: Math.min(size, config.get('cluster.replicas')),

@@ -1,8 +1,8 @@
 /** `orbit backup`: makes, lists, verifies and prunes backups. */
 
-import { isComplete, type Manifest, pruneBackups, removeSuperseded } from '@orbitkv/backup'
+import { isComplete, type Manifest } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
-import { listSets, pickSet } from '../../../directory/backup/catalog.ts'
+import { listSets, pickSet, pruneSet } from '@orbitkv/restore'
 import { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -76,15 +76,11 @@ function tableOf(manifests: readonly Manifest[]): string[] {
 async function prune(context: Context, repository: Repository): Promise<number> {
   const { output, json, args, config, clock, interrupts } = context
   const set = await pickSet(repository, args.text('store'))
-  const keepMs = config.get('backup.keep')
-  const reports = []
-  for (const [directory, members] of Map.groupBy(set.members, (member) => member.directory)) {
-    const vault = repository.at(directory)
-    for (const { storeId } of await removeSuperseded({ top: repository.top, vault }, members, clock.now() - keepMs)) {
-      const report = await pruneBackups({ vault, clock, storeId, keepMs, signal: interrupts.signal })
-      reports.push({ backupsRetained: 0, piecesRetained: 0, ...report })
-    }
-  }
+  const reports = await pruneSet(repository, set, {
+    clock,
+    keepMs: config.get('backup.keep'),
+    signal: interrupts.signal,
+  })
   const backupsRemoved = total(reports, 'backupsRemoved')
   const piecesRemoved = total(reports, 'piecesRemoved')
   const backupsKept = total(reports, 'backupsKept')

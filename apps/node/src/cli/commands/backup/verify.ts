@@ -3,14 +3,14 @@
  * restored.
  */
 
-import { type BackupFault, type BackupVerifyReport, verifyBackups } from '@orbitkv/backup'
+import type { BackupFault } from '@orbitkv/backup'
 import { formatBytes } from '@orbitkv/base'
 import type { HeldColdObject } from '@orbitkv/engine'
 import { openObjects, waitingOutFailures } from '@orbitkv/objects'
+import { pickSet, verifySet } from '@orbitkv/restore'
 import { realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { checkColdObjects } from '@orbitkv/tiering'
 import { storeOptions } from '../../../config/store-options.ts'
-import { type BackupSet, expectedDirectories, pickSet } from '../../../directory/backup/catalog.ts'
 import type { Repository } from '../../../directory/backup/repository.ts'
 import { total } from '../../../directory/stores.ts'
 import { cliErrors } from '../../../errors.ts'
@@ -19,16 +19,15 @@ import type { Context } from '../../context.ts'
 import { exitCodes } from '../../exit-codes.ts'
 import { byteProgress } from './output.ts'
 
-type StoreReport = BackupVerifyReport & { readonly directory: string }
-
 export async function verify(context: Context, repository: Repository): Promise<number> {
   const { output, json, args } = context
   const target = repository.where
   const set = await pickSet(repository, args.text('store'))
-  const reports = await verifyStores(context, repository, set)
+  const verified = await verifySet(repository, set, (where) => byteProgress(context, `checking ${where}`))
+  const { reports } = verified
   const coldObjects = new Map(reports.flatMap((report) => report.coldObjects.map((object) => [object.id, object])))
   const cold = await verifyCold(context, [...coldObjects.values()])
-  const faults = [...faultsOf(set, reports), ...cold.faults]
+  const faults = [...verified.faults, ...cold.faults]
   const unchecked = cold.unchecked
   const backupsUnchecked = total(reports, 'backupsUnchecked')
   if (backupsUnchecked > 0) {
@@ -60,30 +59,6 @@ export async function verify(context: Context, repository: Repository): Promise<
     `${verdict}: ${target}, ${counted(backupsChecked, 'backup')}, ${counted(piecesChecked, 'object')}, ${formatBytes(bytesChecked)}`,
   ])
   return exitCodes.ok.code
-}
-
-async function verifyStores(context: Context, repository: Repository, set: BackupSet): Promise<StoreReport[]> {
-  const reports = []
-  for (const { directory, storeId } of set.members) {
-    const vault = repository.at(directory)
-    // A leader that was replaced during its first backup leaves a store with no backups.
-    if ((await vault.manifestKeys(storeId)).length === 0) continue
-    const progress = byteProgress(context, `checking ${vault.where}`)
-    reports.push({ ...(await verifyBackups(vault, storeId, progress.update)), directory })
-    progress.finish()
-  }
-  return reports
-}
-
-function faultsOf(set: BackupSet, reports: readonly StoreReport[]): BackupFault[] {
-  const missing = [...expectedDirectories(set)].filter((name) => reports.every(({ directory }) => directory !== name))
-  return [
-    ...set.unreadable.map(({ key, error }) => ({ object: key, file: '', problem: error.message })),
-    ...reports.flatMap(({ faults, directory }) =>
-      faults.map((fault) => (directory === '' ? fault : { ...fault, object: `${directory}/${fault.object}` })),
-    ),
-    ...missing.map((name) => ({ object: name || set.id, file: '', problem: 'there is no backup of this shard' })),
-  ]
 }
 
 export async function verifyCold(

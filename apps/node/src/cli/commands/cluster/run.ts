@@ -13,7 +13,7 @@ import {
   undrainNode,
   verifyCluster,
 } from '@orbitkv/cluster'
-import { nodeErrors } from '../../../directory/cluster-errors.ts'
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import { cliErrors } from '../../../errors.ts'
 import { clientOptions, configuredPeers } from '../../../server/cluster/connect.ts'
 import { counted, escapeBytes, table } from '../../../text.ts'

@@ -2,8 +2,8 @@
 
 import { minute } from '@orbitkv/base'
 import { type ClusterClient, clusterStatus, requestTransfer, resetShardTime } from '@orbitkv/cluster'
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import { etcdShard } from '@orbitkv/routing'
-import { nodeErrors } from '../../../directory/cluster-errors.ts'
 import type { Context } from '../../context.ts'
 import { shardName } from './status.ts'
 

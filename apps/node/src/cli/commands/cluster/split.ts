@@ -15,7 +15,7 @@ import {
   type ShardLoad,
   shardLoads,
 } from '@orbitkv/cluster'
-import { nodeErrors } from '../../../directory/cluster-errors.ts'
+import { nodeErrors } from '@orbitkv/cluster/directory'
 import { cliErrors } from '../../../errors.ts'
 import { escapeBytes, shortText, table, thousands } from '../../../text.ts'
 import type { Context } from '../../context.ts'

@@ -2,20 +2,20 @@
 
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { type TestContext, test } from 'node:test'
 import { Random, seedsFor } from '@orbitkv/base'
 import { type Coordinator, coordinatorErrors, type Entry, Metadata } from '@orbitkv/coordination'
 import { type Change, putChange } from '@orbitkv/engine'
+import { type ClusterProgress, ClusterRestore, type ClusterRestoreOptions, pickSet } from '@orbitkv/restore'
 import { clusterVersionMax, SlotMap } from '@orbitkv/routing'
-import { type Clock, realClock } from '@orbitkv/runtime'
+import { type Clock, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
 import { readPrepared } from '@orbitkv/transactions'
 import { open, type Store } from 'orbitkv'
-import type { Configuration } from '../../../config/load.ts'
-import { pickSet } from '../catalog.ts'
-import { Repository } from '../repository.ts'
-import { restoreSet } from '../restore-set.ts'
-import { type ClusterProgress, ClusterRestore, type ClusterRestoreOptions } from './restore.ts'
+import type { Configuration } from '../../config/load.ts'
+import { Repository } from './repository.ts'
+import { restoreSet } from './restore-set.ts'
 
 type Log = readonly (readonly Change[])[]
 
@@ -85,6 +85,9 @@ async function setUp(t: TestContext, logs: readonly Log[], firstShards = logs.le
     new ClusterRestore({
       ...{ repository, clock, setId: undefined, moment: undefined, patienceMs: 0, size: 3, replicas: 3 },
       path: `${root}/${id}`,
+      disk: realDisk(),
+      randomUint32: realRandomUint32,
+      remove: (path) => rm(path, { recursive: true, force: true }),
       coordinator: connect(),
       node: { id, zone: id, endpoints: { peer: { host: '127.0.0.1', port: 1 } }, serviceShards: [] },
       open: ({ path }) => open(path, small),
@@ -186,7 +189,7 @@ test('the records of version 1', async (t) => {
   const { entries } = await connect().list()
   const kept = entries.filter(({ key }) => /^restore\/(agreement|shards)/.test(key))
   const records = Object.fromEntries(kept.map(({ key, value }) => [key, JSON.parse(value!.replace(cluster, 'ID'))]))
-  const golden = new URL('../../../../../../fixtures/restore-v1/records.json', import.meta.url)
+  const golden = new URL('../../../../../fixtures/restore-v1/records.json', import.meta.url)
   assert.deepEqual(records, JSON.parse(readFileSync(golden, 'utf8')))
 })
 

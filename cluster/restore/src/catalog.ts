@@ -5,9 +5,8 @@
  */
 
 import { chooseId, type SetMember, type Unreadable } from '@orbitkv/backup'
-import { SlotMap } from '@orbitkv/routing'
-import { shardName } from '../sharded.ts'
-import type { Repository } from './repository.ts'
+import { SlotMap, shardName } from '@orbitkv/routing'
+import type { BackupTarget } from './target.ts'
 
 export interface BackupSet {
   /** The id of the top-level store, the sharded directory or the cluster. */
@@ -21,7 +20,7 @@ export interface BackupSet {
 /** The set id for backups of a sharded directory that were made without member records. */
 const unrecordedId = 'shards'
 
-export async function listSets(repository: Repository): Promise<BackupSet[]> {
+export async function listSets(repository: BackupTarget): Promise<BackupSet[]> {
   const { top } = repository
   const singles = (await top.stores()).map((storeId) => ({ set: storeId, shard: 0, directory: '', storeId }))
   const { members: recorded, unreadable } = await top.memberRecords()
@@ -37,14 +36,14 @@ export async function listSets(repository: Repository): Promise<BackupSet[]> {
 }
 
 /** Returns the backup set with the id `wanted`, or the only set if no id is given. */
-export async function pickSet(repository: Repository, wanted: string | undefined): Promise<BackupSet> {
+export async function pickSet(repository: BackupTarget, wanted: string | undefined): Promise<BackupSet> {
   const sets = await listSets(repository)
   const ids = sets.map(({ id }) => id)
   return sets[ids.indexOf(chooseId(ids, wanted, repository.where))]
 }
 
 /** Infers the members of a backup made by version 0.1, which wrote one directory per shard and no member records. */
-async function unrecordedMembers(repository: Repository): Promise<SetMember[]> {
+async function unrecordedMembers(repository: BackupTarget): Promise<SetMember[]> {
   const storeIds: string[] = []
   for (;;) {
     const vault = repository.at(shardName(storeIds.length))

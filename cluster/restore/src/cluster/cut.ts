@@ -14,7 +14,7 @@ import { backupErrors } from '@orbitkv/backup'
 import { highestCut, type ShardTail } from '@orbitkv/regions'
 import { type SlotMap, serviceShardMin } from '@orbitkv/routing'
 import { dependenciesOf, readDecisions } from '@orbitkv/transactions'
-import { claimsOf, slotsOf } from '../restore-set.ts'
+import { claimsOf, slotsOf } from '../plan.ts'
 import type { Agreement, RestoreRecords, ShardProposal } from './records.ts'
 import type { RestoredShard } from './shard.ts'
 

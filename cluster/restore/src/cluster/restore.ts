@@ -10,33 +10,30 @@
  * 3. The directory is marked as unfinished, and no server starts on it, until all of its shards have their records.
  */
 
-import { rm } from 'node:fs/promises'
 import { claimDirectory, isBeingRestored, type Moment, releaseDirectory } from '@orbitkv/backup'
-import { second } from '@orbitkv/base'
+import { second, total } from '@orbitkv/base'
 import { place } from '@orbitkv/cluster'
+import { clusterPath, nodeErrors } from '@orbitkv/cluster/directory'
 import { type ClusterRecord, type Coordinator, Metadata, type NodeRecord } from '@orbitkv/coordination'
 import { entriesOf, readEpochs } from '@orbitkv/log'
 import { lockPath } from '@orbitkv/log/layout'
 import { clusterVersionMax, SlotMap, serviceShardMin } from '@orbitkv/routing'
-import { type Clock, makeDurableDirectory, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { abortUndecided } from '@orbitkv/transactions'
-import { clusterPath } from '../../cluster.ts'
-import { nodeErrors } from '../../cluster-errors.ts'
-import { total } from '../../stores.ts'
 import { type BackupSet, pickSet } from '../catalog.ts'
-import type { Repository } from '../repository.ts'
-import { checkSet, planStore, slotMapOf } from '../restore-set.ts'
+import { checkSet, planStore, slotMapOf } from '../plan.ts'
+import type { BackupTarget } from '../target.ts'
 import { agreeOnCut, type FinalCut } from './cut.ts'
 import { type Agreement, type NodeProgress, RestoreRecords } from './records.ts'
-import { isRestoredReplica, RestoredShard, type RestoredShardOptions } from './shard.ts'
+import { isRestoredReplica, RestoredShard, type RestoredShardOptions, type RestoreMachine } from './shard.ts'
 
 const reportMs = 5 * second
 /** The time left follows from the rate in this many reports. */
 const rateReports = 12
 
-export interface ClusterRestoreOptions {
-  readonly repository: Repository
+export interface ClusterRestoreOptions extends RestoreMachine {
+  readonly repository: BackupTarget
   /** The id of the backup set, if the repository has several. */
   readonly setId: string | undefined
   readonly moment: Moment
@@ -48,7 +45,6 @@ export interface ClusterRestoreOptions {
   readonly size: number
   readonly replicas: number
   readonly node: Pick<NodeRecord, 'id' | 'zone' | 'endpoints' | 'serviceShards'>
-  readonly clock: Clock
   /** Opens one of `count` restored stores. */
   readonly open: (store: Parameters<RestoredShardOptions['open']>[0], count: number) => Promise<Store>
   /** Called when a request to the coordinator fails for the first time, and will be repeated. */
@@ -86,8 +82,7 @@ export class ClusterRestore {
 
   /** Throws `node.cluster_exists`, `node.restore_differs`, or an error of a restore. */
   async run(): Promise<ClusterRestoreReport> {
-    const { path, repository, clock } = this.#options
-    const disk = realDisk()
+    const { path, repository, clock, disk } = this.#options
     await this.#refresh()
     const { cluster } = this.#metadata
     if (cluster !== undefined && this.#hasNothingLeft(cluster)) {
@@ -123,30 +118,31 @@ export class ClusterRestore {
 
   /** Whether the cluster, which this restore has created, needs nothing more of this node. Throws if it asks for another state. */
   #hasNothingLeft({ id, seed }: ClusterRecord): boolean {
-    const { path, node, moment, setId } = this.#options
+    const { disk, path, node, moment, setId } = this.#options
     const agreement = this.#records.get('restore/agreement')!
     const isSame =
       JSON.stringify(moment) === JSON.stringify(agreement.moment) && (setId ?? agreement.set) === agreement.set
     if (!isSame) throw nodeErrors.cluster_exists({ cluster: id })
     const plan = placementOf(agreement)
     const pending = seed!.shards.filter((shard) => plan.get(shard)![0] === node.id && this.#isPending(shard, id))
-    if (isBeingRestored(realDisk(), path)) return pending.length === 0
-    return pending.every((shard) => isRestoredReplica(`${this.#replicasPath}/${shard}`, id))
+    if (isBeingRestored(disk, path)) return pending.length === 0
+    return pending.every((shard) => isRestoredReplica(disk, `${this.#replicasPath}/${shard}`, id))
   }
 
   /** Removes what an abandoned restore has left of other shards. No server has run on an unfinished directory. */
   async #keepReplicas(shards: readonly number[]): Promise<void> {
-    const [disk, path] = [realDisk(), this.#replicasPath]
+    const { disk, remove } = this.#options
+    const path = this.#replicasPath
     const stale = entriesOf(disk, path).filter((name) => !shards.includes(Number(name)))
-    for (const name of stale) await rm(`${path}/${name}`, { recursive: true })
+    for (const name of stale) await remove(`${path}/${name}`)
     if (stale.length > 0) await disk.syncDirectory(path)
   }
 
   /** Adds this node to the agreement if it has room, and waits until it is complete. */
   async #join(set: BackupSet): Promise<Agreement> {
-    const { moment, size, replicas, node } = this.#options
+    const { moment, size, replicas, node, randomUint32 } = this.#options
     const shards = [...new Set(set.members.map(({ shard }) => shard))]
-    const id = Array.from({ length: 4 }, () => realRandomUint32().toString(16).padStart(8, '0')).join('')
+    const id = Array.from({ length: 4 }, () => randomUint32().toString(16).padStart(8, '0')).join('')
     const wanted = { set: set.id, moment, size, replicas }
     for (;;) {
       const agreement = this.#records.get('restore/agreement') ?? {
@@ -177,7 +173,7 @@ export class ClusterRestore {
   }
 
   async #restore(set: BackupSet, agreement: Agreement): Promise<ClusterRestoreReport> {
-    const { repository, node, clock, open } = this.#options
+    const { repository, node, open } = this.#options
     const { id } = agreement
     const plan = placementOf(agreement)
     const base = slotMapOf(set) ?? SlotMap.even(1)
@@ -186,7 +182,10 @@ export class ClusterRestore {
     const own = agreement.shards.filter(isOwn).map(
       (shard, _, { length }) =>
         new RestoredShard({
-          ...{ shard, id, clock, path: `${this.#replicasPath}/${shard}` },
+          machine: this.#options,
+          shard,
+          id,
+          path: `${this.#replicasPath}/${shard}`,
           plan: (moment, isRequired) =>
             planStore({ repository, set, moment }, shard, isRequired ? [shard] : base.shards),
           open: (store) => open(store, length),

@@ -11,16 +11,25 @@ import {
   type BackupReport,
   type BackupRepository,
   BackupSchedule,
+  type Manifest,
   removeSuperseded,
   type ScheduleEvent,
   type SetMember,
 } from '@orbitkv/backup'
 import { hour, messageOf } from '@orbitkv/base'
 import type { FilesHold } from '@orbitkv/engine'
-import { realDisk } from '@orbitkv/runtime'
+import { type Router, serviceShardMin } from '@orbitkv/routing'
+import type { Disk, Log, LogLevel } from '@orbitkv/runtime'
 import type { Service, Shard } from '@orbitkv/shard'
-import type { Logger } from '../log.ts'
-import type { RequestedKind, StoreBackup } from './requests.ts'
+
+export type RequestedKind = 'full' | 'incremental'
+
+export interface StoreBackup {
+  /** The store's path inside the data directory; empty for the directory itself. */
+  readonly directory: string
+  readonly manifest: Omit<Manifest, 'pieces' | 'files' | 'contents'>
+  readonly because: string
+}
 
 export interface BackupRequest {
   readonly id: string
@@ -32,7 +41,12 @@ export interface BackupServiceOptions {
   readonly vault: BackupRepository
   readonly directory: string
   readonly config: BackupConfig
-  readonly logger: Logger
+  /** The disk of the shard's store. */
+  readonly disk: Disk
+  readonly logger: {
+    readonly log: Log
+    tell(level: LogLevel, message: string, fields: Readonly<Record<string, string | number>>): void
+  }
   /**
    * Builds the member record, which tells a restore which directory or cluster and which shard the store belongs to.
    * Resolves to undefined for an unsharded store, which needs none.
@@ -61,7 +75,7 @@ export class BackupService implements Service<BackupRequest> {
     this.schedule = new BackupSchedule({
       source: { holdFiles: () => this.#holdFiles(), snapshot: (name) => shard.store.snapshot(name) },
       vault: options.vault,
-      disk: realDisk(),
+      disk: options.disk,
       clock: shard.clock,
       config: options.config,
       tell: (event) => this.#onEvent(event),
@@ -140,4 +154,25 @@ export class BackupService implements Service<BackupRequest> {
 export function describeBackup(directory: string, { manifest, because }: BackupReport): StoreBackup {
   const { pieces: _pieces, files: _files, contents: _contents, ...summary } = manifest!
   return { directory, manifest: summary, because }
+}
+
+export function backupServiceName(shard: number): string {
+  return shard < serviceShardMin ? 'backup' : `backup/${shard}`
+}
+
+/** Backs up every shard of keys, and the given service shards. */
+export async function backUpAll(
+  router: Router,
+  serviceShards: readonly number[],
+  request: BackupRequest,
+): Promise<StoreBackup[]> {
+  const backUp = async (shard: number): Promise<StoreBackup> => {
+    for (;;) {
+      const { value } = await router.call<StoreBackup | undefined>(shard, backupServiceName(shard), request, {
+        idempotent: true,
+      })
+      if (value !== undefined) return value
+    }
+  }
+  return Promise.all([...router.slots.shards, ...serviceShards].map(backUp))
 }

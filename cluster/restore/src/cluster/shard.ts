@@ -6,25 +6,33 @@
  * is written last.
  */
 
-import { rm } from 'node:fs/promises'
 import { isBeingRestored, type Moment, type RestorePlan, type StagedRestore, stageRestore } from '@orbitkv/backup'
 import { type ShardTail, tailOf } from '@orbitkv/regions'
 import { createReplicaOf, readStateFile, writeStateFile } from '@orbitkv/replication'
 import { serviceShardMin } from '@orbitkv/routing'
-import { type Clock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import type { Clock, Disk, RandomUint32 } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
-import type { PlannedStore } from '../restore-set.ts'
+import type { PlannedStore } from '../plan.ts'
 
 const storeName = 'store-restored'
 const markName = 'restored.json'
 
+/** The machine that restores. */
+export interface RestoreMachine {
+  readonly disk: Disk
+  readonly clock: Clock
+  readonly randomUint32: RandomUint32
+  /** Deletes a directory with its contents, if it exists. */
+  readonly remove: (path: string) => Promise<void>
+}
+
 export interface RestoredShardOptions {
+  readonly machine: RestoreMachine
   readonly shard: number
   /** The replica's directory. */
   readonly path: string
   /** The id of the restore. */
   readonly id: string
-  readonly clock: Clock
   /** Resolves to undefined if the shard did not exist at that point. */
   readonly plan: (moment: Moment, isRequired: boolean) => Promise<PlannedStore | undefined>
   readonly open: (store: Pick<RestorePlan, 'coldObjects'> & { shard: number; path: string }) => Promise<Store>
@@ -36,8 +44,8 @@ interface Mark {
 }
 
 /** Whether the restore with this id has completed the store in a replica's directory. */
-export function isRestoredReplica(path: string, id: string): boolean {
-  return readStateFile<Mark>(realDisk(), `${path}/${markName}`)?.id === id
+export function isRestoredReplica(disk: Disk, path: string, id: string): boolean {
+  return readStateFile<Mark>(disk, `${path}/${markName}`)?.id === id
 }
 
 export class RestoredShard {
@@ -45,7 +53,7 @@ export class RestoredShard {
   bytesDone = 0
   bytesTotal = 0
   readonly #options: RestoredShardOptions
-  readonly #disk = realDisk()
+  readonly #disk: Disk
   readonly #storePath: string
   readonly #markPath: string
   #planned: { store: PlannedStore; moment: Moment } | undefined
@@ -56,6 +64,7 @@ export class RestoredShard {
   constructor(options: RestoredShardOptions) {
     this.shard = options.shard
     this.#options = options
+    this.#disk = options.machine.disk
     this.#storePath = `${options.path}/${storeName}`
     this.#markPath = `${options.path}/${markName}`
   }
@@ -101,7 +110,7 @@ export class RestoredShard {
   async discard(): Promise<void> {
     await this.close()
     this.bytesDone = this.bytesTotal = 0
-    await rm(this.#options.path, { recursive: true, force: true })
+    await this.#options.machine.remove(this.#options.path)
   }
 
   async close(): Promise<void> {
@@ -113,18 +122,19 @@ export class RestoredShard {
   async #stage(): Promise<StagedRestore> {
     if (this.#staged !== undefined) return this.#staged
     const { store, moment } = this.#planned!
-    const [disk, path] = [this.#disk, this.#storePath]
+    const { machine } = this.#options
+    const { disk } = machine
+    const path = this.#storePath
     await this.close()
     if (disk.exists(this.#markPath)) {
       disk.remove(this.#markPath)
       await disk.syncDirectory(this.#options.path)
     }
     // The files of a completed store are no longer those of the backup.
-    if (!isBeingRestored(disk, path)) await rm(path, { recursive: true, force: true })
+    if (!isBeingRestored(disk, path)) await machine.remove(path)
     const progress = (bytesDone: number, bytesTotal: number): void =>
       void Object.assign(this, { bytesDone, bytesTotal })
-    const parts = { disk, clock: this.#options.clock, randomUint32: realRandomUint32 }
-    this.#staged = await stageRestore(store.plan, { ...parts, vault: store.vault, path, moment, progress })
+    this.#staged = await stageRestore(store.plan, { ...machine, vault: store.vault, path, moment, progress })
     return this.#staged
   }
 }

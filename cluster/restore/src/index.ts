@@ -1,0 +1,22 @@
+/** Backs up, verifies, prunes and restores the shards of a directory or cluster as one set. */
+
+export { type BackupSet, listSets, pickSet } from './catalog.ts'
+export {
+  type ClusterProgress,
+  ClusterRestore,
+  type ClusterRestoreOptions,
+  type ClusterRestoreReport,
+} from './cluster/restore.ts'
+export type { RestoredShardOptions } from './cluster/shard.ts'
+export { checkSet, claimsOf, type PlannedStore, planStore, type RestoreSource, slotMapOf, slotsOf } from './plan.ts'
+export { pruneSet } from './prune.ts'
+export {
+  BackupService,
+  backUpAll,
+  backupServiceName,
+  describeBackup,
+  type RequestedKind,
+  type StoreBackup,
+} from './service.ts'
+export { BackupTarget } from './target.ts'
+export { verifySet } from './verify.ts'
