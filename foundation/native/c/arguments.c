@@ -23,6 +23,9 @@ static const char *errno_name(int number) {
     case EACCES: return "EACCES";
     case EAGAIN: return "EAGAIN";
     case EBADF: return "EBADF";
+    case EBADMSG: return "EBADMSG";
+    case EILSEQ: return "EILSEQ";
+    case ENODATA: return "ENODATA";
     case EFAULT: return "EFAULT";
     case EFBIG: return "EFBIG";
     case EINTR: return "EINTR";
@@ -44,6 +47,9 @@ static const char *errno_name(int number) {
 #ifndef _WIN32
     case EDQUOT: return "EDQUOT";
     case ESTALE: return "ESTALE";
+#endif
+#ifdef EUCLEAN
+    case EUCLEAN: return "EUCLEAN";
 #endif
     default: return "EUNKNOWN";
   }

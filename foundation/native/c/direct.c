@@ -24,6 +24,7 @@ static napi_value slot_value(napi_env env, int slot) {
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/aio_abi.h>
+#include <sched.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -52,6 +53,8 @@ enum {
   FILES_MAX = 256,
   /** AIO_PLUG_THRESHOLD in the kernel. */
   PADDING = 2,
+  /** How often one batch is submitted again when the kernel is short of resources. */
+  RETRIES_MAX = 8,
   ZERO_BYTES_MAX = 1024 * 1024,
   EXT4_MAGIC = 0xef53,
   XFS_MAGIC = 0x58465342,
@@ -104,9 +107,10 @@ static void settle(struct direct_file *file, int64_t result) {
  */
 static void submit(void) {
   for (int i = 0; i < PADDING; i++) writer->queue[writer->queued + i] = &invalid_request;
-  for (int done = 0; done < writer->queued;) {
+  for (int done = 0, retries = 0; done < writer->queued;) {
     long count = syscall(SYS_io_submit, writer->aio, (long)(writer->queued + PADDING - done), writer->queue + done);
     if (count > 0) done += (int)count;
+    else if ((errno == EAGAIN || errno == EINTR) && retries++ < RETRIES_MAX) sched_yield();
     else settle(&writer->files[writer->queue[done++]->aio_data], -errno);
   }
   writer->queued = 0;

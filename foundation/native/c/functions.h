@@ -8,6 +8,9 @@
 /* mapping.c */
 /** Sets up the thread's memory accounting. Returns false if out of memory. */
 bool prepare_mappings(napi_env env);
+/** Creates the thread's `mappingFaults`. Returns NULL on failure. */
+napi_value create_fault_count(napi_env env);
+napi_value first_fault(napi_env env, napi_callback_info info);
 napi_value map_file(napi_env env, napi_callback_info info);
 napi_value map_file_shared(napi_env env, napi_callback_info info);
 napi_value map_memory(napi_env env, napi_callback_info info);

@@ -24,6 +24,7 @@
 #include "system.h"
 
 #include "arguments.h"
+#include "faults.h"
 #include "functions.h"
 
 #include <stdlib.h>
@@ -46,6 +47,8 @@ struct account {
   int64_t credit_bytes;
   time_t credited_at;
   size_t holders;
+  /** The memory of `mappingFaults`; NULL once the thread is ending. */
+  int32_t *fault_count;
 };
 
 struct mapping {
@@ -56,6 +59,8 @@ struct mapping {
   size_t length;
   bool mapped;
   bool is_file;
+  /** Used only by the mapping of a file. */
+  struct guarded_range guarded;
   /** The reference count. The ArrayBuffer's finalizer holds one reference, and `wrap` holds one while it runs. */
   int holders;
 };
@@ -78,6 +83,7 @@ static void end_mapping(struct mapping *mapping) {
   else account->first = mapping->next;
   if (mapping->next != NULL) mapping->next->previous = mapping->previous;
   account->mapped_bytes -= (int64_t)mapping->length;
+  if (mapping->is_file) unguard_range(&mapping->guarded);
   munmap(mapping->address, mapping->length);
 }
 
@@ -114,6 +120,8 @@ static void on_thread_end(void *data) {
   int64_t total;
   napi_adjust_external_memory(end->env, -end->account->credit_bytes, &total);
   end->account->credit_bytes = 0;
+  forget_fault_count(end->account->fault_count);
+  end->account->fault_count = NULL;
   drop_account(end->account);
   free(end);
 }
@@ -141,6 +149,19 @@ bool prepare_mappings(napi_env env) {
 static struct account *thread_account(napi_env env) {
   void *account = NULL;
   return napi_get_instance_data(env, &account) == napi_ok ? account : NULL;
+}
+
+napi_value create_fault_count(napi_env env) {
+  napi_value buffer, array;
+  napi_ref kept;
+  void *count;
+  if (napi_create_arraybuffer(env, sizeof(int32_t), &count, &buffer) != napi_ok ||
+      napi_create_reference(env, buffer, 1, &kept) != napi_ok ||
+      napi_create_typedarray(env, napi_int32_array, 1, buffer, 0, &array) != napi_ok) {
+    return NULL;
+  }
+  thread_account(env)->fault_count = count;
+  return array;
 }
 
 /**
@@ -200,6 +221,8 @@ static napi_value new_mapping(napi_env env, int64_t length, int flags, int fd, i
   mapping->address = address;
   mapping->is_file = fd >= 0;
   mapping->length = (size_t)length;
+  mapping->guarded = (struct guarded_range){.address = address, .length = (size_t)length, .fault_count = account->fault_count};
+  if (mapping->is_file) guard_range(&mapping->guarded);
   napi_value buffer = wrap(env, mapping);
   if (buffer == NULL) throw_internal(env, "map: this runtime refuses an external ArrayBuffer");
   return buffer;
@@ -226,7 +249,6 @@ static napi_value map_as(napi_env env, napi_callback_info info, int flags) {
     throw_system(env, "map", errno);
     return NULL;
   }
-  // Reading a mapped page beyond the end of the file raises SIGBUS.
   if (offset + length > size) {
     throw_system(env, "map of a range that ends after the file", EINVAL);
     return NULL;
@@ -287,6 +309,16 @@ napi_value unmap_file(napi_env env, napi_callback_info info) {
   }
   end_mapping(mapping);
   return NULL;
+}
+
+/** firstFault(buffer): the offset of the first page of a mapping that was replaced by zeros (faults.c), or -1. */
+napi_value first_fault(napi_env env, napi_callback_info info) {
+  napi_value values[1], value;
+  if (!read_arguments(env, info, 1, values)) return NULL;
+  struct mapping *mapping = read_mapping(env, values[0]);
+  if (mapping == NULL) return NULL;
+  double offset = mapping->guarded.faults > 0 ? (double)mapping->guarded.first_fault_offset : -1;
+  return napi_create_double(env, offset, &value) == napi_ok ? value : NULL;
 }
 
 struct advice {

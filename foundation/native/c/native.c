@@ -1,8 +1,8 @@
 /**
  * The addon's entry point, using Node-API version 9. src/index.ts has the types and documentation of its functions.
  *
- * It may be loaded in any number of workers. All state is per thread (mapping.c, syncs.c), except for the CRC-32C tables
- * and the function pointers to OpenSSL (tls.c) and libuv (sockets.c).
+ * It may be loaded in any number of workers. All state is per thread (mapping.c, syncs.c), except for the CRC-32C tables,
+ * the handler of SIGBUS (faults.c) and the function pointers to OpenSSL (tls.c) and libuv (sockets.c).
  */
 
 #include "arguments.h"
@@ -27,13 +27,16 @@ NAPI_MODULE_INIT() {
     throw_internal(env, "no memory to load the addon");
     return NULL;
   }
-  napi_value implementation;
+  napi_value implementation, fault_count = create_fault_count(env);
+  if (fault_count == NULL) return NULL;
   if (napi_create_string_utf8(env, crc32c_implementation, NAPI_AUTO_LENGTH, &implementation) != napi_ok) return NULL;
   const napi_property_descriptor properties[] = {
       FUNCTION("map", map_file),
       FUNCTION("mapShared", map_file_shared),
       FUNCTION("mapMemory", map_memory),
       FUNCTION("unmap", unmap_file),
+      FUNCTION("firstFault", first_fault),
+      {"mappingFaults", NULL, NULL, NULL, NULL, fault_count, napi_enumerable, NULL},
       FUNCTION("advise", advise),
       FUNCTION("takePages", take_pages),
       FUNCTION("discardPages", discard_pages),

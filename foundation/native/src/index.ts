@@ -25,19 +25,23 @@ export interface TlsContext {
 export interface NativeBinding {
   /**
    * Maps a range within the file. `offset` must be a multiple of the page size. The mapping is private and writable, so
-   * stray writes do not reach the file. It is released by `unmap`, by garbage collection, or at thread exit. The file
-   * must not be truncated while mapped: reading beyond its end crashes the process.
+   * stray writes do not reach the file. It is released by `unmap`, by garbage collection, or at thread exit. A page
+   * that the system cannot supply reads as zeros and counts in `mappingFaults`, except on Windows, where it ends the process.
    */
   map(fd: number, offset: number, length: number): ArrayBuffer
   /**
-   * Like `map`, but writes to the buffer go to the file, as with `write`. The range's blocks must already be allocated,
-   * because a write on a full disk would crash the process.
+   * Like `map`, but writes to the buffer go to the file, as with `write`. A write that fails, as on a full disk,
+   * is lost and counts in `mappingFaults`.
    */
   mapShared(fd: number, offset: number, length: number): ArrayBuffer
   /** Zeroed memory of up to 4 GiB. Unlike a new ArrayBuffer, it does not trigger garbage collection. */
   mapMemory(length: number): ArrayBuffer
   /** Detaches the buffer and unmaps it immediately. A second call throws. */
   unmap(buffer: ArrayBuffer): void
+  /** One number: how many pages of this thread's file mappings have been replaced by zeros. */
+  readonly mappingFaults: Int32Array
+  /** The offset of the first page of a mapping that was replaced by zeros, or -1. */
+  firstFault(buffer: ArrayBuffer): number
   /** madvise, on a mapping or any other buffer. Returns false if the kernel does not support the advice. */
   advise(buffer: ArrayBuffer, start: number, length: number, advice: NativeAdvice): boolean
   /**

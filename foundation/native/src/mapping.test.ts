@@ -57,6 +57,30 @@ describe('mappings', { skip, timeout: testMsMax }, () => {
     return spawnSync(process.execPath, [...options, '--input-type=module', '-e', text], { encoding: 'utf8' })
   }
 
+  const cutShort = `
+    const cut = fs.openSync(${JSON.stringify(join(tmpdir(), `orbit-cut-${process.pid}`))}, 'w+')
+    fs.unlinkSync(${JSON.stringify(join(tmpdir(), `orbit-cut-${process.pid}`))})
+    fs.writeSync(cut, Buffer.alloc(2 ** 18, 7))`
+
+  test('a page beyond the end of a file that was cut short reads as zeros, and is counted', { skip: !isLinux }, () => {
+    const { status, stdout, stderr } = runChild(`${cutShort}
+      const [own, shared] = [native.map(cut, 0, 2 ** 18), native.mapShared(cut, 0, 2 ** 18)]
+      fs.ftruncateSync(cut, 2 ** 16)
+      const seen = [native.firstFault(own), new Uint8Array(own)[5], new Uint8Array(own)[2 ** 17], native.firstFault(own)]
+      new Uint8Array(shared)[2 ** 16] = 1
+      console.log(JSON.stringify([...seen, native.firstFault(shared), native.mappingFaults[0]]))`)
+    assert.equal(status, 0, stderr)
+    assert.deepEqual(JSON.parse(stdout), [-1, 7, 0, 2 ** 17, 2 ** 16, 2])
+  })
+
+  test('any other SIGBUS still ends the process', { skip: !isLinux }, () => {
+    const { signal } = runChild(`
+      native.map(fd, 0, 4096)
+      process.kill(process.pid, 'SIGBUS')
+      await setImmediate()`)
+    assert.equal(signal, 'SIGBUS')
+  })
+
   test('shows the file, and later writes to it', () => {
     const whole = addon.map(fd, 0, fileBytes)
     const part = addon.map(fd, 65_536, 1000)

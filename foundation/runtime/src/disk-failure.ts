@@ -1,14 +1,18 @@
 /**
- * Translates system errors to `disk.*` errors for all real disks.
+ * Translates system errors to `disk.*` errors, and is the one place that says what they mean for a store:
+ *
+ *   a read fails with EIO or its like   these bytes are damaged, as if their checksum were wrong   `isUnreadable`
+ *   EAGAIN, EINTR, ENOSPC or EDQUOT     the same write can succeed later                           `isTemporary`
+ *   any other failed write or sync      nothing since the last good sync is known to be stored
  *
  * Other errors, such as an invalid argument or a bug, pass through unchanged, so that they are not mistaken for disk
  * failures.
  */
 
-import { isError } from '@orbitkv/base'
+import { hasCode, isError } from '@orbitkv/base'
 import { diskErrors } from './errors.ts'
 
-type Namer = 'not_found' | 'exists' | 'not_a_directory' | 'read_only' | 'full' | 'too_many_open_files'
+type Namer = 'not_found' | 'exists' | 'not_a_directory' | 'read_only' | 'full' | 'busy' | 'too_many_open_files'
 
 const errnoNames: Readonly<Record<string, Namer>> = {
   ENOENT: 'not_found',
@@ -19,9 +23,14 @@ const errnoNames: Readonly<Record<string, Namer>> = {
   EROFS: 'read_only',
   ENOSPC: 'full',
   EDQUOT: 'full',
+  EAGAIN: 'busy',
+  EINTR: 'busy',
   EMFILE: 'too_many_open_files',
   ENFILE: 'too_many_open_files',
 }
+
+/** How drives and file systems report a bad sector, or a wrong checksum of their own. */
+const unreadableErrnos: readonly string[] = ['EIO', 'EBADMSG', 'EILSEQ', 'ENODATA', 'EUCLEAN']
 
 /** The coded error for a system error from `operation` on `path`. Any other error is returned unchanged. */
 export function diskFailure(error: unknown, operation: string, path: string): unknown {
@@ -29,6 +38,16 @@ export function diskFailure(error: unknown, operation: string, path: string): un
   const name = errnoNames[error.code]
   if (name === undefined) return diskErrors.failed({ operation, path, reason: error.message }, error)
   return diskErrors[name]({ path, reason: error.code }, error)
+}
+
+/** Whether a read failed because of the bytes that it asked for. */
+export function isUnreadable(error: unknown): boolean {
+  return hasCode(error, 'disk.failed') && unreadableErrnos.some((code) => isErrno((error as Error).cause, code))
+}
+
+/** Whether a write or sync was refused for now. What it covered must be written again. */
+export function isTemporary(error: unknown): boolean {
+  return hasCode(error, 'disk.full') || hasCode(error, 'disk.busy')
 }
 
 /** True for a system error with this errno name. */

@@ -148,6 +148,11 @@ export interface Mapping {
   residentBytes(start?: number, length?: number): number
   /** Whether a part of the mapping can be read without waiting for the disk. Absent if the mapping is a copy in memory. */
   isResident?(start: number, length: number): boolean
+  /**
+   * The offset of the first page that was found unreadable or beyond the end of the file, or undefined. Such a page reads
+   * as zeros from then on, and changes `mappingFaults` (unreadable.ts). Absent if the mapping is a copy in memory.
+   */
+  firstUnreadable?(): number | undefined
   /** An access hint for the whole mapping or a part of it. The data is unchanged. */
   advise(advice: MapAdvice, start?: number, length?: number): void
   release(): void

@@ -11,6 +11,7 @@ export const diskErrors = defineErrors('disk', {
     text: '{path} cannot be read or written ({reason}); give this user read and write permission',
   },
   full: { retry: 'later', text: 'no space left for {path}; free some space on its disk' },
+  busy: { retry: 'later', text: 'the disk of {path} takes no writes for the moment ({reason}); try again' },
   too_many_open_files: { retry: 'later', text: 'cannot open {path}: too many open files; raise the limit (ulimit -n)' },
   locked: { retry: 'later', text: '{path} is in use by another process or store; close that one first' },
   failed: { retry: 'no', text: '{operation} of {path} failed: {reason}' },

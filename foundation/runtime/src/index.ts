@@ -15,6 +15,7 @@ export {
   mappingsSeeWrites,
   type OpenMode,
 } from './disk.ts'
+export { isTemporary, isUnreadable } from './disk-failure.ts'
 export { DiskMonitor, type DiskProgress } from './disk-monitor.ts'
 export { type DiskProblem, diskProblem } from './disk-verdict.ts'
 export { makeDurableDirectory } from './durable-directory.ts'
@@ -45,4 +46,5 @@ export { threadDiskReads } from './thread-reads.ts'
 export { every } from './ticker.ts'
 export { sliceStepsMax, TimeSlice } from './time-slice.ts'
 export { type ClientCertificates, createTlsNetwork, type TlsNetwork, type TlsOptions } from './tls-network.ts'
+export { mappingFaults, noteUnreadable, readOrZeros, readOrZerosAsync, unreadableBlocks } from './unreadable.ts'
 export { writeZeros } from './zeros.ts'

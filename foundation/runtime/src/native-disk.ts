@@ -196,6 +196,11 @@ class NativeMapping implements Mapping {
     return this.residentBytes(start - lead, lead + length) - this.residentBytes(start - lead, lead) === length
   }
 
+  firstUnreadable(): number | undefined {
+    const offset = this.#released ? -1 : this.#native.firstFault(this.#buffer)
+    return offset < 0 ? undefined : offset
+  }
+
   advise(advice: MapAdvice, start = 0, length: number = this.bytes.length - start): void {
     this.#check()
     try {

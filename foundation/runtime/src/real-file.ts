@@ -7,12 +7,15 @@
  */
 
 import fs from 'node:fs'
-import { assert } from '@orbitkv/base'
+import { assert, hasCode } from '@orbitkv/base'
 import { checkSpan } from './check-span.ts'
 import { type DiskFile, type Mapping, mapAlignmentBytes, type OpenMode } from './disk.ts'
 import { diskFailure } from './disk-failure.ts'
 import { diskErrors } from './errors.ts'
 import { writeZeros } from './zeros.ts'
+
+/** How often a write is tried while the kernel answers EAGAIN. */
+const writeAttemptsMax = 8
 
 export abstract class RealFile implements DiskFile {
   readonly path: string
@@ -54,11 +57,15 @@ export abstract class RealFile implements DiskFile {
   write(source: Uint8Array, start: number, length: number, offset: number): void {
     const fd = this.#descriptor()
     checkSpan(source, start, length, offset)
-    try {
-      this.writeTo(fd, source, start, length, offset)
-    } catch (error) {
-      this.#assertWritable()
-      throw diskFailure(error, 'write', this.path)
+    for (let attempts = 1; ; attempts++) {
+      try {
+        this.writeTo(fd, source, start, length, offset)
+        return
+      } catch (error) {
+        this.#assertWritable()
+        const failure = diskFailure(error, 'write', this.path)
+        if (!hasCode(failure, 'disk.busy') || attempts === writeAttemptsMax) throw failure
+      }
     }
   }
 

@@ -6,8 +6,8 @@
  * are written a few pages ahead with `pwrite`.
  *
  * Invariants:
- * 1. A write to a mapping can only fail with a fatal signal. So the window covers only allocated blocks, on file systems
- *    that keep them reserved for this file, and it is released before the file is truncated.
+ * 1. The window covers only allocated blocks, on file systems that usually keep them reserved. A write that fails all
+ *    the same, as after a reflink copy, is repeated as an ordinary write, which reports the cause.
  * 2. Zeros are written only where nothing has been written since the blocks were allocated.
  *
  * Rationale: docs/decisions/log.md
@@ -16,6 +16,7 @@
 import fs from 'node:fs'
 import type { NativeBinding } from '@orbitkv/native'
 import { mapAlignmentBytes } from './disk.ts'
+import { mappingFaults } from './unreadable.ts'
 import { writeZeros } from './zeros.ts'
 
 /**
@@ -79,9 +80,12 @@ export class WriteWindow {
       else this.#freshFrom = end
     }
     if (!isReached) return false
+    const faults = mappingFaults[0]
     // Faster than `subarray`, which first looks up the source's species constructor.
     this.#bytes.set(new Uint8Array(source.buffer, source.byteOffset + start, length), offset - this.#from)
-    return true
+    if (mappingFaults[0] === faults) return true
+    this.release()
+    return false
   }
 
   /** Moves the window to cover a write. Returns false if the write cannot use a window. */

@@ -16,7 +16,7 @@ export interface DirectContext extends FileContext {
   readonly image: FileImage
   readonly random: Random
   /** Counts a write, and returns the injected error that it must end with, if any. */
-  begin(): Error | undefined
+  begin(length: number): Error | undefined
   /** Stores bytes without making them durable. */
   store(source: Uint8Array, start: number, length: number, offset: number): void
   commit(): void
@@ -57,7 +57,7 @@ export class SimulatedDirectFile implements DirectFile {
     for (const bytes of [length, offset, zeroBytes]) assert(bytes % directBlockBytes === 0, 'direct writes are aligned')
     assert(zeroBytes <= directZeroBytesMax, 'the zeros of a direct write are within their limit')
     assert(offset + length + zeroBytes <= this.#context.image.size, 'a direct write does not extend its file')
-    const write = { bytes: new Uint8Array(length + zeroBytes), offset, error: this.#context.begin() }
+    const write = { bytes: new Uint8Array(length + zeroBytes), offset, error: this.#context.begin(length + zeroBytes) }
     write.bytes.set(source.subarray(0, length))
     this.#running = write
     await this.#context.later('sync', () => this.#running === write && this.#end())

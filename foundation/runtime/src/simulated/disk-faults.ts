@@ -1,5 +1,6 @@
 /** Fault injection for the simulated disk. */
 
+import { diskFailure } from '../disk-failure.ts'
 import { diskErrors } from '../errors.ts'
 
 export type DiskOperation =
@@ -21,8 +22,8 @@ export interface Fault {
   readonly nth?: number
   /** Matches only paths with this suffix. By default all paths match. */
   readonly pathEnd?: string
-  /** The `disk.*` error to throw. `failed` simulates EIO. */
-  readonly error: 'full' | 'failed' | 'read_only' | 'too_many_open_files'
+  /** The `disk.*` error to throw. `failed` says nothing about the bytes of a read: for a bad sector, use `spoil`. */
+  readonly error: 'full' | 'busy' | 'failed' | 'read_only' | 'too_many_open_files'
   /** For writes, the number of bytes written before the error. Default 0. */
   readonly partialBytes?: number
   /** All later matching operations also fail, until `clearFaults`. */
@@ -52,6 +53,12 @@ export class FaultPlan {
     this.#waiting = this.#waiting.filter(({ fault, left }) => left > 0 || fault.lasting === true)
     return hit
   }
+}
+
+/** The error of an operation that needs an unreadable block. */
+export function badSectorError(operation: 'read' | 'write', path: string): unknown {
+  const error = Object.assign(new Error('EIO: i/o error, simulated'), { code: 'EIO', syscall: operation })
+  return diskFailure(error, operation, path)
 }
 
 export function faultError(fault: Fault, path: string): Error {

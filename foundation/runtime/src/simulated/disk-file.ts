@@ -79,7 +79,8 @@ export class SimulatedFile implements DiskFile {
   }
 
   readResident(target: Uint8Array, start: number, length: number, offset: number): number {
-    return this.#context.readsAreResident() ? this.read(target, start, length, offset) : -1
+    const isResident = this.#context.readsAreResident() && this.#image.isReadable(offset, length)
+    return isResident ? this.read(target, start, length, offset) : -1
   }
 
   allocate(offset: number, length: number): void {
@@ -138,6 +139,7 @@ function* pagesOf(path: string, offset: number, length: number): Generator<strin
 }
 
 class SimulatedMapping extends HeapMapping {
+  readonly firstUnreadable: () => number | undefined
   readonly #context: FileContext
   readonly #path: string
   readonly #offset: number
@@ -151,6 +153,7 @@ class SimulatedMapping extends HeapMapping {
     this.#context = context
     this.#path = path
     this.#offset = offset
+    this.firstUnreadable = () => view.firstUnreadable
   }
 
   isResident(start: number, length: number): boolean {

@@ -14,6 +14,7 @@
  */
 
 import type { Random } from '@orbitkv/base'
+import { mappingFaults } from '../unreadable.ts'
 import { isZero, Pages } from './disk-pages.ts'
 
 /** The unit that a drive writes atomically. */
@@ -36,6 +37,8 @@ interface Change {
 interface View {
   readonly offset: number
   readonly bytes: Uint8Array<ArrayBuffer>
+  /** The offset in the view of the first block that was unreadable or cut off. */
+  firstUnreadable?: number
 }
 
 export class FileImage {
@@ -46,6 +49,8 @@ export class FileImage {
   #changes: Change[] = []
   /** The clean blocks whose cached contents never reached the disk. */
   readonly #abandoned = new Set<number>()
+  /** The blocks that cannot be read, until they are overwritten whole or freed. They hold zeros. */
+  readonly #spoiled = new Set<number>()
   /** One byte per block: 1 if it is allocated. */
   #blocks = new Uint8Array(16)
   #blockCount = 0
@@ -76,6 +81,7 @@ export class FileImage {
 
   write(order: number, source: Uint8Array, start: number, length: number, offset: number): void {
     if (length === 0) return
+    if (this.#spoiled.size > 0) for (const block of blocksOf(offset, length)) this.#spoiled.delete(block)
     this.#toCache(source, start, length, offset)
     this.#size = Math.max(this.#size, offset + length)
     this.#allocate(offset, length)
@@ -143,9 +149,10 @@ export class FileImage {
 
   /** Creates a mapping's view: a copy that tracks later writes, so that stray writes to it do not reach the file. */
   addView(offset: number, length: number): View {
-    const view = { offset, bytes: new Uint8Array(length) }
+    const view: View = { offset, bytes: new Uint8Array(length) }
     this.#cache.read(view.bytes, 0, length, offset)
     this.#views.add(view)
+    for (const block of this.#spoiled) noteFault(view, block * blockBytes)
     return view
   }
 
@@ -218,9 +225,29 @@ export class FileImage {
       view.bytes.fill(0, Math.max(0, offset - view.offset), Math.max(0, end - view.offset))
   }
 
+  /** Injects corruption: flushes the file, then makes the block at `offset` unreadable. */
+  spoil(offset: number): void {
+    const block = Math.floor(offset / blockBytes)
+    this.zeroRange(block * blockBytes, blockBytes)
+    this.#spoiled.add(block)
+    for (const view of this.#views) noteFault(view, block * blockBytes)
+  }
+
+  isReadable(offset: number, length: number): boolean {
+    const count = Math.min(length, this.#size - offset)
+    return this.#spoiled.size === 0 || count <= 0 || !blocksOf(offset, count).some((block) => this.#spoiled.has(block))
+  }
+
+  /** A write that covers only a part of a block must first read the rest. */
+  isWritable(offset: number, length: number): boolean {
+    const isBad = (edge: number): boolean => edge % blockBytes > 0 && this.#spoiled.has(Math.floor(edge / blockBytes))
+    return !isBad(offset) && !isBad(offset + length)
+  }
+
   /** Injects corruption: flushes the file, then truncates it. */
   cut(size: number): void {
     this.#settle()
+    for (const view of this.#views) noteFault(view, Math.max(view.offset, Math.ceil(size / blockBytes) * blockBytes))
     this.resize(0, Math.min(size, this.#size))
     this.#settle()
   }
@@ -335,12 +362,21 @@ export class FileImage {
 
   /** Frees the blocks that lie wholly beyond `size`. */
   #free(size: number): void {
+    for (const block of this.#spoiled) if (block * blockBytes >= size) this.#spoiled.delete(block)
     for (let block = Math.ceil(size / blockBytes); block < this.#blocks.length; block++) {
       if (this.#blocks[block] !== 1) continue
       this.#blocks[block] = 0
       this.#blockCount--
     }
   }
+}
+
+/** A real mapping finds the fault when the page is touched. A view cannot see that, so it reports the fault at once. */
+function noteFault(view: View, fileOffset: number): void {
+  const offset = fileOffset - view.offset
+  if (offset < 0 || offset >= view.bytes.length) return
+  view.firstUnreadable ??= offset
+  mappingFaults[0]++
 }
 
 function blocksOf(offset: number, length: number): number[] {

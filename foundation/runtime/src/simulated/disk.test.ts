@@ -5,7 +5,9 @@ import { describe, test } from 'node:test'
 import { Random } from '@orbitkv/base'
 import fc from 'fast-check'
 import type { DiskFile } from '../disk.ts'
+import { isUnreadable } from '../disk-failure.ts'
 import { diskSuite, testSeed } from '../disk-suite.ts'
+import { mappingFaults, readOrZeros, readOrZerosAsync } from '../unreadable.ts'
 import { type CrashMode, SimulatedDisk } from './disk.ts'
 
 const code = (name: string) => ({ code: `disk.${name}` })
@@ -326,6 +328,47 @@ describe('faults', () => {
     assert.deepEqual(contentsOf(disk, '/a'), Uint8Array.of(1, 1, 1, 1, 2, 2, 2))
     writeAll(file, 4, Uint8Array.of(3))
     assert.deepEqual(contentsOf(disk, '/a'), Uint8Array.of(1, 1, 1, 1, 3, 2, 2))
+  })
+
+  test('a spoiled block fails reads and partial writes, survives a crash, and is healed by a whole write', async () => {
+    const { disk, file } = await diskWith(new Uint8Array(3 * 4096).fill(7))
+    const mapping = file.map(0, 3 * 4096)
+    const faults = mappingFaults[0]
+    disk.spoil('/a', 5000)
+    assert.deepEqual([mapping.bytes[4095], mapping.bytes[4096], mapping.firstUnreadable?.()], [7, 0, 4096])
+    assert.notEqual(mappingFaults[0], faults)
+    disk.crash()
+    const again = disk.open('/a', 'write')
+    const bytes = new Uint8Array(4 * 4096).fill(1)
+    assert.throws(() => again.read(bytes, 0, 2, 4095), isUnreadable)
+    await assert.rejects(again.readAsync(bytes, 0, 2, 4095), isUnreadable)
+    assert.equal(again.readResident(bytes, 0, 2, 4095), -1)
+    for (const read of [readOrZeros, readOrZerosAsync]) {
+      const ranges: number[] = []
+      assert.equal(
+        await read(again, bytes.fill(1), 1, 15_000, 100, (...range) => ranges.push(...range)),
+        3 * 4096 - 100,
+      )
+      assert.deepEqual(ranges, [4096, 8192])
+      assert.deepEqual(
+        [0, 1, 3996, 3997, 8092, 8093, 12_188, 12_189].map((at) => bytes[at]),
+        [1, 7, 7, 0, 0, 7, 7, 1],
+      )
+    }
+    assert.throws(() => again.write(bytes, 0, 10, 4096), code('failed'))
+    again.write(bytes, 0, 4096, 4096)
+    assert.equal(again.read(bytes, 0, 3 * 4096, 0), 3 * 4096)
+  })
+
+  test('a full disk that copies on write refuses overwrites, also direct ones', async () => {
+    const { disk, file } = await diskWith(new Uint8Array(4096))
+    disk.capacityBytes = 4096
+    writeAll(file, 0, Uint8Array.of(1))
+    disk.copiesOnWrite = true
+    assert.throws(() => writeAll(file, 0, Uint8Array.of(2)), code('full'))
+    await assert.rejects(disk.openDirect('/a').write(new Uint8Array(4096), 4096, 0, 0), code('full'))
+    disk.capacityBytes = 8192
+    writeAll(file, 0, Uint8Array.of(2))
   })
 
   test('each operation can be made to fail on chosen paths, once or permanently', async () => {

@@ -5,7 +5,8 @@
  * A test passes it to production code as its Disk, simulates a power loss with `crash`, and reopens it. disk-image.ts
  * specifies which contents and sizes survive. disk-names.ts does so for directory entries, including those of
  * directories, so creating a directory requires syncing its parent. Tests can also inject errors (disk-faults.ts),
- * corruption (`flipBit`, `zeroRange`, `cut`), syncs that falsely report success, and stalled syncs.
+ * corruption (`flipBit`, `zeroRange`, `spoil`, `cut`), a late ENOSPC (`copiesOnWrite`), syncs that falsely report success,
+ * and stalled syncs.
  *
  * It behaves like the native disk: mappings see later writes, stray writes to them do not reach the file, and an open
  * file outlives its directory entry.
@@ -15,7 +16,7 @@ import { assert, Random } from '@orbitkv/base'
 import type { DirectFile, Disk, DiskFile, DiskLock, OpenMode } from '../disk.ts'
 import { diskErrors } from '../errors.ts'
 import { SimulatedDirectFile } from './direct-file.ts'
-import { type DiskOperation, type Fault, FaultPlan, faultError } from './disk-faults.ts'
+import { badSectorError, type DiskOperation, type Fault, FaultPlan, faultError } from './disk-faults.ts'
 import { type FileContext, SimulatedFile } from './disk-file.ts'
 import { blockBytes, FileImage } from './disk-image.ts'
 import { Folder, Names, split } from './disk-names.ts'
@@ -62,6 +63,8 @@ export class SimulatedDisk implements Disk {
   syncLies = false
   /** If true, the blocking `trySync` is supported, except while `holdSyncs` is in effect. */
   syncsInline = false
+  /** If true, an overwrite needs free space too, as on btrfs and ZFS. A full disk then fails writes to allocated blocks. */
+  copiesOnWrite = false
   #readsAreResident = true
   /** The pages that `readAsync` has read while `readsAreResident` was false. Clearing it evicts them. */
   readonly loadedPages: Set<string> = new Set()
@@ -135,12 +138,13 @@ export class SimulatedDisk implements Disk {
       ...this.#openContext(path, image),
       image,
       random: this.#random,
-      begin: () => {
+      begin: (length) => {
         this.counts.writes++
         this.counts.syncs++
         this.counts.directWrites++
         const fault = this.#faults.next('write', path) ?? this.#faults.next('sync', path)
-        return fault && faultError(fault, path)
+        if (fault !== undefined) return faultError(fault, path)
+        return this.#hasRoomToCopy(length) ? undefined : diskErrors.full({ path })
       },
       store: (source, start, length, offset) => this.#store(image, source, start, length, offset),
       commit: () => this.#commit(path, image, this.#order, undefined),
@@ -319,6 +323,16 @@ export class SimulatedDisk implements Disk {
     this.#names.file(path).zeroRange(offset, length)
   }
 
+  /**
+   * Injects a bad sector: flushes the file, then makes the 4 KiB block at `offset` unreadable. Reads of it fail with EIO,
+   * and so do writes of a part of it. Mappings show zeros. It lasts until the block is overwritten whole or freed.
+   */
+  spoil(path: string, offset: number): void {
+    const image = this.#names.file(path)
+    assert(offset < image.size, 'the block is within the file')
+    image.spoil(offset)
+  }
+
   /** Injects corruption: flushes the file, then truncates it to `size`, even if it is open. */
   cut(path: string, size: number): void {
     const image = this.#names.file(path)
@@ -354,7 +368,7 @@ export class SimulatedDisk implements Disk {
       check: (operation) => this.#checkLife(life, operation, path),
       step: (operation) => this.#step(operation, path),
       isDead: () => this.#life !== life,
-      read: (target, start, length, offset) => this.#read(image, target, start, length, offset),
+      read: (target, start, length, offset) => this.#read(path, image, target, start, length, offset),
       readsAreResident: () => this.readsAreResident,
       loadedPages: this.loadedPages,
       write: (source, start, length, offset) => this.#write(path, image, source, start, length, offset),
@@ -366,7 +380,8 @@ export class SimulatedDisk implements Disk {
     }
   }
 
-  #read(image: FileImage, target: Uint8Array, start: number, length: number, offset: number): number {
+  #read(path: string, image: FileImage, target: Uint8Array, start: number, length: number, offset: number): number {
+    if (!image.isReadable(offset, length)) throw badSectorError('read', path)
     const count = image.read(target, start, length, offset)
     this.counts.reads++
     this.counts.readBytes += count
@@ -382,11 +397,17 @@ export class SimulatedDisk implements Disk {
       throw faultError(fault, path)
     }
     checkFileBytes(path, offset + length)
+    if (!image.isWritable(offset, length)) throw badSectorError('write', path)
+    if (!this.#hasRoomToCopy(length)) throw diskErrors.full({ path })
     if (image.missingBytes(offset, length) > this.capacityBytes - this.#usedBytes) {
       this.#store(image, source, start, this.#fittingBytes(image, length, offset), offset)
       throw diskErrors.full({ path })
     }
     this.#store(image, source, start, length, offset)
+  }
+
+  #hasRoomToCopy(length: number): boolean {
+    return !this.copiesOnWrite || Math.ceil(length / blockBytes) * blockBytes <= this.capacityBytes - this.#usedBytes
   }
 
   /** How much of a write fits on a nearly full disk. Like a kernel, it proceeds block by block. */
