@@ -8,6 +8,7 @@
  * 1. The cluster record is created only once the cut is final. It names the shards as seeded, so no server creates one.
  * 2. A shard's record is created only once its replica is durable.
  * 3. The directory is marked as unfinished, and no server starts on it, until all of its shards have their records.
+ * 4. A shard that may have served is never restored again.
  */
 
 import { claimDirectory, isBeingRestored, type Moment, releaseDirectory } from '@orbitkv/backup'
@@ -21,6 +22,7 @@ import { clusterVersionMax, SlotMap, serviceShardMin } from '@orbitkv/routing'
 import { makeDurableDirectory } from '@orbitkv/runtime'
 import type { Store } from '@orbitkv/store'
 import { abortUndecided } from '@orbitkv/transactions'
+import { randomId } from '@orbitkv/transport'
 import { type BackupSet, pickSet } from '../catalog.ts'
 import { checkSet, planStore, slotMapOf } from '../plan.ts'
 import type { BackupTarget } from '../target.ts'
@@ -142,7 +144,7 @@ export class ClusterRestore {
   async #join(set: BackupSet): Promise<Agreement> {
     const { moment, size, replicas, node, randomUint32 } = this.#options
     const shards = [...new Set(set.members.map(({ shard }) => shard))]
-    const id = Array.from({ length: 4 }, () => randomUint32().toString(16).padStart(8, '0')).join('')
+    const id = randomId(randomUint32)
     const wanted = { set: set.id, moment, size, replicas }
     for (;;) {
       const agreement = this.#records.get('restore/agreement') ?? {
@@ -207,9 +209,13 @@ export class ClusterRestore {
     return { cluster: id, shards }
   }
 
-  /** A shard that has had an election belongs to the cluster, which rebuilds a lost replica by itself. */
+  /**
+   * Whether the backup still has all that a shard holds. A forming shard has served nothing, and only its restored
+   * replica can lead it. Any other shard that has had an election belongs to the cluster, which rebuilds lost replicas.
+   */
   #isPending(shard: number, id: string): boolean {
-    return (this.#metadata.get('shards', shard)?.election ?? id) === id
+    const record = this.#metadata.get('shards', shard)
+    return record === undefined || record.election === id || record.forming
   }
 
   /** Lists the node before it starts. Otherwise the first servers would place replicas among themselves. */
@@ -244,12 +250,18 @@ export class ClusterRestore {
   ): Promise<void> {
     const store = await one.storeAt(cut.revisions.get(one.shard)!)
     if (one.shard < serviceShardMin) await abortUndecided(store, cut.decided)
-    const epoch = (readEpochs(store.owner).at(-1)?.epoch ?? 0) + 1
-    // A node that has lost its disk restores the same replica again. That is safe, because it has never voted.
-    const replica = `${this.#options.node.id}/${id.slice(0, 16)}`
+    const logEpoch = readEpochs(store.owner).at(-1)?.epoch ?? 0
+    // The replica that this one replaces may have voted, so its identity is not used again.
+    const replica = `${this.#options.node.id}/${randomId(this.#options.randomUint32)}`
     await one.install(replica)
-    const record = { epoch, election: id, members: [replica], learners, forming: replicas > 1 }
-    await this.#records.patiently(() => this.#metadata.swap('shards', one.shard, undefined, record))
+    await this.#records.patiently(async () => {
+      await this.#metadata.refresh()
+      await this.#metadata.update('shards', one.shard, (stored) => {
+        if (!this.#isPending(one.shard, id)) return stored!
+        const epoch = Math.max(logEpoch, stored?.epoch ?? 0) + 1
+        return { epoch, election: id, members: [replica], learners, forming: replicas > 1 }
+      })
+    })
   }
 
   /** Pauses if there is anyone to wait for. Every node reads all records, so a larger cluster reads them less often. */
