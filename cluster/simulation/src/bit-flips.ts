@@ -13,8 +13,6 @@ import {
 } from '@orbitkv/log'
 import type { Machine } from './machine.ts'
 
-const replicasPath = '/data/replicas'
-
 export interface StoredBatch {
   readonly path: string
   readonly offset: number
@@ -35,7 +33,7 @@ export class BitFlips {
   /** Flips one bit in each replica on a machine, most often near the end of its log. Returns the places. */
   flipAtRandom(machine: Machine): string[] {
     const random = this.#random
-    const shards = entriesOf(machine.disk, replicasPath).filter((name) => /^\d+$/.test(name))
+    const shards = entriesOf(machine.disk, `${machine.path}/replicas`).filter((name) => /^\d+$/.test(name))
     return shards.flatMap((shard) => {
       const all = storedBatches(machine, Number(shard))
       // A running process has sealed segments mapped, and the page cache would hide damage to what it has read of them.
@@ -59,7 +57,8 @@ export class BitFlips {
 }
 
 /** The path of a replica's store; undefined while it has none, or a second one is being written. */
-export function storePath({ disk }: Machine, shard: number): string | undefined {
+export function storePath({ disk, path }: Machine, shard: number): string | undefined {
+  const replicasPath = `${path}/replicas`
   const [name, other] = entriesOf(disk, `${replicasPath}/${shard}`).filter((entry) => entry.startsWith('store-'))
   return name === undefined || other !== undefined ? undefined : `${replicasPath}/${shard}/${name}`
 }

@@ -28,6 +28,14 @@ export interface SimulationOptions {
   readonly missShare?: number
   /** Starts a protocol's server on a worker that has joined, before the worker opens its shards. */
   readonly onWorker?: World['onWorker']
+  /** Called for each worker before it joins. */
+  readonly extend?: World['extend']
+  /** Another cluster whose clock, network, randomness and trace this one shares. Its `run` checks both. */
+  readonly beside?: SimulatedCluster | undefined
+  /** The start of the machines' names. Default: `n`. */
+  readonly name?: string
+  /** Whether the initial machines are held, so that they do not start. Default: false. */
+  readonly isHeld?: boolean
 }
 
 const stepMs = 100
@@ -35,7 +43,8 @@ const runMsMax = 600_000
 const healingMsMax = 90_000
 
 export class SimulatedCluster implements World {
-  readonly clock: SimulatedClock = new SimulatedClock()
+  readonly name: string
+  readonly clock: SimulatedClock
   readonly random: Random
   readonly network: SimulatedNetwork
   readonly coordinator: SimulatedCoordinator
@@ -44,16 +53,19 @@ export class SimulatedCluster implements World {
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
   readonly onWorker: World['onWorker']
+  readonly extend: World['extend']
   readonly machines: Machine[] = []
   /** An administrator's client, which no partition affects. */
   readonly admin: ClusterClient
   /** The log of all nodes and faults. */
-  readonly trace: string[] = []
+  readonly trace: string[]
   readonly flips: BitFlips
   /** Turn off to accept a loss of data. */
   checksInvariants = true
   workers: readonly number[]
   readonly #invariants = new Map<number, Invariants>()
+  /** The clusters that share the clock. */
+  readonly #all: SimulatedCluster[]
   #violation: unknown
 
   constructor({
@@ -68,17 +80,27 @@ export class SimulatedCluster implements World {
     openStore = openLogStore,
     missShare = 0,
     onWorker,
+    extend,
+    beside,
+    name = 'n',
+    isHeld = false,
   }: SimulationOptions) {
-    const { clock } = this
-    this.random = new Random(seed)
+    const clock = beside?.clock ?? new SimulatedClock()
+    this.name = name
+    this.clock = clock
+    this.trace = beside?.trace ?? []
+    this.#all = beside === undefined ? [] : beside.#all
+    this.#all.push(this)
+    this.random = beside?.random ?? new Random(seed)
     this.flips = new BitFlips(this.random)
-    this.network = new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
+    this.network = beside?.network ?? new SimulatedNetwork({ clock, seed, pieceBytesMax: 2048, cutsOneIn: 16 })
     this.coordinator = new SimulatedCoordinator(clock, this.random)
     this.services = services
     this.split = split
     this.workers = workers
     this.openStore = missShare === 0 ? openStore : withMisses(openStore, missShare)
     this.onWorker = onWorker
+    this.extend = extend
     this.initial = { size: nodes, shards, replicas }
     const coordinator = this.coordinator.connect(clock)
     this.admin = new ClusterClient({
@@ -88,7 +110,7 @@ export class SimulatedCluster implements World {
       coordinator,
       randomUint32: () => this.random.uint32(),
     })
-    for (let index = 0; index < nodes; index++) this.addMachine(node)
+    for (let index = 0; index < nodes; index++) this.addMachine(node, { isHeld })
   }
 
   /** Lets time pass until `scenario` ends. Throws its error, or the first violated invariant. */
@@ -101,11 +123,15 @@ export class SimulatedCluster implements World {
     for (let elapsedMs = 0; !isDone; elapsedMs += stepMs) {
       assert.ok(elapsedMs < runMsMax, 'the scenario does not end')
       await this.clock.advanceSettling(stepMs)
-      if (this.#violation !== undefined) throw this.#violation
-      if (this.checksInvariants)
-        for (const [shard, { newestEpoch }] of this.#invariants) this.#assertNoOlderLease(shard, newestEpoch)
+      for (const cluster of this.#all) cluster.#check()
     }
     return result
+  }
+
+  #check(): void {
+    if (this.#violation !== undefined) throw this.#violation
+    if (this.checksInvariants)
+      for (const [shard, { newestEpoch }] of this.#invariants) this.#assertNoOlderLease(shard, newestEpoch)
   }
 
   workerCount(): number {
@@ -116,9 +142,10 @@ export class SimulatedCluster implements World {
     return this.machines.find(({ name }) => name === host)?.packetBytesMax ?? Number.POSITIVE_INFINITY
   }
 
-  addMachine(overrides: Partial<NodeOptions> = {}): Machine {
-    const machine = new Machine(this, `n${this.machines.length + 1}`, overrides)
+  addMachine(overrides: Partial<NodeOptions> = {}, { isHeld = false } = {}): Machine {
+    const machine = new Machine(this, `${this.name}${this.machines.length + 1}`, overrides)
     this.machines.push(machine)
+    machine.isHeld = isHeld
     machine.start()
     return machine
   }

@@ -29,7 +29,7 @@ export const impairments: Readonly<Record<string, Fault>> = {
   },
 }
 
-const faults: Readonly<Record<string, Fault>> = {
+export const faults: Readonly<Record<string, Fault>> = {
   kill: (_, victim) => victim.crash('keep-all'),
   'power cut': (_, victim) => victim.crash(),
   'power cut everywhere': ({ machines, random }) => {

@@ -1,7 +1,8 @@
 /** A simulated machine that runs the production cluster node, shard host, router, store and engine. */
 
-import { hasCode, KiB, MiB, type Random } from '@orbitkv/base'
+import { assert, hasCode, KiB, MiB, type Random } from '@orbitkv/base'
 import { ClusterNode, GuardedClock, type NodeOptions, WorkerState } from '@orbitkv/cluster'
+import type { Coordinator } from '@orbitkv/coordination'
 import { injectMisses } from '@orbitkv/engine/suite'
 import { openLogEngine, repairStore } from '@orbitkv/engine-log'
 import { installSnapshot } from '@orbitkv/log'
@@ -62,6 +63,7 @@ export interface World {
   readonly split: NodeOptions['split']
   readonly openStore: OpenStore
   readonly onWorker: ((worker: RunningWorker) => Promise<void>) | undefined
+  readonly extend: ((worker: RunningWorker, options: NodeOptions) => Extension) | undefined
   /** The number of workers for a process that starts now. */
   workerCount(): number
   packetBytesMaxOf(host: string): number
@@ -73,6 +75,13 @@ export interface RunningWorker {
   readonly process: SimulatedProcess
   readonly host: ShardHost
   readonly node: ClusterNode
+}
+
+/** What a server wraps around a worker's node, such as its region. Its `join` must join the node. */
+export interface Extension {
+  join(): Promise<void>
+  /** Called once the node serves. */
+  start(): void
 }
 
 /** A process, and at the same time its worker 0. */
@@ -98,6 +107,8 @@ export class Machine {
   /** How fast the clock of its next process runs. Default: from 0.8 to 1.25 at random. */
   clockRate: number | undefined
   running: Running | undefined
+  /** While it is set, `start` does nothing. */
+  isHeld = false
   /** Why the last process ended by itself. */
   failure: Error | undefined
   readonly #world: World
@@ -106,6 +117,8 @@ export class Machine {
   readonly #calls = new Set<(error: Error) => void>()
   /** The syncs that hang. */
   readonly #hung: (() => void)[] = []
+  /** The process of `runProgram`. */
+  #program: SimulatedProcess | undefined
   #hasFailedSyncs = false
   #rotation = 0
 
@@ -118,7 +131,7 @@ export class Machine {
 
   /** Starts the process unless it runs. It joins as simulated time passes. */
   start(): void {
-    if (this.running !== undefined) return
+    if (this.running !== undefined || this.#program !== undefined || this.isHeld) return
     const state = new WorkerState(this.#world.workerCount())
     const clockRate = this.clockRate ?? this.#world.random.between(80, 125) / 100
     const { memory } = new DiskMonitor({ clock: this.#world.clock, workerCount: state.workerCount })
@@ -127,6 +140,24 @@ export class Machine {
     )
     this.running = { ...workers[0], workers }
     this.failure = undefined
+  }
+
+  /** The node's directory. */
+  get path(): string {
+    return this.#overrides.path ?? '/data'
+  }
+
+  /** Runs a program in place of the node, as `orbit restore` runs before the server. A crash fails it. */
+  runProgram<Result>(run: (process: SimulatedProcess, coordinator: Coordinator) => Promise<Result>): Promise<Result> {
+    assert(this.running === undefined && this.#program === undefined, 'one process uses the disk')
+    const process = this.#newProcess(1)
+    this.#program = process
+    return new Promise<Result>((resolve, reject) => {
+      this.#calls.add(reject)
+      run(process, this.#connectCoordinator(process)).then(resolve, reject)
+    }).finally(() => {
+      if (this.#program === process) this.crash('keep-all')
+    })
   }
 
   /** Empty unless the process runs. */
@@ -143,18 +174,7 @@ export class Machine {
     clockRate: number,
     memory: SharedArrayBuffer,
   ): RunningWorker {
-    const { clock, network, services } = this.#world
-    const process = new SimulatedProcess({
-      clock,
-      disk: this.disk,
-      network: network.host(this.name),
-      hears: (host) => host === this.name || !this.blocked.has(host),
-      reaches: (host) => host === this.name || !this.firewalled.has(host),
-      packetBytesMax: (host) =>
-        host === this.name ? Infinity : Math.min(this.packetBytesMax, this.#world.packetBytesMaxOf(host)),
-      wallOffsetMs: () => this.wallOffsetMs,
-      clockRate,
-    })
+    const process = this.#newProcess(clockRate)
     const fail = (error: unknown): void => {
       if (!process.isAlive) return
       this.failure = error as Error
@@ -165,11 +185,13 @@ export class Machine {
       if (!loggedCodes.some((code) => hasCode(error, code)) && !this.#isDiskFault(error)) fail(error)
     }
     const host = new ShardHost({ clock: process, router, onError })
-    for (const service of services) host.register(service)
+    for (const service of this.#world.services) host.register(service)
     const listen = { host: this.name, port: peerPort + worker.index }
     const diskMonitor = new DiskMonitor({ clock: process, worker: worker.index, memory })
-    const options = { ...this.#nodeOptions(process, diskMonitor), worker, listen, host, onFatal: fail }
-    const node = new ClusterNode({ ...options, ...this.#overrides })
+    const defaults = this.#nodeOptions(process, diskMonitor)
+    const options = { ...defaults, worker, listen, host, onFatal: fail, ...this.#overrides }
+    const node = new ClusterNode(options)
+    const extension = this.#world.extend?.({ process, host, node }, options)
     // A node cannot join unless it can write node.json. It is started again later, as a service manager would.
     const onJoinError = (error: unknown): void =>
       (hasCode(error, 'disk.full') || this.#isDiskFault(error)) && process.isAlive
@@ -177,16 +199,22 @@ export class Machine {
         : fail(error)
     const serve = async (): Promise<void> => {
       await this.#world.onWorker?.({ process, host, node })
-      process.after(0, () => node.serve())
+      process.after(0, () => {
+        node.serve()
+        extension?.start()
+      })
     }
-    node.join().then(serve, onJoinError).catch(fail)
+    const joining = (extension ?? node).join()
+    joining.then(serve, onJoinError).catch(fail)
     return { process, host, node }
   }
 
   /** `keep-all` is `kill -9`, which resets connections. The other modes cut the power and lose unsynced writes. */
   crash(mode: CrashMode = 'random'): void {
-    if (this.running === undefined) return
+    if (this.running === undefined && this.#program === undefined) return
     this.#world.onEvent(this, 'process ends', { mode })
+    if (this.#program !== undefined) this.#program.isAlive = false
+    this.#program = undefined
     for (const { process } of this.workers) process.isAlive = false
     this.running = undefined
     if (mode === 'keep-all') this.#world.network.cut(this.name)
@@ -274,6 +302,25 @@ export class Machine {
     })
   }
 
+  #newProcess(clockRate: number): SimulatedProcess {
+    const { clock, network } = this.#world
+    return new SimulatedProcess({
+      clock,
+      disk: this.disk,
+      network: network.host(this.name),
+      hears: (host) => host === this.name || !this.blocked.has(host),
+      reaches: (host) => host === this.name || !this.firewalled.has(host),
+      packetBytesMax: (host) =>
+        host === this.name ? Infinity : Math.min(this.packetBytesMax, this.#world.packetBytesMaxOf(host)),
+      wallOffsetMs: () => this.wallOffsetMs,
+      clockRate,
+    })
+  }
+
+  #connectCoordinator(process: SimulatedProcess): Coordinator {
+    return this.#world.coordinator.connect(process, () => process.isAlive && !this.blocked.has('coordinator'))
+  }
+
   #isDiskFault(error: unknown): boolean {
     return this.#hasFailedSyncs && diskFaultCodes.some((code) => hasCode(error, code))
   }
@@ -284,14 +331,14 @@ export class Machine {
   }
 
   #nodeOptions(process: SimulatedProcess, diskMonitor: DiskMonitor): Omit<NodeOptions, 'listen' | 'host' | 'onFatal'> {
-    const { coordinator, random, services, initial, split, openStore } = this.#world
+    const { random, services, initial, split, openStore } = this.#world
     const { name } = this
     const storeClock = new GuardedClock(process)
     return {
       ...clientSettings,
       clock: process,
       network: process.network,
-      coordinator: coordinator.connect(process, () => process.isAlive && !this.blocked.has('coordinator')),
+      coordinator: this.#connectCoordinator(process),
       randomUint32: () => random.uint32(),
       nodeId: name,
       zone: '',
@@ -314,13 +361,13 @@ export class Machine {
   #newDisk(): SimulatedDisk {
     const { clock, random } = this.#world
     const schedule = (run: () => void, operation: string): void => {
-      if (this.running === undefined) return
+      const process = this.running?.process ?? this.#program
+      if (process === undefined) return
       const extraMs = operation.startsWith('sync') ? this.syncDelayMs : 0
       if (extraMs === Number.POSITIVE_INFINITY) return void this.#hung.push(() => schedule(run, operation))
-      const { process, workers } = this.running
       const delayMs = extraMs + (random.between(1, 100) * this.diskDelayMsMax) / 100
       // One paused worker must not stall the disk for the others.
-      if (workers.length > 1) clock.after(delayMs, () => void (process.isAlive && run()))
+      if (this.workers.length > 1) clock.after(delayMs, () => void (process.isAlive && run()))
       else process.after(delayMs, run)
     }
     return new SimulatedDisk({ seed: random.uint32(), capacityBytes: diskBytes, schedule })
@@ -339,9 +386,11 @@ function simulatedStorage(
       openStore(path, { disk, clock, randomUint32, createIfMissing, replica: true }),
     install: (path, chunks) => installSnapshot(disk, path, chunks, randomUint32),
     salvage: (path, options) => repairStore(path, { ...options, disk, clock, config: engineSettings }),
-    // The simulated disk cannot remove a directory.
-    async remove(path) {
-      if (disk.exists(path)) disk.rename(path, `${path.slice(0, path.lastIndexOf('/'))}/removed-${randomUint32()}`)
-    },
+    remove: async (path) => removeDirectory(disk, path, randomUint32),
   }
+}
+
+/** The simulated disk cannot remove a directory, so this renames it. */
+export function removeDirectory(disk: Disk, path: string, randomUint32: () => number): void {
+  if (disk.exists(path)) disk.rename(path, `${path.slice(0, path.lastIndexOf('/'))}/removed-${randomUint32()}`)
 }
