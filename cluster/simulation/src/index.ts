@@ -4,7 +4,15 @@ export { storedBatches } from './bit-flips.ts'
 export { SimulatedCluster, type SimulationOptions } from './cluster.ts'
 export { SimulatedCoordinator } from './coordinator.ts'
 export { faults, injectFaults } from './faults.ts'
-export { clientSettings, type Machine, openLogStore, peerPort, type RunningWorker, removeDirectory } from './machine.ts'
+export {
+  clientSettings,
+  type Extension,
+  type Machine,
+  openLogStore,
+  peerPort,
+  type RunningWorker,
+  removeDirectory,
+} from './machine.ts'
 export { randomRun } from './random-run.ts'
 export { recoveryDrills, runRecoveryDrill } from './recovery-drills.ts'
 export { assertLinearizable, type RegisterOperation, RegisterWorkload, registerService } from './registers.ts'

@@ -34,7 +34,7 @@ const engineSettings = {
 /** Opens a replica's store on a machine's disk. */
 export type OpenStore = (
   path: string,
-  options: { disk: Disk; clock: Clock; randomUint32: () => number; createIfMissing: boolean; replica: true },
+  options: { disk: Disk; clock: Clock; randomUint32: () => number; createIfMissing: boolean; replica: boolean },
 ) => Promise<Store>
 
 export const openLogStore: OpenStore = async (path, options) => {

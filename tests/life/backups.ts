@@ -1,0 +1,41 @@
+/** The operator's steps with backups. */
+
+import { backUpAll, pickSet, pruneSet, verifySet } from '@orbitkv/restore'
+import type { Life } from './life.ts'
+import { Violation } from './model.ts'
+import { command } from './operator.ts'
+import { backupSettings } from './site.ts'
+
+export async function backUp(life: Life): Promise<void> {
+  const { primary: site, clock, random } = life
+  const kind = random.pick(['full', 'incremental'] as const)
+  const run = async (): Promise<void> => {
+    const lastAt = clock.now()
+    const request = { id: String(random.uint32()), kind }
+    await site.anyNode().request((router) => backUpAll(router, site.serviceShards, request))
+    site.backups = { firstAt: site.backups?.firstAt ?? clock.now(), lastAt }
+  }
+  await command(life, site, kind === 'full' ? 'backup --full' : 'backup', run)
+}
+
+/** The bucket loses nothing, so a backup that has just been made must verify. */
+export async function backUpAndVerify(life: Life): Promise<void> {
+  await backUp(life)
+  const [fault] = await verify(life)
+  if (fault !== undefined) throw new Violation('wrong backup', `it does not verify: ${fault}`)
+}
+
+export async function verify(life: Life): Promise<string[]> {
+  const site = life.primary
+  const target = site.backupTarget(life.clock)
+  const run = async () => verifySet(target, await pickSet(target, site.id))
+  const { faults } = (await command(life, site, 'backup verify', run))!
+  return faults.map(({ object, problem }) => `${object}: ${problem}`)
+}
+
+export async function prune(life: Life): Promise<void> {
+  const { primary: site, clock } = life
+  const target = site.backupTarget(clock)
+  const run = async () => pruneSet(target, await pickSet(target, site.id), { clock, keepMs: backupSettings.keep })
+  await command(life, site, 'backup prune', run)
+}

@@ -1,0 +1,53 @@
+/** A model of an object storage service on simulated time. It outlasts every cluster. */
+
+import type { Random } from '@orbitkv/base'
+import { type ObjectStore, objectsErrors } from '@orbitkv/objects'
+import type { Clock } from '@orbitkv/runtime'
+
+const where = 'the simulated bucket'
+const delayMsMax = 8
+
+export class Bucket {
+  /** While it is set, a request fails, and half of the time takes effect all the same. */
+  isFailing = false
+  readonly #objects = new Map<string, Uint8Array>()
+  readonly #random: Random
+
+  constructor(random: Random) {
+    this.#random = random
+  }
+
+  /** A client whose requests run on `clock`, so that they end with its process. */
+  connect(clock: Clock): ObjectStore {
+    const objects = this.#objects
+    const request = async <Result>(key: string, run: () => Result): Promise<Result> => {
+      await clock.sleep(this.#random.between(1, delayMsMax))
+      if (!this.isFailing) return run()
+      if (this.#random.chance(2)) run()
+      throw objectsErrors.unreachable({ operation: 'requesting', key, where, attempts: 1, reason: 'an outage' })
+    }
+    const read = (key: string): Uint8Array => {
+      if (!objects.has(key)) throw objectsErrors.not_found({ key, where })
+      return objects.get(key)!
+    }
+    return {
+      where,
+      put: (key, body, options) =>
+        request(key, () => {
+          if (options?.ifAbsent && objects.has(key)) throw objectsErrors.exists({ key, where })
+          objects.set(key, new Uint8Array(body))
+        }),
+      get: (key) => request(key, () => read(key).slice()),
+      getRange: (key, start, end) => request(key, () => read(key).slice(start, end)),
+      head: (key) => request(key, () => (objects.has(key) ? { key, bytes: read(key).length } : undefined)),
+      delete: (key) => request(key, () => void objects.delete(key)),
+      async *list(prefix, options) {
+        const keys = await request(prefix, () => [...objects.keys()].filter((key) => key.startsWith(prefix)))
+        const entryOf = (key: string): string => key.slice(0, key.indexOf('/', prefix.length) + 1) || key
+        yield* new Set((options?.shallow ? keys.map(entryOf) : keys).sort())
+      },
+      sweep: async () => 0,
+      close() {},
+    }
+  }
+}

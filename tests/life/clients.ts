@@ -1,0 +1,167 @@
+/** The clients of a life. They write all the time, and pause only for an audit. */
+
+import { messageOf, type Random } from '@orbitkv/base'
+import { type CallOptions, type Reply, Router, type SlotMap, slotOf } from '@orbitkv/routing'
+import type { Clock } from '@orbitkv/runtime'
+import { Model, Violation, type Write } from './model.ts'
+import type { Site } from './site.ts'
+import { type Connection, type Holdings, tags, type Workload } from './workloads/workload.ts'
+
+const writeTimeoutMs = 1000
+const readTimeoutMs = 5000
+const pauseMsMax = 800
+const auditAttemptsMax = 4
+
+/** Works like the router of a node, with a shorter timeout, and reports the revision of each reply. */
+class ObservedRouter extends Router {
+  readonly #timeoutMs: number
+  readonly #saw: Connection['saw']
+
+  constructor(router: Router, clock: Clock, timeoutMs: number, saw: Connection['saw']) {
+    super(router.locator, clock)
+    this.clusterVersion = router.clusterVersion
+    this.#timeoutMs = timeoutMs
+    this.#saw = saw
+  }
+
+  override async call<Value>(
+    shard: number,
+    service: string,
+    request: unknown,
+    options?: CallOptions,
+  ): Promise<Reply<Value>> {
+    const reply = await super.call<Value>(shard, service, request, { ...options, timeoutMs: this.#timeoutMs })
+    this.#saw(shard, reply.revision)
+    return reply
+  }
+
+  override withSlotMap<Result>(attempt: (map: SlotMap, timeoutMs: number) => Promise<Result>): Promise<Result> {
+    return super.withSlotMap(attempt, this.#timeoutMs)
+  }
+}
+
+export class Clients {
+  readonly model: Model = new Model()
+  /** Where the clients write. Undefined while they are stopped. */
+  site: Site | undefined
+  /** The first violation that a write in the background has met. */
+  violation: unknown
+  readonly #workloads: readonly Workload[]
+  readonly #clock: Clock
+  readonly #random: Random
+  readonly #pending = new Set<Promise<void>>()
+
+  constructor(workloads: readonly Workload[], clock: Clock, random: Random) {
+    this.#workloads = workloads
+    this.#clock = clock
+    this.#random = random
+  }
+
+  /** Runs until the simulation ends. */
+  async run(): Promise<never> {
+    for (;;) {
+      await this.#clock.sleep(this.#random.below(pauseMsMax))
+      void this.write(1)
+    }
+  }
+
+  /** Sends writes at once, and resolves when all have been answered or have failed. */
+  async write(count: number): Promise<void> {
+    const { site } = this
+    if (site === undefined) return
+    const sent = Array.from({ length: count }, () => {
+      const pending = this.#write(site).finally(() => this.#pending.delete(pending))
+      this.#pending.add(pending)
+      return pending
+    })
+    await Promise.all(sent)
+  }
+
+  async stop(): Promise<void> {
+    this.site = undefined
+    await Promise.all(this.#pending)
+  }
+
+  /** Checks that a site which is not the primary refuses a write. */
+  async assertRefused(site: Site): Promise<void> {
+    const [workload] = this.#workloads
+    const attempt = this.#connect(
+      site,
+      writeTimeoutMs,
+      () => {},
+      (one) => workload.write(one, 'stray', tags),
+    )
+    if (await attempt.then(Boolean, () => false)) throw new Violation('second primary', `${site.name} accepts writes`)
+  }
+
+  /** Reads everything from a site that serves, and compares it with the model. The clients then write to that site. */
+  async audit(site: Site): Promise<void> {
+    await this.stop()
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await this.#compare(site)
+        break
+      } catch (error) {
+        // A leader may change, and a transaction that its client gave up on may still be applying its parts.
+        const mayPass = !(error instanceof Violation) || error.message.endsWith('half applied')
+        if (mayPass && attempt < auditAttemptsMax) await this.#clock.sleep(1000 * attempt)
+        else throw error instanceof Violation ? error : new Violation('no way back', `reading: ${messageOf(error)}`)
+      }
+    }
+    this.site = site
+  }
+
+  async #compare(site: Site): Promise<void> {
+    const revisions = new Map<number, number>()
+    const saw = (shard: number, revision: number): void => raise(revisions, shard, revision)
+    const found = new Map<string, Holdings>()
+    const slots = await this.#connect(site, readTimeoutMs, saw, async (connection) => {
+      await Promise.all(this.#workloads.map(async (one) => found.set(one.name, await one.read(connection))))
+      return connection.router.slots
+    })
+    const revisionsOf = (write: Write): [number, number][] => {
+      const shards =
+        write.slots.length > 0 ? write.slots.map((slot) => slots.shardOfSlot(slot)) : write.revisions.keys()
+      return Array.from(shards, (shard) => [shard, revisions.get(shard)!])
+    }
+    this.model.audit(found, revisionsOf, this.#clock.now())
+  }
+
+  async #write(site: Site): Promise<void> {
+    const workload = this.#random.pick(this.#workloads)
+    const { place } = workload
+    const first = this.#random.below(tags.length)
+    const step = this.#random.between(1, tags.length - 1)
+    const chosen = Array.from(
+      { length: 'tags' in place ? place.tags : 0 },
+      (_, i) => tags[(first + i * step) % tags.length],
+    )
+    const slots = chosen.map((tag) => slotOf(Buffer.from(tag), 0, tag.length))
+    const write = this.model.send(workload.name, slots, this.#clock.now())
+    if ('shard' in place) write.revisions.set(place.shard, 0)
+    const saw = (shard: number, revision: number): void => raise(write.revisions, shard, revision)
+    const sent = this.#connect(site, writeTimeoutMs, saw, (one) => workload.write(one, write.id, chosen))
+    const positions = await sent.catch((error: unknown) => site.cluster.note(`${write.id} failed: ${messageOf(error)}`))
+    try {
+      if (positions !== undefined) this.model.acknowledge(write, positions, this.#clock.now())
+      if (positions !== undefined) site.cluster.note(`${write.id} ${workload.name} ${chosen}: ${positions}`)
+    } catch (error) {
+      this.violation ??= error
+    }
+  }
+
+  async #connect<Result>(
+    site: Site,
+    timeoutMs: number,
+    saw: Connection['saw'],
+    use: (connection: Connection) => Promise<Result>,
+  ): Promise<Result> {
+    const machine = site.anyNode()
+    const clock = machine.running!.process
+    return machine.request((router) => use({ router: new ObservedRouter(router, clock, timeoutMs, saw), clock, saw }))
+  }
+}
+
+function raise(revisions: Map<number, number>, shard: number, revision: number): void {
+  revisions.set(shard, Math.max(revision, revisions.get(shard) ?? 0))
+}

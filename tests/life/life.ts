@@ -1,0 +1,126 @@
+/** The state of one life: its sites, its clients and its story, and the faults that interrupt the operator. */
+
+import type { Random } from '@orbitkv/base'
+import type { Clock } from '@orbitkv/runtime'
+import { faults, type SimulatedCluster } from '@orbitkv/simulation'
+import { Bucket } from './bucket.ts'
+import { Clients } from './clients.ts'
+import { Site, type SiteOptions } from './site.ts'
+import type { Workload } from './workloads/workload.ts'
+
+/** The faults of the simulation that end by themselves and lose nothing. The steps cause the others. */
+const passingFaults = [
+  'kill',
+  'power cut',
+  'power cut everywhere',
+  'reboot',
+  'pause',
+  'isolate',
+  'one-way partition',
+  'reset connections',
+  'cut off from the coordinator',
+  'coordinator outage',
+  'slow disk',
+  'failing disk',
+  'full disk',
+  'compact',
+]
+
+export class Life {
+  readonly world: SimulatedCluster
+  readonly clock: Clock
+  readonly random: Random
+  readonly clients: Clients
+  /** What the operator did and saw, for a person to read. */
+  readonly story: string[] = []
+  /** How often each kind of event has happened. */
+  readonly counts = new Map<string, number>()
+  readonly sites: Site[] = []
+  primary: Site
+  standby: Site | undefined
+  readonly #bucket: Bucket
+  readonly #workloads: readonly Workload[]
+  #fault: Promise<void> | undefined
+
+  constructor(world: SimulatedCluster, workloads: readonly Workload[]) {
+    this.world = world
+    this.clock = world.clock
+    this.random = world.random
+    this.clients = new Clients(workloads, world.clock, world.random)
+    this.#bucket = new Bucket(world.random)
+    this.#workloads = workloads
+    this.tell(`workloads: ${workloads.map(({ name }) => name).join(', ')}`)
+    this.primary = this.addSite()
+  }
+
+  addSite(options: Pick<SiteOptions, 'primary' | 'isHeld'> = {}): Site {
+    const { random } = this
+    const [nodes, replicas] = random.pick([
+      [3, 3],
+      [3, 3],
+      [4, 3],
+      [3, 2],
+      [2, 1],
+    ])
+    const site = new Site({
+      ...options,
+      name: String.fromCharCode('a'.charCodeAt(0) + this.sites.length),
+      world: this.world,
+      bucket: this.#bucket,
+      services: this.#workloads.flatMap(({ services }) => services),
+      nodes,
+      replicas,
+      shards: random.pick([1, 2, 2]),
+      missShare: random.pick([0, 0, 0.2]),
+    })
+    this.sites.push(site)
+    this.tell(`cluster ${site.name} has ${nodes} nodes for ${replicas} replicas`)
+    return site
+  }
+
+  scrapStandby(): void {
+    for (const machine of this.standby?.machines ?? []) this.standby!.switchOff(machine)
+    this.standby = undefined
+  }
+
+  tell(text: string): void {
+    this.story.push(`${(this.clock.monotonic() / 1000).toFixed(2).padStart(7)} s  ${text}`)
+    this.world.note(`STORY ${text}`)
+  }
+
+  count(event: string): void {
+    this.counts.set(event, (this.counts.get(event) ?? 0) + 1)
+  }
+
+  /** Starts a fault soon, unless one is under way. It ends by itself. */
+  strike(site: Site): void {
+    this.#fault ??= this.#runFault(site).finally(() => {
+      this.#fault = undefined
+    })
+  }
+
+  async untilFaultEnds(): Promise<void> {
+    await this.#fault
+  }
+
+  /** Throws what has gone wrong in the background. */
+  check(): void {
+    if (this.clients.violation !== undefined) throw this.clients.violation
+    for (const site of this.sites) site.assertNoNodeFailed()
+  }
+
+  async #runFault(site: Site): Promise<void> {
+    const { clock, random } = this
+    await clock.sleep(random.below(random.pick([30, 200, 1000])))
+    if (site.machines.length === 0) return
+    const victim = random.pick(site.machines)
+    const name = random.pick([...passingFaults, 'bucket outage'])
+    this.tell(`  fault on ${victim.name}: ${name}`)
+    this.count('faults')
+    if (name === 'bucket outage') this.#bucket.isFailing = true
+    else Promise.resolve(faults[name](site.cluster, victim)).catch(() => {})
+    await clock.sleep(random.between(50, random.pick([500, 3000])))
+    this.#bucket.isFailing = false
+    site.cluster.heal()
+  }
+}

@@ -1,0 +1,103 @@
+/** The operator's restore of a whole cluster. */
+
+import type { Moment } from '@orbitkv/backup'
+import { messageOf, OrbitError, second } from '@orbitkv/base'
+import { ClusterRestore } from '@orbitkv/restore'
+import { type Machine, openLogStore, peerPort, removeDirectory } from '@orbitkv/simulation'
+import { verify } from './backups.ts'
+import type { Life } from './life.ts'
+import { Violation } from './model.ts'
+import { backupSettings, dataPath, type Site } from './site.ts'
+
+const restoreAttemptsMax = 10
+
+/** Gives up the primary and its standby, and restores the backup onto new machines, perhaps to an earlier time. */
+export async function restore(life: Life): Promise<void> {
+  const { primary: source, clock, random, clients } = life
+  const { firstAt, lastAt } = source.backups!
+  life.scrapStandby()
+  for (const machine of source.machines) source.switchOff(machine)
+  await clients.stop()
+  await life.untilFaultEnds()
+  for (const fault of await verify(life)) life.tell(`    ${fault}`)
+  const oldestAt = Math.max(firstAt, clock.now() - backupSettings.keep)
+  const time = oldestAt < lastAt && random.chance(3) ? oldestAt + random.below(lastAt - oldestAt) : undefined
+  life.primary = life.addSite({ isHeld: true })
+  life.count(time === undefined ? 'restores' : 'restores to a time')
+  clients.model.restore(time ?? lastAt, time ?? Number.POSITIVE_INFINITY)
+  const site = life.primary
+  const restoreNode = (machine: Machine): Promise<void> =>
+    restoreAndServe(life, site, machine, source, time === undefined ? undefined : { time })
+  await Promise.all(site.cluster.machines.map(restoreNode))
+  if (site.cluster.initial.replicas > 1 && random.chance(2)) await loseNodeWhileCopying(life, site, restoreNode)
+}
+
+async function loseNodeWhileCopying(
+  life: Life,
+  site: Site,
+  restoreNode: (one: Machine) => Promise<void>,
+): Promise<void> {
+  await life.clock.sleep(life.random.below(second))
+  const machine = life.random.pick(site.machines)
+  life.tell(`  ${machine.name} loses its disk`)
+  life.count('nodes lost in a restore')
+  site.switchOff(machine)
+  machine.wipe()
+  await restoreNode(machine)
+}
+
+/** `orbit restore --cluster && orbit serve`, again after each interruption. */
+async function restoreAndServe(life: Life, site: Site, machine: Machine, source: Site, moment: Moment): Promise<void> {
+  const { clock, random } = life
+  for (let attempt = 1; ; attempt++) {
+    const cutPower = (): void => {
+      life.tell(`  fault on ${machine.name}: power cut`)
+      if (random.chance(3)) machine.wipe()
+      else machine.crash()
+    }
+    const fault = attempt <= 2 && random.chance(4) ? clock.after(random.below(500), cutPower) : undefined
+    life.tell(
+      `  ${machine.name}$ orbit restore --cluster${moment === undefined ? '' : ` --at ${JSON.stringify(moment)}`}`,
+    )
+    try {
+      const { shards } = await runRestore(site, machine, source, moment)
+      for (const { shard, revision } of shards)
+        life.tell(`    ${machine.name} restored shard ${shard} at revision ${revision}`)
+      break
+    } catch (error) {
+      if (!(error instanceof OrbitError)) throw error
+      const isPassing = error.retry !== 'no' || error.code === 'routing.outcome_unknown'
+      if (!isPassing || attempt === restoreAttemptsMax) throw new Violation('wrong backup', messageOf(error))
+    } finally {
+      fault?.cancel()
+    }
+  }
+  site.switchOn(machine)
+}
+
+function runRestore(site: Site, machine: Machine, source: Site, moment: Moment): ReturnType<ClusterRestore['run']> {
+  const { random, initial } = site.cluster
+  const randomUint32 = (): number => random.uint32()
+  const peer = { host: machine.name, port: peerPort }
+  return machine.runProgram((clock, coordinator) => {
+    const { disk } = clock
+    return new ClusterRestore({
+      disk,
+      clock,
+      randomUint32,
+      remove: async (path) => removeDirectory(disk, path, randomUint32),
+      repository: site.backupTarget(clock),
+      setId: source.id,
+      moment,
+      path: dataPath,
+      coordinator,
+      patienceMs: 60 * second,
+      size: initial.size,
+      replicas: initial.replicas,
+      node: { id: machine.name, zone: '', endpoints: { peer }, serviceShards: site.serviceShards },
+      open: ({ path }) => openLogStore(path, { disk, clock, randomUint32, createIfMissing: false, replica: false }),
+      warn: () => {},
+      report: () => {},
+    }).run()
+  })
+}

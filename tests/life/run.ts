@@ -1,0 +1,42 @@
+/**
+ * Runs the life test, and prints the story of the first seed that fails.
+ *
+ *   npm run test:life -- [--first 1] [--seeds 2000] [--story | --trace] [--keep-going] [--break FIX]
+ *
+ * --story prints every story, and --trace adds the logs of the nodes. With --keep-going a failure prints only one line.
+ */
+
+import { parseArgs } from 'node:util'
+
+const { values } = parseArgs({
+  options: {
+    first: { type: 'string', default: '1' },
+    seeds: { type: 'string', default: '2000' },
+    story: { type: 'boolean' },
+    trace: { type: 'boolean' },
+    'keep-going': { type: 'boolean' },
+    break: { type: 'string' },
+  },
+})
+const { simulateLife } = await import('./simulate.ts')
+
+// Faults raise many errors, whose stacks are a good part of the run time.
+if (!values.trace) Error.stackTraceLimit = 0
+const first = Number(values.first)
+const last = first + Number(values.seeds) - 1
+const totals: Record<string, number> = {}
+let failures = 0
+for (let seed = first; seed <= last; seed++) {
+  const { failure, story, trace, counts } = await simulateLife(seed)
+  if (values.trace) console.log(trace.join('\n'))
+  else if (values.story || (failure !== undefined && !values['keep-going'])) console.log(story.join('\n'))
+  if (failure !== undefined) {
+    console.log(`seed ${seed} failed: ${values.trace ? failure.stack : failure.message}`)
+    if (!values['keep-going']) process.exit(1)
+    failures++
+  }
+  if (seed % 100 === 0) console.log(`ran up to seed ${seed}`)
+  for (const [name, count] of counts) totals[name] = (totals[name] ?? 0) + count
+}
+console.log(`seeds ${first} to ${last}: ${failures} failed; ${JSON.stringify(totals)}`)
+process.exitCode = failures === 0 ? 0 : 1

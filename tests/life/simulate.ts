@@ -1,0 +1,47 @@
+/** Runs the life of one seed: a new cluster, then random steps of its operator, with every check after each. */
+
+import { SimulatedCluster } from '@orbitkv/simulation'
+import { Life } from './life.ts'
+import { settle } from './settle.ts'
+import { steps } from './steps.ts'
+import { constantWorkloads, optionalWorkloads } from './workloads/index.ts'
+import type { Workload } from './workloads/workload.ts'
+
+const stepCount = 10
+
+export interface Outcome {
+  readonly failure: Error | undefined
+  readonly story: readonly string[]
+  /** The story with the log of every node. */
+  readonly trace: readonly string[]
+  readonly counts: ReadonlyMap<string, number>
+}
+
+export async function simulateLife(seed: number): Promise<Outcome> {
+  const world = new SimulatedCluster({ seed, services: [], nodes: 0 })
+  const { random } = world
+  const workloads: Workload[] = []
+  for (const create of [...constantWorkloads, ...optionalWorkloads.filter(() => !random.chance(3))]) {
+    workloads.push(await create(world))
+  }
+  const life = new Life(world, workloads)
+  // Each life draws on a subset, so that some lives repeat a few steps often.
+  const names = Object.keys(steps).filter((name) => name === 'back up' || !random.chance(3))
+  const live = async (): Promise<undefined> => {
+    void life.clients.run()
+    await settle(life)
+    for (let step = 1; step <= stepCount; step++) {
+      await life.clients.write(random.between(2, 8))
+      const name = random.pick(names)
+      life.tell(`step ${step}: ${name}`)
+      life.count(name)
+      await steps[name](life)
+      life.check()
+    }
+    await settle(life, { isFinal: true })
+  }
+  const failure = await world.run(live).catch((error: Error) => error)
+  life.counts.set('acknowledged writes', life.clients.model.writes.filter(({ state }) => state === 'kept').length)
+  life.counts.set('simulated seconds', Math.round(world.clock.monotonic() / 1000))
+  return { failure, story: life.story, trace: world.trace, counts: life.counts }
+}

@@ -1,0 +1,193 @@
+/** One simulated cluster, wired as `orbit serve` wires it: with its region, its backups and the workloads' services. */
+
+import { hasCode, second } from '@orbitkv/base'
+import { ClusterClient, type ClusterNode, type NodeOptions } from '@orbitkv/cluster'
+import { clusterPath } from '@orbitkv/cluster/directory'
+import { Region } from '@orbitkv/regions'
+import { BackupService, BackupTarget, backupServiceName } from '@orbitkv/restore'
+import { routingErrors, SlotMap, shardName } from '@orbitkv/routing'
+import type { Address, Clock } from '@orbitkv/runtime'
+import { SimulatedDisk } from '@orbitkv/runtime/simulated'
+import type { ServiceDefinition, Shard } from '@orbitkv/shard'
+import {
+  clientSettings,
+  type Extension,
+  type Machine,
+  peerPort,
+  type RunningWorker,
+  SimulatedCluster,
+} from '@orbitkv/simulation'
+import type { Bucket } from './bucket.ts'
+
+export const dataPath = '/data'
+export const machinesMax = 5
+/** The schedule is shortened so that a life sees every kind of backup, and outlives the retention period. */
+export const backupSettings = {
+  archiveEvery: 4 * second,
+  incrementalEvery: 10 * second,
+  fullEvery: 15 * second,
+  keep: 15 * second,
+  archiveLag: 10 * second,
+  bytesPerSecond: 0,
+}
+
+export interface SiteOptions {
+  readonly name: string
+  /** The cluster that holds the clock and the network. */
+  readonly world: SimulatedCluster
+  readonly bucket: Bucket
+  readonly services: readonly ServiceDefinition[]
+  readonly nodes: number
+  readonly shards: number
+  readonly replicas: number
+  readonly missShare: number
+  /** The site of which this one is a standby. */
+  readonly primary?: Site
+  /** Whether the machines wait for a restore. */
+  readonly isHeld?: boolean
+}
+
+export class Site {
+  readonly name: string
+  readonly cluster: SimulatedCluster
+  readonly serviceShards: readonly number[]
+  /** The peer addresses of all machines that it may ever have. */
+  readonly addresses: readonly Address[]
+  /** When the first backup that the operator asked for ended, and when the last one began. */
+  backups: { readonly firstAt: number; readonly lastAt: number } | undefined
+  /** The coordinator's revision when the cluster first served. No backup of the coordinator is older. */
+  servingRevision: number | undefined
+  /** The id of the cluster, once a node has joined it. */
+  id = ''
+  /** The newest slot map that a node has known. */
+  slots: SlotMap = SlotMap.even(1)
+  readonly #started = new WeakSet<ClusterNode>()
+  readonly #options: SiteOptions
+  readonly #node: Partial<NodeOptions>
+
+  constructor(options: SiteOptions) {
+    const { name, world } = options
+    this.name = name
+    this.#options = options
+    this.serviceShards = options.services.flatMap(({ shard }) => shard ?? [])
+    this.addresses = Array.from({ length: machinesMax }, (_, index) => ({
+      host: `${name}${index + 1}`,
+      port: peerPort,
+    }))
+    this.#node = { path: clusterPath(dataPath), peers: this.addresses }
+    this.cluster = new SimulatedCluster({
+      ...options,
+      seed: 0,
+      beside: world,
+      node: this.#node,
+      extend: (worker, node) => this.#extend(worker, node),
+    })
+    // They hold only while no command gives up committed entries.
+    this.cluster.checksInvariants = false
+  }
+
+  /** The machines that have not been switched off for good. */
+  get machines(): Machine[] {
+    return this.cluster.machines.filter(({ isHeld }) => !isHeld)
+  }
+
+  /** A machine whose node has joined, and so listens for clients. */
+  anyNode(): Machine {
+    const listening = this.machines.filter(({ running }) => running !== undefined && this.#started.has(running.node))
+    if (listening.length === 0) throw routingErrors.disconnected({ reason: 'no node listens' })
+    return this.cluster.random.pick(listening)
+  }
+
+  /** The client of one command. */
+  connect(): ClusterClient {
+    const { clock, network, coordinator, random } = this.cluster
+    const randomUint32 = (): number => random.uint32()
+    return new ClusterClient({
+      ...clientSettings,
+      clock,
+      network,
+      coordinator: coordinator.connect(clock),
+      randomUint32,
+    })
+  }
+
+  backupTarget(clock: Clock): BackupTarget {
+    const { bucket, world } = this.#options
+    const randomUint32 = (): number => world.random.uint32()
+    return new BackupTarget('s3://backups', bucket.connect(clock), { disk: new SimulatedDisk(), clock, randomUint32 })
+  }
+
+  /** Starts a node on an empty disk, under a new name or that of a former node. */
+  addMachine(): Machine | undefined {
+    const { machines, random } = this.cluster
+    const former = machines.filter(({ isHeld }) => isHeld)
+    if (machines.length < machinesMax && (former.length === 0 || random.chance(2))) {
+      return this.cluster.addMachine(this.#node)
+    }
+    if (former.length === 0) return undefined
+    const machine = random.pick(former)
+    machine.wipe()
+    this.switchOn(machine)
+    return machine
+  }
+
+  switchOff(machine: Machine): void {
+    machine.isHeld = true
+    machine.crash()
+  }
+
+  switchOn(machine: Machine): void {
+    machine.isHeld = false
+    machine.start()
+  }
+
+  /** Throws the error of a node that has ended by itself, unless the operator has removed or deposed it. */
+  assertNoNodeFailed(): void {
+    for (const machine of this.cluster.machines) {
+      const { failure } = machine
+      if (failure === undefined) continue
+      if (!hasCode(failure, 'cluster.node_removed') && !hasCode(failure, 'region.deposed')) throw failure
+      machine.isHeld = true
+    }
+  }
+
+  #extend({ process, host, node }: RunningWorker, options: NodeOptions): Extension {
+    const target = this.backupTarget(process)
+    const start = (shard: Shard): BackupService => {
+      const directory = this.serviceShards.includes(shard.id) ? 'etcd' : shardName(shard.id)
+      const tell = (level: string, text: string, fields: unknown): void => {
+        if (level === 'warn') options.report('warn', text, { reason: String(fields) })
+      }
+      return new BackupService(shard, {
+        top: target.top,
+        vault: target.at(directory),
+        directory,
+        config: backupSettings,
+        disk: process.disk,
+        logger: { log: tell, tell },
+        member: async (storeId) => ({
+          set: node.id,
+          shard: shard.id,
+          directory,
+          storeId,
+          slots: host.router.slots.toJSON(),
+        }),
+      })
+    }
+    host.register({ name: backupServiceName(0), start })
+    for (const shard of this.serviceShards) host.register({ name: backupServiceName(shard), shard, start })
+    const region = new Region(node, { ...options, primary: this.#options.primary?.addresses ?? [] })
+    return {
+      join: () => region.join(),
+      start: () => {
+        region.start()
+        if (this.id === '') this.slots = node.slots
+        this.id = node.id
+        this.#started.add(node)
+        node.onChange(() => {
+          if (node.slots.version > this.slots.version) this.slots = node.slots
+        })
+      },
+    }
+  }
+}

@@ -1,0 +1,167 @@
+/**
+ * The steps of a life. A routine step only starts its work, so the next step overlaps it. A disaster ends when the
+ * operator has brought the cluster back.
+ */
+
+import {
+  type ClusterClient,
+  checkCoordinator,
+  drainNode,
+  removeNode,
+  requestSplit,
+  shardsOn,
+  verifyCluster,
+} from '@orbitkv/cluster'
+import type { Machine } from '@orbitkv/simulation'
+import { backUp, backUpAndVerify, prune } from './backups.ts'
+import type { Life } from './life.ts'
+import { Violation } from './model.ts'
+import { addNode, command } from './operator.ts'
+import { recover } from './recover.ts'
+import { loseRegion, startStandby, switchOver } from './regions.ts'
+import { restore } from './restore.ts'
+import { mend, settle } from './settle.ts'
+import type { Site } from './site.ts'
+
+const shardsMax = 3
+const checksMax = 5
+
+export const steps: Readonly<Record<string, (life: Life) => Promise<unknown>>> = {
+  'back up': backUpAndVerify,
+  prune,
+  restore: async (life) => {
+    if (!life.random.chance(3)) await backUp(life)
+    await life.clients.write(4)
+    await restore(life)
+    await settle(life)
+  },
+  split,
+  'add a node': async (life) => addNode(life, anySite(life)),
+  'remove a node': remove,
+  repair,
+  'lose a majority': loseMajority,
+  'lose a shard': loseShard,
+  'lose the coordinator': loseCoordinator,
+  'start a standby': startStandby,
+  'switch over': switchOver,
+  'lose the region': loseRegion,
+}
+
+function anySite({ primary, standby, random }: Life): Site {
+  return standby !== undefined && random.chance(2) ? standby : primary
+}
+
+async function split(life: Life): Promise<void> {
+  const { random, primary } = life
+  const slots = primary.slots
+  if (slots.shards.length >= shardsMax) return
+  const { shard: parent, first, last } = random.pick(slots.ranges)
+  const run = async (client: ClusterClient): Promise<void> => {
+    await checkCoordinator(client)
+    await requestSplit(client, { parent, first: Math.ceil((first + last) / 2) })
+  }
+  await command(life, primary, `cluster split ${parent}`, run, [[/^cannot split|is being split/, () => 'done']])
+}
+
+async function remove(life: Life): Promise<void> {
+  const site = anySite(life)
+  await mend(life, site)
+  if (site.machines.length === 0) return
+  const machine = life.random.pick(site.machines)
+  const { name } = machine
+  const run = async (client: ClusterClient): Promise<boolean> => {
+    await checkCoordinator(client)
+    if (client.isLive(name) && client.metadata.get('nodes', name)?.state !== 'removed') await drainNode(client, name)
+    for (let polls = 0; shardsOn(client, name).length > 0; polls++) {
+      if (polls === 200) throw new Violation('no way back', `${name} is never drained`)
+      await life.clock.sleep(250)
+      await client.metadata.refresh()
+    }
+    await removeNode(client, name)
+    return true
+  }
+  if (await command(life, site, `cluster remove ${name}`, run, [[/has no node/, () => 'done']])) site.switchOff(machine)
+}
+
+/** Damages the replicas of one node, and verifies the cluster until their peers have repaired them. */
+async function repair(life: Life): Promise<void> {
+  await settle(life, { isFinal: true })
+  const site = anySite(life)
+  if (site.cluster.initial.replicas > 1) {
+    const machine = life.random.pick(site.machines)
+    for (const place of site.cluster.flips.flipAtRandom(machine))
+      life.tell(`  ${machine.name} has a wrong bit in ${place}`)
+  }
+  for (let checks = 1; ; checks++) {
+    const run = async (client: ClusterClient) => client.metadata.refresh().then(() => verifyCluster(client, () => {}))
+    const { shards } = (await command(life, site, 'cluster verify', run))!
+    const unsound = shards.find(({ result }) => result !== 'ok')
+    if (unsound === undefined) break
+    life.tell(`    shard ${unsound.id} is ${unsound.result}`)
+    if (checks === checksMax || unsound.result === 'diverged')
+      throw new Violation('no way back', JSON.stringify(unsound))
+    await mend(life, site, true)
+  }
+  await settle(life)
+}
+
+/** One replica of a shard falls behind, and the machines of all others are lost. */
+async function loseMajority(life: Life): Promise<void> {
+  const { random, clients } = life
+  const site = anySite(life)
+  await life.untilFaultEnds()
+  const holders = await holdersOfAShard(life, site)
+  const survivor = random.pick(holders)
+  if (holders.length > 2 && !random.chance(4)) {
+    life.tell(`  ${survivor.name} is cut off`)
+    site.switchOff(survivor)
+    await clients.write(4)
+    // The backups then hold writes that the survivor lacks.
+    if (site === life.primary && site.backups !== undefined && random.chance(2)) await backUp(life)
+    await clients.write(8)
+  }
+  const lost = holders.filter((machine) => machine !== survivor)
+  for (const machine of lost) site.switchOff(machine)
+  site.switchOn(survivor)
+  await outlive(life, site, lost)
+}
+
+async function loseShard(life: Life): Promise<void> {
+  const site = anySite(life)
+  await outlive(life, site, await holdersOfAShard(life, site))
+}
+
+async function holdersOfAShard(life: Life, site: Site): Promise<Machine[]> {
+  const shard = life.random.pick([...site.slots.shards, ...site.serviceShards])
+  const holders = site.machines.filter(({ disk, path }) => disk.exists(`${path}/replicas/${shard}/replica.json`))
+  return holders.length > 0 ? holders : site.machines.slice(0, 1)
+}
+
+/** Each lost machine is replaced at once, stays away, or comes back with its disk when the operator has given it up. */
+async function outlive(life: Life, site: Site, lost: readonly Machine[]): Promise<void> {
+  const late: Machine[] = []
+  for (const machine of lost) {
+    const fate = life.random.pick(['is replaced', 'is lost', 'is lost for a while'])
+    life.tell(`  ${machine.name} ${fate}`)
+    site.switchOff(machine)
+    if (fate === 'is lost for a while') late.push(machine)
+    else machine.wipe()
+    if (fate === 'is replaced') site.switchOn(machine)
+  }
+  await life.clock.sleep(life.random.between(200, 1500))
+  await recover(life, site)
+  for (const machine of site === life.primary || site === life.standby ? late : []) site.switchOn(machine)
+  await settle(life)
+}
+
+async function loseCoordinator(life: Life): Promise<void> {
+  const { random } = life
+  const site = anySite(life)
+  const { coordinator } = site.cluster
+  const revision = random.chance(2) ? 0 : Math.max(site.servingRevision!, coordinator.revision - random.between(1, 40))
+  life.tell(`  the coordinator of ${site.name} goes back from revision ${coordinator.revision} to ${revision}`)
+  coordinator.restore(revision)
+  await life.clients.write(2)
+  await recover(life, site)
+  await settle(life)
+}

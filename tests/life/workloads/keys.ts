@@ -1,0 +1,49 @@
+/** Single keys, and transactions that write a key under each of two tags. */
+
+import { KvSession, kvService, type Put, toKeyRange, type WriteResult } from '@orbitkv/kv'
+import { slotOf } from '@orbitkv/routing'
+import { transactionService } from '@orbitkv/transactions'
+import { type Connection, type CreateWorkload, type Holdings, wholly } from './workload.ts'
+
+/** Large enough that a life fills some log segments. */
+const value = Buffer.alloc(400)
+
+export const keys: CreateWorkload = ({ random }) => ({
+  name: 'key',
+  place: { tags: 1 },
+  services: [transactionService({ randomUint32: () => random.uint32() }), kvService({})],
+  async write(connection, id, [tag]) {
+    const key = Buffer.from(`key:{${tag}}${id}`)
+    const { revision } = await put(connection, [key])
+    return [`revision ${revision} of shard ${connection.router.slots.shardOfSlot(slotOf(key, 0, key.length))}`]
+  },
+  read: async (connection) => wholly(await idsUnder(connection, 'key:')),
+})
+
+export const transactions: CreateWorkload = () => ({
+  name: 'transaction',
+  place: { tags: 2 },
+  services: [],
+  async write(connection, id, tags) {
+    const written = tags.map((tag) => Buffer.from(`pair:{${tag}}${id}`))
+    const { revisions = [] } = await put(connection, written)
+    for (const [shard, revision] of revisions) connection.saw(shard, revision)
+    return []
+  },
+  async read(connection) {
+    const holdings: Holdings = new Map()
+    for (const id of await idsUnder(connection, 'pair:')) holdings.set(id, holdings.has(id) ? 'whole' : 'part')
+    return holdings
+  },
+})
+
+function put({ router }: Connection, written: readonly Uint8Array[]): Promise<WriteResult> {
+  const mutations = written.map((key): Put => ({ op: 'put', key, value }))
+  return new KvSession(router).write({ kind: 'write', conditions: [], mutations })
+}
+
+async function idsUnder({ router }: Connection, prefix: string): Promise<string[]> {
+  const range = toKeyRange({ prefix: Buffer.from(prefix) })
+  const { entries } = await new KvSession(router).scan({ range, reverse: false, limit: 10_000, keysOnly: true })
+  return entries.map(({ key }) => Buffer.from(key).toString().split('}')[1])
+}
