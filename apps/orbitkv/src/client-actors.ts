@@ -37,7 +37,7 @@ import {
 } from '@orbitkv/actors/api'
 import { hasCode } from '@orbitkv/base'
 import { type Api, type ApiCall, type Client, encodePathSegment } from '@orbitkv/client'
-import { realRandomUint32 } from '@orbitkv/runtime/portable'
+import { portableClock as clock, realRandomUint32 } from '@orbitkv/runtime/portable'
 import { CallQueue } from './client-call-queue.ts'
 
 export interface RemoteActorsOptions {
@@ -53,15 +53,25 @@ type Headers = Record<string, string>
  * store the reply of a call that changes nothing.
  */
 const automaticKeyHeaders = { 'orbit-automatic-key': '1' }
+const strangerMsMax = 250
 const purgeTimeoutMs = 300_000
 
 /** What all results of `actorsOf` for one client share. */
 interface Traffic {
   /** The queue of each actor and caller that has unfinished calls. */
   readonly queues: Map<string, CallQueue>
-  /** For each actor, resolves once its subscriptions are open. They must see the events of calls that start later. */
-  readonly openings: Map<string, Promise<unknown>>
+  /** For each actor, the subscriptions that are opening. They must see the events of calls that start later. */
+  readonly openings: Map<string, Set<Opening>>
 }
+
+interface Opening {
+  readonly caller: string
+  /** What the calls of the same caller wait for. */
+  readonly settled: Promise<unknown>
+  /** What other callers wait for: until the first attempt has ended, and at most `strangerMsMax`. */
+  readonly tried: Promise<unknown>
+}
+
 const trafficOfClient = new WeakMap<Api, Traffic>()
 const callerOfFunction = new WeakMap<object, string>()
 
@@ -110,10 +120,12 @@ class RemoteActors implements Actors {
     const { headers } = sender
     // A cancellation identifies the call by its idempotency key, so choose the key here if the call can be aborted.
     if (signal !== undefined) headers['idempotency-key'] = idempotencyKey ?? randomKey()
+    if (idempotencyKey === undefined) headers['orbit-secret-key'] = '1'
     const call = {
       method: 'POST',
       path: `${actorPath}/${encodePathSegment(method, 'method')}${onOutput === undefined ? '' : '/stream'}`,
       key: id,
+      query: retentionOf(options),
       ...sender,
       firstHeaders: idempotencyKey === undefined ? automaticKeyHeaders : undefined,
       body: bodyOf(args),
@@ -130,7 +142,7 @@ class RemoteActors implements Actors {
   }
 
   async delete(type: TypeArgument, id: string, options?: ActorCallOptions): Promise<boolean> {
-    const call = { method: 'DELETE', path: pathOf(type, id), key: id } as const
+    const call = { method: 'DELETE', path: pathOf(type, id), key: id, query: retentionOf(options) } as const
     return (await this.#api.write<{ deleted: boolean }>(call, { ...options, onOutput: undefined })).deleted
   }
 
@@ -185,11 +197,13 @@ class RemoteActors implements Actors {
     options: ActorCallOptions<never>,
   ): Promise<{ result?: unknown }> {
     const { queues, openings } = this.#traffic
-    const name = `${actorPath} ${callerOf(options.credentials ?? this.#credentials, call)}`
+    const caller = callerOf(options.credentials ?? this.#credentials, call)
+    const name = `${actorPath} ${caller}`
     const queue = queues.get(name) ?? new CallQueue()
-    const isBacklog = queue.isFull && options.timeout === undefined
     const queued = queue.add()
-    const opening = openings.get(actorPath)
+    const opening = openings.has(actorPath)
+      ? Promise.all(Array.from(openings.get(actorPath)!, (one) => (one.caller === caller ? one.settled : one.tried)))
+      : undefined
     const runAttempt: ApiCall['runAttempt'] = async (send, key) => {
       if (opening !== undefined) await opening
       return queue.attempt(queued, key, send)
@@ -197,9 +211,10 @@ class RemoteActors implements Actors {
     let timedOut: unknown
     queues.set(name, queue)
     try {
-      // A call that had no room in the window gets another timeout for as long as the queue advances.
+      // A call that waits behind others gets another timeout for as long as the queue advances.
       for (let next = { ...call, runAttempt }; ; ) {
         const { successes } = queue
+        const isBacklog = queued.previous !== undefined && options.timeout === undefined
         try {
           return await this.#api.write(next, { ...options, onOutput: receiverOf(options.onOutput) })
         } catch (error) {
@@ -222,15 +237,33 @@ class RemoteActors implements Actors {
     const { openings } = this.#traffic
     const { from, onOutput, onStatus } = options
     const query = { output: onOutput && 'true' }
-    const subscription = this.#api.subscribe(
-      () => ({ ...call, path: actorPath + call.path, query, ...this.#senderOf(options) }),
-      unpackBytes<never>,
-      { from: checkPosition(from), onOutput: receiverOf(onOutput), onStatus, holdsWrites: false },
-    )
-    const opened: Promise<unknown> = Promise.allSettled([openings.get(actorPath), subscription.ready]).then(
-      () => openings.get(actorPath) === opened && openings.delete(actorPath),
-    )
-    openings.set(actorPath, opened)
+    let caller = ''
+    let onTried = (): void => {}
+    const callOf = (): ApiCall => {
+      const next = { ...call, path: actorPath + call.path, query, ...this.#senderOf(options) }
+      caller = callerOf(options.credentials ?? this.#credentials, next)
+      return next
+    }
+    const subscription = this.#api.subscribe(callOf, unpackBytes<never>, {
+      from: checkPosition(from),
+      onOutput: receiverOf(onOutput),
+      onStatus(status, error) {
+        onTried()
+        onStatus?.(status, error)
+      },
+      holdsWrites: false,
+    })
+    const tried = new Promise<void>((resolve) => {
+      const timer = clock.after(strangerMsMax, resolve)
+      onTried = () => {
+        timer.cancel()
+        resolve()
+      }
+    })
+    const opening = { caller, tried, settled: Promise.allSettled([subscription.ready]) }
+    const all = (openings.get(actorPath) ?? new Set()).add(opening)
+    openings.set(actorPath, all)
+    void opening.settled.then(() => all.delete(opening) && all.size === 0 && openings.delete(actorPath))
     return subscription
   }
 
@@ -258,6 +291,10 @@ function callerOf(credentials: Credentials | undefined, { headers, obtainHeaders
   if (typeof credentials !== 'function') return text
   if (!callerOfFunction.has(credentials)) callerOfFunction.set(credentials, obtainHeaders ? randomKey() : text)
   return callerOfFunction.get(credentials)!
+}
+
+function retentionOf({ idempotencyTtl }: ActorCallOptions<never> = {}): { idempotencyTtl?: number } {
+  return idempotencyTtl === undefined ? {} : { idempotencyTtl }
 }
 
 function remoteDeadLetters(api: Api): DeadLetters {

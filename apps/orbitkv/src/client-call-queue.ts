@@ -31,7 +31,6 @@ export class CallQueue {
   #last: QueuedCall | undefined
   #next: QueuedCall | undefined
   #count = 0
-  #size = 0
   #inFlight = 0
   /** It halves when the actor is overloaded, and grows by one with each success. */
   #window = windowMax
@@ -41,11 +40,6 @@ export class CallQueue {
 
   get isEmpty(): boolean {
     return this.#last === undefined
-  }
-
-  /** Whether a new call would have to wait for room in the window. */
-  get isFull(): boolean {
-    return this.#size >= this.#window
   }
 
   add(): QueuedCall {
@@ -60,7 +54,6 @@ export class CallQueue {
     }
     if (previous !== undefined) previous.next = call
     this.#last = call
-    this.#size++
     this.#next ??= call
     return call
   }
@@ -95,7 +88,6 @@ export class CallQueue {
     const { previous, next } = call
     if (call.state === 'sent') this.#inFlight--
     call.state = 'ended'
-    this.#size--
     if (previous !== undefined) previous.next = next
     if (next !== undefined) next.previous = previous
     else this.#last = previous

@@ -98,7 +98,15 @@ export interface RunningTurn {
 }
 
 /** The turn's process exited, or was blocked by another actor's code. The turn can run again in a new instance. */
-export class TurnLost extends Error {}
+export class TurnLost extends Error {
+  /** False if the turn's code is known not to have started. */
+  readonly mayHaveRun: boolean
+
+  constructor({ mayHaveRun = true } = {}) {
+    super()
+    this.mayHaveRun = mayHaveRun
+  }
+}
 
 export interface TurnResult {
   readonly result: string

@@ -15,6 +15,11 @@ export const shownCharsMax = 2000
 const causesMax = 8
 /** Errors that tell callers only about their own request. */
 const aboutRequest = ['cancelled', 'deadline_exceeded', 'idempotency_mismatch', 'events_expired']
+const outageCodes = [
+  /^E(CONN(REFUSED|RESET|ABORTED)|(HOST|NET)UNREACH|TIMEDOUT|PIPE|NOTFOUND|AI_AGAIN)$/,
+  /^UND_ERR_(SOCKET|\w+_TIMEOUT)$/,
+  /^client\.(unreachable|connection_lost|timeout)$/,
+]
 /** Stack frames of Node and of an installed OrbitKV. */
 const foreignFrame = /[ (]node:|[ (]<anonymous>|\/node_modules\/@?orbitkv\//
 const checkout = new URL('../../../', import.meta.url).pathname
@@ -42,6 +47,21 @@ export function failureOf(error: unknown, actor: ActorName, method: string): Orb
     ...(typeof publicData === 'string' && { publicData }),
   }
   return actorErrors.method_failed(details, error)
+}
+
+/** Marks the failure of a migration. It uses no attempt of a message or reminder, which waits for a corrected module. */
+export function migrationFailureOf(error: unknown, actor: ActorName, method: string): OrbitError {
+  const failure = failureOf(error, actor, method)
+  return Object.assign(failure, { details: { ...failure.details, inMigration: true } })
+}
+
+/** Whether an error, or one of its causes, says that another service could not be reached. */
+export function isOutage(error: unknown): boolean {
+  if (Object(error).retry === 'later') return true
+  return causesOf({ cause: error }).some(
+    ({ name, message, code = '' }) =>
+      name === 'TimeoutError' || message === 'fetch failed' || outageCodes.some((codes) => codes.test(code)),
+  )
 }
 
 /**

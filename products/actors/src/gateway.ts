@@ -59,7 +59,7 @@ import {
   type Sender,
   serviceName,
 } from './protocol.ts'
-import { assertSendable, callActor, sendCall } from './runtime/environment.ts'
+import { assertSendable, callActor, hasFormat4, sendCall } from './runtime/environment.ts'
 import { digest } from './runtime/receipt.ts'
 import { slotOfActor } from './storage/keys.ts'
 import { followEvents, randomKey, type Steps, Subscription } from './subscription.ts'
@@ -82,6 +82,8 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
    * for a call that changes nothing.
    */
   readonly isAutomaticKey?: boolean | undefined
+  /** Whether the client generated the idempotency key itself, at random, so that no other caller can know it. */
+  readonly isSecretKey?: boolean | undefined
   /** The idempotency key of the caller's previous call to this actor, which must run first. */
   readonly after?: string | undefined
   readonly ack?: Acknowledgement | undefined
@@ -89,7 +91,7 @@ export interface GatewayCallOptions extends SenderOptions, Pick<ActorCallOptions
 
 type TypeArgument = ActorType | string
 
-const { pageActorsMax, receiptMs } = actorLimits
+const { pageActorsMax, receiptMs, receiptMsMax } = actorLimits
 /** Extra time in a call's default timeout, on top of its mailbox wait and run time, for a failover and the commit. */
 const routingMs = 10 * second
 const idempotencyKeyCharsMax = 1024
@@ -176,14 +178,14 @@ export class ActorGateway implements Actors {
 
   /** Cancels the call with this idempotency key. Resolves to whether that call was waiting or running. */
   async cancel(type: TypeArgument, id: string, options: GatewayCallOptions): Promise<boolean> {
-    const idempotency = idempotencyOf(options)
+    const idempotency = this.#idempotencyOf(options)
     if (idempotency === undefined) throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: 'given' })
     const request = { kind: 'cancel', ...this.#hostedActor(type, id), ...senderOf(options), idempotency } as const
     return (await callActor(this.#router, request, { idempotent: true })) === true
   }
 
   async delete(type: TypeArgument, id: string, options: GatewayCallOptions = {}): Promise<boolean> {
-    const request = { kind: 'delete', ...this.#actor(type, id), idempotency: idempotencyOf(options) } as const
+    const request = { kind: 'delete', ...this.#actor(type, id), idempotency: this.#idempotencyOf(options) } as const
     options.signal?.throwIfAborted()
     return (await this.#write(request, options)) === 'true'
   }
@@ -298,7 +300,7 @@ export class ActorGateway implements Actors {
       id: checkId(id),
       method,
       args: encodeArguments(args),
-      idempotency: idempotencyOf(options),
+      idempotency: this.#idempotencyOf(options),
       after: options.after,
       credentials,
       user,
@@ -345,6 +347,17 @@ export class ActorGateway implements Actors {
     }
     const timeoutMs = timeout === undefined ? this.#timeoutMsOf(request.type) : checkInteger(timeout, 'timeout', 1, day)
     return sendCall(this.#router, request, { timeoutMs, acknowledgement: ack })
+  }
+
+  #idempotencyOf(options: GatewayCallOptions): Idempotency | undefined {
+    const { idempotencyKey: key, idempotencyTtl = receiptMs, isAutomaticKey: isAutomatic, isSecretKey } = options
+    if (key === undefined) return undefined
+    // NUL is reserved: the idempotency keys of nested calls start with it.
+    if (typeof key !== 'string' || key === '' || key.length > idempotencyKeyCharsMax || key.includes('\0')) {
+      throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: `1 to ${idempotencyKeyCharsMax} characters` })
+    }
+    const retainMs = checkInteger(idempotencyTtl, 'idempotencyTtl', 1, receiptMsMax)
+    return { key, retainMs, isAutomatic, isSecret: isSecretKey && hasFormat4({ router: this.#router }) }
   }
 
   #timeoutMsOf(type: string): number {
@@ -446,17 +459,4 @@ function compareIds(a: string, b: string): number {
   let index = 0
   while (index < a.length && a.charCodeAt(index) === b.charCodeAt(index)) index++
   return (a.codePointAt(index) ?? -1) - (b.codePointAt(index) ?? -1)
-}
-
-function idempotencyOf({
-  idempotencyKey: key,
-  idempotencyTtl = receiptMs,
-  isAutomaticKey: isAutomatic,
-}: GatewayCallOptions): Idempotency | undefined {
-  if (key === undefined) return undefined
-  // NUL is reserved: the idempotency keys of nested calls start with it.
-  if (typeof key === 'string' && key !== '' && key.length <= idempotencyKeyCharsMax && !key.includes('\0')) {
-    return { key, retainMs: idempotencyTtl, isAutomatic }
-  }
-  throw actorErrors.bad_argument({ name: 'idempotencyKey', expected: `1 to ${idempotencyKeyCharsMax} characters` })
 }

@@ -1,7 +1,8 @@
 /** What a shard knows of an actor type: its definition without the functions. */
 
-import { minute, second } from '@orbitkv/base'
+import { day, minute, second } from '@orbitkv/base'
 import { actorErrors } from './api/errors.ts'
+import { actorLimits } from './api/limits.ts'
 import type { ActorDefinition, TypeInfo } from './api/types.ts'
 
 const hookNames = [
@@ -15,6 +16,7 @@ const hookNames = [
   'onError',
 ] as const
 const retryMsMax = minute
+const retriedMsMax = 3650 * day
 const shownCharsMax = 2000
 
 export type HookName = (typeof hookNames)[number]
@@ -35,6 +37,7 @@ export interface TypeManifest extends TypeInfo, RetryPolicy {
   readonly eventsMax: number
   readonly errors: 'all' | 'public'
   readonly concurrency: number
+  readonly callerId?: string | undefined
   readonly retry: Readonly<Record<string, Partial<RetryPolicy> | undefined>>
 }
 
@@ -52,6 +55,7 @@ export function manifestOf(definition: ActorDefinition<unknown>): TypeManifest {
     eventsMax: definition.eventsMax ?? 1000,
     errors: definition.errors ?? 'all',
     concurrency: definition.concurrency ?? 10_000,
+    callerId: definition.callerId,
     attempts: definition.attempts ?? 10,
     retryDelay: definition.retryDelay ?? 100,
     retry: definition.retry ?? {},
@@ -112,6 +116,20 @@ export class HostedType {
   retryMs(failures: number, method = ''): number {
     const delayMs = this.manifest.retry[method]?.retryDelay ?? this.manifest.retryDelay
     return Math.min(delayMs * 2 ** (failures - 1), Math.max(delayMs, retryMsMax))
+  }
+
+  /** An upper bound on the time from the first attempt of a message or reminder to its last, including downtime. */
+  retriedMs(method: string): number {
+    const attempts = this.attemptsOf(method)
+    const attemptMs = this.retryMs(attempts, method) + 2 * this.timeoutMs
+    return Math.min(actorLimits.messageMs + attempts * attemptMs, retriedMsMax)
+  }
+
+  /** The part of a caller that stays the same when its credentials are renewed. Both are JSON text. */
+  identify(caller: string | undefined): string | undefined {
+    const { callerId } = this.manifest
+    const id = caller && callerId !== undefined ? JSON.parse(caller)?.[callerId] : undefined
+    return id === undefined || id === null ? caller : JSON.stringify({ [callerId!]: id })
   }
 
   #unknown(kind: string, name: string): Error {

@@ -19,6 +19,11 @@ export interface Idempotency {
    * delayed first attempt could still take effect afterwards.
    */
   readonly isAutomatic?: boolean | undefined
+  /**
+   * Whether the key is random, and known only to the client library that generated it. Presenting it then proves that a
+   * retry or cancellation is from the same caller, whatever its credentials have become. Only at cluster version 4.
+   */
+  readonly isSecret?: boolean | undefined
 }
 
 /** The sender of an external request. */
@@ -82,6 +87,24 @@ export interface DeliverReply {
   readonly done: number
   /** The retry delay, if the next message failed. */
   readonly retryMs?: number
+}
+
+/**
+ * Tells an actor what its senders and callers will not send again, so that it can forget it. Only at cluster version 4.
+ */
+export interface AcknowledgeRequest extends ActorName {
+  readonly kind: 'acknowledge'
+  /** The last message of each sender that has no more for this actor. */
+  readonly messages: readonly { readonly sender: ActorName; readonly sequence: number; readonly time: number }[]
+  /** The digests of the idempotency keys of nested calls. */
+  readonly calls: readonly string[]
+}
+
+/** Asks a sender whether a message is still in its outbox. Only at cluster version 4. */
+export interface PendingRequest extends ActorName {
+  readonly kind: 'pending'
+  readonly receiver: ActorName
+  readonly sequence: number
 }
 
 export interface QueryRequest {
@@ -169,6 +192,8 @@ export type ActorRequest =
   | DeleteRequest
   | CancelRequest
   | DeliverRequest
+  | AcknowledgeRequest
+  | PendingRequest
   | QueryRequest
   | InspectRequest
   | ClientRequest

@@ -5,8 +5,8 @@ import { actorErrors } from './api/errors.ts'
 import { encodeJson } from './api/json.ts'
 import type { ActorType, TypeInfo } from './api/types.ts'
 import type { ActorCode, AuthorizeStart, Instance, InstanceStart, KeySource, Refusals, ViewStart } from './code.ts'
-import { failureOf } from './failure.ts'
-import type { ActorName } from './protocol.ts'
+import { failureOf, isOutage } from './failure.ts'
+import { type ActorName, labelOf } from './protocol.ts'
 import { authorizeReaders } from './runner/authorize.ts'
 import { LoadedType } from './runner/loaded-type.ts'
 import { LocalInstance } from './runner/turn.ts'
@@ -14,8 +14,8 @@ import { runView } from './runner/view.ts'
 
 export class Registry implements ActorCode {
   readonly isIsolated = false
-  readonly generation = 0
-  readonly #types = new Map<string, LoadedType>()
+  generation = 0
+  #types = new Map<string, LoadedType>()
 
   /** Creates a registry from the actor definitions that a module exports, directly or in arrays. */
   static fromExports(exports: object): Registry {
@@ -24,16 +24,28 @@ export class Registry implements ActorCode {
   }
 
   constructor(definitions: readonly ActorType[]) {
+    this.#load(definitions)
+  }
+
+  /** Deploys other definitions. The calls in progress finish with the old ones. */
+  replace(definitions: readonly ActorType[]): void {
+    this.#load(definitions)
+    this.generation++
+  }
+
+  #load(definitions: readonly ActorType[]): void {
+    const types = new Map<string, LoadedType>()
     if (!Array.isArray(definitions)) {
       throw actorErrors.bad_argument({ name: 'actors', expected: 'an array of definitions' })
     }
     for (const definition of definitions) {
       const type = new LoadedType(definition)
-      if (this.#types.has(type.name)) {
+      if (types.has(type.name)) {
         throw actorErrors.bad_definition({ type: type.name, problem: 'two types have this name' })
       }
-      this.#types.set(type.name, type)
+      types.set(type.name, type)
     }
+    this.#types = types
   }
 
   find(name: string): LoadedType | undefined {
@@ -80,7 +92,9 @@ export class Registry implements ActorCode {
     try {
       return encodeJson(await definition.authenticate?.(request), 'the caller')
     } catch (error) {
-      throw failureOf(error, { type, id: request.id }, 'authenticate')
+      const actor = { type, id: request.id }
+      if (isOutage(error)) throw actorErrors.auth_unavailable({ actor: labelOf(actor) }, error)
+      throw failureOf(error, actor, 'authenticate')
     }
   }
 }

@@ -138,7 +138,8 @@ class Follower implements Steps, PageReader {
     // Establish the position before connecting, so that events emitted by `onConnect` are delivered.
     let page = await this.#feed.first(this.#start, sender)
     this.identity = { kind: sender.connection === undefined ? 'subscribe' : 'connect', caller: page.caller }
-    if (sender.connection !== undefined && this.#failure === undefined) {
+    const isDismissed = page.steps.some(({ event, to }) => event?.name === disconnectEvent && to === sender.connection)
+    if (sender.connection !== undefined && this.#failure === undefined && !isDismissed) {
       const start = await this.#connect(sender.connection, this.#start.after === 'now' ? Number(page.start) : undefined)
       if (typeof start === 'number') page = pageOf({ after: start, events: [], time: page.time, mark: page.next.mark })
     }

@@ -31,7 +31,7 @@ type OpenActors = Actors & Pick<Embedded<Store>, 'store' | 'close'>
 type Options = Partial<ActorsConfig> & { readonly store?: { readonly valueBytesMax?: number } }
 
 interface Hosted {
-  readonly actors: OpenActors
+  readonly actors: OpenActors & Pick<ActorGateway, 'cancel' | 'events'>
   readonly router: Router
   deploy(types: readonly ActorType[]): void
   /** Ends all work in progress and rebuilds the service from the store. */
@@ -63,24 +63,19 @@ export class World {
   async host(types: readonly ActorType[]): Promise<Hosted> {
     const store = await this.#openStore({})
     const host = hostStore(store, this.clock, (error) => void this.errors.push(error as Error))
-    const module = { registry: new Registry(types), generation: 0 }
-    const code = new Proxy(module.registry, {
-      get(_, name: keyof Registry) {
-        const member = name === 'generation' ? module.generation : module.registry[name]
-        return typeof member === 'function' ? member.bind(module.registry) : member
-      },
-    })
+    const code = new Registry(types)
     const onFailure = (_: unknown, method: string, error: Error) => method === 'onDisconnect' && this.errors.push(error)
     host.register(actorService({ registry: code, onFailure }))
     const close = async () => {
       host.stop()
       await store.close()
     }
-    this.actors = Object.assign(new ActorGateway(host.router, code), { store, close })
+    const actors = Object.assign(new ActorGateway(host.router, code), { store, close })
+    this.actors = actors
     return {
-      actors: this.actors,
+      actors,
       router: host.router,
-      deploy: (next) => void Object.assign(module, { registry: new Registry(next), generation: module.generation + 1 }),
+      deploy: (next) => code.replace(next),
       changeLeader: () => host.attach(0, store),
     }
   }

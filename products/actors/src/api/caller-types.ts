@@ -51,10 +51,12 @@ export type OnOutput<Output = unknown> = (data: Output, info: OutputInfo) => voi
 
 export interface ActorCallOptions<Output = unknown> {
   /**
-   * Makes the call safe to repeat. For at least ten minutes, a call with the same key returns the recorded reply or
-   * error instead of running again.
+   * Makes the call safe to repeat. For `idempotencyTtl`, a call with the same key returns the recorded reply or error
+   * instead of running again.
    */
   readonly idempotencyKey?: string
+  /** How long the key lasts after the call has ended, in milliseconds, up to 30 days. Default: ten minutes. */
+  readonly idempotencyTtl?: number | undefined
   /** How long the caller waits, in milliseconds. The call may still take effect afterwards. */
   readonly timeout?: number
   /** Aborting this signal stops waiting for the result, and cancels the call unless it has already committed. */

@@ -58,6 +58,7 @@ const checks: Readonly<Record<keyof ActorDefinition<unknown>, Check>> = {
   onDeadLetter: checkFunction,
   onError: checkFunction,
   authenticate: checkFunction,
+  callerId: (value) => unless(typeof value === 'string', 'must name a property of the caller'),
   authorize: checkFunction,
   onConnect: checkFunction,
   onDisconnect: checkFunction,

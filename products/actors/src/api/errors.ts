@@ -47,6 +47,10 @@ export const actorErrors = defineErrors('actors', {
   not_running: { retry: 'later', text: 'the process for actor code could not start: {reason}; the call was not run' },
   still_hosted: { retry: 'no', text: 'actor type {type} is still hosted; remove it from the module before purging it' },
   unauthenticated: { retry: 'no', text: '{actor} refused the caller: {reason}' },
+  auth_unavailable: {
+    retry: 'later',
+    text: '{actor} cannot authenticate callers at the moment; the request was not run',
+  },
   forbidden: { retry: 'no', text: '{actor} denied access: {reason}' },
   disconnected: { retry: 'no', text: '{actor} ended the connection: {reason}' },
   internal: { retry: 'no', text: '{what} is internal: only actors can call it' },

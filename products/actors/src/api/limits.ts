@@ -33,10 +33,9 @@ export const actorLimits = {
   pageBytesMax: 4 * MiB,
   /** How long the reply to a call with an idempotency key is kept by default. */
   receiptMs: 10 * minute,
-  /**
-   * How long the reply to a nested call is kept. If the outer call has an idempotency key, that key's retention time
-   * applies instead.
-   */
+  /** The longest `idempotencyTtl`. */
+  receiptMsMax: 30 * day,
+  /** How long the reply to a nested call is kept once its caller has committed. */
   nestedReceiptMs: hour,
   /** How long an undelivered message and a dead letter are kept. */
   messageMs: 30 * day,

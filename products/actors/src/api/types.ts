@@ -267,9 +267,15 @@ export interface ActorDefinition<State, M = Methods<State>, V = Views<State>, Ca
   readonly eventsMax?: number
   /**
    * Authenticates an external call or subscription, and throws to refuse it. Its result becomes `ctx.caller`. Declare
-   * it before `methods`, so that its type is inferred.
+   * it before `methods`, so that its type is inferred. A network error, or an error with `retry: 'later'`, reports an
+   * outage instead, and the client tries again.
    */
   readonly authenticate?: (request: AuthenticationRequest) => Caller | PromiseLike<Caller>
+  /**
+   * The property of the result of `authenticate` that identifies a caller, such as `user`. A call with an
+   * `idempotencyKey` can then be repeated or cancelled after other properties have changed. Default: the whole result.
+   */
+  readonly callerId?: string
   /**
    * Allows an external call, subscription or connection by returning true. It runs before each call, and again before
    * an open stream receives more events. It must be synchronous and change nothing.

@@ -20,7 +20,7 @@ import type {
   TurnResult,
   TurnStart,
 } from '../code.ts'
-import { failureOf } from '../failure.ts'
+import { failureOf, migrationFailureOf } from '../failure.ts'
 import { labelOf } from '../protocol.ts'
 import { assertAuthorized } from './authorize.ts'
 import { Context } from './context.ts'
@@ -29,16 +29,21 @@ import { Keys } from './keys.ts'
 import type { LoadedType } from './loaded-type.ts'
 
 export class LocalInstance implements Instance {
-  readonly status = 'current'
   readonly code: ActorCode
   readonly type: LoadedType
   readonly actor: InstanceStart
+  readonly #generation: number
   #memory: Record<string, unknown> | undefined
 
   constructor(code: ActorCode, type: LoadedType, actor: InstanceStart) {
     this.code = code
     this.type = type
     this.actor = actor
+    this.#generation = code.generation
+  }
+
+  get status(): Instance['status'] {
+    return this.#generation === this.code.generation ? 'current' : 'outdated'
   }
 
   get memory(): Record<string, unknown> {
@@ -225,8 +230,17 @@ export class Turn {
     // Copy a new or migrated state by encoding it, in case the user's function returns the same object each time.
     if (stored === undefined) this.#loadedText = type.encode(type.definition.state(actor.id), 'the state')
     else if (stored.version === type.version) this.#loadedText = stored.text
-    else this.#loadedText = type.encode(type.migrate(actor.id, stored.version, stored.text), 'the migrated state')
+    else this.#loadedText = this.#migrate(stored)
     return decodeStored(this.#loadedText)
+  }
+
+  #migrate({ version, text }: StoredState): string {
+    const { type, actor } = this.instance
+    try {
+      return type.encode(type.migrate(actor.id, version, text), 'the migrated state')
+    } catch (error) {
+      throw migrationFailureOf(error, actor, this.start.method)
+    }
   }
 
   #stateToStore(): string | undefined {
@@ -235,9 +249,25 @@ export class Turn {
     const needsRecord =
       this.#storedVersion === undefined ? this.#effects?.createsActor === true : this.#storedVersion !== type.version
     if (text === this.#loadedText && !needsRecord) return undefined
-    const { schema } = type.definition
-    if (schema !== undefined) type.validate(schema, decodeStored(text), 'the state')
+    if (type.definition.schema !== undefined) this.#validate(text)
     return text
+  }
+
+  /** If the migrated state was already invalid, the migration is at fault rather than the method. */
+  #validate(text: string): void {
+    const { type, actor } = this.instance
+    const validate = (state: string): unknown =>
+      type.validate(type.definition.schema!, decodeStored(state), 'the state')
+    try {
+      validate(text)
+    } catch (error) {
+      try {
+        if ((this.#storedVersion ?? type.version) !== type.version) validate(this.#loadedText)
+      } catch {
+        throw migrationFailureOf(error, actor, this.start.method)
+      }
+      throw error
+    }
   }
 
   #encodeState(): string {

@@ -16,6 +16,7 @@ import type { Environment } from './environment.ts'
 import type { AttemptMark, Job } from './job.ts'
 import { Mailbox, type MailboxTotals } from './mailbox.ts'
 import type { Permits } from './permits.ts'
+import type { Turn } from './turn.ts'
 
 export interface ActivationOwner {
   readonly environment: Environment
@@ -42,6 +43,8 @@ export class Activation {
   isActive = false
   /** Whether keys from before a deletion may remain. */
   mayHaveOldKeys = true
+  /** The methods whose keys have been loaded in advance. */
+  preloaded: Set<string> | undefined
   /** The number of writes to the actor's state and keys. */
   writes = 0
   /** When its last job ended. */
@@ -65,6 +68,11 @@ export class Activation {
 
   get attempts(): Iterable<Attempt> {
     return this.#attempts?.keys() ?? []
+  }
+
+  /** The methods and hooks in progress. */
+  get turns(): Turn[] {
+    return [...this.attempts].flatMap(({ turn }) => turn ?? [])
   }
 
   get lease(): ActorLease {
@@ -95,12 +103,22 @@ export class Activation {
     return this.#byIdentity?.has(identity) === true
   }
 
-  /** Cancels the waiting or running job with this identity and caller. Returns whether there was one. */
-  cancel(identity: string, caller: string | undefined): boolean {
+  /** Cancels the waiting or running job with this identity and owner. Returns whether there was one. */
+  cancel(identity: string, owner: string | undefined): boolean {
     const attempt = this.#byIdentity?.get(identity)
-    if (attempt === undefined || attempt.isFailing || attempt.job.caller !== caller) return false
+    if (attempt === undefined || attempt.isFailing || attempt.job.owner !== owner) return false
     attempt.abort(actorErrors.cancelled({ actor: this.label, method: attempt.job.method }))
     return true
+  }
+
+  /** Call it after the write that deletes the actor. */
+  onDeleted(by: Attempt): void {
+    this.mayHaveOldKeys = true
+    for (const attempt of this.attempts) {
+      const { guard, method } = attempt.job
+      if (attempt === by || !guard?.isOwnWork || !attempt.hasStarted) continue
+      attempt.abort(actorErrors.cancelled({ actor: this.label, method }))
+    }
   }
 
   /** Finishes erasing the keys from before a deletion. The caller awaits what this yields, and then calls `resume`. */
@@ -178,6 +196,7 @@ export class Activation {
     if (kind === 'method') observer?.onCall(this.address.type, error === undefined, durationMs)
     this.usedAt = owner.now()
     if (attempt.hasStarted) recentCalls.add(this.label, { method, endedAt: this.usedAt, durationMs, error })
+    if (this.mailbox.isPaused && this.turns.length === 0) this.mailbox.unpause()
     if (--this.#jobs > 0) return
     this.#attempts = this.#byIdentity = undefined
     this.owner.onIdle(this)

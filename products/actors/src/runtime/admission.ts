@@ -121,6 +121,9 @@ export class Admission {
       if (Buffer.byteLength(caller) <= callerBytesMax) return caller
       throw actorErrors.too_large({ what: 'the result of authenticate', max: callerBytesMax, unit: 'bytes' })
     } catch (error) {
+      if (hasCode(error, 'actors.auth_unavailable')) {
+        this.#environment.onFailure({ type: name, id }, 'authenticate', error as OrbitError)
+      }
       if (!hasCode(error, 'actors.method_failed')) throw error
       const { details, cause = error } = error as OrbitError
       const refusal = actorErrors.unauthenticated({ ...details, actor }, cause)

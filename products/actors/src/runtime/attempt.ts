@@ -77,6 +77,13 @@ export class Attempt {
     return !this.hasCopies && (guard === undefined || guard.isOptional === true)
   }
 
+  /** Whether this is a message or reminder whose method must not start a second time, whatever interrupts it. */
+  get #isOnlyAttempt(): boolean {
+    const { kind, method, mark } = this.job
+    const type = this.#environment.registry.find(this.activation.address.type)
+    return mark !== undefined && kind === 'method' && type?.attemptsOf(method) === 1
+  }
+
   /**
    * Whether only the disk delays the attempt. Synchronous methods in the shard's process never queue otherwise, so a program
    * may call them any number of times at once. The limits on waiting calls therefore spare such a backlog.
@@ -142,7 +149,7 @@ export class Attempt {
   /** Takes the actor's lock again after a suspension. */
   retakeLock(): Promise<void> | undefined {
     const { mailbox } = this.activation
-    if (mailbox.tryLock(this)) return undefined
+    if (mailbox.tryLock(this, true)) return undefined
     this.releasePermit()
     return mailbox.wait(this, true)
   }
@@ -245,6 +252,10 @@ export class Attempt {
     if (!this.#permits.tryTake(this)) yield* this.#awaitPermit(this.#permits)
     this.#waitingSinceMs = undefined
     this.hasStarted = true
+    if (mark !== undefined && this.#isOnlyAttempt) {
+      yield* attempts(() => this.#setMark(mark, true))
+      yield this.#environment.shard.commit()
+    }
     if (mark === undefined || !activation.owner.mayHaveCrashed(mark)) return
     // Count the attempt even if it crashes this process, which needs no sync. The write includes the outcomes of earlier
     // jobs, so they are not blamed for the crash.
@@ -281,7 +292,7 @@ export class Attempt {
     for (let restarts = 0; ; restarts++) {
       try {
         const { instance, isActive } = activation
-        const current = isActive && instance?.status === 'current' ? instance : yield* this.#activate()
+        const current = isActive && instance?.status === 'current' ? instance : yield* this.#chooseInstance()
         // Check again after an activation or a restart: a hook, or a call that ran meanwhile, may have cancelled the
         // reminder that this job fires.
         const recorded = current === instance && restarts === 0 ? undefined : yield* this.#findOutcome()
@@ -302,11 +313,30 @@ export class Attempt {
     }
   }
 
+  /**
+   * Activates the actor in the current module. A new version of the state would fail the calls that still wait in the
+   * old module. So the old module also takes the jobs that arrive during the calls from before the reload, which may be
+   * waiting for them. Later jobs wait until all of these have ended.
+   */
+  *#chooseInstance(): Steps<Instance> {
+    const { activation, job } = this
+    const { instance, isActive, turns, mailbox, address } = activation
+    const { version } = this.#environment.registry.get(address.type)
+    if (turns.every(({ type }) => type.version === version)) return yield* this.#activate()
+    const canRun = isActive && instance?.status === 'outdated' && instance.type.version !== version
+    const hasMethod = job.kind !== 'method' || instance?.type.hasMethod(job.method)
+    if (canRun && hasMethod && turns.some(({ wasCurrent }) => wasCurrent)) return instance
+    this.releasePermit()
+    yield mailbox.pause(this)
+    yield this.retakePermit() ?? Promise.resolve()
+    return yield* this.#activate()
+  }
+
   *#activate(): Steps<Instance> {
     const { activation } = this
     const { shard, observer } = this.#environment
     // Run the old instance's `onDeactivate`, unless suspended reentrant calls may still be using its `ctx.memory`.
-    if (activation.isActive && [...activation.attempts].every(({ turn }) => turn === undefined)) {
+    if (activation.isActive && activation.turns.length === 0) {
       try {
         yield* this.#deactivate()
       } catch (error) {
@@ -349,6 +379,8 @@ export class Attempt {
     const { activation } = this
     if (activation.mayHaveOldKeys) yield* activation.eraseOldKeys()
     const turn = new Turn(this, instance.type, job)
+    const loading = this.#environment.keyReads.preload(activation, job.method)
+    if (loading !== undefined) yield loading
     const stored = yield* attempts(() => turn.readState())
     // A job that runs beside others does not hold the lock, so the actor may have been deleted while it waited.
     if (activation.instance !== instance && activation.mailbox.holder !== this) throw new TurnLost()
@@ -365,6 +397,9 @@ export class Attempt {
       // cannot be restarted.
       if (error instanceof TurnLost && turn.hasCalled && job.kind === 'method' && job.guard === undefined) {
         throw this.#interrupted('its process ended after a nested call, and it has no idempotency key')
+      }
+      if (error instanceof TurnLost && error.mayHaveRun && job === this.job && this.#isOnlyAttempt) {
+        throw this.#interrupted('its process ended')
       }
       if (isFailure(error) || (error instanceof OrbitError && error.code.startsWith('actors.'))) {
         this.#environment.onFailure(this.activation.address, job.method, error)
@@ -391,8 +426,8 @@ export class Attempt {
     const { result, state, effects, deletesActor } = outcome
     assert(activation.mailbox.holder === this, 'a turn writes under the lock')
     assertSendable(this.#environment.shard.router, result)
-    // While the turn was suspended, a duplicate of the job may have finished, or its reminder may have been replaced.
-    const recorded = turn?.wasSuspended ? guard?.find() : undefined
+    // While the turn was suspended, a duplicate of the job may have finished.
+    const recorded = turn?.wasSuspended && !guard?.isOwnWork ? guard?.find() : undefined
     if (recorded !== undefined) return replay(recorded)
     const isRead = state === undefined && effects === undefined && !deletesActor && !turn?.hasCalled
     const batch = new Batch(this.#environment)
@@ -405,8 +440,11 @@ export class Attempt {
     for (const { name, to } of effects?.events ?? []) {
       if (name === disconnectEvent) this.#environment.onDismissed(activation.address, to!)
     }
-    if (deletesActor) activation.isActive = false
-    activation.mayHaveOldKeys ||= deletesActor
+    turn?.acknowledgeCalls()
+    if (deletesActor) {
+      activation.isActive = false
+      activation.onDeleted(this)
+    }
     return result
   }
 
@@ -419,7 +457,7 @@ export class Attempt {
     deleteActor(batch, records, activation.address, registry.find(activation.address.type))
     batch.write()
     activation.writes++
-    activation.mayHaveOldKeys = true
+    activation.onDeleted(this)
     activation.close()
     return result
   }
@@ -431,6 +469,10 @@ export class Attempt {
     const { guard, mark } = this.job
     resume(this.#environment)
     if (guard === undefined) throw error
+    if (this.#isRefusal(error)) {
+      this.#environment.order.onUnrecorded(guard.identity)
+      throw error
+    }
     this.isFailing = true
     this.#aborted = this.#waitingSinceMs = undefined
     if (!isFailure(error)) {
@@ -446,6 +488,15 @@ export class Attempt {
     })
     if (recorded === undefined) throw error
     return replay(recorded)
+  }
+
+  /** Whether an external call failed before `authorize` had allowed it. Such a caller must not be able to store data. */
+  #isRefusal(error: unknown): boolean {
+    const { access, method } = this.job
+    if (access !== 'call' || !(error instanceof OrbitError)) return false
+    const isGuarded = this.#environment.registry.find(this.activation.address.type)?.hasHook('authorize') === true
+    const isBadArgument = error.code === 'actors.invalid' && String(error.details.what).endsWith(` of ${method}`)
+    return isGuarded && (error.code === 'actors.forbidden' || isBadArgument)
   }
 
   #setMark(mark: AttemptMark, isMarked: boolean): void {

@@ -12,10 +12,11 @@ import { type LongPolls, loadAndRun } from '@orbitkv/shard'
 import { actorErrors } from '../api/errors.ts'
 import { decodeValue } from '../api/json.ts'
 import type { ConnectionInfo } from '../api/types.ts'
+import { disconnectEvent } from '../code.ts'
 import { type ActorName, labelOf } from '../protocol.ts'
-import type { ConnectionRequest, ConnectReply, RenewRequest } from '../protocol-clients.ts'
+import type { ConnectionRequest, ConnectReply, EventsReply, RenewRequest } from '../protocol-clients.ts'
 import { Batch } from '../storage/batch.ts'
-import { ActorAddress, keyspaces } from '../storage/keys.ts'
+import { ActorAddress, dismissalTag, keyspaces } from '../storage/keys.ts'
 import type { Records, Stored } from '../storage/records.ts'
 import type { Activations } from './activations.ts'
 import { type Environment, isFailure, resume } from './environment.ts'
@@ -84,6 +85,21 @@ export class Connections {
     if (lease !== undefined) lease.isDismissed = true
   }
 
+  /**
+   * Reads the first page of a connection. If the actor has ended the connection, and the page does not say so, this
+   * rejects with `actors.disconnected`. A client that was away thereby stays out, even if its events have expired.
+   */
+  async firstPage(actor: ActorName, id: string, read: () => Promise<EventsReply>): Promise<EventsReply> {
+    const { shard, records } = this.#environment
+    const dismissal = await loadAndRun(shard, () =>
+      records.get('receipts', new ActorAddress(actor).key(dismissalTag + id)),
+    )
+    if (dismissal === undefined) return read()
+    const page = await read().catch(() => undefined)
+    if (page?.events.some(({ name, to }) => name === disconnectEvent && to === id)) return page
+    throw actorErrors.disconnected({ actor: labelOf(actor), reason: JSON.parse(dismissal.text) })
+  }
+
   /** Runs `onConnect` for a subscriber and discards its changes, so that whoever it refuses cannot subscribe instead. */
   async admitSubscriber(actor: ActorName, caller: string | undefined): Promise<void> {
     const connection = digest(this.#environment.uniqueKey())
@@ -108,7 +124,11 @@ export class Connections {
         throw actorErrors.not_connected({ actor: labelOf(address) })
     }
     if (!this.has(address, id)) {
-      const counted = loadAndRun(this.#environment.shard, () => this.#assertRoom(address))
+      const counted = loadAndRun(this.#environment.shard, () => {
+        if (records.has('receipts', address.key(dismissalTag + id)))
+          throw actorErrors.not_connected({ actor: labelOf(address) })
+        this.#assertRoom(address)
+      })
       if (counted !== undefined) await counted
       resume(this.#environment)
       const guard = creation(records, address.key(id), `connect ${id} ${holder}`, caller, () => {

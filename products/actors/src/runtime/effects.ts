@@ -1,6 +1,6 @@
 /** Converts a call's changes (state, keys, messages, reminders and events) into the writes of one batch. */
 
-import { minute } from '@orbitkv/base'
+import { day, minute } from '@orbitkv/base'
 import { actorErrors } from '../api/errors.ts'
 import { actorLimits } from '../api/limits.ts'
 import { disconnectEvent, type Effects, type EmittedEvent, type OutgoingMessage, type TurnResult } from '../code.ts'
@@ -12,6 +12,7 @@ import {
   type ActorAddress,
   channelTag,
   directoryKeyspace,
+  dismissalTag,
   keyspaces,
   peerSuffix,
   reminderTag,
@@ -22,6 +23,8 @@ import type { Headers, Records } from '../storage/records.ts'
 const { outboxMax, remindersMax, effectsMax, pageBytesMax } = actorLimits
 /** How long the last events of a deleted actor stay, for the subscribers that have not read them yet. */
 const lingerMs = minute
+/** How long a client that was away is still refused when it resumes a connection that the actor has ended. */
+const dismissalMs = day
 
 export function addChanges(
   batch: Batch,
@@ -36,9 +39,11 @@ export function addChanges(
     }
     for (const message of effects.messages) addMessage(batch, records, address, message)
   }
-  for (const { name, to } of effects?.events ?? []) {
+  for (const { name, to, data } of effects?.events ?? []) {
     const stored = name === disconnectEvent ? records.get('connections', address.key(to!)) : undefined
-    if (stored) batch.put('connections', address.key(to!), { ...stored.header, isDismissed: true }, stored.text)
+    if (stored === undefined) continue
+    batch.put('connections', address.key(to!), { ...stored.header, isDismissed: true }, stored.text)
+    batch.put('receipts', address.key(dismissalTag + to), { fingerprint: '' }, data, dismissalMs)
   }
   if (deletesActor) {
     deleteActor(batch, records, address, type, effects?.events)

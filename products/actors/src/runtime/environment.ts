@@ -10,6 +10,8 @@ import type { ActorsConfig } from '../config.ts'
 import { type ActorName, type ActorRequest, type CallRequest, type DeleteRequest, serviceName } from '../protocol.ts'
 import type { BatchTarget } from '../storage/batch.ts'
 import { type ActorAddress, slotOfActor } from '../storage/keys.ts'
+import type { Acknowledgements } from './acknowledgements.ts'
+import type { KeyReads } from './actor-keys.ts'
 import type { CallOrder } from './call-order.ts'
 import type { Job } from './job.ts'
 import type { RecentCalls } from './recent-calls.ts'
@@ -29,6 +31,8 @@ export interface Environment extends BatchTarget {
   readonly registry: ActorCode
   readonly observer: ActorObserver | undefined
   readonly order: CallOrder
+  readonly acknowledgements: Acknowledgements
+  readonly keyReads: KeyReads
   readonly recentCalls: RecentCalls
   /** Called after the write of an actor's events. */
   onEvents(actor: ActorName): void
@@ -78,6 +82,11 @@ export function assertSendable(router: Router, text: string): void {
   }
 }
 
+/** Whether every node of the cluster knows the requests and records of docs/formats/actors-v4.md. */
+export function hasFormat4({ router }: Pick<Shard, 'router'>): boolean {
+  return router.clusterVersion >= clusterVersions.fourth
+}
+
 /** Call this before using the store after an `await`. Throws if this node is no longer the shard's leader. */
 export function resume({ shard, owner }: Environment): void {
   shard.signal.throwIfAborted()
@@ -92,7 +101,7 @@ const awaitingDeployment = ['actors.unknown_type', 'actors.newer_state', 'actors
  * such failures are recorded and count as attempts.
  */
 export function isFailure(error: unknown): error is OrbitError {
-  if (!(error instanceof OrbitError) || error.retry !== 'no') return false
+  if (!(error instanceof OrbitError) || error.retry !== 'no' || error.details.inMigration === true) return false
   if (error.code === 'engine.value_too_large') return true
   return error.code.startsWith('actors.') && !awaitingDeployment.includes(error.code)
 }

@@ -21,6 +21,11 @@ export interface Guard {
   readonly retainMs?: number
   /** True if the job has no known duplicate, so that an outcome that changed nothing need not be recorded. */
   readonly isOptional?: boolean
+  /**
+   * True for the actor's own work, such as a reminder. Once its method has started, it commits even if it was replaced
+   * meanwhile. Only the deletion of the actor ends it.
+   */
+  readonly isOwnWork?: boolean
   /** The outcome of an earlier attempt, if the job must not run again. */
   find(): Outcome | undefined
   recordResult(batch: Batch, result: string): void
@@ -46,6 +51,8 @@ export interface Job {
   readonly origin?: Origin | undefined
   /** The result of `authenticate`, as JSON text. */
   readonly caller?: string | undefined
+  /** Who may repeat or cancel the call: the lasting part of `caller`, or nothing if the idempotency key is a secret. */
+  readonly owner?: string | undefined
   readonly connection?: string | undefined
   readonly access?: Access | undefined
   /** The identity of the call that must have run before this one. */

@@ -26,13 +26,15 @@ export class Mailbox<Who extends Entrant> {
   holder: Who | undefined
   readonly waiters: Waiter<Who>[] = []
   readonly #totals: MailboxTotals
+  /** While it is paused, only suspended calls get the lock. */
+  #isPaused = false
 
   constructor(totals: MailboxTotals) {
     this.#totals = totals
   }
 
-  tryLock(who: Who): boolean {
-    this.holder ??= who
+  tryLock(who: Who, isResuming = false): boolean {
+    if (isResuming || !this.#isPaused) this.holder ??= who
     return this.holder === who
   }
 
@@ -50,9 +52,28 @@ export class Mailbox<Who extends Entrant> {
     })
   }
 
+  /** Makes the holder the first new call again, and lets no new call start until `unpause`. */
+  pause(who: Who): Promise<void> {
+    this.#isPaused = true
+    const woken = this.wait(who, false)
+    const waiter = this.waiters.pop()!
+    this.waiters.splice(this.waiters.findLastIndex((other) => other.isResuming) + 1, 0, waiter)
+    this.leave(who)
+    return woken
+  }
+
+  get isPaused(): boolean {
+    return this.#isPaused
+  }
+
+  unpause(): void {
+    this.#isPaused = false
+    this.holder ??= this.#wake(0)
+  }
+
   /** Releases the lock or leaves the queue, whichever applies. */
   leave(who: Who): void {
-    if (this.holder === who) this.holder = this.#wake(0)
+    if (this.holder === who) this.holder = this.#isPaused && !this.waiters[0]?.isResuming ? undefined : this.#wake(0)
     else this.#wake(this.waiters.findIndex((waiter) => waiter.who === who))
   }
 

@@ -3,7 +3,8 @@
  * receiver confirms them.
  *
  * The receiver stores the last sequence number from each sender, atomically with the message's effects or dead letter,
- * and ignores numbers up to it. That record is kept for longer than a message can be resent.
+ * and ignores numbers up to it. That record is kept until the sender has acknowledged it (acknowledgements.ts), and
+ * otherwise for longer than a message can be resent.
  */
 
 import { day, OrbitError, second } from '@orbitkv/base'
@@ -18,10 +19,12 @@ import {
   labelOf,
   type Message,
   type Outcome,
+  type PendingRequest,
 } from '../protocol.ts'
 import { Batch } from '../storage/batch.ts'
 import { ActorAddress, channelTag, parsePeer, peerSuffix, sequenceOf } from '../storage/keys.ts'
 import type { Headers, Timer } from '../storage/records.ts'
+import { rememberedMs } from './acknowledgements.ts'
 import type { Activations } from './activations.ts'
 import {
   addDeadLetter,
@@ -31,7 +34,7 @@ import {
   retryDelayMs,
   undeliveredTo,
 } from './dead-letters.ts'
-import { callActor, type Environment, isFailure, resume } from './environment.ts'
+import { callActor, type Environment, hasFormat4, isFailure, resume } from './environment.ts'
 import type { AttemptMark, Guard, Job } from './job.ts'
 import { postponementMs } from './scheduler.ts'
 
@@ -84,8 +87,16 @@ export async function deliverChannel(
     const hasMore = areExpired || environment.records.count('outbox', address.range(peer)) > done.length
     batch.setTimer(timerKey, hasMore ? next : undefined)
     batch.write()
+    if (hasMore || done.length === 0) return
+    const sender = { type: address.type, id: address.id }
+    const time = Math.max(...done.map((message) => message.time!))
+    environment.acknowledgements.addMessage(target, { sender, sequence: done.at(-1)!.sequence, time })
   })
   return 'done'
+}
+
+export function isPending({ records }: Environment, request: PendingRequest): boolean {
+  return records.has('outbox', new ActorAddress(request).key(peerSuffix(request.receiver), request.sequence))
 }
 
 /** The oldest messages from one sender to one receiver. Either all of those returned have expired, or none has. */
@@ -134,8 +145,14 @@ export async function receive(activations: Activations, request: DeliverRequest)
   const { clock } = shard
   const endMs = clock.monotonic() + deliveryMs
   const address = new ActorAddress(request)
+  const taken = await lastTaken(environment, address, request)
+  resume(environment)
   let done = 0
   for (const message of request.messages) {
+    if (message.sequence <= taken) {
+      done++
+      continue
+    }
     const guard = new Delivery(environment, address, request.sender, message)
     try {
       await activations.submit(address, () => guard.job)
@@ -152,6 +169,23 @@ export async function receive(activations: Activations, request: DeliverRequest)
     if (clock.monotonic() > endMs) break
   }
   return { done }
+}
+
+/**
+ * The sequence number of the last message that the receiver has taken from this sender. Without a record, an old request
+ * may be a delayed copy whose messages were acknowledged and forgotten, which only the sender can tell.
+ */
+async function lastTaken(environment: Environment, address: ActorAddress, request: DeliverRequest): Promise<number> {
+  const { shard, records, owner } = environment
+  const { type, id, sender, messages } = request
+  const inbox = await loadAndRun(shard, () => records.get('inbox', address.key(peerSuffix(sender))))
+  const taken = inbox?.header.sequence ?? 0
+  const [{ sequence, time = 0 }] = messages
+  if (taken > 0 || owner.now() - time < rememberedMs || !hasFormat4(shard)) return taken
+  const question = { kind: 'pending', ...sender, receiver: { type, id }, sequence } as const
+  if (await callActor<boolean>(shard.router, question, { idempotent: true })) return 0
+  // A sender whose first message is gone no longer waits for this reply.
+  throw actorErrors.out_of_order({ actor: labelOf(address) })
 }
 
 class Delivery implements Guard, AttemptMark {

@@ -18,6 +18,10 @@ export function digest(text: string): string {
   return hash('sha256', text, 'base64').slice(0, 22)
 }
 
+function fingerprintOf({ method, args }: Job, caller: string | undefined): string {
+  return digest(`${method} ${args}${caller ? ` ${caller}` : ''}`)
+}
+
 export class Receipt implements Guard {
   readonly identity: string
   readonly fingerprint: string
@@ -26,7 +30,7 @@ export class Receipt implements Guard {
   readonly #records: Records
   readonly #address: ActorAddress
   readonly #key: Buffer
-  readonly #isNested: boolean
+  readonly #job: Job
 
   constructor(records: Records, address: ActorAddress, job: Job, { key, retainMs, isAutomatic }: Idempotency) {
     this.identity = digest(key)
@@ -34,17 +38,19 @@ export class Receipt implements Guard {
     this.#address = address
     this.#key = address.key(this.identity)
     // Includes the caller, so that nobody gets another caller's recorded reply.
-    this.fingerprint = digest(`${job.method} ${job.args}${job.caller ? ` ${job.caller}` : ''}`)
+    this.fingerprint = fingerprintOf(job, job.owner)
     this.isOptional = isAutomatic === true
     this.retainMs = retainMs
-    this.#isNested = job.origin !== undefined
+    this.#job = job
   }
 
   find(): Outcome | undefined {
     const stored = this.#records.get('receipts', this.#key)
     if (stored === undefined) return undefined
     const { fingerprint, error } = stored.header
-    if (fingerprint === this.fingerprint) return error === undefined ? { result: stored.text } : { error }
+    // A receipt from before an upgrade, or from before the type had `callerId`, names the whole caller.
+    const isSame = fingerprint === this.fingerprint || fingerprint === fingerprintOf(this.#job, this.#job.caller)
+    if (isSame) return error === undefined ? { result: stored.text } : { error }
     return { error: toPlainError(actorErrors.idempotency_mismatch({ actor: labelOf(this.#address) })) }
   }
 
@@ -57,7 +63,7 @@ export class Receipt implements Guard {
    * failure is not recorded, so that its caller can retry it.
    */
   recordFailure(batch: Batch, error: OrbitError): void {
-    if (this.#isNested) return
+    if (this.#job.origin !== undefined) return
     batch.put('receipts', this.#key, { fingerprint: this.fingerprint, error: toPlainError(error) }, '', this.retainMs)
   }
 }

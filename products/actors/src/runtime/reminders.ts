@@ -16,6 +16,7 @@ import { postponementMs } from './scheduler.ts'
 export class Firing implements Guard, AttemptMark {
   readonly identity: string
   readonly dueAt: number
+  readonly isOwnWork = true
   readonly #environment: Environment
   readonly #key: Buffer
   readonly #stored: Stored<'timers'>
@@ -81,8 +82,9 @@ export class Firing implements Guard, AttemptMark {
     batch.put('timers', this.#key, timer, this.#stored.text)
   }
 
+  /** A reminder that was replaced or cancelled while its method waited stays as it is now. */
   recordResult(batch: Batch): void {
-    this.#advance(batch, following(this.#reminder, batch.now))
+    if (this.find() === undefined) this.#advance(batch, following(this.#reminder, batch.now))
   }
 
   recordFailure(batch: Batch, error: OrbitError): void {

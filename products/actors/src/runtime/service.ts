@@ -5,13 +5,22 @@ import { loadAndRun, type Service, type ServiceDefinition, type Shard, type Swee
 import { actorErrors } from '../api/errors.ts'
 import type { ActorCode } from '../code.ts'
 import { type ActorsConfig, actorsConfig } from '../config.ts'
-import { type ActorRequest, type CallRequest, type DeleteRequest, labelOf, serviceName } from '../protocol.ts'
+import {
+  type ActorRequest,
+  type CallRequest,
+  type CancelRequest,
+  type DeleteRequest,
+  labelOf,
+  serviceName,
+} from '../protocol.ts'
 import type { EventsReply, EventsRequest } from '../protocol-clients.ts'
 import { eraseSome } from '../storage/erasure.ts'
 import { ActorAddress, dueKeyOf, dueKeyspace, keyspaces, parseDueKey } from '../storage/keys.ts'
 import { Records } from '../storage/records.ts'
 import { sweepIndexes } from '../storage/sweep.ts'
+import { Acknowledgements, acknowledge } from './acknowledgements.ts'
 import { Activations } from './activations.ts'
+import { KeyReads } from './actor-keys.ts'
 import { Admission } from './admission.ts'
 import { CallOrder } from './call-order.ts'
 import { Connections, listConnections } from './connections.ts'
@@ -19,7 +28,7 @@ import { listDeadLetters, settleDeadLetter } from './dead-letters.ts'
 import { type ActorObserver, type Environment, resume } from './environment.ts'
 import { EventPolls } from './events.ts'
 import type { Job } from './job.ts'
-import { deliverChannel, receive } from './messages.ts'
+import { deliverChannel, isPending, receive } from './messages.ts'
 import { inspect, query } from './reads.ts'
 import { digest, Receipt } from './receipt.ts'
 import { RecentCalls } from './recent-calls.ts'
@@ -73,11 +82,23 @@ export function actorService(options: ActorServiceOptions): ServiceDefinition<Ac
   }
 }
 
-const restartableKinds = new Set(['query', 'list', 'inspect', 'letters', 'resend', 'drop', 'census', 'purge'])
+const restartableKinds = new Set([
+  'query',
+  'list',
+  'inspect',
+  'letters',
+  'resend',
+  'drop',
+  'census',
+  'purge',
+  'acknowledge',
+  'pending',
+])
 
 export class ActorService implements Service<ActorRequest> {
   readonly #environment: Environment
   readonly #activations: Activations
+  readonly #acknowledgements: Acknowledgements
   readonly #admission: Admission
   readonly #connections: Connections
   readonly #order: CallOrder
@@ -95,6 +116,7 @@ export class ActorService implements Service<ActorRequest> {
     const parked = new Set<string>()
     let keys = 0
     const order = (): CallOrder => this.#order
+    const acknowledgements = (): Acknowledgements => this.#acknowledgements
     const environment: Environment = {
       ...options,
       shard,
@@ -103,6 +125,10 @@ export class ActorService implements Service<ActorRequest> {
       get order() {
         return order()
       },
+      get acknowledgements() {
+        return acknowledgements()
+      },
+      keyReads: new KeyReads(),
       onScheduled: (dueKey) => this.#scheduler.onScheduled(dueKey),
       onEvents: (actor) => this.#polls.onEvents(actor),
       onDismissed: (actor, connection) => this.#connections.dismiss(actor, connection),
@@ -126,6 +152,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#environment = environment
     this.#activations = new Activations(environment)
     this.#order = new CallOrder(this.#activations)
+    this.#acknowledgements = new Acknowledgements(environment)
     this.#admission = new Admission(environment)
     this.#connections = new Connections(this.#activations)
     this.#polls = new EventPolls(environment)
@@ -149,10 +176,11 @@ export class ActorService implements Service<ActorRequest> {
       case 'delete':
         return this.#submit(request, { kind: 'delete', method: '', args: '' })
       case 'cancel':
-        return this.#admission.admit(
-          request,
-          (caller) => this.#activations.find(request)?.cancel(digest(request.idempotency.key), caller) ?? false,
-        )
+        return this.#admission.admit(request, (caller) => this.#cancel(request, caller))
+      case 'acknowledge':
+        return acknowledge(this.#environment, request)
+      case 'pending':
+        return isPending(this.#environment, request)
       case 'deliver':
         return receive(this.#activations, request)
       case 'query':
@@ -228,6 +256,7 @@ export class ActorService implements Service<ActorRequest> {
     this.#scheduler.tick()
     this.#connections.tick()
     this.#polls.tick()
+    this.#acknowledgements.tick()
   }
 
   sweep(): Sweep {
@@ -255,7 +284,8 @@ export class ActorService implements Service<ActorRequest> {
   /** Admits a new subscriber. `authorize` runs after the read, so that it sees a state no older than the events. */
   async #firstPage(request: EventsRequest, caller: string | undefined): Promise<EventsReply> {
     const kind = request.connection === undefined ? 'subscribe' : 'connect'
-    const page = await this.#polls.poll(request)
+    const read = (): Promise<EventsReply> => this.#polls.poll(request)
+    const page = await (kind === 'connect' ? this.#connections.firstPage(request, request.connection!, read) : read())
     const [refusal] = page.isGuarded ? await this.#admission.authorize(request, [{ kind, caller }]) : []
     if (refusal) throw fromPlainError(refusal)
     if (kind === 'subscribe' && this.#environment.registry.get(request.type).hasHook('onConnect')) {
@@ -283,6 +313,7 @@ export class ActorService implements Service<ActorRequest> {
       origin,
       streamId,
       caller,
+      owner: this.#ownerOf(request, caller),
       connection,
       access,
       predecessor,
@@ -290,6 +321,16 @@ export class ActorService implements Service<ActorRequest> {
     }
     if (predecessor === undefined) return this.#submit(request, job)
     return this.#order.after(request, predecessor, () => this.#submit(request, job))
+  }
+
+  #cancel(request: CancelRequest, caller: string | undefined): boolean {
+    const identity = digest(request.idempotency.key)
+    return this.#activations.find(request)?.cancel(identity, this.#ownerOf(request, caller)) ?? false
+  }
+
+  #ownerOf({ type, idempotency }: CallRequest | CancelRequest, caller: string | undefined): string | undefined {
+    if (caller === undefined || idempotency === undefined || idempotency.isSecret) return undefined
+    return this.#environment.registry.get(type).identify(caller)
   }
 
   #submit(request: CallRequest | DeleteRequest, job: Job): string | Promise<string> {

@@ -26,7 +26,7 @@ import { type ActorName, type CallRequest, type Idempotency, labelOf } from '../
 import type { Activation } from './activation.ts'
 import { getKey, listKeys, readReminders } from './actor-keys.ts'
 import type { Attempt } from './attempt.ts'
-import { assertSendable, type Environment, resume, sendCall } from './environment.ts'
+import { assertSendable, type Environment, hasFormat4, resume, sendCall } from './environment.ts'
 import type { Job } from './job.ts'
 import { digest } from './receipt.ts'
 
@@ -44,6 +44,8 @@ export class Turn implements TurnHost {
   isStored = false
   hasCalled = false
   wasSuspended = false
+  /** Whether it started before its module was replaced. */
+  wasCurrent = true
   readonly #attempt: Attempt
   readonly #activation: Activation
   readonly #environment: Environment
@@ -58,6 +60,8 @@ export class Turn implements TurnHost {
   #outputs = 0
   /** How many times each distinct nested call has been made, so that identical calls get different idempotency keys. */
   #nestedCounts: Map<string, number> | undefined
+  /** The nested calls whose replies are kept for long, until this turn has committed. */
+  #unacknowledged: { readonly target: ActorName; readonly key: string }[] | undefined
 
   constructor(attempt: Attempt, type: HostedType, job: Job) {
     this.type = type
@@ -74,6 +78,7 @@ export class Turn implements TurnHost {
 
   run(instance: Instance, stored: StoredState | undefined): TurnResult | RunningTurn {
     const { kind, method, args, caller, connection, access } = this.#job
+    this.wasCurrent = instance.status === 'current'
     const started = instance.run({ isHook: kind === 'hook', method, args, caller, connection, access, stored }, this)
     if ('finished' in started) {
       this.#running = started
@@ -110,11 +115,13 @@ export class Turn implements TurnHost {
 
   getKey(_: string, key: string): string {
     this.#enter()
+    this.#environment.keyReads.note(this.type.name, this.method, key)
     return getKey(this.#environment.records, this.#activation.address, key)
   }
 
   listKeys(_: string, range: KeyRange): KeyEntry[] {
     this.#enter()
+    this.#environment.keyReads.note(this.type.name, this.method, range)
     return listKeys(this.#environment.records, this.#activation.address, range)
   }
 
@@ -158,7 +165,12 @@ export class Turn implements TurnHost {
     this.#attempt.releasePermit()
     try {
       await (owner.settled ? undefined : shard.commit())
-      return await sendCall(shard.router, request, { timeoutMs: this.type.timeoutMs + deadlineSlackMs })
+      const result = await sendCall(shard.router, request, { timeoutMs: this.type.timeoutMs + deadlineSlackMs })
+      if (idempotency !== undefined && idempotency.retainMs > actorLimits.nestedReceiptMs) {
+        this.#unacknowledged ??= []
+        this.#unacknowledged.push({ target, key: idempotency.key })
+      }
+      return result
     } catch (error) {
       const isAhead = hasCode(error, 'actors.unknown_method') && registry.find(target.type)?.hasMethod(method)
       const isAboutCall = isAhead && Object(error).details.name === method
@@ -166,6 +178,14 @@ export class Turn implements TurnHost {
     } finally {
       this.callees.splice(this.callees.indexOf(target), 1)
       if (!this.#isEnded) await this.#attempt.retakePermit()
+    }
+  }
+
+  /** Call it after the write from which on the nested calls that have returned cannot be repeated. */
+  acknowledgeCalls(): void {
+    if (this.#job.guard === undefined) return
+    for (const { target, key } of this.#unacknowledged?.splice(0) ?? []) {
+      this.#environment.acknowledgements.addCall(target, digest(key))
     }
   }
 
@@ -210,8 +230,9 @@ export class Turn implements TurnHost {
    */
   #idempotencyOf(call: string): Idempotency | undefined {
     const { shard, uniqueKey } = this.#environment
-    const { guard } = this.#job
-    const retainMs = guard?.retainMs ?? actorLimits.nestedReceiptMs
+    const { guard, mark, method } = this.#job
+    const isRetried = mark !== undefined && hasFormat4(shard)
+    const retainMs = isRetried ? this.type.retriedMs(method) : (guard?.retainMs ?? actorLimits.nestedReceiptMs)
     // A job without a guard is never rerun after a nested call. Only a cluster's router can then repeat the nested
     // call, so a standalone store (epoch 0) needs no key.
     if (guard === undefined) return shard.epoch === 0 ? undefined : { key: uniqueKey(), retainMs, isAutomatic: true }

@@ -30,6 +30,8 @@ export const dueKeyspace = 361
 export const reminderTag = 'r'
 export const channelTag = 'm'
 export const erasureTag = 'e'
+/** Starts the suffix of the receipt that records why an actor ended a connection. No digest has a space. */
+export const dismissalTag = 'dismissed '
 
 /** How many sequence numbers one batch (one revision) can assign. */
 export const sequencesPerRevision = 1024

@@ -16,17 +16,20 @@ import {
   senderOf,
   statuses,
   textOf,
+  writeQuery,
 } from './requests.ts'
 
 const credentialsHeader = { 'Orbit-Credentials': "Percent-encoded text for the actor's authenticate hook" }
 const connectionHeader = { 'Orbit-Connection': "The client's random secret for its connection" }
+const secretKeyHeader = { 'Orbit-Secret-Key': '1 if the key is random, so that it identifies the caller by itself' }
 const calling = {
   method: 'POST',
-  query: v.strictObject(fields.writeQuery),
+  query: writeQuery,
   headers: {
     ...idempotencyHeader,
     ...credentialsHeader,
     ...connectionHeader,
+    ...secretKeyHeader,
     'Orbit-After': 'The idempotency key of a call to the same actor that must run first',
     'Orbit-Automatic-Key': '1 on the first attempt with a key that the client generated',
   },
@@ -83,7 +86,7 @@ export function callRoutes(gateway: ActorGateway): Route[] {
       name: 'cancelActorCall',
       summary: 'Cancel the call with this idempotency key, unless it has ended',
       query: v.strictObject(fields.callQuery),
-      headers: { ...idempotencyHeader, ...credentialsHeader },
+      headers: { ...idempotencyHeader, ...credentialsHeader, ...secretKeyHeader },
       reply: v.object({ cancelled: v.boolean() }),
       statuses,
       async handle(request) {

@@ -4,8 +4,8 @@
  */
 
 import { isUtf8 } from 'node:buffer'
-import { actorErrors, type GatewayCallOptions, type SenderOptions } from '@orbitkv/actors'
-import { type ApiRequest, idempotencyOf, type Statuses } from '@orbitkv/http'
+import { actorErrors, actorLimits, type GatewayCallOptions, type SenderOptions } from '@orbitkv/actors'
+import { type ApiRequest, fields, idempotencyOf, type Statuses } from '@orbitkv/http'
 import * as v from 'valibot'
 
 const codes = (...names: string[]): string[] => names.map((name) => `actors.${name}`)
@@ -22,6 +22,10 @@ export const statuses: Statuses = {
 }
 
 export const idempotencyHeader = { 'Idempotency-Key': 'A repeated call with this key returns the recorded reply' }
+export const writeQuery = v.strictObject({
+  ...fields.writeQuery,
+  idempotencyTtl: v.optional(fields.queryDuration(actorLimits.receiptMsMax)),
+})
 export const optionalText = v.optional(v.string())
 export const args = v.optional(v.array(v.unknown()))
 /** The paths of the strings that are bytes in base64, such as `[["args", 0]]`. */
@@ -48,6 +52,7 @@ export function callOptionsOf(request: ApiRequest & Parameters<typeof idempotenc
     idempotencyKey: idempotency?.key,
     idempotencyTtl: idempotency?.retainMs,
     isAutomaticKey: request.headers['orbit-automatic-key'] === '1',
+    isSecretKey: request.headers['orbit-secret-key'] === '1',
     after: after === undefined ? undefined : idempotencyOf(request, after)?.key,
     credentials,
     user,

@@ -19,6 +19,7 @@ import {
   statuses,
   textOf,
   typesReply,
+  writeQuery,
 } from './requests.ts'
 
 const timeMax = 8.64e15
@@ -112,7 +113,7 @@ function instanceRoutes(gateway: ActorGateway): Route[] {
       path: '/v1/actors/{type}/{id}',
       name: 'deleteActor',
       summary: 'Delete an actor',
-      query: v.strictObject(fields.writeQuery),
+      query: writeQuery,
       headers: idempotencyHeader,
       reply: v.object({ deleted: v.boolean() }),
       statuses,

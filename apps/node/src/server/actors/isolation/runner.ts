@@ -151,7 +151,7 @@ export class Runner {
     }
     const task = ++this.#lastTask
     const finished = new Promise<unknown>((resolve, reject) => {
-      if (this.state === 'ended') return reject(new TurnLost())
+      if (this.state === 'ended') return reject(new TurnLost({ mayHaveRun: false }))
       this.#tasks.set(task, {
         origin: { task, type: owner.type, id: owner.id, method: owner.method },
         host,
@@ -250,7 +250,9 @@ export class Runner {
     // Do so even if it still appears to be loading, or it would drop every later task.
     if (lastStarted !== undefined) {
       this.#send({ kind: 'reopen', lastSent: this.#lastTask })
-      for (const task of this.#tasks.keys()) if (task > lastStarted) this.#settle(task)?.reject(new TurnLost())
+      for (const task of this.#tasks.keys()) {
+        if (task > lastStarted) this.#settle(task)?.reject(new TurnLost({ mayHaveRun: false }))
+      }
     }
     if (this.state === 'loading' || this.state === 'ended') return
     if (blockedMs === 0) {

@@ -1,0 +1,229 @@
+/** Nothing is lost or repeated silently: long retries, replaced reminders, deploys, renewed logins and refusals. */
+
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { day, hour, minute } from '@orbitkv/base'
+import { type ActorCallOptions, defineActor } from './api/index.ts'
+import type { GatewayCallOptions } from './gateway.ts'
+import { callActor } from './runtime/environment.ts'
+import { keyspaces } from './storage/keys.ts'
+import { Counter, gate, outcomeOf, scripted, take, World } from './world-suite.ts'
+
+test('a nested call happens once through a downtime of days, and its reply goes an hour after the success', async (t) => {
+  const { type, script } = scripted({ attempts: 5, retryDelay: minute })
+  const world = new World(t)
+  let isUp = false
+  const pay = script(async (ctx) => {
+    await ctx.call(Counter, 'account').add(100)
+    if (!isUp) throw new Error('the provider is down')
+    ctx.state.n++
+  })
+  await (await world.open([type, Counter])).get(type, 'a').run(script((ctx) => ctx.send(type, 'b').run(pay)))
+  await world.pass(100)
+  isUp = true
+  let actors = await world.downtime(20 * day, [type, Counter])
+  await world.pass(6000)
+  assert.deepEqual(
+    [(await actors.inspect(type, 'b')).state, await actors.get(Counter, 'account').read()],
+    [{ n: 1 }, 100],
+  )
+  actors = await world.downtime(hour, [type, Counter])
+  await world.pass(1000)
+  assert.equal(actors.store.owner.count(keyspaces.receipts), 0)
+})
+
+test('a reminder commits although it was replaced or cancelled while it waited, and ends with its actor', async (t) => {
+  const { type, script } = scripted({ reentrant: true })
+  const world = new World(t)
+  const actors = await world.open([type])
+  const { opened, open } = gate()
+  const signals: Record<string, AbortSignal> = {}
+  const charge = script(async (ctx) => {
+    signals[ctx.id] = ctx.signal
+    await ctx.wait(opened)
+    ctx.state.n++
+  })
+  const plan = (after: number) => script((ctx) => ctx.remind('run', { after, args: [charge] }))
+  const ids = ['replaced', 'cancelled', 'deleted']
+  for (const id of ids) await actors.get(type, id).run(plan(0))
+  await world.pass(200)
+  await actors.get(type, 'replaced').run(plan(day))
+  await actors.get(type, 'cancelled').run(script((ctx) => ctx.cancelReminder('run')))
+  await actors.delete(type, 'deleted')
+  open()
+  await world.pass(200)
+  const infos = await Promise.all(ids.map((id) => actors.inspect(type, id)))
+  assert.deepEqual(
+    infos.map(({ state, reminders }) => [state, reminders.length]),
+    [
+      [{ n: 1 }, 1],
+      [{ n: 1 }, 0],
+      [undefined, 0],
+    ],
+  )
+  assert.equal(signals.deleted.reason.code, 'actors.cancelled')
+})
+
+test('the only attempt of a reminder counts from its first moment', async (t) => {
+  const { type, script } = scripted({ attempts: 1 })
+  const world = new World(t)
+  const { actors, changeLeader } = await world.host([type])
+  let starts = 0
+  const pay = script(() => new Promise(() => starts++))
+  await actors.get(type, 'a').run(script((ctx) => ctx.remind('run', { after: 0, args: [pay] })))
+  await world.pass(1)
+  changeLeader()
+  await world.pass(1000)
+  assert.deepEqual([starts, (await actors.inspect(type, 'a')).deadLetters[0].error.code], [1, 'actors.interrupted'])
+})
+
+test('a deploy with a migration lets waiting calls finish, and is not held up by later ones for ever', async (t) => {
+  const gates = [gate(), gate()]
+  const first = defineActor({
+    name: 'chat',
+    state: () => ({ log: [] as string[] }),
+    reentrant: ['ask'],
+    methods: {
+      async ask(ctx, index: number) {
+        await ctx.wait(gates[index].opened)
+        ctx.state.log.push(`answer ${index}`)
+      },
+      note: (ctx, text: string) => void ctx.state.log.push(text),
+    },
+  })
+  const migrations = { 2: ({ log }: { log: string[] }) => ({ log: [...log, 'migrated'] }) }
+  const world = new World(t)
+  const { actors, deploy } = await world.host([first])
+  const chat = actors.get(first, 'a')
+  await chat.note('start')
+  const calls = [chat.ask(0)]
+  await world.pass(100)
+  deploy([{ ...first, version: 2, migrations } as typeof first])
+  await chat.note('beside')
+  calls.push(chat.ask(1))
+  await world.pass(100)
+  gates[0].open()
+  await calls[0]
+  calls.push(chat.note('later'), chat.note('last'))
+  await world.pass(100)
+  gates[1].open()
+  await Promise.all(calls)
+  const log = ['start', 'beside', 'answer 0', 'answer 1', 'migrated', 'later', 'last']
+  assert.deepEqual((await actors.inspect(first, 'a')).state, { log })
+})
+
+test('reminders and messages outlast a migration that throws or breaks the schema', async (t) => {
+  const validate = (value: unknown) => ('n' in Object(value) ? { value } : { issues: [{ message: 'n is missing' }] })
+  const { type, script } = scripted({ attempts: 1, schema: { '~standard': { validate } } })
+  const world = new World(t)
+  const { actors, deploy } = await world.host([type])
+  const migrateWith = (migration: (old: object) => unknown) =>
+    deploy([{ ...type, version: 2, migrations: { 2: migration } } as typeof type])
+  const ship = script((ctx) => {
+    ctx.state.value = `${ctx.state.value ?? ''}x`
+  })
+  await actors.get(type, 'a').run(script((ctx) => ctx.remind('run', { after: 500, args: [ship] })))
+  migrateWith(() => assert.fail('no coupon'))
+  await actors.get(type, 'b').run(script((ctx) => ctx.send(type, 'a').run(ship)))
+  await world.pass(2000)
+  assert.equal(await outcomeOf(actors.get(type, 'a').run(ship)), 'actors.method_failed')
+  migrateWith(() => ({}))
+  await world.pass(4000)
+  migrateWith((old) => old)
+  await world.pass(11_000)
+  const { state, deadLetters } = await actors.inspect(type, 'a')
+  assert.deepEqual([state, deadLetters], [{ n: 0, value: 'xx' }, []])
+})
+
+test('a retry and a cancellation are recognised after a renewal, by a secret key or by callerId', async (t) => {
+  const authenticate = ({ credentials }: { credentials: string }) => JSON.parse(credentials)
+  const { type, script } = scripted({ authenticate, callerId: 'user' })
+  const world = new World(t)
+  const { actors } = await world.host([type])
+  const add = script((ctx) => ++ctx.state.n)
+  const as = (caller: object, options: GatewayCallOptions) => ({ credentials: JSON.stringify(caller), ...options })
+  const call = (index: number, caller: object, options: GatewayCallOptions) =>
+    outcomeOf(actors.call(type, 'a', 'run', [index], as(caller, options) as ActorCallOptions))
+  const own = { idempotencyKey: 'own', idempotencyTtl: 7 * day }
+  const secret = { idempotencyKey: 'random', isSecretKey: true }
+  assert.deepEqual([await call(add, { user: 'ann', expires: 1 }, own), await call(add, { expires: 1 }, secret)], [1, 2])
+  assert.equal(await call(add, { expires: 2 }, secret), 2)
+  world.clock.stepWall(6 * day)
+  assert.equal(await call(add, { user: 'ann', expires: 2 }, own), 1)
+  assert.equal(await call(add, { user: 'bob' }, own), 'actors.idempotency_mismatch')
+  assert.equal(await call(add, { user: 'bob' }, { ...own, isSecretKey: true }), 'actors.idempotency_mismatch')
+  const hanging = call(
+    script(() => new Promise(() => {})),
+    { expires: 1 },
+    secret,
+  )
+  await world.pass(100)
+  assert.equal(await actors.cancel(type, 'a', as({ expires: 2 }, secret)), true)
+  assert.equal(await hanging, 'actors.cancelled')
+  assert.equal(await call(add, {}, { ...own, idempotencyTtl: 31 * day }), 'actors.bad_argument')
+})
+
+test('a refused caller stores nothing, and an authenticate that cannot reach its service refuses nobody', async (t) => {
+  const failures: Record<string, Error> = {
+    wrong: new Error('wrong password'),
+    down: new Error('no session', { cause: Object.assign(new Error(), { code: 'ECONNREFUSED' }) }),
+    declared: Object.assign(new Error('status 503'), { retry: 'later' }),
+  }
+  const { type } = scripted({
+    authenticate: ({ credentials }: { credentials: string }) =>
+      failures[credentials] ? Promise.reject(failures[credentials]) : 1,
+    authorize: () => false,
+    inputs: { other: [] },
+  })
+  const actors = await new World(t).open([type])
+  const { revision } = actors.store.owner
+  const as = (credentials: string) => actors.get(type, 'a', { credentials, idempotencyKey: 'k' })
+  const calls = [as('eve').run(0), as('eve').other(0), ...Object.keys(failures).map((name) => as(name).run(0))]
+  const codes = ['forbidden', 'invalid', 'unauthenticated', 'auth_unavailable', 'auth_unavailable']
+  assert.deepEqual(
+    await Promise.all(calls.map(outcomeOf)),
+    codes.map((code) => `actors.${code}`),
+  )
+  assert.equal(actors.store.owner.revision, revision)
+})
+
+test('a client that was away when it was disconnected stays out, even if its events are gone', async (t) => {
+  let connects = 0
+  const { type, script } = scripted({ eventsMax: 2, onConnect: () => connects++ })
+  const world = new World(t)
+  const { actors } = await world.host([type])
+  const follow = (from?: string) => actors.events(type, 'a', from, t.signal, { connection: 'a secret' })
+  const [{ position }] = await take(follow(), 1)
+  await actors.get(type, 'a').run(script((ctx) => ctx.disconnect(ctx.connections()[0].id, 'banned')))
+  await world.pass(5000)
+  await assert.rejects(take(follow(position), 2), { code: 'actors.disconnected' })
+  for (let count = 0; count < 3; count++) await actors.get(type, 'a').run(script((ctx) => ctx.emit('later')))
+  await assert.rejects(take(follow(position), 2), { code: 'actors.disconnected', message: /banned/ })
+  assert.equal(connects, 1)
+})
+
+test('a deleted sender leaves no key, and a delayed copy of its message is still refused', async (t) => {
+  const { type, script } = scripted()
+  const world = new World(t)
+  const { actors, router } = await world.host([type, Counter])
+  const { owner } = actors.store
+  const finish = script((ctx) => [ctx.send(Counter, 'done').add(1), ctx.delete()].length)
+  const message = { sequence: (owner.revision + 1) * 1024, method: 'add', args: '[1]', time: world.clock.now() }
+  const copy = {
+    kind: 'deliver',
+    type: 'counter',
+    id: 'done',
+    sender: { type: 's', id: '0' },
+    messages: [message],
+  } as const
+  for (let id = 0; id < 20; id++) await actors.get(type, String(id)).run(finish)
+  await world.pass(6000)
+  assert.deepEqual(await callActor(router, copy, {}), { done: 1 })
+  await world.pass(21_000)
+  assert.deepEqual(
+    Object.values(keyspaces).filter((keyspace) => owner.count(keyspace) > 0),
+    [keyspaces.states],
+  )
+  assert.equal(await outcomeOf(callActor(router, copy, {})), 'actors.out_of_order')
+  assert.equal(await actors.get(Counter, 'done').read(), 20)
+})

@@ -1,0 +1,102 @@
+/**
+ * Lets actors forget the messages and nested calls that cannot be repeated any more, so that their records follow the
+ * work that is unacknowledged. A shard collects acknowledgements for a few seconds, and sends them once. If one is lost,
+ * the record stays until its own expiry.
+ *
+ * Invariant: an acknowledgement leaves only after the write that ends the repeats has committed.
+ */
+
+import { second } from '@orbitkv/base'
+import { actorLimits } from '../api/limits.ts'
+import { type AcknowledgeRequest, type ActorName, labelOf } from '../protocol.ts'
+import { Batch } from '../storage/batch.ts'
+import { ActorAddress, peerSuffix } from '../storage/keys.ts'
+import { callActor, type Environment, hasFormat4 } from './environment.ts'
+
+type LastMessage = AcknowledgeRequest['messages'][number]
+
+interface Collected {
+  readonly receiver: ActorName
+  /** By the sender's label, so that a busy channel is acknowledged once. */
+  readonly messages: Map<string, LastMessage>
+  readonly calls: string[]
+}
+
+/**
+ * How long after its time an acknowledged message is still refused from the receiver's own record. The receiver asks
+ * the sender about an older message of which it has no record, so this does not depend on their clocks agreeing.
+ */
+export const rememberedMs = 20 * second
+const collectMs = 5 * second
+/** This many acknowledgements are sent without further delay. */
+const collectedMax = 1000
+
+export class Acknowledgements {
+  readonly #environment: Environment
+  #collected = new Map<string, Collected>()
+  #count = 0
+  #sinceMs = 0
+
+  constructor(environment: Environment) {
+    this.#environment = environment
+  }
+
+  /** Call it after the write that has emptied the sender's outbox for this receiver. */
+  addMessage(receiver: ActorName, last: LastMessage): void {
+    this.#add(receiver, ({ messages }) => messages.set(labelOf(last.sender), last))
+  }
+
+  /** Call it after the write of the caller's outcome. */
+  addCall(receiver: ActorName, call: string): void {
+    this.#add(receiver, ({ calls }) => calls.push(call))
+  }
+
+  tick(): void {
+    if (this.#count > 0 && this.#environment.shard.clock.monotonic() - this.#sinceMs >= collectMs) this.#send()
+  }
+
+  #add({ type, id }: ActorName, add: (collected: Collected) => unknown): void {
+    const { shard } = this.#environment
+    if (!hasFormat4(shard)) return
+    const receiver = { type, id }
+    const collected = this.#collected.get(labelOf(receiver)) ?? { receiver, messages: new Map(), calls: [] }
+    this.#collected.set(labelOf(receiver), collected)
+    add(collected)
+    if (this.#count++ === 0) this.#sinceMs = shard.clock.monotonic()
+    if (this.#count === collectedMax) this.#send()
+  }
+
+  #send(): void {
+    const { shard } = this.#environment
+    const all = [...this.#collected.values()]
+    this.#collected = new Map()
+    this.#count = 0
+    const send = ({ receiver, messages, calls }: Collected): Promise<void> => {
+      const request = { kind: 'acknowledge', ...receiver, messages: [...messages.values()], calls } as const
+      return callActor(shard.router, request, { idempotent: true })
+    }
+    shard
+      .commit()
+      .then(() => Promise.all(all.map(send)))
+      .catch(() => {})
+  }
+}
+
+/** Shortens the life of the acknowledged records. They outlast any copy of a request that is still on its way. */
+export function acknowledge(environment: Environment, request: AcknowledgeRequest): void {
+  const { records } = environment
+  const address = new ActorAddress(request)
+  const batch = new Batch(environment)
+  for (const { sender, sequence, time } of request.messages) {
+    const key = address.key(peerSuffix(sender))
+    const inbox = records.get('inbox', key)?.header
+    if (inbox?.sequence !== sequence || inbox.attempts > 0 || inbox.isRunning) continue
+    batch.put('inbox', key, inbox, '', Math.max(0, time - batch.now) + rememberedMs)
+  }
+  for (const call of request.calls) {
+    const key = address.key(call)
+    const receipt = records.get('receipts', key)
+    if (receipt !== undefined) batch.put('receipts', key, receipt.header, receipt.text, actorLimits.nestedReceiptMs)
+  }
+  batch.write()
+}
