@@ -19,6 +19,8 @@ const modes: readonly CrashMode[] = ['random', 'prefix', 'drop-all', 'keep-all']
 /** Segments of a few dozen writes, so that cuts also fall on their boundaries. */
 const settings = { segmentBytes: 16 * KiB, zeroAheadBytes: 4 * KiB, reserveBytes: 0 }
 
+const watermarkPath = '/deep/store/log-00/durable'
+
 type State = ReadonlyMap<string, string>
 
 class History {
@@ -106,6 +108,8 @@ async function run(seed: number, durability: Durability, disk: SimulatedDisk): P
       await store.close()
       return
     }
+    // A late ENOSPC drops what the sync covered, as an I/O error does. The store must write it again.
+    if (seed % 3 === 0) disk.fail({ operation: 'sync', nth: random.between(1, 4), pathEnd: '.log', error: 'full' })
     const hold = random.chance(3) ? disk.holdSyncs() : undefined
     const writing = someWrites(store, history, random, durability)
     if (hold === undefined) await writing
@@ -113,6 +117,9 @@ async function run(seed: number, durability: Durability, disk: SimulatedDisk): P
     disk.crash({ mode: random.pick(modes), random })
     // The crashed store still runs in this process. Its remaining operations must fail without side effects.
     await Promise.allSettled([store.close(), writing])
+    disk.clearFaults()
+    // The watermark is only a lower bound, so its loss is no damage.
+    if (seed % 5 === 0 && disk.exists(watermarkPath)) disk.spoil(watermarkPath, 0)
   }
 }
 

@@ -3,7 +3,7 @@
 import { dirname } from 'node:path'
 import { crc32 } from 'node:zlib'
 import { MiB } from '@orbitkv/base'
-import { type Disk, makeDurableDirectory, replaceFile } from '@orbitkv/runtime'
+import { type Disk, makeDurableDirectory, readOrZeros, replaceFile } from '@orbitkv/runtime'
 import { replicationErrors } from './errors.ts'
 
 const fileBytesMax = 16 * MiB
@@ -38,7 +38,7 @@ function readText(disk: Disk, path: string): string {
   try {
     if (file.size() > fileBytesMax) throw replicationErrors.bad_state_file({ path, problem: 'it is too large' })
     const bytes = Buffer.alloc(file.size())
-    return new TextDecoder().decode(bytes.subarray(0, file.read(bytes, 0, bytes.length, 0)))
+    return new TextDecoder().decode(bytes.subarray(0, readOrZeros(file, bytes, 0, bytes.length, 0)))
   } finally {
     file.close()
   }

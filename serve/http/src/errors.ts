@@ -74,6 +74,7 @@ const commonStatuses: Statuses = {
     'routing.timeout',
     'routing.outcome_unknown',
     'store.leadership_lost',
+    'store.stalled',
     'replication.not_acknowledged',
   ],
   507: [

@@ -2,7 +2,7 @@
 
 import { crc32c } from '@orbitkv/bytes'
 import type { FilesHold } from '@orbitkv/engine'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, readOrZeros } from '@orbitkv/runtime'
 import { isComplete, type LogEnd, type Manifest, manifestKey, rangePrefix, sequenceOf } from './manifest.ts'
 import { PieceIndex } from './pieces.ts'
 import type { BackupRepository } from './repository.ts'
@@ -118,7 +118,7 @@ function tailChecksum(disk: Disk, path: string, end: number): number {
   const file = disk.open(path, 'read')
   try {
     const bytes = new Uint8Array(Math.min(tailBytes, end))
-    const read = file.read(bytes, 0, bytes.length, end - bytes.length)
+    const read = readOrZeros(file, bytes, 0, bytes.length, end - bytes.length)
     return crc32c(0, bytes, 0, read)
   } finally {
     file.close()

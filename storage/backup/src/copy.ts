@@ -9,7 +9,7 @@ import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import type { HeldFile } from '@orbitkv/engine'
 import { dropsCopied, FileCheck, type FileFault } from '@orbitkv/log'
-import { type Clock, type Disk, memoryBytes } from '@orbitkv/runtime'
+import { type Clock, type Disk, memoryBytes, readOrZerosAsync } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
 import type { RateLimit } from './rate.ts'
@@ -174,7 +174,7 @@ async function readPiece({ file, from }: PieceRange, bytes: Uint8Array, options:
       const wanted = Math.min(readBytes, bytes.length - at)
       await rate.take(wanted, signal)
       if (signal?.aborted === true) throw backupErrors.stopped()
-      const read = await source.readAsync(bytes, at, wanted, from + at)
+      const read = await readOrZerosAsync(source, bytes, at, wanted, from + at)
       if (read === 0) throw backupErrors.source_short({ file: file.path, offset: from + at, bytes: file.bytes })
       checksum = crc32c(checksum, bytes, at, at + read)
       at += read

@@ -4,7 +4,7 @@ import { dirname } from 'node:path'
 import { MiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
 import { dataDirectoryNames, decodeHeader, entriesOf, storeFilePath } from '@orbitkv/log'
-import { type Clock, type Disk, type DiskFile, makeDurableDirectory } from '@orbitkv/runtime'
+import { type Clock, type Disk, type DiskFile, makeDurableDirectory, readOrZerosAsync } from '@orbitkv/runtime'
 import { backupErrors } from './errors.ts'
 import type { Piece } from './manifest.ts'
 import type { PlannedFile, RestorePlan } from './plan.ts'
@@ -132,7 +132,7 @@ class Download {
 async function readIfWritten(file: DiskFile, piece: Piece, storeId: string): Promise<Uint8Array | undefined> {
   if (file.size() < piece.to) return undefined
   const body = new Uint8Array(piece.to - piece.from)
-  const read = await file.readAsync(body, 0, body.length, piece.from)
+  const read = await readOrZerosAsync(file, body, 0, body.length, piece.from)
   if (read !== body.length || crc32c(0, body, 0, read) !== piece.crc32c) return undefined
   if (piece.from > 0 || piece.kind === 'table') return body
   // An interrupted `restoreStore` may already have rewritten the segment header. A header ends with its own CRC, so

@@ -10,7 +10,7 @@
 
 import { KiB, MiB } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
-import type { DiskFile, Mapping } from '@orbitkv/runtime'
+import { type DiskFile, type Mapping, readOrZeros, readOrZerosAsync } from '@orbitkv/runtime'
 
 export const pageBytes = 4096
 export const pageField = { number: 0, transaction: 8 } as const
@@ -93,11 +93,10 @@ export class Pages {
   /** The newest asynchronous read, until it starts. */
   #queued: { first: number; end: number; readonly loaded: Promise<void> } | undefined
   #failure: unknown
+  /** Waiting does not help these pages. They are read at once, as zeros, which fail their checks. */
+  readonly #unreadable = new PageSet()
 
-  /**
-   * `isMapped` requires mappings that reflect writes. Otherwise pages are read, so that a bad sector is an error and not
-   * SIGBUS.
-   */
+  /** `isMapped` requires mappings that reflect writes. Otherwise pages are read. */
   constructor(file: DiskFile, isMapped: boolean) {
     this.file = file
     this.#isMapped = isMapped
@@ -111,7 +110,8 @@ export class Pages {
     const bytes = mapping?.bytes
     this.start = (first & (pagesPerMapping - 1)) * pageBytes
     if (bytes !== undefined && this.start + count * pageBytes <= bytes.length) {
-      if (this.mayMiss && mapping?.isResident?.(this.start, count * pageBytes) === false) this.#miss(first, count)
+      if (this.#mayWaitFor(first, count) && mapping?.isResident?.(this.start, count * pageBytes) === false)
+        this.#miss(first, count)
       this.bytes = bytes
       return true
     }
@@ -135,6 +135,12 @@ export class Pages {
     for (const mapping of [...this.#replaced.splice(0), ...this.#mappings.splice(0)]) mapping?.release()
   }
 
+  #mayWaitFor(first: number, count: number): boolean {
+    if (!this.mayMiss) return false
+    for (let page = first; page < first + count; page++) if (this.#unreadable.has(page)) return false
+    return true
+  }
+
   /** Brings pages into the page cache, together with the adjacent ones that miss in this turn. */
   #miss(first: number, count: number): never {
     const failure = this.#failure
@@ -150,13 +156,14 @@ export class Pages {
     Loads.throwMiss(queued.loaded)
   }
 
-  /** The next miss reports a failure, because touching an unreadable mapped page would end the process. */
+  /** The next miss reports a failure. */
   async #read({ first, end }: { first: number; end: number }): Promise<void> {
     this.#queued = undefined
     discarded ??= new Uint8Array(readBytesMax)
+    const noteBad = (offset: number): void => this.#unreadable.add(Math.floor(offset / pageBytes))
     try {
       for (let at = first * pageBytes; at < end * pageBytes; at += readBytesMax) {
-        await this.file.readAsync(discarded, 0, Math.min(readBytesMax, end * pageBytes - at), at)
+        await readOrZerosAsync(this.file, discarded, 0, Math.min(readBytesMax, end * pageBytes - at), at, noteBad)
       }
     } catch (error) {
       this.#failure = error
@@ -179,9 +186,9 @@ export class Pages {
     if (bytes === undefined) {
       bytes = new Uint8Array(count * pageBytes)
       const offset = first * pageBytes
-      const readBytes = this.mayMiss
+      const readBytes = this.#mayWaitFor(first, count)
         ? this.file.readResident(bytes, 0, bytes.length, offset)
-        : this.file.read(bytes, 0, bytes.length, offset)
+        : readOrZeros(this.file, bytes, 0, bytes.length, offset)
       if (readBytes < 0) this.#miss(first, count)
       if (readBytes < bytes.length) return false
       if (this.#copies.size >= copiesMax) this.#copies.clear()

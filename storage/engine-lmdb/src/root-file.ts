@@ -7,7 +7,7 @@
 
 import { crc32c, equalBytes } from '@orbitkv/bytes'
 import { engineErrors } from '@orbitkv/engine'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import { defaultLayout, type Layout, legacyLayout, pageBytes, u16, u32, u64 } from './pages.ts'
 
 const metaBytes = 2 * pageBytes
@@ -67,7 +67,7 @@ function metaIn(layout: Layout, bytes: Uint8Array): Meta | undefined {
 
 /** The last commit according to the data file's own meta pages. */
 export function readMeta(data: DiskFile): Meta | undefined {
-  return metaOf(scratch.fill(0, data.read(scratch, 0, scratch.length, 0)))
+  return metaOf(scratch.fill(0, readOrZeros(data, scratch, 0, scratch.length, 0)))
 }
 
 /** Encodes one copy of the root from the data file's current meta pages. */
@@ -86,7 +86,7 @@ export function readRoot(disk: Disk, directory: string): Uint8Array {
   try {
     for (const offset of [0, rootBytes]) {
       const copy = new Uint8Array(rootBytes)
-      file.read(copy, 0, rootBytes, offset)
+      readOrZeros(file, copy, 0, rootBytes, offset)
       if (u32(copy, checksumOffset) === crc32c(1, copy, 0, checksumOffset)) return copy
     }
   } finally {

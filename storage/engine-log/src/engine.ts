@@ -323,6 +323,7 @@ export class LogEngine extends LogState implements Engine {
         ...this.#memory.stats(),
         ...this.tiering.stats(),
         readOnly: this.#readOnly ?? '',
+        directCommitsProblem: this.#log.directProblem,
         poisoned: this.#log.poison ?? '',
         faults: this.#faults.length,
       },

@@ -49,7 +49,7 @@ export async function openLogEngine(path: string, options: OpenLogOptions): Prom
     const { storeId } = await openManifest(disk, path, { randomUint32, now: clock.now() })
     const directory = logDirectoryOf(path)
     disk.makeDirectory(directory)
-    log = new Log({ disk, clock, directory, config, storeId, randomUint32 })
+    log = new Log({ disk, clock, directory, config, storeId, randomUint32, isReplica: options.replica })
     // Tell readers in other processes how far they may read the log. An in-memory store has no such readers.
     if (disk.kind !== 'memory') log.publisher = new WatermarkPublisher({ disk, clock, path, log })
     const { replica = false, progress, memory } = options

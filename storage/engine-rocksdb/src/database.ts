@@ -5,7 +5,7 @@ import { hasCode, messageOf } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engine'
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import { findRecyclableRecord } from './manifest.ts'
 
@@ -117,7 +117,7 @@ export function sizeOf(disk: Disk, path: string): number {
 function contentsOf(disk: Disk, path: string): Buffer {
   const read = (file: DiskFile): Buffer => {
     const bytes = Buffer.alloc(file.size())
-    file.read(bytes, 0, bytes.length, 0)
+    readOrZeros(file, bytes, 0, bytes.length, 0)
     return bytes
   }
   return withFile(disk, path, read) ?? Buffer.alloc(0)

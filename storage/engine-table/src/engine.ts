@@ -469,6 +469,7 @@ export class TableEngine extends TableState implements Engine, AppliedState {
         overlayChanges: overlay.queue.length,
         checkpointProblem: this.#maintenance.flushProblem,
         readOnly: this.#readOnly ?? '',
+        directCommitsProblem: this.#log.directProblem,
         poisoned: this.#log.poison ?? '',
         faults: this.#faults.length,
       },

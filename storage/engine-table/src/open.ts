@@ -83,7 +83,15 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     const { progress } = options
     const recovery = { disk, clock, path, config, storeId, stored, lock, replica, readOnly, inspect, name: backend }
     for (;;) {
-      log = new Log({ disk, clock, directory: logDirectoryOf(path), config, storeId, randomUint32 })
+      log = new Log({
+        disk,
+        clock,
+        directory: logDirectoryOf(path),
+        config,
+        storeId,
+        randomUint32,
+        isReplica: options.replica,
+      })
       const engine = await recover({ ...recovery, log, ...(progress === undefined ? {} : { progress }) })
       if (engine !== undefined) return engine
       log.close()

@@ -16,7 +16,7 @@ import {
   segmentHeaderBytes,
   type Tail,
 } from '@orbitkv/log'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, readOrZeros } from '@orbitkv/runtime'
 import { section } from './keys.ts'
 
 interface Summary {
@@ -110,7 +110,7 @@ export class SegmentSummaries {
       // Without the native addon a mapping is a copy, so the image serves as well.
       const isMapped = disk.kind !== 'javascript'
       const image = new Uint8Array(isMapped ? segmentHeaderBytes : align8(end))
-      const header = decodeHeader(path, image, file.read(image, 0, image.length, 0))
+      const header = decodeHeader(path, image, readOrZeros(file, image, 0, image.length, 0))
       if ('problem' in header) throw corrupt(header.problem)
       if (header.storeId !== storeId || header.number !== number) throw corrupt('it does not match its summary')
       if (file.size() < end) throw corrupt(`it has ${file.size()} bytes, not ${end}`)

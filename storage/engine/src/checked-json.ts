@@ -1,7 +1,7 @@
 /** Small metadata files: a line with the CRC-32C of the rest in eight hexadecimal digits, then one line of JSON. */
 
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
-import { type Disk, writeFileSynced } from '@orbitkv/runtime'
+import { type Disk, readOrZeros, writeFileSynced } from '@orbitkv/runtime'
 
 const checkLineBytes = 'crc32c 01234567\n'.length
 
@@ -28,7 +28,7 @@ export function readCheckedJson(disk: Disk, path: string, bytesMax: number = Num
   const file = disk.open(path, 'read')
   try {
     const bytes = new Uint8Array(Math.min(file.size(), bytesMax))
-    file.read(bytes, 0, bytes.length, 0)
+    readOrZeros(file, bytes, 0, bytes.length, 0)
     return decodeCheckedJson(bytes)
   } finally {
     file.close()

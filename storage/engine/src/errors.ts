@@ -1,6 +1,7 @@
 /** Errors that any engine may throw; documented in docs/errors.md. */
 
 import { defineErrors, hasCode, type OrbitError } from '@orbitkv/base'
+import { isTemporary } from '@orbitkv/runtime'
 import type { Fault } from './contract.ts'
 
 /** Marks a sharded directory, which holds one store per subdirectory (docs/formats/shards-v1.md). */
@@ -78,6 +79,11 @@ export const engineErrors = defineErrors('engine', {
   bad_snapshot: { retry: 'no', text: 'cannot install the snapshot: {problem}' },
   not_supported: { retry: 'no', text: 'the engine {engine} cannot {what}' },
 })
+
+/** Whether the disk is full or busy, so that the same write can succeed later. */
+export function isRefusal(error: unknown): boolean {
+  return isTemporary(error) || hasCode(error, 'engine.full')
+}
 
 /** The corruption that an `engine.corrupt` error describes, or undefined for any other error. */
 export function faultOf(error: unknown): Fault | undefined {

@@ -9,10 +9,11 @@
  * 3. A request makes progress whatever the caches evict. It keeps its values from the cold tier, for which no read can
  *    wait, and after `diskRetriesMax` attempts its reads wait for the disk.
  * 4. Nothing that a probe computes is stored or sent.
+ * 5. An attempt during which a mapped page was lost counts as a miss. The next one verifies what it reads from that file.
  */
 
 import { assert, formatBytes, GiB, isError, MiB } from '@orbitkv/base'
-import { realClock } from '@orbitkv/runtime'
+import { mappingFaults, realClock } from '@orbitkv/runtime'
 import type { ColdPointer, ColdReader } from './cold.ts'
 import { engineErrors } from './errors.ts'
 
@@ -62,6 +63,8 @@ export class Loads {
   #outer: Loads | undefined
   #isBlocking = false
   #isProbing = false
+  /** The value of `mappingFaults` when the attempt began. */
+  #faults = 0
   /** The disk loads that the request has started since it last waited. */
   #started: Promise<void>[] | undefined
   #tier: TierValues | undefined
@@ -73,14 +76,20 @@ export class Loads {
     Loads.attempts++
     this.miss = undefined
     this.#isBlocking = false
+    this.#faults = mappingFaults[0]
     this.#outer = running
     running = this
   }
 
   end(): void {
     assert(running === this, 'attempts end in the reverse order of their beginning')
+    this.#missIfFaulted()
     running = this.#outer
     this.#outer = undefined
+  }
+
+  #missIfFaulted(): void {
+    if (mappingFaults[0] !== this.#faults && !this.#isBlocking) this.miss ??= coldMiss(Promise.resolve())
   }
 
   /** Runs one attempt of the request. */
@@ -157,6 +166,7 @@ export class Loads {
    */
   static beforeEffect(): void {
     for (let loads = running; loads !== undefined; loads = loads.#outer) {
+      loads.#missIfFaulted()
       if (loads.miss !== undefined) throw loads.miss
       if (loads.#isProbing) throw coldMiss(Promise.resolve())
       loads.#isBlocking = true

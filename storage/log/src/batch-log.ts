@@ -175,6 +175,8 @@ export class BatchLog {
     else this.#hide(segment, head)
   }
 
+  readonly #seal = (): void => this.seal()
+
   /** Computes the open batch's checksums, after which it accepts no more changes. */
   seal(): void {
     const batch = this.#open
@@ -213,7 +215,7 @@ export class BatchLog {
   async #syncNow(): Promise<number> {
     const position = this.#state.appendedPosition
     this.seal()
-    this.#running = this.#log.sync()
+    this.#running = this.#log.sync(this.#seal)
     try {
       await this.#running
     } finally {

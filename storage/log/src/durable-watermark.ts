@@ -8,7 +8,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import { crc32c, layout, u32 } from '@orbitkv/bytes'
-import { commitFile, type Disk, stagedPathOf, writeFileSynced } from '@orbitkv/runtime'
+import { commitFile, type Disk, readOrZeros, stagedPathOf, writeFileSynced } from '@orbitkv/runtime'
 import { durableWatermarkPath } from './layout.ts'
 import type { LogAddress } from './log.ts'
 
@@ -62,7 +62,7 @@ export function readDurableWatermark(disk: Disk, directory: string): LogAddress 
   const words = new Uint32Array(bytes.buffer)
   const file = disk.open(path, 'read')
   try {
-    if (file.read(bytes, 0, fileBytes, 0) !== fileBytes) return logStart
+    if (readOrZeros(file, bytes, 0, fileBytes, 0) !== fileBytes) return logStart
   } finally {
     file.close()
   }

@@ -6,7 +6,7 @@
 
 import { assert } from '@orbitkv/base'
 import type { FilesHold, HeldFile } from '@orbitkv/engine'
-import { type Disk, memoryBytesPerStore } from '@orbitkv/runtime'
+import { type Disk, memoryBytesPerStore, readOrZeros } from '@orbitkv/runtime'
 import { segmentFileName, shardDirectoryOf } from './layout.ts'
 import type { Log } from './log.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
@@ -133,7 +133,7 @@ export class HeldFiles {
     const file = this.#source.disk.open(path, 'read')
     try {
       const image = new Uint8Array(segmentHeaderBytes)
-      const header = decodeHeader(path, image, file.read(image, 0, segmentHeaderBytes, 0))
+      const header = decodeHeader(path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
       return 'problem' in header ? 0 : header.seed
     } finally {
       file.close()

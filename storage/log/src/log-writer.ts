@@ -5,20 +5,22 @@
  * Invariants:
  * 1. `durable` covers only bytes that a completed sync or direct write covered.
  * 2. After a failed write or sync the log is poisoned and writes nothing more, because the kernel may have dropped the data.
+ * 3. A disk that is only full or busy refuses the operation instead. Whatever it covered is written again before it counts.
  */
 
 import { hasCode, KiB, messageOf, OrbitError } from '@orbitkv/base'
-import { engineErrors } from '@orbitkv/engine'
+import { engineErrors, isRefusal } from '@orbitkv/engine'
 import { writeZeros } from '@orbitkv/runtime'
 import { DirectAppender } from './direct-appender.ts'
 import type { Log, LogAddress, LogOptions } from './log.ts'
+import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
 import { segmentHeaderBytes } from './segments/format.ts'
 import type { Segment } from './segments/segment.ts'
 
 /** `trySync` declines above this many unsynced bytes, zero fill included: even a fast disk would block for 1 ms. */
 const blockingSyncBytesMax = 512 * KiB
 
-type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher'>
+type WrittenLog = Pick<Log, 'active' | 'segments' | 'publisher' | 'space' | 'inOrder'>
 
 export class LogWriter {
   durable: LogAddress = { segment: 0, bytes: 0 }
@@ -27,6 +29,12 @@ export class LogWriter {
   /** The syncs and direct writes of segments since the log was opened. */
   syncs = 0
   writtenBytes = 0
+  /** Whether the disk refused the last write or sync. Appends must wait until `catchUp` and `write` succeed. */
+  isBehind = false
+  /** Why commits last fell back from direct writes to the page cache; empty if they never have. */
+  directProblem = ''
+  /** The written bytes that the kernel may have dropped. */
+  uncertain: UnsyncedTail | undefined
   readonly #options: LogOptions
   readonly #log: WrittenLog
   /** Present if the segment that was last passed to `begin` can be written directly. */
@@ -35,6 +43,8 @@ export class LogWriter {
   /** Whether commits are direct as a rule. If not, new space is zeroed in the page cache, as buffered ones need. */
   #expectsDirect = true
   #isDirectoryDirty = false
+  /** What `catchUp` has written again and no sync has covered yet. */
+  #rewritten: UnsyncedTail | undefined
   /** Bytes written since the last sync began, including zero fill: roughly what the next sync will flush. */
   #unsyncedBytes = 0
 
@@ -65,9 +75,12 @@ export class LogWriter {
     try {
       const file = disk.openDirect?.(segment.file.path)
       this.#direct = file && new DirectAppender(segment, file)
+      if (file === undefined && disk.kind === 'native')
+        this.directProblem = 'the system or file system does not offer them'
     } catch (error) {
       // Buffered commits need no second descriptor, and report a failing disk themselves.
       if (!(error instanceof OrbitError)) throw error
+      this.directProblem = error.message
     }
   }
 
@@ -94,11 +107,35 @@ export class LogWriter {
     try {
       if (!direct?.writeToCache()) segment.file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)
     } catch (error) {
-      throw this.poisonWith(error)
+      if (!isRefusal(error)) throw this.poisonWith(error)
+      this.#writeWithReserve(segment)
     }
     segment.writtenEnd = end
     this.writtenBytes += end - writtenEnd
     this.#unsyncedBytes += end - writtenEnd
+  }
+
+  /** A copy-on-write file system needs new space even for allocated blocks. */
+  #writeWithReserve({ file, bytes, writtenEnd, end }: Segment): void {
+    try {
+      this.#log.space.allocate(true, () => file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd))
+    } catch (error) {
+      throw this.#refuseOrPoison(error)
+    }
+  }
+
+  /** Writes the uncertain bytes again. */
+  catchUp(): void {
+    if (this.uncertain === undefined) return
+    try {
+      rewriteTail(this.#log, this.uncertain)
+    } catch (error) {
+      const failure = this.#refuseOrPoison(error)
+      throw this.poison === undefined ? failure : error
+    }
+    this.#rewritten = this.uncertain
+    this.uncertain = undefined
+    this.#unsyncedBytes++
   }
 
   /** Makes every byte appended before the call durable. Calls must not overlap. */
@@ -108,6 +145,7 @@ export class LogWriter {
 
   /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
   trySync(): boolean {
+    if (this.isBehind) return false
     if (this.#choosesDirect()) return this.#tryCommitDirectly()
     this.write()
     if (this.#isDirectoryDirty || this.#unsyncedBytes > blockingSyncBytesMax) return false
@@ -120,7 +158,7 @@ export class LogWriter {
         segment.durableEnd = segment.writtenEnd
       }
     } catch (error) {
-      throw this.poisonWith(error)
+      throw this.#syncFailure(error)
     }
     this.#unsyncedBytes = 0
     this.durable = target
@@ -143,9 +181,33 @@ export class LogWriter {
     this.#direct = undefined
   }
 
+  #refuseOrPoison(error: unknown): Error {
+    if (!isRefusal(error)) return this.poisonWith(error)
+    this.isBehind = true
+    return hasCode(error, 'disk.full') ? engineErrors.full({ path: this.#options.directory }, error) : (error as Error)
+  }
+
+  #syncFailure(error: unknown): Error {
+    const failure = this.#refuseOrPoison(error)
+    if (this.poison !== undefined) return failure
+    this.uncertain = this.#rewritten ?? { durable: this.durable, replayedFrom: undefined }
+    this.#isDirectoryDirty = true
+    if (hasCode(error, 'disk.full')) this.#log.space.reserveFile.release()
+    return failure
+  }
+
+  /** A refused direct write leaves nothing uncertain in the page cache, through which its segment is written from now on. */
+  #directFailure(error: unknown, direct: DirectAppender): Error {
+    if (isRefusal(error) && this.#direct === direct) {
+      this.directProblem = messageOf(error)
+      this.close()
+    }
+    return this.#refuseOrPoison(error)
+  }
+
   /** Decides whether the commit that is about to start is a direct write. */
   #choosesDirect(): boolean {
-    if (this.#direct === undefined || this.#isDirectoryDirty || this.poison !== undefined) return false
+    if (this.#direct === undefined || this.#isDirectoryDirty || this.isBehind || this.poison !== undefined) return false
     const { active, publisher } = this.#log
     // A reader in another process would have to fetch every batch from the disk.
     this.#expectsDirect = !publisher?.readers && active.durableEnd === active.writtenEnd
@@ -156,10 +218,11 @@ export class LogWriter {
     const { number, end, writtenEnd } = this.#log.active
     const startedMs = this.#options.clock.monotonic()
     this.writtenBytes += end - writtenEnd
+    const direct = this.#direct!
     try {
-      await this.#direct!.commit()
+      await direct.commit()
     } catch (error) {
-      throw this.poisonWith(error)
+      throw this.#directFailure(error, direct)
     }
     this.#recordSync(startedMs)
     this.durable = { segment: number, bytes: end }
@@ -170,12 +233,13 @@ export class LogWriter {
     if (end - writtenEnd > blockingSyncBytesMax) return false
     const startedMs = this.#options.clock.monotonic()
     this.writtenBytes += end - writtenEnd
+    const direct = this.#direct!
     try {
       // `wait` throws the same error.
-      this.#direct!.commit().catch(() => {})
-      this.#direct!.wait()
+      direct.commit().catch(() => {})
+      direct.wait()
     } catch (error) {
-      throw this.poisonWith(error)
+      throw this.#directFailure(error, direct)
     }
     this.#recordSync(startedMs)
     this.durable = { segment: number, bytes: end }
@@ -183,8 +247,9 @@ export class LogWriter {
   }
 
   async #syncFiles(): Promise<void> {
-    this.write()
     this.assertHealthy()
+    this.catchUp()
+    this.write()
     const target = this.#writtenTo
     const last = this.#log.active.number
     this.#unsyncedBytes = 0
@@ -202,16 +267,20 @@ export class LogWriter {
         segment.durableEnd = upTo
       }
     } catch (error) {
-      throw this.poisonWith(error)
+      throw this.#syncFailure(error)
     }
     this.durable = target
+    this.#rewritten = undefined
+    this.isBehind &&= this.#log.active.writtenEnd < this.#log.active.end
   }
 
   #waitForDirect(): void {
+    const direct = this.#direct
     try {
-      if (this.#direct?.isRunning) this.#direct.wait()
+      if (direct?.isRunning) direct.wait()
     } catch (error) {
-      throw this.poisonWith(error)
+      const failure = this.#directFailure(error, direct!)
+      if (this.poison !== undefined) throw failure
     }
   }
 

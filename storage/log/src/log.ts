@@ -10,9 +10,9 @@
  * 3. Bytes that recovery found above the last known sync are written again before they count as durable.
  */
 
-import { assert, hasCode, KiB, OrbitError } from '@orbitkv/base'
+import { assert, KiB, OrbitError } from '@orbitkv/base'
 import { align8, freeBuffer } from '@orbitkv/bytes'
-import { engineErrors } from '@orbitkv/engine'
+import { engineErrors, isRefusal } from '@orbitkv/engine'
 import { type Clock, type Disk, type DiskFile, diskErrors, mappingsSeeWrites, noteLoadedStore } from '@orbitkv/runtime'
 import type { LogSettings } from './config.ts'
 import { retractDurableWatermark, writeDurableWatermark } from './durable-watermark.ts'
@@ -20,7 +20,7 @@ import { segmentFileName } from './layout.ts'
 import { LogSpace } from './log-space.ts'
 import { LogWriter } from './log-writer.ts'
 import type { WatermarkPublisher } from './readers/watermark-publisher.ts'
-import { rewriteTail, type UnsyncedTail } from './recovery/rewrite-tail.ts'
+import type { UnsyncedTail } from './recovery/rewrite-tail.ts'
 import { SealedImages } from './sealed-images.ts'
 import { emptySegmentManifest, type SegmentManifest } from './segment-manifest.ts'
 import { Blocks } from './segments/blocks.ts'
@@ -35,6 +35,8 @@ export interface LogOptions {
   readonly directory: string
   readonly config: LogSettings
   readonly storeId: string
+  /** A replica's log fails if the disk stays full, because its node reopens it and the other replicas go on meanwhile. */
+  readonly isReplica?: boolean | undefined
   /** Returns a random unsigned 32-bit integer, for checksum seeds. */
   readonly randomUint32: () => number
 }
@@ -108,6 +110,8 @@ export class Log {
   #isFreed = false
   #nextNumber = 1
   #cuts = 0
+  /** Whether the disk was too full to complete recovery, and nothing has been appended since. */
+  #awaitsSpace = false
 
   constructor(options: LogOptions) {
     this.#options = options
@@ -160,6 +164,10 @@ export class Log {
   /** Why the log refuses writes; undefined while it is healthy. */
   get poison(): string | undefined {
     return this.#writer.poison
+  }
+
+  get directProblem(): string {
+    return this.#writer.directProblem
   }
 
   /** Number of segment file syncs since the log was opened. */
@@ -256,19 +264,35 @@ export class Log {
     this.#index = index
     this.space.reserveFile.take()
     this.#active = this.newestLog
-    if (unsynced !== undefined) rewriteTail(this, unsynced)
-    if (tornAt !== undefined) await this.cut(tornAt)
+    this.#writer.uncertain = unsynced
+    await this.#unlessFull(async () => this.#writer.catchUp())
+    if (tornAt !== undefined) await this.#unlessFull(() => this.cut(tornAt))
     const newest = this.#active
     if (newest === undefined || newest.mapping !== undefined || newest.end + segmentHeaderBytes > newest.capacity) {
       this.#startSegment(0, true)
     } else this.#writer.begin(newest, false)
     this.keepSpaceForDeletes()
-    await this.sync()
+    await this.#unlessFull(() => this.sync())
+  }
+
+  /** A store on a full disk opens for reads. Its first append completes recovery. */
+  async #unlessFull(step: () => Promise<void>): Promise<void> {
+    try {
+      await step()
+    } catch (error) {
+      if (!isRefusal(error) || this.#options.isReplica === true) throw error
+      this.#awaitsSpace = true
+    }
   }
 
   /** Ensures that `bytes` can be appended to the active segment, or throws `engine.full` and changes nothing. */
   reserve(bytes: number, deletesOnly: boolean): void {
     this.#writer.assertHealthy()
+    if (this.#writer.isBehind) {
+      this.#writer.catchUp()
+      this.write()
+      this.#writer.isBehind = this.#awaitsSpace = false
+    }
     if (!deletesOnly && !this.space.reserveFile.take()) throw engineErrors.full({ path: this.directory })
     const segment = this.active
     if (segment.end + bytes <= segment.zeroedEnd) return
@@ -314,7 +338,7 @@ export class Log {
     try {
       this.reserve(this.space.bytesForDeletes(this.active), true)
     } catch (error) {
-      if (!hasCode(error, 'engine.full')) throw error
+      if (!isRefusal(error)) throw error
     }
   }
 
@@ -354,7 +378,7 @@ export class Log {
 
   /** Whether `bytes` more can be appended without allocating. */
   hasRoom(bytes: number): boolean {
-    return this.space.reserveFile.isHeld && this.active.end + bytes <= this.active.zeroedEnd
+    return this.space.reserveFile.isHeld && !this.#writer.isBehind && this.active.end + bytes <= this.active.zeroedEnd
   }
 
   /** Whether a segment before the active one awaits its last write. */
@@ -368,11 +392,23 @@ export class Log {
     this.#writer.write()
   }
 
-  /** Makes every byte appended before the call durable. Calls must not overlap. */
-  async sync(): Promise<void> {
-    this.#sealFull()
-    if (this.#writer.isDirect) this.#preallocateAhead()
-    await this.#writer.sync()
+  /**
+   * Makes every byte appended before the call durable. Calls must not overlap. If the disk refuses, `seal` must complete what
+   * was appended meanwhile, and one more attempt follows, through the page cache and with the space of the reserve file.
+   */
+  async sync(seal?: () => void): Promise<void> {
+    for (let isRetry = false; ; isRetry = true) {
+      try {
+        this.#sealFull()
+        if (this.#writer.isDirect) this.#preallocateAhead()
+        await this.#writer.sync()
+        return
+      } catch (error) {
+        if (!isRefusal(error)) throw error
+        if (isRetry) throw this.#options.isReplica === true ? this.poisonWith(error) : error
+        seal?.()
+      }
+    }
   }
 
   /** A synchronous `sync`. Returns false, without advancing `durable`, if that is impossible or would block for long. */
@@ -449,6 +485,7 @@ export class Log {
 
   /** Syncs the log and records the durable watermark. */
   async finish(): Promise<void> {
+    if (this.#awaitsSpace) return
     await this.sync()
     await writeDurableWatermark(this.#options.disk, this.directory, this.durable)
   }
@@ -501,8 +538,9 @@ export class Log {
   #sealFull(): void {
     if (this.#full.length === 0) return
     this.#writer.assertHealthy()
-    const full = this.#full.splice(0).filter((segment) => this.segments[segment.number] === segment)
+    const full = this.#full.filter((segment) => this.segments[segment.number] === segment)
     for (const segment of full) this.#writer.write(segment)
+    this.#full = []
     this.#writer.begin(this.active, true)
     for (const segment of full) {
       try {

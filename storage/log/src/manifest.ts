@@ -7,7 +7,7 @@
 import { dirname } from 'node:path'
 import { decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, shardsFileName } from '@orbitkv/engine'
-import { type Disk, diskErrors, makeDurableDirectory, replaceFile, stagedPathOf } from '@orbitkv/runtime'
+import { type Disk, diskErrors, makeDurableDirectory, readOrZeros, replaceFile, stagedPathOf } from '@orbitkv/runtime'
 import {
   dataDirectoryNames,
   entriesOf,
@@ -115,7 +115,7 @@ function readAnyManifest(disk: Disk, path: string): Manifest {
   const file = disk.open(path, 'read')
   let length: number
   try {
-    length = file.read(bytes, 0, bytes.length, 0)
+    length = readOrZeros(file, bytes, 0, bytes.length, 0)
   } finally {
     file.close()
   }

@@ -4,13 +4,15 @@
  *
  * Batches that arrive during a sync share the next one. Writes are published in log order once their durability level
  * is met, so a write with weaker durability waits for those before it. After a failure nothing more is published:
- * waiting writes are rejected and unpublished batches are rolled back.
+ * waiting writes are rejected and unpublished batches are rolled back. A disk that is only full or busy is tried again
+ * until it accepts the batches, but their writers wait for a limited time.
  */
 
 import { AssertionError, hasCode } from '@orbitkv/base'
-import { engineErrors, type Log } from '@orbitkv/engine'
-import type { Clock, Timer } from '@orbitkv/runtime'
+import { engineErrors, isRefusal, type Log } from '@orbitkv/engine'
+import { awaited, type Clock, type Timer } from '@orbitkv/runtime'
 import type { StoreConfig } from './config.ts'
+import { storeErrors } from './errors.ts'
 import type { Durability } from './types.ts'
 
 /**
@@ -37,6 +39,10 @@ function syncsAfterSlow(tookMs: number): number {
  */
 const writesPerTurn = 128
 const bytesPerWrite = 8192
+
+/** How often a commit that the disk has refused is tried again, and how many refusals its writers wait out. */
+const retryMs = 100
+const refusalsMax = 20
 
 /** `task.then` schedules a microtask, like `queueMicrotask` but without a call into the runtime. */
 const task = Promise.resolve()
@@ -74,6 +80,9 @@ export class Committer {
   #isTurnSyncScheduled = false
   #timer: Timer | undefined
   #failure: Error | undefined
+  /** The refusals of the disk since the last sync that succeeded. */
+  #refusals = 0
+  #retryTimer: Timer | undefined
   /** The longest time that a sync blocked the event loop. */
   longestInlineMs = 0
   /**
@@ -134,6 +143,7 @@ export class Committer {
       if (this.#failure === undefined) this.#write()
     } catch (error) {
       this.#fail(error)
+      if (isRefusal(error)) throw storeErrors.stalled({ path: this.#log.name }, error)
     }
     if (this.#failure !== undefined) throw this.#failure
   }
@@ -145,7 +155,8 @@ export class Committer {
 
   stop(): void {
     this.#timer?.cancel()
-    this.#timer = undefined
+    this.#retryTimer?.cancel()
+    this.#timer = this.#retryTimer = undefined
   }
 
   /** Stops committing and returns the waiters. Their batches stay in the log. */
@@ -183,6 +194,7 @@ export class Committer {
 
   #run(mayWait: boolean): void {
     if (this.#failure !== undefined) return
+    if (this.#retryTimer !== undefined && this.#refusals <= refusalsMax) return
     // If the first waiter needs a sync, the others wait for it too. The sync then writes for all of them, and can do so
     // directly.
     const needsWrite = this.#queue[0]?.onDisk === false
@@ -268,6 +280,7 @@ export class Committer {
         this.#syncing = undefined
         const wasQuick = this.#clock.monotonic() - startedMs <= inlineSyncMsMax
         if (wasQuick && this.#syncsOffLoop > 0) this.#syncsOffLoop--
+        this.#refusals = 0
         this.#durable = durable
         this.#written = Math.max(this.#written, durable)
         this.#advance()
@@ -288,10 +301,30 @@ export class Committer {
     })
   }
 
+  /** The batches stay in the log, which refuses further ones meanwhile. So a write that times out here may still commit. */
+  #retryLater(refusal: unknown): void {
+    if (++this.#refusals > refusalsMax) {
+      const stalled = storeErrors.stalled({ path: this.#log.name }, refusal)
+      const waiters = this.#queue
+      this.#queue = [{ position: this.#log.appendedPosition, onDisk: true, done: () => {} }]
+      for (const { done } of waiters) done(stalled)
+    }
+    const retry = (): void => {
+      this.#retryTimer = undefined
+      if (this.#failure === undefined) this.#startSync()
+    }
+    if (this.#refusals === 1) retry()
+    else this.#retryTimer ??= this.#clock.after(retryMs, retry, this.#refusals > refusalsMax ? undefined : awaited)
+  }
+
   /** Stops all writes, and rolls back unacknowledged batches so that they never become visible. */
   #fail(error: unknown): void {
     // A write and a concurrent sync may both fail. The first failure has already rejected every waiter.
     if (this.#failure !== undefined) return
+    if (isRefusal(error)) {
+      this.#retryLater(error)
+      return
+    }
     const failure = hasCode(error, 'engine.poisoned')
       ? (error as Error)
       : engineErrors.poisoned({ path: this.#log.name, reason: String(error) }, error)

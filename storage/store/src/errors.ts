@@ -10,6 +10,10 @@ export const storeErrors = defineErrors('store', {
     retry: 'now',
     text: 'the store in {path} is not the leader, or was not when the request began; retry on the leader',
   },
+  stalled: {
+    retry: 'no',
+    text: 'the disk of {path} became full or busy during a write, which will take effect once the disk accepts it; free disk space',
+  },
   leadership_lost: {
     retry: 'later',
     text: 'the store in {path} lost leadership before the request committed; a write may or may not take effect',

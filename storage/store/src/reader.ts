@@ -8,7 +8,8 @@
 import { markAsUntransferable } from 'node:worker_threads'
 import { isBytes } from '@orbitkv/base'
 import { copyBytes, encodeText, encodeTextInto, ownBytes, prefixEnd, utf8BytesPerCharMax } from '@orbitkv/bytes'
-import type { At, Engine, Keyspace, Range, RecordView } from '@orbitkv/engine'
+import { type At, type Engine, engineErrors, type Keyspace, type Range, type RecordView } from '@orbitkv/engine'
+import { mappingFaults } from '@orbitkv/runtime'
 import type { Cache } from './cache/cache.ts'
 import { storeErrors } from './errors.ts'
 import { checkArray, checkFunction, checkOptions } from './options.ts'
@@ -108,8 +109,20 @@ function allocateFromSlab(length: number): number {
   return offset
 }
 
-/** Copies a record into an entry. An adjacent key and value are copied in one operation. */
+/** Copies a record into an entry. Throws `engine.corrupt` if one of its pages is lost meanwhile. */
 export function copyEntry(record: RecordView): Entry {
+  const faults = mappingFaults[0]
+  const entry = entryOf(record)
+  if (mappingFaults[0] === faults) return entry
+  throw engineErrors.corrupt({
+    file: 'a segment',
+    offset: record.keyStart,
+    problem: 'it became unreadable during a read',
+  })
+}
+
+/** An adjacent key and value are copied in one operation. */
+function entryOf(record: RecordView): Entry {
   const { bytes, words, keyStart, keyBytes, valueStart, valueBytes, revision } = record
   const length = keyBytes + valueBytes
   if (valueStart !== keyStart + keyBytes || length > slabValueBytesMax) {
@@ -145,10 +158,12 @@ export abstract class StoreReader implements Reader {
 
   get(key: Bytes): Uint8Array | undefined {
     const startedMs = this.meter.begin()
+    const faults = mappingFaults[0]
     const record = this.#find(key)
     const value = record === undefined ? undefined : copyOut(record)
     if (startedMs !== notMeasured) this.meter.end(startedMs)
-    return value
+    // If a page was lost during the copy, the next read verifies the record again and reports that.
+    return mappingFaults[0] === faults ? value : this.get(key)
   }
 
   view<Result>(key: Bytes, use: (bytes: Uint8Array, offset: number, length: number) => Result): Result | undefined {
@@ -163,10 +178,12 @@ export abstract class StoreReader implements Reader {
     this.assertReadable()
     const end = keyEnd(key)
     const bytes = ownBytes(keySource, end)
+    const faults = mappingFaults[0]
     const record = await this.engine.getAsync(this.keyspaceId, bytes, this.at)
     const exists = record !== undefined && !this.#isExpired(record)
     if (this.cache !== undefined) this.cache.recordRead(this.keyspaceId, bytes, 0, bytes.length, exists)
-    return exists ? copyOut(record) : undefined
+    const value = exists ? copyOut(record) : undefined
+    return mappingFaults[0] === faults ? value : this.getAsync(bytes)
   }
 
   getMany(keys: readonly Bytes[]): (Uint8Array | undefined)[] {

@@ -14,6 +14,7 @@ import {
   type Disk,
   type DiskLock,
   makeDurableDirectory,
+  readOrZeros,
   realRandomUint32,
   replaceFile,
   stagedPathOf,
@@ -157,7 +158,7 @@ export function readShardsFile(disk: Disk, path: string): ShardFolder {
   const file = disk.open(name, 'read')
   let length: number
   try {
-    length = file.read(bytes, 0, bytes.length, 0)
+    length = readOrZeros(file, bytes, 0, bytes.length, 0)
   } finally {
     file.close()
   }

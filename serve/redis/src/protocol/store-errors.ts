@@ -7,6 +7,7 @@ const prefixes: Readonly<Record<string, string>> = {
   'engine.index_full': 'OOM',
   'store.cache_full': 'OOM',
   'engine.poisoned': 'MISCONF',
+  'store.stalled': 'MISCONF',
   'engine.closed': 'MISCONF',
   'engine.read_only': 'READONLY',
 }

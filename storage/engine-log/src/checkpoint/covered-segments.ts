@@ -24,7 +24,7 @@ import {
   segmentNumberOf,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import { tailChecksum } from './checkpoint-format.ts'
 import { UnusableCheckpoint } from './checkpoint-reader.ts'
 
@@ -117,7 +117,7 @@ function checkHeader(
   file: DiskFile,
 ): SegmentHeader {
   const image = new Uint8Array(segmentHeaderBytes)
-  const header = decodeHeader(file.path, image, file.read(image, 0, segmentHeaderBytes, 0))
+  const header = decodeHeader(file.path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
   if ('problem' in header) throw new UnusableCheckpoint(`${file.path}: ${header.problem}`)
   if (header.number !== number || header.kind !== kind || header.storeId !== storeId || header.seed !== seed) {
     throw new UnusableCheckpoint(`${file.path} has the header of another segment`)
@@ -138,7 +138,7 @@ function openSegment(
   const isMapped = disk.kind !== 'javascript'
   const image = new Uint8Array(isMapped ? segmentHeaderBytes : align8(end))
   const segment = new Segment(header, file, image, end)
-  if (!isMapped && file.read(image, 0, end, 0) < end)
+  if (!isMapped && readOrZeros(file, image, 0, end, 0) < end)
     throw new UnusableCheckpoint(`${file.path} could not be read completely`)
   Object.assign(segment.lastBatch, lastBatch)
   segment.durableEnd = segment.unverifiedEnd = end
@@ -160,7 +160,7 @@ function checkFooter(segment: Segment, size: number, { records }: SortedEntry): 
   const { file, seed } = segment
   const from = size - sortedFooterBytes
   const bytes = new Uint8Array(sortedFooterBytes)
-  const read = file.read(bytes, 0, sortedFooterBytes, from)
+  const read = readOrZeros(file, bytes, 0, sortedFooterBytes, from)
   const footer =
     read < sortedFooterBytes
       ? { problem: 'it is truncated' }
@@ -178,7 +178,8 @@ function checkFooter(segment: Segment, size: number, { records }: SortedEntry): 
 function checkTail({ position, tail }: CoveredOptions, file: DiskFile, { seed }: SegmentHeader): Uint8Array {
   const bytes = new Uint8Array(align8(tail.bytes))
   const words = new Uint32Array(bytes.buffer)
-  if (file.read(bytes, 0, tail.bytes, 0) < tail.bytes) throw new UnusableCheckpoint(`${file.path} ends before its tail`)
+  if (readOrZeros(file, bytes, 0, tail.bytes, 0) < tail.bytes)
+    throw new UnusableCheckpoint(`${file.path} ends before its tail`)
   const head = newBatchHead()
   let at = segmentHeaderBytes
   while (at < tail.bytes && readBatchHead(bytes, words, seed, at, tail.bytes, head)) at += head.batchBytes

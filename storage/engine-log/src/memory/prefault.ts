@@ -1,11 +1,12 @@
 /**
  * Reads sealed segments into memory on open (the `prefault` setting), so that first reads do not wait for the disk.
- * Loads the newest first, since they are read most, up to `residentBytesMax`. The reads are asynchronous; a read error
- * fails the open with a coded error.
+ * Loads the newest first, since they are read most, up to `residentBytesMax`. The reads are asynchronous; a bad sector
+ * is left to the read that needs it, and any other error fails the open.
  */
 
 import { MiB } from '@orbitkv/base'
 import type { Log } from '@orbitkv/log'
+import { readOrZerosAsync } from '@orbitkv/runtime'
 import type { LogConfig } from '../config.ts'
 
 const stepBytes = 1 * MiB
@@ -21,6 +22,7 @@ export async function prefaultSegments(
     const bytes = mapping.bytes.length
     if (bytes > left) return
     left -= bytes
-    for (let at = 0; at < bytes; at += stepBytes) await file.readAsync(buffer, 0, Math.min(stepBytes, bytes - at), at)
+    for (let at = 0; at < bytes; at += stepBytes)
+      await readOrZerosAsync(file, buffer, 0, Math.min(stepBytes, bytes - at), at)
   }
 }

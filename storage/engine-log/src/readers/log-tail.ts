@@ -19,7 +19,7 @@ import {
   segmentHeaderBytes,
   segmentNumberOf,
 } from '@orbitkv/log'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 
 export interface LogTailOptions {
   readonly disk: Disk
@@ -95,7 +95,7 @@ export class LogTail {
   }
 
   #fill({ file, bytes }: Segment, from: number, to: number): boolean {
-    return to <= from || file.read(bytes, from, to - from, from) === to - from
+    return to <= from || readOrZeros(file, bytes, from, to - from, from) === to - from
   }
 
   #apply(segment: Segment, end: number, positionMax: number): void {
@@ -142,7 +142,7 @@ export class LogTail {
   #openSegment(file: DiskFile, number: number, capacity: number): Segment | undefined {
     const { log, storeId } = this.#options
     const image = log.images.take(align8(Math.max(file.size(), capacity, segmentHeaderBytes)))
-    const header = decodeHeader(file.path, image, file.read(image, 0, segmentHeaderBytes, 0))
+    const header = decodeHeader(file.path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
     if ('problem' in header || header.number !== number || header.storeId !== storeId) return undefined
     return new Segment(header, file, image, segmentHeaderBytes)
   }

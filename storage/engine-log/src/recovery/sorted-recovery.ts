@@ -24,7 +24,7 @@ import {
   segmentNumberOf,
   sortedFooterBytes,
 } from '@orbitkv/log'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, readOrZeros } from '@orbitkv/runtime'
 import type { SortedReplay } from './sorted-replay.ts'
 
 export interface RecoverSortedOptions {
@@ -131,7 +131,7 @@ function readSegment(
 ): Segment | undefined {
   const file = disk.open(path, 'read')
   const size = file.size()
-  const read = file.read(image, 0, Math.min(size, expectedBytes), 0)
+  const read = readOrZeros(file, image, 0, Math.min(size, expectedBytes), 0)
   const header = decodeHeader(path, image, read)
   if ('problem' in header || header.number !== number || header.storeId !== storeId || header.kind !== 'sorted') {
     fault(0, 'problem' in header ? header.problem : 'its header has another segment number or store id')
@@ -189,7 +189,7 @@ function isForeign(disk: Disk, path: string, number: number, storeId: string): b
   const file = disk.open(path, 'read')
   try {
     const image = new Uint8Array(segmentHeaderBytes)
-    const header = decodeHeader(path, image, file.read(image, 0, segmentHeaderBytes, 0))
+    const header = decodeHeader(path, image, readOrZeros(file, image, 0, segmentHeaderBytes, 0))
     return !('problem' in header) && (header.number !== number || header.storeId !== storeId)
   } finally {
     file.close()

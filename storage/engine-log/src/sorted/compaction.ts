@@ -110,7 +110,7 @@ export async function compactSegments(options: CompactionOptions, inputs: readon
 async function run(compaction: Compaction, options: CompactionOptions): Promise<Compacted> {
   try {
     await compaction.check()
-    await compaction.write()
+    await compaction.write().finally(() => compaction.assertInputsReadable())
     await options.mover?.prepare()
     await compaction.commit()
   } catch (error) {
@@ -214,6 +214,7 @@ class Compaction {
           this.#extras.push(segment.number, offset >>> 3, noLink)
         },
         fault: (offset, problem) => {
+          segment.markDamaged(offset, problem)
           throw engineErrors.corrupt({ file: segment.file.path, offset, problem })
         },
         step: () => (this.#hasTimeLeft() ? this.#throwIfStopped() : this.#slice()),
@@ -457,6 +458,13 @@ class Compaction {
     const { number, madeRevision, deletesBytes } = segment
     const entry = { number, bytes, records, minRevision, maxRevision, madeRevision, deletesBytes }
     this.#outputs.push({ segment, entry, firstMoved })
+  }
+
+  /** The copy reads the inputs' mappings unchecked. A page that was lost since the check would be copied as zeros. */
+  assertInputsReadable(): void {
+    for (const { mapping, damage } of this.#inputs) {
+      if (mapping?.firstUnreadable?.() !== undefined) throw engineErrors.corrupt({ ...damage })
+    }
   }
 
   // ---- commit

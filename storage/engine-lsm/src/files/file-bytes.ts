@@ -9,7 +9,7 @@
 import { hasCode, KiB } from '@orbitkv/base'
 import { freeBuffer } from '@orbitkv/bytes'
 import { engineErrors, Loads, loadCounts, type MissGate } from '@orbitkv/engine'
-import type { Disk, DiskFile, Mapping } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, type Mapping, readOrZeros, readOrZerosAsync } from '@orbitkv/runtime'
 import type { Evictable, FileCache } from './file-cache.ts'
 import { blockBytesMax, blockTrailerBytes } from './format.ts'
 
@@ -139,7 +139,7 @@ export class FileBytes {
     if (usesPageCache && !Loads.mayMiss) {
       loadCounts.blocked++
       const bytes = bufferOf(length)
-      if (file.read(bytes, 0, length, offset) === length) return bytes
+      if (readOrZeros(file, bytes, 0, length, offset) === length) return bytes
       throw this.#truncated()
     }
     const piece = new Piece(offsets, this.#pieces, targetOf(offsets, usesPageCache))
@@ -149,7 +149,7 @@ export class FileBytes {
     }
     if (cache !== undefined) loadCounts.blocked++
     try {
-      piece.readBytes = file.read(piece.bytes, 0, piece.bytes.length, offsets[0]!)
+      piece.readBytes = readOrZeros(file, piece.bytes, 0, piece.bytes.length, offsets[0]!)
     } catch (error) {
       piece.failure = error
     }
@@ -190,10 +190,10 @@ export class FileBytes {
     if (disk.kind === 'native' && gate?.isOpen === true) {
       this.#mapping ??= file.size() === this.#sizeBytes ? file.map(0, this.#sizeBytes) : undefined
       if (this.#mapping?.isResident?.(offset, bytes.length) === false) return -1
-      return file.read(bytes, 0, bytes.length, offset)
+      return readOrZeros(file, bytes, 0, bytes.length, offset)
     }
     // The plain JavaScript disk cannot tell what is in memory, so only an attempt treats its reads as misses.
-    if (disk.kind === 'javascript' && !Loads.mayMiss) return file.read(bytes, 0, bytes.length, offset)
+    if (disk.kind === 'javascript' && !Loads.mayMiss) return readOrZeros(file, bytes, 0, bytes.length, offset)
     return file.readResident(bytes, 0, bytes.length, offset)
   }
 
@@ -205,7 +205,7 @@ export class FileBytes {
     try {
       const parts: Promise<number>[] = []
       for (let at = 0; at < length; at += partBytes) {
-        parts.push(file.readAsync(bytes, isKept ? at : 0, Math.min(partBytes, length - at), offsets[0]! + at))
+        parts.push(readOrZerosAsync(file, bytes, isKept ? at : 0, Math.min(partBytes, length - at), offsets[0]! + at))
       }
       const readBytes = await (parts.length === 1 ? parts[0]! : sumOf(parts))
       if (isKept) piece.readBytes = readBytes

@@ -7,7 +7,7 @@
  */
 
 import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
-import { type Disk, type DiskFile, type Mapping, mappingsSeeWrites } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, type Mapping, mappingsSeeWrites, readOrZeros } from '@orbitkv/runtime'
 import { readersFolder } from '../layout.ts'
 
 /** Relative to the store's directory. */
@@ -69,7 +69,8 @@ export class WatermarkWriter {
     disk.makeDirectory(`${folder}/${readersFolder}`)
     this.#file = disk.open(path, disk.exists(path) ? 'write' : 'create')
     try {
-      this.#file.read(this.#bytes, 0, fileBytes, 0)
+      // Emptying the file frees an unreadable block, which could not be written either.
+      readOrZeros(this.#file, this.#bytes, 0, fileBytes, 0, () => this.#file.truncate(0))
     } catch (error) {
       this.#file.close()
       throw error
@@ -148,7 +149,7 @@ export class WatermarkReader {
   #load(): void {
     if (this.#mapping !== undefined) return
     if (this.#file === undefined && !this.#open()) return
-    if (this.#mapping === undefined) this.#file?.read(this.#bytes, 0, fileBytes, 0)
+    if (this.#mapping === undefined) readOrZeros(this.#file!, this.#bytes, 0, fileBytes, 0)
   }
 
   #open(): boolean {

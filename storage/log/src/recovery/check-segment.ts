@@ -1,7 +1,6 @@
 /**
  * Verifies every byte of one segment on disk: the batches and their order, or the sorted records and the footer. It reads
- * the file instead of a mapping, so a bad sector causes an error rather than a signal, and works in steps so that the event
- * loop keeps running.
+ * the file instead of a mapping, and works in steps so that the event loop keeps running.
  *
  * Only a sliding window of the segment is in memory, whatever its size. The window grows if a batch or record does not fit,
  * or if nothing valid follows.
@@ -9,11 +8,12 @@
 
 import { KiB } from '@orbitkv/base'
 import { crc32c } from '@orbitkv/bytes'
+import { readOrZerosAsync } from '@orbitkv/runtime'
 import { segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
 import type { Images } from '../segments/images.ts'
 import { LogRecord } from '../segments/record.ts'
 import { findBatch, forEachRecord, newBatchHead, readBatchHead } from '../segments/scan.ts'
-import { decodeHeader, type Segment } from '../segments/segment.ts'
+import { decodeHeader, type Segment, unreadableProblem } from '../segments/segment.ts'
 import { findSortedRecord, forEachSortedRecord, readFooter, type SortedImage } from '../segments/sorted-segment.ts'
 
 const stepBytesMax = 256 * KiB
@@ -74,11 +74,16 @@ async function checkThrough(
   const checker = isSorted ? new SortedChecker(window, visit) : new LogChecker(window, visit, fault, trustsBatches)
   const stepBytes = Math.min(stepBytesMax, window.bytes.length * stepShare)
   let readTo = 0
+  let badEnd = -1
+  const onBad = (from: number, to: number): void => {
+    if (from !== badEnd) fault(from, unreadableProblem)
+    badEnd = to
+  }
   while (readTo < fileEnd) {
     const wanted = Math.min(stepBytes, fileEnd - readTo)
     window.reserve(wanted)
     let read = readsOnLoop ? segment.file.readResident(window.bytes, window.filled, wanted, readTo) : -1
-    if (read === -1) read = await segment.file.readAsync(window.bytes, window.filled, wanted, readTo)
+    if (read === -1) read = await readOrZerosAsync(segment.file, window.bytes, window.filled, wanted, readTo, onBad)
     if (read === 0) {
       fault(readTo, `the file ends here, ${fileEnd - readTo} bytes early`)
       return checker.checked

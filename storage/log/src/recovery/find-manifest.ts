@@ -5,7 +5,7 @@
 
 import { hasCode } from '@orbitkv/base'
 import { type Fault, faultOf } from '@orbitkv/engine'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import { entriesOf, logDirectoryOf, manifestPath, segmentNumberOf } from '../layout.ts'
 import { type Manifest, readManifest } from '../manifest.ts'
 import { formatVersion, segmentHeaderBytes } from '../segments/format.ts'
@@ -47,7 +47,7 @@ function readHeader(disk: Disk, path: string): SegmentHeader | undefined {
   let file: DiskFile | undefined
   try {
     file = disk.open(path, 'read')
-    const header = decodeHeader(path, image, file.read(image, 0, image.length, 0))
+    const header = decodeHeader(path, image, readOrZeros(file, image, 0, image.length, 0))
     return 'problem' in header ? undefined : header
   } catch (error) {
     // A running writer has deleted the segment since the directory was listed.

@@ -7,7 +7,7 @@
 import { hasCode, type OrbitError } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, readOrZeros } from '@orbitkv/runtime'
 import { segmentFileName, segmentManifestPath, segmentNumberOf } from '../layout.ts'
 import { type LogBase, readSegmentManifest, type SegmentManifest, type SortedEntry } from '../segment-manifest.ts'
 import { segmentHeaderBytes, sortedFooterBytes } from '../segments/format.ts'
@@ -140,7 +140,7 @@ export function readWhole(disk: Disk, path: string): { bytes: Uint8Array; size: 
   const file = disk.open(path, 'read')
   try {
     const bytes = new Uint8Array(align8(Math.max(file.size(), segmentHeaderBytes)))
-    return { bytes, size: file.read(bytes, 0, file.size(), 0) }
+    return { bytes, size: readOrZeros(file, bytes, 0, file.size(), 0) }
   } finally {
     file.close()
   }

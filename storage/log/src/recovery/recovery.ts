@@ -8,20 +8,21 @@
  *     and the log opens read-only.
  *
  * A crash can persist a later write and lose an earlier one, so a valid batch after the point does not prove corruption.
- * The durable watermark that later batches carry decides (`durableSegment` in format.ts).
+ * The durable watermark that later batches carry decides (`durableSegment` in format.ts). A batch that the disk cannot
+ * read is always corruption: it may be whole and acknowledged, and the next attempt may read it.
  */
 
 import { assert } from '@orbitkv/base'
 import { align8 } from '@orbitkv/bytes'
 import type { Fault } from '@orbitkv/engine'
-import type { Disk, DiskFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import { readDurableWatermark } from '../durable-watermark.ts'
 import { segmentFileName, segmentNumberOf } from '../layout.ts'
 import type { Log, LogAddress } from '../log.ts'
 import type { LogBase } from '../segment-manifest.ts'
-import { segmentHeaderBytes } from '../segments/format.ts'
+import { batchHeader, batchHeaderBytes, batchMagic, segmentHeaderBytes } from '../segments/format.ts'
 import { type BatchHead, findBatch, newBatchHead, readBatchHead, skipZeros } from '../segments/scan.ts'
-import { decodeHeader, Segment } from '../segments/segment.ts'
+import { decodeHeader, Segment, unreadableProblem } from '../segments/segment.ts'
 import { type Gap, LogFaults } from './gaps.ts'
 import type { UnsyncedTail } from './rewrite-tail.ts'
 import { runAtOnce, type Steps } from './steps.ts'
@@ -66,11 +67,13 @@ interface Source {
   readonly isForeign: boolean
   /** File size. */
   readonly size: number
+  /** The ranges that the disk could not read, which the image holds as zeros. */
+  readonly unreadable: readonly (readonly [start: number, end: number])[]
 }
 
 /**
  * Reads the log's directory and calls `visit` for each batch in order. Each valid segment is added to the log first, and no
- * other file stays open. Files are read whole rather than mapped, so a bad sector causes an error rather than a signal.
+ * other file stays open.
  */
 export function recoverLog(options: RecoverOptions, visit: (segment: Segment, batch: BatchHead) => void): Recovered {
   return runAtOnce(recoverLogInSteps(options, visit))
@@ -153,7 +156,7 @@ function* recoverSegments(
           yield
           continue
         }
-      } else if (segment !== undefined && skipZeros(segment.words, at, size & ~3) === (size & ~3)) {
+      } else if (segment !== undefined && isBlankFrom(source, at, rest.length === 0)) {
         // Only zeros remain in the file. Even an empty segment is added to the log, so that appends continue in it.
         adoptOnce(log, segment)
         break
@@ -163,7 +166,8 @@ function* recoverSegments(
       const watermark = highestWatermark(closedAt, segment, at, size, rest, sourceOf)
       // If the durable prefix ends with a segment's header, no batch in that or a later segment is known to be durable.
       const isAtHeader = watermark.segment <= number && watermark.bytes <= segmentHeaderBytes
-      if (!covers(watermark, address) || (atStart && isAtHeader)) {
+      const isUnreadable = isBatchUnreadable(source, at)
+      if (!isUnreadable && (!covers(watermark, address) || (atStart && isAtHeader))) {
         if (atStart || segment === undefined) {
           return { ...faults.finish(closedAt), cut: undefined, orphans: paths(log, [number, ...rest]) }
         }
@@ -172,7 +176,7 @@ function* recoverSegments(
         return { ...faults.finish(closedAt), cut: address, orphans: paths(log, rest) }
       }
       const found = segment !== undefined && findBatch(segment.bytes, segment.words, segment.seed, at, size, head)
-      const problem = source.problem ?? describe(head, found, at, position)
+      const problem = isUnreadable ? unreadableProblem : (source.problem ?? describe(head, found, at, position))
       faults.add(number, { file: source.path, offset: at, problem })
       if (!found || segment === undefined) break
       adoptOnce(log, segment)
@@ -198,6 +202,20 @@ function* recoverSegments(
     faults.add(ended?.number ?? 0, { file: ended?.file.path ?? log.directory, offset: ended?.end ?? 0, problem })
   }
   return { ...faults.finish(closedAt), cut: undefined, orphans: [] }
+}
+
+/** An unreadable block in the unused end of the newest segment is cut off like a torn tail, before appends reach it. */
+function isBlankFrom(source: Source, at: number, isNewest: boolean): boolean {
+  const { segment, size, unreadable } = source
+  if (isNewest && unreadable.some(([, end]) => end > at)) return false
+  return skipZeros(segment!.words, at, size & ~3) === (size & ~3)
+}
+
+/** Whether the header at `at`, or the rest of the batch that it announces, lies in an unreadable block. */
+function isBatchUnreadable({ segment, unreadable }: Source, at: number): boolean {
+  const isBatch = segment?.words[at >>> 2] === batchMagic
+  const batchBytes = isBatch ? segment.words[(at + batchHeader.batchBytes) >>> 2] : 0
+  return unreadable.some(([start, end]) => at < end && start < at + Math.max(batchBytes, batchHeaderBytes))
 }
 
 function describe(head: BatchHead, found: boolean, at: number, position: number): string {
@@ -297,7 +315,8 @@ function readSource(
   opened.push(file)
   const size = file.size()
   const image = imageFor(size)
-  const read = file.read(image, 0, size, 0)
+  const unreadable: [number, number][] = []
+  const read = readOrZeros(file, image, 0, size, 0, (start, end) => void unreadable.push([start, end]))
   assert(read <= size, 'a read returns at most the file size')
   const header = decodeHeader(path, image, read)
   const wrong =
@@ -310,8 +329,8 @@ function readSource(
           : undefined
   if (wrong !== undefined || 'problem' in header) {
     file.close()
-    return { path, number, segment: undefined, problem: wrong, isForeign: !('problem' in header), size }
+    return { path, number, segment: undefined, problem: wrong, isForeign: !('problem' in header), size, unreadable }
   }
   const segment = new Segment(header, file, image, segmentHeaderBytes)
-  return { path, number, segment, problem: undefined, isForeign: false, size: read }
+  return { path, number, segment, problem: undefined, isForeign: false, size: read, unreadable }
 }

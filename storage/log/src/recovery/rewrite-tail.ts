@@ -1,5 +1,6 @@
 /**
- * Writes again the part of a recovered log that no completed sync is known to have covered. Only `Log.start` calls it.
+ * Writes again the part of a log that no completed sync is known to have covered: after recovery, and after a sync that
+ * found the disk full. Only log-writer.ts calls it.
  *
  * When a sync fails, Linux marks the unwritten pages clean. They can still be read, so recovery finds valid batches in
  * them, but later syncs succeed without writing them. The failure may have happened in a process that has since ended and
@@ -21,15 +22,15 @@ export interface UnsyncedTail {
 }
 
 /** Rewrites every log segment from `durable` on. The caller must sync them. */
-export function rewriteTail(log: Log, { durable, replayedFrom }: UnsyncedTail): void {
+export function rewriteTail(log: Pick<Log, 'inOrder' | 'space'>, { durable, replayedFrom }: UnsyncedTail): void {
   for (const segment of log.inOrder()) {
     if (segment.kind !== 'log' || segment.number < durable.segment) continue
     const from = segment.number === durable.segment ? durable.bytes : 0
-    if (from >= segment.end) continue
+    if (from >= segment.writtenEnd) continue
     const checkedFrom = segment.number === replayedFrom?.segment ? replayedFrom.bytes : 0
     const bytes = segment.mapping === undefined ? segment.bytes : readAgain(segment, checkedFrom)
     // A copy-on-write file system needs space even for an overwrite.
-    log.space.allocate(true, () => segment.file.write(bytes, from, segment.end - from, from))
+    log.space.allocate(true, () => segment.file.write(bytes, from, segment.writtenEnd - from, from))
     if (segment.mapping !== undefined) freeBuffer(bytes as Uint8Array<ArrayBuffer>)
   }
 }

@@ -6,7 +6,7 @@
 
 import { OrbitError } from '@orbitkv/base'
 import { crc32c, layout, readUint64, u32, u64, writeUint64 } from '@orbitkv/bytes'
-import { type Disk, type DiskFile, replaceFile } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, readOrZeros, replaceFile } from '@orbitkv/runtime'
 import { commitMarkPath } from '../layout.ts'
 
 /** `OBc1` in file order. */
@@ -21,7 +21,7 @@ export function readCommitMark(disk: Disk, logDirectory: string): number | undef
   const words = new Uint32Array(bytes.buffer)
   const file = disk.open(commitMarkPath(logDirectory), 'read')
   try {
-    file.read(bytes, 0, markBytes, 0)
+    readOrZeros(file, bytes, 0, markBytes, 0)
   } finally {
     file.close()
   }

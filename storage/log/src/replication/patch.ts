@@ -12,7 +12,7 @@
 
 import { MiB } from '@orbitkv/base'
 import { align8, crc32c } from '@orbitkv/bytes'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, directBlockBytes, readOrZeros, writeZeros } from '@orbitkv/runtime'
 import { batchHeader, batchHeaderBytes } from '../segments/format.ts'
 import { LogRecord } from '../segments/record.ts'
 import { newBatchHead, readBatchHead } from '../segments/scan.ts'
@@ -193,18 +193,28 @@ function readExtent(disk: Disk, { path, start, end }: Omit<Extent, 'seed'>): Uin
   const bytes = new Uint8Array(end - start)
   const file = disk.open(path, 'read')
   try {
-    file.read(bytes, 0, bytes.length, start)
+    readOrZeros(file, bytes, 0, bytes.length, start)
     return bytes
   } finally {
     file.close()
   }
 }
 
-/** Durably overwrites damaged bytes. After a failure the file reads as damaged again, since the disk may still be. */
+/**
+ * Durably overwrites damaged bytes. After a failure the file reads as damaged again, since the disk may still be. An
+ * unreadable block is first replaced whole, because the kernel would have to read it to change a part of it.
+ */
 export async function writeAt(disk: Disk, path: string, offset: number, bytes: Uint8Array): Promise<void> {
   const damaged = readExtent(disk, { path, start: offset, end: offset + bytes.length })
   const file = disk.open(path, 'write')
   try {
+    const sizeBytes = file.size()
+    const first = offset - (offset % directBlockBytes)
+    const blocks = new Uint8Array(Math.ceil((offset + bytes.length) / directBlockBytes) * directBlockBytes - first)
+    readOrZeros(file, blocks, 0, blocks.length, first, (start, end) =>
+      writeZeros(file, start, Math.ceil(end / directBlockBytes) * directBlockBytes - start),
+    )
+    if (file.size() > sizeBytes) file.truncate(sizeBytes)
     file.write(bytes, 0, bytes.length, offset)
     await file.sync().catch((error: unknown) => {
       file.write(damaged, 0, damaged.length, offset)

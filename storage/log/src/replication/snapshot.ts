@@ -8,7 +8,13 @@
 import { MiB } from '@orbitkv/base'
 import { crc32c, decodeText, encodeText } from '@orbitkv/bytes'
 import { engineErrors, type Fault, type FilesHold, type HeldFile, type LogSnapshot } from '@orbitkv/engine'
-import { type Disk, makeDurableDirectory, type RandomUint32, realRandomUint32 } from '@orbitkv/runtime'
+import {
+  type Disk,
+  makeDurableDirectory,
+  type RandomUint32,
+  readOrZerosAsync,
+  realRandomUint32,
+} from '@orbitkv/runtime'
 import { dropsCopied } from '../held-files.ts'
 import { entriesOf, logDirectoryOf, shardDirectoryOf } from '../layout.ts'
 import { newStoreId, writeManifest } from '../manifest.ts'
@@ -65,7 +71,7 @@ async function* readFile(
   try {
     for (let offset = 0; offset < held.bytes; offset += chunkBytes) {
       const chunk = new Uint8Array(Math.min(chunkBytes, held.bytes - offset))
-      const read = await file.readAsync(chunk, 0, chunk.length, offset)
+      const read = await readOrZerosAsync(file, chunk, 0, chunk.length, offset)
       if (read < chunk.length)
         throw damaged({ file: held.path, offset: offset + read, problem: 'the file is truncated' })
       const fault = check.take(chunk) ?? (offset + read === held.bytes ? check.end() : undefined)

@@ -8,7 +8,7 @@ import { engineErrors } from '@orbitkv/engine'
 import type { Log } from '../log.ts'
 import { LogRecord } from './record.ts'
 import { newBatchHead, readBatchHead } from './scan.ts'
-import type { Segment } from './segment.ts'
+import { type Segment, unreadableProblem } from './segment.ts'
 
 const mismatch = 'the checksum of the record does not match'
 const head = newBatchHead()
@@ -26,7 +26,7 @@ export function verifyRecord(segment: Segment, offset8: number): void {
 
 /** Verifies a whole batch, for callers that walk the log. */
 export function verifyBatch(segment: Segment, offset: number): void {
-  if (segment.isVerified(offset >>> 3)) return
+  if (segment.isStillVerified(offset >>> 3, 'batch')) return
   if (!readBatchHead(segment.bytes, segment.words, segment.seed, offset, segment.end, head)) {
     throw corrupt(segment, offset, 'the checksum of the batch does not match')
   }
@@ -56,6 +56,8 @@ export function matchesChecksum({ bytes, words, start, valueStart, valueBytes }:
 }
 
 function corrupt(segment: Segment, offset: number, problem: string): Error {
+  // A failed check may be the first to touch an unreadable page, which is then the better explanation.
+  if (segment.damage?.problem === unreadableProblem) problem = `${problem}; the disk cannot read a part of this file`
   segment.markDamaged(offset, problem)
   return engineErrors.corrupt({ file: segment.file.path, offset, problem })
 }

@@ -10,7 +10,7 @@
 
 import { KiB, MiB } from '@orbitkv/base'
 import { Loads } from '@orbitkv/engine'
-import { realClock } from '@orbitkv/runtime'
+import { isUnreadable, realClock } from '@orbitkv/runtime'
 import { batchHeaderBytes } from './format.ts'
 import { loadBatchHead, newBatchHead } from './scan.ts'
 import type { Segment } from './segment.ts'
@@ -20,7 +20,7 @@ const pageBytes = 4 * KiB
 const readBytesMax = 128 * KiB
 /** The most bytes that a walk over the log loads ahead. */
 const walkBytesMax = 1 * MiB
-/** For this long after a load has failed, its readers get the error. Touching the page would end the process. */
+/** For this long after a load has failed, its readers get the error. After a bad sector they go on, and find damage. */
 const failureMs = 1000
 
 interface Span {
@@ -53,8 +53,7 @@ export function requireBytes(segment: Segment, start: number, end: number, loadE
   // A damaged record may claim any length.
   const first = start - (start % pageBytes)
   const last = pageEnd(segment, end)
-  if (last > first && !mapping.isResident(first, last - first)) {
-    throwFailure(segment, first, last)
+  if (last > first && !mapping.isResident(first, last - first) && mayLoad(segment, first, last)) {
     Loads.throwMiss(load(segment, first, pageEnd(segment, Math.max(end, loadEnd))))
   }
   if (!isKnown || first < resident.start || first > resident.end) resident.start = first
@@ -77,10 +76,12 @@ function pageEnd({ bytes }: Segment, offset: number): number {
   return Math.min(Math.ceil(offset / pageBytes) * pageBytes, bytes.length)
 }
 
-function throwFailure(segment: Segment, start: number, end: number): void {
+function mayLoad(segment: Segment, start: number, end: number): boolean {
   const failure = failures.get(segment)
-  if (failure === undefined || start >= failure.end || end <= failure.start) return
-  if (realClock.monotonic() < failure.untilMs) throw failure.error
+  if (failure === undefined || start >= failure.end || end <= failure.start) return true
+  if (realClock.monotonic() >= failure.untilMs) return true
+  if (isUnreadable(failure.error)) return false
+  throw failure.error
 }
 
 /** A load starts when the next one cannot join it, or else in a microtask. The disk then works while the turn finds more misses. */

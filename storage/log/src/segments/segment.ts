@@ -11,9 +11,10 @@
 import { assert, MiB } from '@orbitkv/base'
 import { crc32c, readUint64, writeUint64 } from '@orbitkv/bytes'
 import { engineErrors, type Fault } from '@orbitkv/engine'
-import type { Disk, DiskFile, MapAdvice, Mapping } from '@orbitkv/runtime'
+import { type Disk, type DiskFile, type MapAdvice, type Mapping, mappingFaults, noteUnreadable } from '@orbitkv/runtime'
 import type { SegmentKind } from '../layout.ts'
 import {
+  batchHeader,
   blocksFormatVersion,
   coldFormatVersion,
   formatVersion,
@@ -22,6 +23,7 @@ import {
   segmentKind,
   segmentMagic,
 } from './format.ts'
+import { recordBytesAt } from './record.ts'
 
 export interface SegmentHeader {
   readonly kind: SegmentKind
@@ -39,6 +41,11 @@ export interface SegmentHeader {
  */
 const verifiedBytesMax = 128 * MiB
 let verifiedBytes = 0
+
+/** The smallest page of any system. */
+const pageBytes = 4096
+
+export const unreadableProblem = 'the disk cannot read this block, or the file has been cut short'
 
 export class Segment {
   readonly kind: SegmentKind
@@ -80,8 +87,11 @@ export class Segment {
   mapping: Mapping | undefined
   /** Bytes below this offset come from the file and must be verified before use. */
   unverifiedEnd = 0
-  /** The first damage found since the segment was opened. Once this is set, every read of the file is verified. */
-  damage: Fault | undefined
+  /** Receives the bytes that `isStillVerified` touches, so that the compiler does not eliminate those loads. */
+  touched = 0
+  #damage: Fault | undefined
+  /** The value of `mappingFaults` when the mapping was last asked about unreadable pages. */
+  #faultsSeen = 0
   /** One bit per 24 bytes, the size of the smallest record: set if the record or batch starting there is verified. */
   #verified: Int32Array | undefined
 
@@ -105,6 +115,37 @@ export class Segment {
     return this.bytes.length
   }
 
+  /** The first damage found since the segment was opened. Once this is set, every read of the file is verified. */
+  get damage(): Fault | undefined {
+    if (mappingFaults[0] !== this.#faultsSeen) this.#checkMapping()
+    return this.#damage
+  }
+
+  /**
+   * Whether the verified bytes at `offset8` can be used without another check. Their pages may have been evicted and lost
+   * since, and would then turn into zeros while the caller reads them. So this touches them first.
+   */
+  isStillVerified(offset8: number, what: 'record' | 'batch'): boolean {
+    const start = offset8 << 3
+    if (start >= this.unverifiedEnd) return true
+    if (!this.isVerified(offset8)) return false
+    const { bytes, words } = this
+    const length = what === 'record' ? recordBytesAt(words, offset8) : words[(start + batchHeader.batchBytes) >>> 2]
+    const end = Math.min(start + length, bytes.length)
+    for (let page = (start | (pageBytes - 1)) + 1; page < end; page += pageBytes) this.touched = bytes[page]
+    return mappingFaults[0] === this.#faultsSeen || this.#checkMapping()
+  }
+
+  /** Marks the segment as damaged if a page of its mapping was unreadable. Returns whether all were readable. */
+  #checkMapping(): boolean {
+    this.#faultsSeen = mappingFaults[0]
+    const offset = this.mapping?.firstUnreadable?.()
+    if (offset === undefined) return true
+    if (this.#damage === undefined) noteUnreadable(this.file.path, offset)
+    this.markDamaged(offset, unreadableProblem)
+    return false
+  }
+
   isVerified(offset8: number): boolean {
     if (offset8 << 3 >= this.unverifiedEnd) return true
     const bit = (offset8 / 3) | 0
@@ -113,7 +154,7 @@ export class Segment {
 
   markVerified(offset8: number): void {
     if (this.#verified === undefined) {
-      if (this.damage !== undefined || verifiedBytes >= verifiedBytesMax) return
+      if (this.#damage !== undefined || verifiedBytes >= verifiedBytesMax) return
       this.#verified = new Int32Array(Math.ceil(this.unverifiedEnd / (24 * 32)))
       verifiedBytes += this.#verified.byteLength
     }
@@ -122,7 +163,7 @@ export class Segment {
   }
 
   markDamaged(offset: number, problem: string): void {
-    this.damage ??= { file: this.file.path, offset, problem }
+    this.#damage ??= { file: this.file.path, offset, problem }
     this.forgetVerified()
   }
 
