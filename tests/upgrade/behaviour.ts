@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { root, temporaryFolder } from '../support/files.ts'
 import { correctedTests } from './differences.ts'
-import { release } from './release.ts'
+import { release, releaseName } from './release.ts'
 import { graftRelease, runReleasedTests, writeTypeProject } from './released-tests.ts'
 
 test("the release's tests, examples and type samples compile", (context) => {
@@ -23,12 +23,13 @@ test("the release's tests pass, except those that expect a wrong result", async 
   const { passed, failed } = await runReleasedTests(path, files)
   context.diagnostic(`${passed.length} tests of ${files.length} files passed, and ${failed.size} failed`)
   assert.ok(passed.length > 0)
+  const corrected = correctedTests[releaseName.slice(0, 8)] ?? {}
   assert.deepEqual(
-    [...failed].filter(([name]) => !(name in correctedTests)),
+    [...failed].filter(([name]) => !(name in corrected)),
     [],
   )
   assert.deepEqual(
-    passed.filter((name) => name in correctedTests),
+    passed.filter((name) => name in corrected),
     [],
     'these pass, so remove them from differences.ts',
   )

@@ -2,15 +2,15 @@
 
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync } from 'node:fs'
-import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { cacheFolder } from '../../tools/cache.mjs'
 import { root } from '../support/files.ts'
 
 const lastRelease = 'f4e4ee6d'
 
 /** Builds a commit of this repository in the user's cache directory, and returns its checkout. A later call finds it built. */
 function buildRelease(commit: string): string {
-  const checkout = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'releases', commit)
+  const checkout = join(cacheFolder, 'releases', commit)
   // The last file of the archive, so that an interrupted run unpacks it again.
   if (!existsSync(join(checkout, 'tsconfig.json'))) {
     const input = execFileSync('git', ['archive', commit], { cwd: root, maxBuffer: 2 ** 30 })
@@ -21,7 +21,7 @@ function buildRelease(commit: string): string {
   return checkout
 }
 
-const named = process.argv[2] ?? lastRelease
+export const releaseName: string = process.argv[2] ?? lastRelease
 
 /** The release's checkout. */
-export const release: string = existsSync(named) ? resolve(named) : buildRelease(named)
+export const release: string = existsSync(releaseName) ? resolve(releaseName) : buildRelease(releaseName)

@@ -112,7 +112,11 @@ test('asynchronous calls on cold data read nothing from disk on the event loop',
         .reduce((batch, number) => batch.put(keyOf(number), 'x'), store.batch())
         .commit(),
     'put with an index': () => tenTimes((i) => users.put(`user ${10 * i}`, 'changed')),
-    merge: () => tenTimes((i) => users.merge(`user ${10 * i + 50}`, (text) => `merged ${text}`)),
+    'merge after getAsync': () =>
+      tenTimes(async (i) => {
+        await users.getAsync(`user ${10 * i + 50}`)
+        await users.merge(`user ${10 * i + 50}`, (text) => `merged ${text}`)
+      }),
     transact: () =>
       tenTimes((i) => store.transact(async (tx) => tx.put(keyOf(8 + i), (await tx.getAsync(keyOf(1009 + i))) ?? ''))),
     'revoke of a lease': () => store.leases.revoke(lease),

@@ -52,9 +52,10 @@ async function history(seed: number, isCold: boolean): Promise<{ outcomes: unkno
         .commit(),
     () => numbers.put(someName(), random.below(30)),
     () => numbers.delete(someName()),
-    () => numbers.merge(someName(), (number = 0) => number + 1),
+    () => numbers.increment(someName()),
   ]
   const barriers: (() => Promise<unknown>)[] = [
+    () => numbers.merge(someName(), (number = 0) => number + value[0]),
     () => store.transact((tx) => tx.put(someKey(), tx.get(someKey()) ?? 'absent')),
     () => store.flush().then(() => entriesOf(store).length > 0),
     async () => store.owner.get(0, someKey(), 0, key.length)?.revision,

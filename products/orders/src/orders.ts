@@ -148,7 +148,7 @@ export class Orders {
     if (atomic) return this.executeAtomically(commands)
     assertBatch(commands)
     this.beginCall()
-    return this.#execute(commands, regroupingsMax)
+    return this.#execute(commands.map(copyOf), regroupingsMax)
   }
 
   /** Cancels the matching orders in batches, and resolves to their number. It is not atomic. */
@@ -165,7 +165,7 @@ export class Orders {
   /** Finds open, finished and archived orders. */
   async get(ref: OrderRef, options?: ReadOptions): Promise<Order | undefined> {
     assertFields(ref, 'get')
-    return this.#call(ref?.instrument, { kind: 'get', ref }, reading(options))
+    return this.#call(ref?.instrument, { kind: 'get', ref: copyOf(ref) }, reading(options))
   }
 
   /** A page of a user's open orders, by instrument and id. */
@@ -188,14 +188,14 @@ export class Orders {
   async snapshot(query: SnapshotQuery, options?: ReadOptions): Promise<SnapshotPage> {
     assertFields(query, 'snapshot')
     this.#assertUpgraded('a snapshot')
-    return this.#call(query?.instrument, { kind: 'snapshot', query }, reading(options))
+    return this.#call(query?.instrument, { kind: 'snapshot', query: copyOf(query) }, reading(options))
   }
 
   /** A page of a user's finished orders in one instrument. */
   async orderHistory(query: OrderHistoryQuery, options?: ReadOptions): Promise<OrderHistoryPage> {
     assertFields(query, 'orderHistory')
     this.#assertUpgraded('the order history')
-    return this.#call(query?.instrument, { kind: 'orderHistory', query }, reading(options))
+    return this.#call(query?.instrument, { kind: 'orderHistory', query: copyOf(query) }, reading(options))
   }
 
   /**
@@ -237,7 +237,7 @@ export class Orders {
   async executions(query: ExecutionQuery, options?: ReadOptions): Promise<Execution[]> {
     assertFields(query, 'executions')
     this.#assertUpgraded('a list of executions')
-    return this.#call(query?.instrument, { kind: 'executions', query }, reading(options))
+    return this.#call(query?.instrument, { kind: 'executions', query: copyOf(query) }, reading(options))
   }
 
   /**
@@ -281,7 +281,7 @@ export class Orders {
   /** Adds an instrument, or overrides its configured rules. Passing undefined restores the configured rules. */
   async configure(instrument: string, rules: InstrumentRules | undefined): Promise<void> {
     this.#assertUpgraded('changing an instrument')
-    await this.#call(instrument, { kind: 'configure', instrument, rules }, { idempotent: true })
+    await this.#call(instrument, { kind: 'configure', instrument, rules: copyOf(rules) }, { idempotent: true })
   }
 
   /**
@@ -313,7 +313,7 @@ export class Orders {
   /** The stored events that follow `after`, a page at a time. */
   async history(query: EventQuery): Promise<EventPage> {
     assertFields(query, 'events')
-    return this.#call(query?.instrument, { kind: 'events', query, wait: false }, reading())
+    return this.#call(query?.instrument, { kind: 'events', query: copyOf(query), wait: false }, reading())
   }
 
   /**
@@ -348,8 +348,9 @@ export class Orders {
     this.#singles.flush()
   }
 
-  protected async executeAtomically(commands: readonly Command[], settle?: Settlement): Promise<Ack[]> {
-    assertBatch(commands)
+  protected async executeAtomically(given: readonly Command[], settle?: Settlement): Promise<Ack[]> {
+    assertBatch(given)
+    const commands = given.map(copyOf)
     this.#assertUpgraded('an atomic batch')
     this.beginCall()
     if (commands.length === 0) return []
@@ -373,7 +374,9 @@ export class Orders {
   #list<Value>(listing: Listing, query: ListQuery, options?: ReadOptions): ReturnType<typeof listPage<Value>> {
     assertFields(query, 'list')
     this.#assertUpgraded('a list by time', clusterVersions.third)
-    return listPage<Value>(listing, query, (request) => this.#callSome(request.instrument, request, reading(options)))
+    return listPage<Value>(listing, copyOf(query), (request) =>
+      this.#callSome(request.instrument, request, reading(options)),
+    )
   }
 
   async #setHalted(instrument: string, isHalted: boolean): Promise<void> {
@@ -508,4 +511,12 @@ function untilAborted<Value>(
     signal.addEventListener('abort', abort)
     void pending.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort))
   })
+}
+
+/**
+ * A call may wait for the disk before it reads its argument, which the caller is free to reuse by then. An instance of a
+ * class is not copied, since its fields may be getters.
+ */
+function copyOf<Argument>(argument: Argument): Argument {
+  return (argument as object | undefined)?.constructor === Object ? { ...argument } : argument
 }

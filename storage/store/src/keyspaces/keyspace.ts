@@ -3,7 +3,8 @@
  * creates these handles, and several may refer to the same keyspace.
  */
 
-import { type Change, deleteChange, Loads, latest, putChange } from '@orbitkv/engine'
+import { AsyncResource } from 'node:async_hooks'
+import { type Change, ColdRecord, deleteChange, Loads, latest, putChange, type RecordView } from '@orbitkv/engine'
 import { StoreBatch } from '../batch.ts'
 import { storeErrors } from '../errors.ts'
 import { checkFunction, checkOptions, leaseOf } from '../options.ts'
@@ -13,7 +14,8 @@ import { expectedRevision } from '../transactions/condition.ts'
 import { StoreTransaction } from '../transactions/transaction.ts'
 import { type ChangesOf, TypedTransaction } from '../transactions/typed-transaction.ts'
 import type { Transaction } from '../transactions/types.ts'
-import type { BatchBuilder, DeleteOptions, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { BatchBuilder, DeleteOptions, Durability, ExpiryOptions, Snapshot, WriteOptions } from '../types.ts'
+import type { Write } from '../write-queue.ts'
 import type { KeyspaceHost, Keyspaces, NamedKeyspace } from './keyspaces.ts'
 import { decodedValue, isExpired, type State, stateNow } from './reading.ts'
 import { shown, validated } from './schema.ts'
@@ -30,6 +32,12 @@ import type {
   MergeOptions,
   TypedKeyspace,
 } from './types.ts'
+
+interface Merging<Value> {
+  readonly deletion: Change
+  readonly durability: Durability
+  readonly write: (deletion: Change, record: RecordView | undefined) => Promise<Value | undefined>
+}
 
 export class StoreKeyspace<Key, Value, IndexName extends string>
   extends StateReader<Key, Value, IndexName>
@@ -112,6 +120,23 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     change: (value: Value | undefined) => Value | undefined,
     options: MergeOptions = {},
   ): Promise<Value | undefined> {
+    const { deletion, durability, write } = this.#merging(key, change, options)
+    // The function may use variables that the caller changes next, so it runs now, even if that waits for the disk.
+    if (!this.#host.transactions.runsAlone) this.#host.queue.drain()
+    const record = Loads.outside(() => this.#newestOf(deletion))
+    if (!(record instanceof ColdRecord)) return write(deletion, record)
+    // Nothing can wait for the cold tier without returning first.
+    return this.#host.inTurn([deletion], durability, AsyncResource.bind(this.#reading(write)))
+  }
+
+  async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
+    const add = (value: Value | undefined): Value => sumOf(this.name, this.#options.value, key, value, by) as Value
+    const { deletion, durability, write } = this.#merging(key, add, options)
+    return (await this.#host.inTurn([deletion], durability, this.#reading(write))) as Value
+  }
+
+  /** Checks the arguments of a merge, and returns the function that writes its result. */
+  #merging(key: Key, change: (value: Value | undefined) => Value | undefined, options: MergeOptions): Merging<Value> {
     this.#keyspaces.assertReadable()
     checkOptions(options)
     checkFunction(change, 'change')
@@ -119,11 +144,10 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
     const givenLease = options.lease === undefined ? undefined : leaseOf(options)
     const writing = { durability: this.#host.durabilityOf(options) }
     let result: { readonly revision: number | undefined; readonly value: Value | undefined } | undefined
-    return this.#host.inTurn([this.#deleteChange(key)], writing.durability, async ([deletion]) => {
-      const record = this.#host.engine.get(deletion.keyspace, deletion.key, 0, deletion.keyEnd, latest)
+    const write: Merging<Value>['write'] = async (deletion, record) => {
       const live = record !== undefined && !isExpired(this.#newest, record) ? record : undefined
       const lifetime = { expiresAt: expiry ?? live?.expiresAt ?? 0, lease: givenLease ?? live?.lease ?? 0 }
-      // The write may miss after the caller's function has run. The function runs again only if the key has expired since.
+      // A queued write may miss after the function has run. The function runs again only if the key has expired since.
       if (result === undefined || result.revision !== live?.revision) {
         const before = live && decodedValue(this.reading, key, live)
         const value = Loads.outside(() => this.#keyspaces.merging(() => merged(change, before)))
@@ -140,16 +164,17 @@ export class StoreKeyspace<Key, Value, IndexName extends string>
       if (live !== undefined) await this.#host.commit([deletion], writing)
       else await this.#host.settle(writing)
       return undefined
-    })
+    }
+    return { deletion: this.#deleteChange(key), durability: writing.durability, write }
   }
 
-  async increment(key: Key, by?: Value & (number | bigint), options: MergeOptions = {}): Promise<Value> {
-    const sum = await this.merge(
-      key,
-      (value) => sumOf(this.name, this.#options.value, key, value, by) as Value,
-      options,
-    )
-    return sum as Value
+  /** Makes a merge a write of the queue, which reads its record in its turn. */
+  #reading(write: Merging<Value>['write']): Write<Value | undefined> {
+    return async ([deletion]) => write(deletion, this.#newestOf(deletion))
+  }
+
+  #newestOf({ keyspace, key, keyEnd }: Change): RecordView | undefined {
+    return this.#host.engine.get(keyspace, key, 0, keyEnd, latest)
   }
 
   dropIndex(name: string): Promise<void> {

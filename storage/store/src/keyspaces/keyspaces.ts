@@ -38,6 +38,7 @@ export type KeyspaceHost = Pick<
   | 'durabilityOf'
   | 'queue'
   | 'inTurn'
+  | 'transactions'
   | 'commit'
   | 'remove'
   | 'append'

@@ -113,7 +113,8 @@ export interface TypedKeyspace<Key, Value, IndexName extends string = never>
   batch(shared?: BatchBuilder): KeyspaceBatch<Key, Value>
   /**
    * Atomically replaces the value with the result of `change`, and resolves to that result. Undefined stands for a missing
-   * key, so returning it deletes the key. `change` must be synchronous and must not write.
+   * key, so returning it deletes the key. `change` must be synchronous and must not write. It runs before `merge`
+   * returns, unless the value is in the cold tier.
    *
    * @example
    * await users.merge('ann', (user) => user && { ...user, credit: user.credit + 10 })
