@@ -5,11 +5,12 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import type { KeyspaceOptions, TypedKeyspace } from './keyspace-types.ts'
+import type { ReadBytes } from './read-bytes.ts'
+
+export type { ReadBytes }
 
 /** A key or value. Strings are encoded as UTF-8. */
 export type Bytes = string | Uint8Array
-/** Bytes that were read: `Uint8Array<ArrayBuffer>`, written so that compilers before TypeScript 5.7 accept it too. */
-export type ReadBytes = ReturnType<Uint8Array['slice']>
 export type Consistency = 'strong' | 'session' | 'eventual'
 export type Acknowledgement = 'one' | 'quorum' | 'all'
 
