@@ -30,12 +30,11 @@ export const prebuildTargets = {
   'win32-x64': 'x86_64-windows-gnu',
 }
 
-/** Finds the directory with node_api.h: in the workspace's pinned Node, the running Node, or the system. */
+/** Finds the directory with node_api.h: in the workspace, the running Node, or the system. */
 export function findHeaders() {
   const candidates = []
-  const platformPackage = `node-${process.platform}-${process.arch}`
   for (let folder = packageDirectory; folder !== dirname(folder); folder = dirname(folder)) {
-    candidates.push(join(folder, 'node_modules', platformPackage, 'include', 'node'))
+    candidates.push(join(folder, 'node_modules', 'node-api-headers', 'include'))
   }
   candidates.push(resolve(realpathSync(process.execPath), '..', '..', 'include', 'node'))
   if (process.env.npm_config_nodedir) candidates.push(join(process.env.npm_config_nodedir, 'include', 'node'))
@@ -61,10 +60,21 @@ export function prebuildFile(name) {
 
 /** Compiles the addon for this machine. Returns undefined on success, or a one-line reason for the failure. */
 export function build() {
+  if (process.platform === 'win32') return buildOnWindows()
   const compilers = process.env.CC ? [process.env.CC] : ['cc', 'gcc', 'clang']
   const compiler = compilers.find((name) => runs(name, '--version'))
-  if (compiler === undefined) return `no C compiler (${compilers.join(', ')}; Debian: apt-get install gcc libc6-dev)`
+  const remedy = process.platform === 'darwin' ? 'run xcode-select --install' : 'Debian: apt-get install gcc libc6-dev'
+  if (compiler === undefined) return `no C compiler (${compilers.join(', ')}; ${remedy})`
   return compile([compiler], process.platform, outputFile)
+}
+
+/** The sources need MinGW's headers, which zig brings. */
+function buildOnWindows() {
+  const zig = process.env.ZIG ?? 'zig'
+  if (runs(zig, 'version')) return compile([zig, 'cc', '-target', prebuildTargets['win32-x64']], 'win32', outputFile)
+  const compiler = [process.env.CC ?? 'gcc'].find((name) => runs(name, '--version'))
+  if (compiler === undefined) return 'no C compiler (run winget install zig.zig, or set ZIG to the path of zig.exe)'
+  return compile([compiler], 'win32', outputFile)
 }
 
 /** Cross-compiles the addon for every supported platform. Returns like `build`. */
@@ -85,7 +95,7 @@ function runs(program, argument) {
 
 function compile([compiler, ...options], platform, output) {
   const headers = findHeaders()
-  if (headers === undefined) return 'the headers of Node are missing (node_api.h; Debian: apt-get install libnode-dev)'
+  if (headers === undefined) return 'the headers of Node are missing (node_api.h; run npm install node-api-headers)'
   // Build in a temporary directory and rename, so that a process loading the old addon is not affected.
   const temporary = `${output}.${process.pid}`
   try {

@@ -8,7 +8,15 @@
 import type { BackupKind, BackupRepository, Moment, RestoreReport } from '@orbitkv/backup'
 import { isBytes, isDate } from '@orbitkv/base'
 import type { S3Config } from '@orbitkv/objects'
-import { type Clock, type Disk, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import {
+  type Clock,
+  type Disk,
+  type OwnedDirectory,
+  realClock,
+  realDisk,
+  realRandomUint32,
+  resolvePath,
+} from '@orbitkv/runtime'
 import { EngineStore, type EngineStoreOptions, storeErrors } from '@orbitkv/store'
 import type { Store } from './store.ts'
 
@@ -73,15 +81,16 @@ export async function restore(source: string, path: string, options: RestoreOpti
   checkOptions(options)
   const { at, storeId, progress, disk = realDisk(), clock = realClock } = options
   const moment = momentOf(at)
-  const { restore: restoreBackup } = await import('@orbitkv/backup')
+  const location = resolvePath(disk, path)
   const repository = await openRepository(source, options, { disk, clock }, true)
   try {
+    const { restore: restoreBackup } = await import('@orbitkv/backup')
     return await restoreBackup({
       vault: repository,
       disk,
       clock,
       randomUint32: realRandomUint32,
-      path,
+      path: location,
       moment,
       ...(storeId === undefined ? {} : { storeId }),
       ...(progress === undefined ? {} : { progress }),
@@ -92,6 +101,7 @@ export async function restore(source: string, path: string, options: RestoreOpti
 }
 
 export class EmbeddedStore extends EngineStore implements Store {
+  readonly #directory: OwnedDirectory
   readonly #environment: Environment
   /** The disk that backups to a directory are written to. */
   readonly #targetDisk: Disk
@@ -101,10 +111,11 @@ export class EmbeddedStore extends EngineStore implements Store {
 
   constructor(
     engine: ConstructorParameters<typeof EngineStore>[0],
-    options: EngineStoreOptions & { readonly disk: Disk; readonly targetDisk: Disk },
+    options: EngineStoreOptions & { readonly directory: OwnedDirectory; readonly targetDisk: Disk },
   ) {
     super(engine, options)
-    this.#environment = options
+    this.#directory = options.directory
+    this.#environment = { disk: options.directory.disk, clock: options.clock }
     this.#targetDisk = options.targetDisk
   }
 
@@ -159,6 +170,7 @@ export class EmbeddedStore extends EngineStore implements Store {
   /** Waits for the backups to end, then reports the result of closing. Backup errors go to their own callers. */
   async #closeAll(closing: Promise<void>): Promise<void> {
     await Promise.allSettled([closing, ...this.#running])
+    await this.#directory.close()
     await closing
   }
 }
@@ -170,6 +182,7 @@ async function openRepository(
   isPatient = false,
 ): Promise<BackupRepository> {
   if (typeof target !== 'string') throw badArgument('target', 'a directory path or s3://BUCKET/PREFIX', target)
+  const location = resolvePath(disk, target)
   const [{ parseKey, BackupRepository }, { openObjects }] = await Promise.all([
     import('@orbitkv/backup'),
     import('@orbitkv/objects'),
@@ -180,7 +193,7 @@ async function openRepository(
   const parts = { clock, randomUint32: realRandomUint32 }
   const bytes =
     key === undefined ? undefined : parseKey(typeof key === 'string' ? key : Buffer.from(key).toString('hex'))
-  const objects = await openObjects(target, { disk, ...parts, ...(s3 === undefined ? {} : { s3 }) })
+  const objects = await openObjects(location, { disk, ...parts, ...(s3 === undefined ? {} : { s3 }) })
   return new BackupRepository({ objects, ...parts, isPatient, ...(bytes === undefined ? {} : { key: bytes }) })
 }
 

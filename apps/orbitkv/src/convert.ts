@@ -18,12 +18,13 @@ import {
   realClock,
   realDisk,
   realRandomUint32,
+  resolvePath,
   shareOfBudget,
 } from '@orbitkv/runtime'
 import { type Backend, type OpenValues, openConfig } from './config.ts'
 import { backendIn, checkBackend, openEngine, tableOf } from './engines.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
-import { removeWarmFiles, type TierOptions, withTiering } from './tiering.ts'
+import { removeWarmFiles, resolveTiers, type TierOptions, withTiering } from './tiering.ts'
 
 export const convertErrors = defineErrors('convert', {
   not_durable: { retry: 'no', text: 'cannot convert {path} to the backend memory, which keeps nothing on disk' },
@@ -59,11 +60,15 @@ const shippedBytesMax = 1024 * 1024
  * History before the newest revision is dropped.
  */
 export async function convert(path: string, options: ConvertOptions): Promise<ConvertReport> {
+  const disk = realDisk()
+  return convertAt(disk, resolvePath(disk, path), { ...options, tiering: resolveTiers(disk, options.tiering) })
+}
+
+async function convertAt(disk: Disk, path: string, options: ConvertOptions): Promise<ConvertReport> {
   const { progress, signal, tiering, ...settings } = options
   const to = checkBackend(String(settings.backend))
   if (to === 'memory') throw convertErrors.not_durable({ path })
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
-  const disk = realDisk()
   await finishConversion(disk, path, tiering?.warmDirectory)
   const from = backendIn(disk, path)
   const replica = from !== undefined && readCommitMark(disk, logDirectoryOf(path)) !== undefined

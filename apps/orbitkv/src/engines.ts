@@ -9,7 +9,7 @@ import { logConfig, type OpenLogOptions, openLogEngine } from '@orbitkv/engine-l
 import { lsmConfig } from '@orbitkv/engine-lsm/config'
 import { rocksdbConfig } from '@orbitkv/engine-rocksdb/config'
 import { backendOf, exportSnapshot } from '@orbitkv/log'
-import type { Disk, MemoryShare } from '@orbitkv/runtime'
+import { type Disk, type MemoryShare, resolvePath } from '@orbitkv/runtime'
 import { assertWarmMounted } from '@orbitkv/tiering/warm'
 import { type Backend, backends, type OpenValues, openConfig } from './config.ts'
 import { fixedLsmSizes, lsmSizes } from './memory-budget.ts'
@@ -77,7 +77,7 @@ export async function openEngine(
 /** Streams a closed standalone store of any backend in the format of a replica snapshot, for seeding a cluster. */
 export async function* exportStore(path: string, { disk }: { readonly disk: Disk }): AsyncGenerator<Uint8Array> {
   const values = openConfig.parse({ backend: backendIn(disk, path) })
-  const engine = await openEngine(path, values, { disk, createIfMissing: false })
+  const engine = await openEngine(resolvePath(disk, path), values, { disk, createIfMissing: false })
   try {
     const hold = await (engine as Required<Engine>).holdFiles()
     yield* exportSnapshot(disk, hold, (fault) => engineErrors.corrupt({ ...fault })).chunks

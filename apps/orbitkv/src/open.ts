@@ -3,15 +3,18 @@
 import { hasCode } from '@orbitkv/base'
 import type { OpenTable } from '@orbitkv/engine'
 import { indexBudgetBytes } from '@orbitkv/engine-log'
+import { logDirectoryOf } from '@orbitkv/log/layout'
 import {
   type Clock,
   type Disk,
   MemoryDisk,
   MemoryShare,
+  OwnedDirectory,
   type RandomUint32,
   realClock,
   realDisk,
   realRandomUint32,
+  resolvePath,
 } from '@orbitkv/runtime'
 import { storeConfig, storeErrors } from '@orbitkv/store'
 import { EmbeddedStore } from './backup.ts'
@@ -20,7 +23,7 @@ import { finishConversion } from './convert.ts'
 import { backendIn, checkBackend, openEngine, pick } from './engines.ts'
 import { fitDefaults, fitToShare } from './memory-budget.ts'
 import type { Store } from './store.ts'
-import { type TierOptions, withTiering } from './tiering.ts'
+import { resolveTiers, type TierOptions, withTiering } from './tiering.ts'
 
 export interface OpenOptions extends Partial<OpenValues> {
   /** If false, opening fails unless the store exists. Default: true. */
@@ -66,7 +69,8 @@ export interface OpenOptions extends Partial<OpenValues> {
 }
 
 /**
- * Opens the store in a directory, creating it if necessary. Without `backend`, an existing store keeps its own.
+ * Opens the store in a directory, creating it if necessary. Without `backend`, an existing store keeps its own. The
+ * path is resolved once, so the store stays where it is if the working directory changes.
  *
  * Fails with `engine.wrong_backend`, `engine.package_missing`, `disk.not_a_directory`, `disk.read_only`, `disk.full`,
  * `disk.locked`, `engine.newer_format`, `engine.not_a_store` or `config.invalid`. A damaged store opens read-only:
@@ -92,7 +96,7 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     memoryShares = 1,
     randomUint32 = realRandomUint32,
     progress,
-    tiering,
+    tiering: givenTiering,
     disk,
     table,
     clock = realClock,
@@ -111,9 +115,14 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     const expected = 'a positive integer'
     throw storeErrors.bad_argument({ name: 'memoryShares', expected, found: String(memoryShares) })
   }
-  const own = disk ?? (raw.backend === 'memory' ? new MemoryDisk() : realDisk())
-  const given = openConfig.parse({ ...raw })
-  await finishConversion(own, path)
+  const base = disk ?? (raw.backend === 'memory' ? new MemoryDisk() : realDisk())
+  const location = resolvePath(base, path)
+  const tiering = resolveTiers(base, givenTiering)
+  const parsed = openConfig.parse({ ...raw })
+  const given = { ...parsed, reserveDirectory: resolvePath(base, parsed.reserveDirectory) }
+  const directory = new OwnedDirectory(base, location)
+  const own = directory.disk
+  await finishConversion(own, location)
   const memory = given.memoryBytesMax === 0 ? undefined : new MemoryShare(given.memoryBytesMax, memoryShares)
   const values =
     memory === undefined ? fitDefaults(given, raw, memoryShares) : fitToShare(given, memory.bytes, memoryShares)
@@ -130,15 +139,16 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
     ...(createIfMissing === undefined ? {} : { createIfMissing }),
     ...(progress === undefined ? {} : { progress }),
   }
-  const engine = await openEngine(path, values, engineOptions)
+  const engine = await openEngine(location, values, engineOptions)
     .catch((error: unknown) => {
       // Retry with the backend found on disk if none was requested, or if this is a replica, which has the backend of
       // the store that it was copied from.
       if (!hasCode(error, 'engine.wrong_backend') || (raw.backend !== undefined && !replica)) throw error
-      return openEngine(path, { ...values, backend: backendIn(own, path) ?? values.backend }, engineOptions)
+      return openEngine(location, { ...values, backend: backendIn(own, location) ?? values.backend }, engineOptions)
     })
-    .catch((error: unknown) => {
+    .catch(async (error: unknown) => {
       memory?.release()
+      await directory.close()
       throw error
     })
   // Only the writer evicts.
@@ -146,7 +156,8 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
   const config = storeConfig.parse({ ...pick(values, storeConfig.settings), cacheBytesMax })
   const { valueBytesMax } = values
   try {
-    const environment = { path, disk: own, clock, randomUint32, isReadOnly: readOnly }
+    if (!readOnly) directory.guard(logDirectoryOf(location))
+    const environment = { path: location, disk: own, clock, randomUint32, isReadOnly: readOnly }
     return await withTiering(
       engine,
       tiering,
@@ -161,14 +172,14 @@ export async function open(path: string, options: OpenOptions = {}): Promise<Sto
           syncOnLoop,
           deferUnsyncedWrites,
           memory,
-          disk: own,
+          directory,
           targetDisk: disk ?? realDisk(),
         }),
     )
   } catch (error) {
     // The store's internal records may be corrupt. Release the directory, so that it can be repaired.
     memory?.release()
-    await engine.close()
+    await engine.close().finally(() => directory.close())
     throw error
   }
 }

@@ -4,7 +4,7 @@ import { engineErrors, type OpenTable } from '@orbitkv/engine'
 import { type RepairOptions as LogRepairOptions, repairStore as repairLogStore } from '@orbitkv/engine-log'
 import type { RepairReport } from '@orbitkv/log'
 import { entriesOf, lockPath } from '@orbitkv/log/layout'
-import { realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
 import { openConfig } from './config.ts'
 import { tableOf } from './engines.ts'
 import { identifyStore, verifyStore } from './verify.ts'
@@ -20,10 +20,12 @@ export interface RepairOptions extends LogRepairOptions {
  * `engine.not_a_store`.
  */
 export async function repairStore(path: string, options: RepairOptions): Promise<RepairReport> {
-  const { disk = realDisk(), target } = options
-  const report = await salvage(path, options)
+  const { disk = realDisk() } = options
+  const source = resolvePath(disk, path)
+  const target = resolvePath(disk, options.target)
+  const report = await salvage(source, { ...options, target })
   const { createRepairedCatalog } = await import('@orbitkv/tiering')
-  if (report.isWritten) await createRepairedCatalog(disk, { source: path, target }, realRandomUint32)
+  if (report.isWritten) await createRepairedCatalog(disk, { source, target }, realRandomUint32)
   return report
 }
 

@@ -2,10 +2,11 @@
 
 import { statSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
+import { resolve } from 'node:path'
 import { messageOf } from '@orbitkv/base'
 import { ColdRecord, deleteChange, type Engine, type RecordView, tierCatalogName } from '@orbitkv/engine'
 import type { S3Config } from '@orbitkv/objects'
-import type { Disk } from '@orbitkv/runtime'
+import { type Disk, isRealDisk, resolvePath } from '@orbitkv/runtime'
 import {
   defaultKeyspace,
   isCollectionKeyspace,
@@ -35,6 +36,18 @@ export function tiersOf(store: object): StoreTiers {
     expected: 'a store opened with the tiering option',
     found: 'another',
   })
+}
+
+/** Fixes where the tiers' directories are. Invalid options are left for `withTiering` to refuse. */
+export function resolveTiers(disk: Disk, options: TierOptions | undefined): TierOptions | undefined {
+  if (typeof options !== 'object' || options === null || !isRealDisk(disk)) return options
+  const { warmDirectory, coldTarget } = options
+  return {
+    ...options,
+    // The store links to its warm files. Those links keep any link on the way, so that the warm disk can be moved.
+    ...(typeof warmDirectory === 'string' && warmDirectory !== '' && { warmDirectory: resolve(warmDirectory) }),
+    ...(coldTarget !== undefined && { coldTarget: resolvePath(disk, coldTarget) }),
+  }
 }
 
 /** Attaches tiering to an engine if it is requested or was used before, then creates the store. Used by open.ts. */
@@ -96,7 +109,7 @@ async function deleteThrough(owner: OpenStore['owner'], lost: readonly ColdKey[]
  * number is left out because it changes between mounts.
  */
 function directoryIdOf({ disk, path }: Pick<Environment, 'disk' | 'path'>): string {
-  if (disk.kind !== 'native' && disk.kind !== 'javascript') return ''
+  if (!isRealDisk(disk)) return ''
   const { ino, birthtimeNs, ctimeNs } = statSync(path, { bigint: true })
   // A system without birth times reports the time of the last change instead.
   return `${ino}-${birthtimeNs === ctimeNs ? 0 : birthtimeNs}`

@@ -4,12 +4,12 @@ import { hasCode } from '@orbitkv/base'
 import { type Engine, type Fault, faultOf, type VerifyReport } from '@orbitkv/engine'
 import { backendOf, findManifest, type Manifest } from '@orbitkv/log'
 import { entriesOf, tableDirectoryOf } from '@orbitkv/log/layout'
-import { type Disk, realClock, realDisk, realRandomUint32 } from '@orbitkv/runtime'
+import { type Disk, realClock, realDisk, realRandomUint32, resolvePath } from '@orbitkv/runtime'
 import { type Backend, backends, openConfig } from './config.ts'
 import { checkBackend, openEngine } from './engines.ts'
 import { fitDefaults } from './memory-budget.ts'
 import type { OpenOptions } from './open.ts'
-import { withTiering } from './tiering.ts'
+import { resolveTiers, withTiering } from './tiering.ts'
 
 /** The options of `open`. `progress` reports the progress of the check. */
 export type VerifyOptions = Omit<OpenOptions, 'backend' | 'createIfMissing' | 'readOnly' | 'replica'>
@@ -26,7 +26,12 @@ const tableFiles: Readonly<Record<string, RegExp>> = {
  * opening; other failures throw as in `open`. An `mmap` store may be in use meanwhile.
  */
 export async function verifyStore(path: string, options: VerifyOptions = {}): Promise<VerifyReport> {
-  const { disk = realDisk(), clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
+  const { disk = realDisk(), tiering } = options
+  return verifyAt(disk, resolvePath(disk, path), { ...options, tiering: resolveTiers(disk, tiering) })
+}
+
+async function verifyAt(disk: Disk, path: string, options: VerifyOptions): Promise<VerifyReport> {
+  const { disk: _disk, clock = realClock, randomUint32 = realRandomUint32, ...rest } = options
   const { progress, tiering, table, syncOnLoop: _, deferUnsyncedWrites: _defer, memoryShares: _n, ...settings } = rest
   const values = fitDefaults(openConfig.parse({ ...settings }), settings, 1)
   const stoppedBy = (faults: readonly Fault[]): VerifyReport => {

@@ -172,7 +172,6 @@ static void on_thread_end(napi_async_cleanup_hook_handle hook, void *data) {
   syscall(SYS_io_destroy, writer->aio);
   for (struct direct_file *file = writer->files; file < writer->files + FILES_MAX; file++) {
     if (file->deferred != NULL) free(file->parts[0].iov_base);
-    if (file->is_open) close((int)file->request.aio_fildes);
   }
   uv_close(writer->completions, close_iteration);
   close(writer->event_fd);
@@ -229,7 +228,7 @@ static bool is_asynchronous(int fd) {
   return true;
 }
 
-/** directOpen(fd): takes ownership of a descriptor and returns its slot, or -1 if it cannot be written directly. */
+/** directOpen(fd): returns a slot, or -1 if the file cannot be written directly. The caller still owns the descriptor. */
 napi_value direct_open(napi_env env, napi_callback_info info) {
   napi_value values[1];
   int fd;
@@ -310,13 +309,12 @@ napi_value direct_wait(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
-/** directClose(slot): waits for the file's last write, and closes its descriptor. */
+/** directClose(slot): waits for the file's last write, and frees its slot. */
 napi_value direct_close(napi_env env, napi_callback_info info) {
   napi_value values[1];
   struct direct_file *file = read_slot(env, info, 1, values);
   if (file == NULL) return NULL;
   wait_for(file);
-  close((int)file->request.aio_fildes);
   file->is_open = false;
   writer->open_files--;
   return NULL;

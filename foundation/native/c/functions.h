@@ -41,6 +41,7 @@ napi_value descriptors_max(napi_env env, napi_callback_info info);
  */
 struct sync_pool *prepare_syncs(napi_env env);
 napi_value sync_data(napi_env env, napi_callback_info info);
+napi_value sync_data_now(napi_env env, napi_callback_info info);
 
 /* windows.c */
 /** Finds the functions of Node in the host program. Nothing else may be called if it returns false. */

@@ -50,6 +50,7 @@ NAPI_MODULE_INIT() {
       FUNCTION("isResident", is_resident),
       FUNCTION("write", write_file),
       {"fdatasync", NULL, sync_data, NULL, NULL, NULL, napi_enumerable, syncs},
+      FUNCTION("fdatasyncNow", sync_data_now),
       FUNCTION("directOpen", direct_open),
       FUNCTION("directWrite", direct_write),
       FUNCTION("directWait", direct_wait),

@@ -194,3 +194,13 @@ napi_value sync_data(napi_env env, napi_callback_info info) {
   if (pool->unsettled++ == 0) napi_ref_threadsafe_function(env, pool->completions);
   return promise;
 }
+
+/** fdatasyncNow(fd): syncs on the calling thread. */
+napi_value sync_data_now(napi_env env, napi_callback_info info) {
+  napi_value values[1];
+  int fd;
+  if (!read_arguments(env, info, 1, values) || !read_descriptor(env, values[0], &fd)) return NULL;
+  int error = sync_descriptor(fd);
+  if (error != 0) throw_system(env, "fdatasync", error);
+  return NULL;
+}

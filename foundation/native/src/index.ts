@@ -74,16 +74,18 @@ export interface NativeBinding {
   write(fd: number, source: Uint8Array, start: number, length: number, offset: number): void
   /** Syncs a file on a thread outside libuv's pool. The descriptor must stay open until the promise settles. */
   fdatasync(fd: number): Promise<void>
+  /** Like `fdatasync`, on the calling thread. */
+  fdatasyncNow(fd: number): void
   /**
-   * Takes ownership of a descriptor that was opened with O_DSYNC, and returns its slot for direct writes. Returns -1, and
-   * leaves the descriptor to the caller, if they are unsupported or this thread already has 256 such files.
+   * Returns a slot for direct writes to a descriptor that was opened with O_DSYNC, or -1 if they are unsupported or this
+   * thread already has 256 such files. The descriptor must stay open until `directClose`.
    */
   directOpen(fd: number): number
   /** Durably writes a copy of `source[0, length)`, and then up to 1 MiB of zeros. All sizes are multiples of 4 KiB. */
   directWrite(slot: number, source: Uint8Array, length: number, offset: number, zeroBytes: number): Promise<void>
   /** Blocks until the slot's last write has ended, and throws if it failed. */
   directWait(slot: number): void
-  /** Blocks until the slot's last write has ended, and closes its descriptor. */
+  /** Blocks until the slot's last write has ended, and frees the slot. */
   directClose(slot: number): void
   /** Allocates disk blocks for a range, extending the file if needed. Throws EOPNOTSUPP if unsupported. */
   fallocate(fd: number, offset: number, length: number): void
@@ -195,6 +197,7 @@ const functionNames = [
   'isResident',
   'write',
   'fdatasync',
+  'fdatasyncNow',
   'directOpen',
   'directWrite',
   'directWait',
@@ -227,6 +230,18 @@ const functionNames = [
 /** The value of `nativeProblem` when the addon is disabled on purpose. */
 export const switchedOff = 'switched off by ORBIT_NATIVE=0'
 
+/** The value of `nativeProblem` in Electron, where the addon loads but cannot hand a mapping to JavaScript. */
+export const noExternalBuffers = 'this runtime forbids external buffers'
+
+function canMap(binding: NativeBinding): boolean {
+  try {
+    binding.unmap(binding.mapMemory(1))
+    return true
+  } catch {
+    return false
+  }
+}
+
 function load(): { binding?: NativeBinding; problem?: string } {
   if (process.env['ORBIT_NATIVE'] === '0') return { problem: switchedOff }
   try {
@@ -234,7 +249,7 @@ function load(): { binding?: NativeBinding; problem?: string } {
     const missing = functionNames.filter((name) => typeof binding[name] !== 'function')
     if (missing.length > 0)
       return { problem: `the built addon is from another version (it lacks ${missing.join(', ')})` }
-    return { binding: binding as NativeBinding }
+    return canMap(binding as NativeBinding) ? { binding: binding as NativeBinding } : { problem: noExternalBuffers }
   } catch (error) {
     const text = error instanceof Error ? error.message : String(error)
     return { problem: text.trim().replace(/\s*\n\s*/g, '; ') }

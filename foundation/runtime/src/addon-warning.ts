@@ -2,6 +2,7 @@
 
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
 import { MiB } from '@orbitkv/base'
+import { nativeProblem, noExternalBuffers } from '@orbitkv/native'
 
 /**
  * The key of a flag in worker_threads' environment data. Threads that start later inherit it, and do not warn again.
@@ -12,7 +13,8 @@ const loadedBytesQuietMax = 128 * MiB
 
 /** Warns if a large store is held in memory because its disk cannot map files. `bytes` is the size of the store. */
 export function noteLoadedStore(bytes: number): void {
-  if (bytes > loadedBytesQuietMax) warnWithoutAddon('the addon is turned off')
+  const isRuledOut = nativeProblem === noExternalBuffers
+  if (bytes > loadedBytesQuietMax) warnWithoutAddon(isRuledOut ? noExternalBuffers : 'the addon is turned off')
 }
 
 export function warnWithoutAddon(reason: string): void {

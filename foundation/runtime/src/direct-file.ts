@@ -31,6 +31,8 @@ function allocates(native: NativeBinding, fd: number): boolean {
 }
 
 class NativeDirectFile implements DirectFile {
+  readonly #closing = Promise.withResolvers<void>()
+  readonly closed = this.#closing.promise
   readonly #native: NativeBinding
   readonly #path: string
   readonly #fd: number
@@ -62,8 +64,12 @@ class NativeDirectFile implements DirectFile {
   }
 
   close(): void {
-    if (this.#isOpen) this.#native.directClose(this.#slot)
+    if (!this.#isOpen) return
     this.#isOpen = false
+    this.#native.directClose(this.#slot)
+    this.#closing.resolve()
+    // Node closes the descriptors that a worker has opened when the worker ends, unless it has seen them closed.
+    fs.closeSync(this.#fd)
   }
 
   #attempt(operation: string, run: () => void): void {

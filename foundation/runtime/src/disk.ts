@@ -57,10 +57,15 @@ export interface Disk {
    * Takes an exclusive lock on `path`, creating the file if needed, or throws `disk.locked`. The lock belongs to the open
    * file: a second attempt in the same process also fails, and the lock is released however the process exits. A file
    * named `lock` also locks its directory, which stays locked even if the file is removed.
+   *
+   * With `read`, nothing is created or opened for writing, and only the directory is locked. A real disk without the
+   * addon then merely checks that nobody holds the lock.
    */
-  lock(path: string): DiskLock
+  lock(path: string, mode?: 'read'): DiskLock
   /** Whether `path` is locked; false if it does not exist. Acquires and writes nothing. */
   isLocked(path: string): boolean
+  /** Throws `disk.not_found` if the store's directory was removed or replaced. Only an `OwnedDirectory` provides it. */
+  assertInPlace?(): void
 }
 
 export interface DiskLock {
@@ -69,6 +74,8 @@ export interface DiskLock {
 
 export interface DiskFile {
   readonly path: string
+  /** Resolves once the descriptor is closed, which a read or sync in progress delays. Only real files provide it. */
+  readonly closed?: Promise<void> | undefined
   size(): number
   /** Writes all of `source[start, start + length)` at `offset`, or throws. */
   write(source: Uint8Array, start: number, length: number, offset: number): void
@@ -110,6 +117,7 @@ export interface DiskFile {
  * through any handle, must lie beyond its end.
  */
 export interface DirectFile {
+  readonly closed?: Promise<void> | undefined
   /** Like `DiskFile.allocate`. It may block until the running write has ended. */
   allocate(offset: number, length: number): void
   /**

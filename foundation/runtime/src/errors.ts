@@ -1,4 +1,4 @@
-/** Disk and network errors. Where there is a remedy, the text ends with it. */
+/** Disk, package and network errors. Where there is a remedy, the text ends with it. */
 
 import { defineErrors } from '@orbitkv/base'
 
@@ -16,6 +16,13 @@ export const diskErrors = defineErrors('disk', {
   locked: { retry: 'later', text: '{path} is in use by another process or store; close that one first' },
   failed: { retry: 'no', text: '{operation} of {path} failed: {reason}' },
   closed: { retry: 'no', text: '{path} is closed' },
+})
+
+export const packageErrors = defineErrors('package', {
+  unsupported: {
+    retry: 'no',
+    text: '{name} {found} is installed, but this feature needs {range}; run: npm install "{name}@{newest}"',
+  },
 })
 
 export const networkErrors = defineErrors('network', {

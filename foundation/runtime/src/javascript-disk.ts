@@ -24,7 +24,11 @@ export class JavaScriptDisk extends RealFolders {
     return new JavaScriptFile(path, mode, openDescriptor(path, mode))
   }
 
-  override lock(path: string): DiskLock {
+  override lock(path: string, mode?: 'read'): DiskLock {
+    if (mode === 'read') {
+      if (this.isLocked(path)) throw diskErrors.locked({ path })
+      return { release() {} }
+    }
     fs.closeSync(openOrCreateDescriptor(path))
     try {
       return takeEntry(path)
@@ -71,6 +75,10 @@ class JavaScriptFile extends RealFile {
 
   protected override syncData(fd: number): Promise<void> {
     return fdatasync(fd)
+  }
+
+  protected override syncDataNow(fd: number): void {
+    fs.fdatasyncSync(fd)
   }
 
   protected override mapFrom(fd: number, offset: number, length: number): Mapping {

@@ -20,6 +20,10 @@ import { RealFile } from './real-file.ts'
 import { openDescriptor, openOrCreateDescriptor, RealFolders } from './real-folders.ts'
 import { WriteWindow } from './write-window.ts'
 
+/** On macOS, libuv follows a failed F_FULLFSYNC with weaker calls, which can succeed although writes were lost. */
+const libuvHidesFailures = process.platform === 'darwin'
+const lockTriesMax = 1000
+
 export class NativeDisk extends RealFolders {
   override readonly kind = 'native'
   readonly #native: NativeBinding
@@ -42,26 +46,50 @@ export class NativeDisk extends RealFolders {
    * by creating an entry file instead (lock-entries.ts), so this method checks for entries after locking. That process
    * checks the kernel lock after creating its entry, so at least one of two concurrent contenders sees the other.
    */
-  override lock(path: string): DiskLock {
-    const fd = openOrCreateDescriptor(path)
-    const descriptors = [fd]
+  override lock(path: string, mode?: 'read'): DiskLock {
+    const descriptors = mode === 'read' ? [] : [openOrCreateDescriptor(path)]
     const release = (): void => {
-      for (const descriptor of descriptors.splice(0)) fs.closeSync(descriptor)
+      for (const fd of descriptors.splice(0)) this.#unlockAndClose(fd)
     }
     try {
-      if (!this.#native.lock(fd)) throw diskErrors.locked({ path })
+      if (mode === 'read' ? this.isLocked(path) : !this.#lockFile(descriptors[0])) throw diskErrors.locked({ path })
       const directory = lockedDirectory(path)
       if (directory !== undefined) {
         const directoryFd = fs.openSync(directory, 'r')
         descriptors.unshift(directoryFd)
         if (!this.#native.lockDirectory(directoryFd)) throw diskErrors.locked({ path })
       }
-      refuseIfHeld(path)
+      if (mode !== 'read') refuseIfHeld(path)
     } catch (error) {
       release()
       throw diskFailure(error, 'locking', path)
     }
     return { release }
+  }
+
+  /** On macOS, `isLocked` takes the lock for an instant, which must not make a writer fail. */
+  #lockFile(fd: number): boolean {
+    for (let tries = 1; !this.#native.lock(fd); tries++) {
+      if (process.platform !== 'darwin' || tries === lockTriesMax || this.#native.isLocked(fd)) return false
+    }
+    return true
+  }
+
+  /**
+   * Closing alone may leave the lock held: a child process that another thread is starting has a copy of every descriptor,
+   * and Windows releases the locks of a closed file at its leisure.
+   */
+  #unlockAndClose(fd: number): void {
+    try {
+      this.#native.unlock(fd)
+    } catch {
+      // Some file systems cannot lock a directory.
+    }
+    fs.closeSync(fd)
+  }
+
+  protected override syncDirectoryAt(fd: number): Promise<void> {
+    return libuvHidesFailures ? this.#native.fdatasync(fd) : super.syncDirectoryAt(fd)
   }
 
   override isLocked(path: string): boolean {
@@ -155,6 +183,11 @@ class NativeFile extends RealFile {
 
   protected override syncData(fd: number): Promise<void> {
     return this.#native.fdatasync(fd)
+  }
+
+  protected override syncDataNow(fd: number): void {
+    if (libuvHidesFailures) this.#native.fdatasyncNow(fd)
+    else fs.fdatasyncSync(fd)
   }
 
   protected override mapFrom(fd: number, offset: number, length: number): Mapping {

@@ -2,6 +2,7 @@
 
 import { resolve, sep } from 'node:path'
 import type { DirectFile, Disk, DiskFile, Mapping } from './disk.ts'
+import { overrideDisk } from './override-disk.ts'
 
 export interface DiskObserver {
   /** Returns the time to pass to `endSync`. */
@@ -31,12 +32,7 @@ export function observeDisk(disk: Disk, directory: string, observer: DiskObserve
     syncDirectory: (path) =>
       isObserved(path) ? observeSync(observer, () => disk.syncDirectory(path)) : disk.syncDirectory(path),
   }
-  return new Proxy(disk, {
-    get(_, name) {
-      const member: unknown = Reflect.get(Object.hasOwn(overrides, name) ? overrides : disk, name)
-      return typeof member === 'function' ? member.bind(disk) : member
-    },
-  })
+  return overrideDisk(disk, overrides)
 }
 
 async function observeSync(observer: DiskObserver, sync: () => Promise<void>): Promise<void> {
@@ -54,6 +50,7 @@ async function observeSync(observer: DiskObserver, sync: () => Promise<void>): P
 /** A direct write counts as a sync. Its failure is reported once, although `wait` throws it too. */
 function observeDirectFile(file: DirectFile, observer: DiskObserver): DirectFile {
   return {
+    closed: file.closed,
     write: (source, length, offset, zeroBytes) =>
       observeSync(observer, () => file.write(source, length, offset, zeroBytes)),
     allocate(offset, length) {
@@ -72,11 +69,13 @@ function observeDirectFile(file: DirectFile, observer: DiskObserver): DirectFile
 /** Files are on the path of every commit, so they delegate without a proxy. */
 class ObservedFile implements DiskFile {
   readonly path: string
+  readonly closed: Promise<void> | undefined
   readonly #file: DiskFile
   readonly #observer: DiskObserver
 
   constructor(file: DiskFile, observer: DiskObserver) {
     this.path = file.path
+    this.closed = file.closed
     this.#file = file
     this.#observer = observer
   }

@@ -3,7 +3,7 @@
  * package create one; lower layers receive it as a `Disk`.
  */
 
-import { native, nativeProblem, switchedOff } from '@orbitkv/native'
+import { native, nativeProblem, noExternalBuffers, switchedOff } from '@orbitkv/native'
 import { warnWithoutAddon } from './addon-warning.ts'
 import type { Disk } from './disk.ts'
 import { diskErrors } from './errors.ts'
@@ -13,7 +13,7 @@ import { NativeDisk } from './native-disk.ts'
 /**
  * Creates the disk. `native: true` requires the addon (`disk.failed` if it does not load) and `native: false` disables
  * it. By default the addon is used if it loads. If it does not, a warning goes to stderr once per process, unless
- * ORBIT_NATIVE=0 is set.
+ * ORBIT_NATIVE=0 is set or the runtime rules the addon out.
  */
 export function realDisk(options: { native?: boolean } = {}): Disk {
   if (options.native === false) return new JavaScriptDisk()
@@ -22,6 +22,6 @@ export function realDisk(options: { native?: boolean } = {}): Disk {
   if (options.native === true) {
     throw diskErrors.failed({ operation: 'loading', path: 'the native addon', reason })
   }
-  if (reason !== switchedOff) warnWithoutAddon(reason)
+  if (reason !== switchedOff && reason !== noExternalBuffers) warnWithoutAddon(reason)
   return new JavaScriptDisk()
 }

@@ -19,6 +19,8 @@ const writeAttemptsMax = 8
 
 export abstract class RealFile implements DiskFile {
   readonly path: string
+  readonly #closing = Promise.withResolvers<void>()
+  readonly closed: Promise<void> = this.#closing.promise
   readonly #mode: OpenMode
   readonly #fd: number
   #open = true
@@ -43,6 +45,7 @@ export abstract class RealFile implements DiskFile {
   protected abstract allocateIn(fd: number, offset: number, length: number): boolean
   protected abstract dropFrom(fd: number, offset: number, length: number): Promise<void>
   protected abstract syncData(fd: number): Promise<void>
+  protected abstract syncDataNow(fd: number): void
   protected abstract mapFrom(fd: number, offset: number, length: number): Mapping
 
   size(): number {
@@ -141,7 +144,7 @@ export abstract class RealFile implements DiskFile {
   trySync(): boolean {
     const fd = this.#descriptor()
     try {
-      fs.fdatasyncSync(fd)
+      this.syncDataNow(fd)
     } catch (error) {
       throw diskFailure(error, 'sync', this.path)
     }
@@ -209,6 +212,7 @@ export abstract class RealFile implements DiskFile {
   }
 
   #closeDescriptor(): void {
+    this.#closing.resolve()
     try {
       fs.closeSync(this.#fd)
     } catch (error) {

@@ -30,7 +30,7 @@ const fsync = promisify(fs.fsync)
 export abstract class RealFolders implements Disk {
   abstract readonly kind: 'native' | 'javascript'
   abstract open(path: string, mode: OpenMode): DiskFile
-  abstract lock(path: string): DiskLock
+  abstract lock(path: string, mode?: 'read'): DiskLock
   abstract isLocked(path: string): boolean
 
   constructor() {
@@ -109,13 +109,17 @@ export abstract class RealFolders implements Disk {
     if (isWindows) return await syncWindowsDirectory(path)
     const fd = attempt('opening', path, () => openBriefly(path, fs.constants.O_RDONLY | fs.constants.O_DIRECTORY))
     try {
-      await fsync(fd)
+      await this.syncDirectoryAt(fd)
     } catch (error) {
       throw diskFailure(error, 'sync', path)
     } finally {
       fs.closeSync(fd)
       reserveDescriptor()
     }
+  }
+
+  protected syncDirectoryAt(fd: number): Promise<void> {
+    return fsync(fd)
   }
 
   openFilesLeft(): number {

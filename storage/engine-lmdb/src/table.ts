@@ -24,7 +24,7 @@ import {
   type VerifyReport,
 } from '@orbitkv/engine'
 import { loadLibrary, tableError, withLongKeys } from '@orbitkv/engine-table'
-import { type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
+import { assertPeerVersion, type DiskFile, mappingsSeeWrites } from '@orbitkv/runtime'
 import type { RootDatabase, Transaction } from 'lmdb'
 import { defaultLayout, type Layout, legacyLayout, pageBytes } from './pages.ts'
 import { flushedMeta, openReadOnly, requireLayout } from './read-only-table.ts'
@@ -64,7 +64,8 @@ export function lmdbTable(): OpenTable {
   }
 }
 
-export function loadLmdb(): Promise<Binding> {
+export async function loadLmdb(): Promise<Binding> {
+  assertPeerVersion('lmdb', import.meta.url)
   return loadLibrary('btree', 'lmdb', () => import('lmdb'))
 }
 

@@ -5,7 +5,7 @@ import { hasCode, messageOf } from '@orbitkv/base'
 import { copyBytes } from '@orbitkv/bytes'
 import { engineErrors, type TableContext, type TableRange } from '@orbitkv/engine'
 import { loadLibrary, tableError } from '@orbitkv/engine-table'
-import { type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
+import { assertPeerVersion, type Disk, type DiskFile, readOrZeros } from '@orbitkv/runtime'
 import type { Entries } from './cursor.ts'
 import { findRecyclableRecord } from './manifest.ts'
 
@@ -23,7 +23,8 @@ export interface KeyWindow {
 /** The binding reuses one buffer for values, and marks where each ends. */
 export type SharedValue = Uint8Array & { readonly end?: number }
 
-export function loadRocksdb(): Promise<Binding> {
+export async function loadRocksdb(): Promise<Binding> {
+  assertPeerVersion('@harperfast/rocksdb-js', import.meta.url)
   return loadLibrary('rocksdb', '@harperfast/rocksdb-js', () => import('@harperfast/rocksdb-js'))
 }
 

@@ -60,8 +60,9 @@ export function rocksdbTable(settings: Partial<RocksdbConfig> = {}): OpenTable {
         context.readOnly ? openReadOnly(binding, context) : new RocksdbTable(binding, context, config),
       )
     } catch (error) {
-      if (/previous close failed/.test(messageOf(error))) {
-        const reason = 'it could not be closed on a full disk; restart the process'
+      if (/previous (close|destroy cleanup) failed/.test(messageOf(error))) {
+        const reason =
+          'it could not be closed, because its disk was full or its directory was removed; restart the process'
         throw engineErrors.table_failed({ backend: 'rocksdb', path: context.directory, reason }, error)
       }
       throw rocksdbError(context.directory, error)
@@ -158,14 +159,14 @@ class RocksdbTable implements Table {
 
   /** After hitting a full disk, RocksDB refuses writes until a whole write buffer is free, so refuse them before that happens. */
   async flush(): Promise<void> {
-    this.#assertSpaceToFlush()
+    this.#assertMayFlush()
     await this.#db.flush({ allowWriteStall: true }).catch((error) => Promise.reject(this.#error(error)))
   }
 
   async checkpoint(): Promise<TableCheckpoint> {
     const { disk, directory } = this.#context
     const path = `${directory}/${checkpointPrefix}${++this.#checkpoints}`
-    this.#assertSpaceToFlush()
+    this.#assertMayFlush()
     await this.#db.createCheckpoint(path).catch((error) => Promise.reject(this.#error(error)))
     const files = disk.list(path).map((name) => {
       const file = disk.open(`${path}/${name}`, 'read')
@@ -213,11 +214,14 @@ class RocksdbTable implements Table {
 
   async close(): Promise<void> {
     await this.#loader.close()
+    const { disk, directory } = this.#context
     try {
       this.#db.close()
     } catch (error) {
+      // After a failed close the binding keeps the files open. If they were removed, nothing is lost by giving them up.
+      if (!disk.exists(directory)) return this.#attempt(() => this.#db.destroy())
       // The binding always flushes. What does not fit is replayed from the log.
-      const coded = rocksdbError(this.#context.directory, error)
+      const coded = rocksdbError(directory, error)
       if (!hasCode(coded, 'engine.full')) throw coded
     }
   }
@@ -244,7 +248,8 @@ class RocksdbTable implements Table {
     return (store.db.getSync(end - start, ONLY_IF_IN_MEMORY_CACHE_FLAG) as unknown) !== NOT_IN_MEMORY_CACHE_FLAG
   }
 
-  #assertSpaceToFlush(): void {
+  #assertMayFlush(): void {
+    this.#context.disk.assertInPlace?.()
     const memtableBytes = this.#db.getDBIntProperty('rocksdb.cur-size-all-mem-tables') ?? 0
     if (!hasRoomFor(this.#context, memtableBytes)) throw engineErrors.full({ path: this.#context.directory })
   }

@@ -33,6 +33,7 @@ import { TableEngine, type TableEngineOptions } from './engine.ts'
 import { readOnlyTable } from './read-only.ts'
 import { SegmentSummaries } from './segments.ts'
 import { StoredVersions } from './stored.ts'
+import { unwrittenTable } from './unwritten-table.ts'
 
 /** The default engine's index settings, which a table engine accepts and ignores. */
 type IgnoredSettings = Record<'prefault' | 'hugePages' | 'pointIndex', boolean> &
@@ -45,7 +46,11 @@ export interface OpenTableOptions extends EngineOptions<LogSettings & IgnoredSet
 }
 
 type Recovery = Omit<TableEngineOptions, 'directory' | 'summaries'> &
-  Pick<EngineOptions, 'progress'> & { readonly inspect: boolean }
+  Pick<EngineOptions, 'progress'> & {
+    readonly inspect: boolean
+    /** False for an inspection, and for a reader that has no permission to write. */
+    readonly mayWrite: boolean
+  }
 
 /**
  * Fails like `openLogEngine`, or with `engine.wrong_backend`, or `engine.corrupt` if the table is damaged. With a damaged
@@ -57,7 +62,8 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
   const isReader = options.readOnly === true || inspect
   const config = tableLogSettings({ ...options.config, ...(isReader && { scrubBytesPerSecond: 0 }) })
   await prepareFolder(disk, path, !isReader && (options.createIfMissing ?? true))
-  const lock = takeLock(disk, path, { backend, isReader, inspect })
+  const { lock, isWritable } = takeLock(disk, path, { backend, isReader })
+  const mayWrite = isWritable && !inspect
   let table: Table | undefined
   let log: Log | undefined
   try {
@@ -66,8 +72,9 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     const { base } = readSegmentManifest(disk, shardDirectoryOf(path), storeId)
     // Opening a table for writing discards files that its metadata does not list. Unless the log is complete, check it
     // read-only first.
-    if (inspect || base.position > 0) table = await openReadOnly(options.openTable, context, base.position)
-    if (!inspect) {
+    if (!mayWrite || base.position > 0) table = await openReadOnly(options.openTable, context, base.position)
+    if (table !== undefined && !mayWrite && !inspect) table = unwrittenTable(table)
+    if (mayWrite) {
       await table?.close()
       table = undefined
       for (const name of dataDirectoryNames) disk.makeDirectory(`${path}/${name}`)
@@ -81,18 +88,16 @@ export async function openTableEngine(path: string, options: OpenTableOptions): 
     let readOnly = isReplica && !replica ? 'it is a replica; write through its cluster' : undefined
     if (isReader) readOnly = 'it was opened with readOnly'
     const { progress } = options
-    const recovery = { disk, clock, path, config, storeId, stored, lock, replica, readOnly, inspect, name: backend }
+    const recovery = { disk, clock, path, config, storeId, stored, lock, replica, readOnly, name: backend }
     for (;;) {
-      log = new Log({
-        disk,
-        clock,
-        directory: logDirectoryOf(path),
-        config,
-        storeId,
-        randomUint32,
-        isReplica: options.replica,
+      log = new Log({ disk, clock, directory: logDirectoryOf(path), config, storeId, randomUint32, isReplica: replica })
+      const engine = await recover({
+        ...recovery,
+        inspect,
+        mayWrite,
+        log,
+        ...(progress === undefined ? {} : { progress }),
       })
-      const engine = await recover({ ...recovery, log, ...(progress === undefined ? {} : { progress }) })
       if (engine !== undefined) return engine
       log.close()
     }
@@ -133,13 +138,17 @@ function assertReaches({ meta }: StoredVersions, directory: string, position: nu
 function takeLock(
   disk: Disk,
   path: string,
-  { backend, isReader, inspect }: { backend: string; isReader: boolean; inspect: boolean },
-): DiskLock {
+  { backend, isReader }: { backend: string; isReader: boolean },
+): { lock: DiskLock; isWritable: boolean } {
   try {
-    return disk.lock(lockPath(path))
+    try {
+      return { lock: disk.lock(lockPath(path)), isWritable: true }
+    } catch (error) {
+      // A snapshot may be mounted read-only, or belong to another user.
+      if (!isReader || !hasCode(error, 'disk.read_only')) throw error
+      return { lock: disk.lock(lockPath(path), 'read'), isWritable: false }
+    }
   } catch (error) {
-    // A snapshot may be mounted read-only.
-    if (inspect && hasCode(error, 'disk.read_only') && !disk.isLocked(lockPath(path))) return { release() {} }
     if (!isReader || !hasCode(error, 'disk.locked')) throw error
     const what = `read ${path} while it is open elsewhere; read through its server, or close it there`
     throw engineErrors.not_supported({ engine: backend, what }, error)
@@ -148,12 +157,12 @@ function takeLock(
 
 /** Undefined if the log had to be restarted, after which recovery is run again. */
 async function recover(options: Recovery): Promise<TableEngine | undefined> {
-  const { disk, path, storeId, log, stored, config, inspect } = options
+  const { disk, path, storeId, log, stored, config, inspect, mayWrite } = options
   log.contents = readSegmentManifest(disk, shardDirectoryOf(path), storeId)
   const { meta } = stored
   const { base, logStart } = log.contents
   const directory = new BatchDirectory()
-  const summaries = new SegmentSummaries({ disk, table: stored.table, log, directory, storeId, isReadOnly: inspect })
+  const summaries = new SegmentSummaries({ disk, table: stored.table, log, directory, storeId, isReadOnly: !mayWrite })
   const tail = summaries.load()
   const engine = new TableEngine({ ...options, directory, summaries })
   engine.recoverBase(tail?.lastBatch ?? base)
@@ -163,7 +172,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
   let unappliedBytes = 0
   let lastPosition = tail?.position ?? base.position
   const recovering = { disk, log, storeId, tail, segmentBytes: config.segmentBytes, done: () => {} }
-  const positionMax = inspect ? Number.POSITIVE_INFINITY : undefined
+  const positionMax = mayWrite ? undefined : Number.POSITIVE_INFINITY
   const { faults, gaps, cut, orphans, unsynced } = recoverLog({ ...recovering, positionMax }, (segment, head) => {
     lastPosition = head.position
     if (head.position <= meta.position) void engine.recover(segment, head, true)
@@ -185,7 +194,7 @@ async function recover(options: Recovery): Promise<TableEngine | undefined> {
     gap = { file: log.newestLog?.file.path ?? log.directory, offset: log.newestLog?.end ?? 0, problem }
     faults.push(gap)
   }
-  if (faults.length === 0 && !inspect) {
+  if (faults.length === 0 && mayWrite) {
     if (engine.appendedPosition < meta.position) return restartLog(options)
     const stale = disk.list(log.directory).filter((name) => (segmentNumberOf(name) ?? logStart) < logStart)
     for (const orphan of [...stale.map((name) => `${log.directory}/${name}`), ...orphans]) disk.remove(orphan)

@@ -50,7 +50,18 @@ export function hasStore(disk: Disk, path: string): boolean {
   return disk.exists(manifestPath(path))
 }
 
-/** The entries of a directory, which need not exist. A new file system's `lost+found` does not count. */
+/** What file systems, file managers and version control put into a directory that its user regards as empty. */
+const placeholders: ReadonlySet<string> = new Set([
+  'lost+found',
+  '.gitkeep',
+  '.gitignore',
+  '.keep',
+  '.DS_Store',
+  'Thumbs.db',
+  'desktop.ini',
+])
+
+/** The entries of a directory, which need not exist. Placeholders such as `lost+found` and `.gitkeep` do not count. */
 export function entriesOf(disk: Disk, path: string): string[] {
-  return disk.exists(path) ? disk.list(path).filter((name) => name !== 'lost+found') : []
+  return disk.exists(path) ? disk.list(path).filter((name) => !placeholders.has(name)) : []
 }

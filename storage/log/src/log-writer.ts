@@ -37,6 +37,8 @@ export class LogWriter {
   uncertain: UnsyncedTail | undefined
   readonly #options: LogOptions
   readonly #log: WrittenLog
+  /** A write to an open file succeeds even if its directory is gone. */
+  readonly #assertInPlace: (() => void) | undefined
   /** Present if the segment that was last passed to `begin` can be written directly. */
   #direct: DirectAppender | undefined
   #observeSync: ((ms: number) => void) | undefined
@@ -51,6 +53,7 @@ export class LogWriter {
   constructor(options: LogOptions, log: WrittenLog) {
     this.#options = options
     this.#log = log
+    this.#assertInPlace = options.disk.assertInPlace?.bind(options.disk)
   }
 
   /** Whether new space is only allocated, and left for direct writes to fill. */
@@ -105,6 +108,7 @@ export class LogWriter {
     if (writtenEnd === end) return
     const direct = this.#direct?.segment === segment ? this.#direct : undefined
     try {
+      this.#assertInPlace?.()
       if (!direct?.writeToCache()) segment.file.write(bytes, writtenEnd, end - writtenEnd, writtenEnd)
     } catch (error) {
       if (!isRefusal(error)) throw this.poisonWith(error)
@@ -220,6 +224,7 @@ export class LogWriter {
     this.writtenBytes += end - writtenEnd
     const direct = this.#direct!
     try {
+      this.#assertInPlace?.()
       await direct.commit()
     } catch (error) {
       throw this.#directFailure(error, direct)
@@ -235,6 +240,7 @@ export class LogWriter {
     this.writtenBytes += end - writtenEnd
     const direct = this.#direct!
     try {
+      this.#assertInPlace?.()
       // `wait` throws the same error.
       direct.commit().catch(() => {})
       direct.wait()

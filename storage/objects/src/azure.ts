@@ -7,7 +7,14 @@
  */
 
 import { assert, hasCode, KiB, messageOf, OrbitError, second } from '@orbitkv/base'
-import { awaited, type Clock, type RandomUint32, realRandomUint32, type Timer } from '@orbitkv/runtime'
+import {
+  assertPeerVersion,
+  awaited,
+  type Clock,
+  type RandomUint32,
+  realRandomUint32,
+  type Timer,
+} from '@orbitkv/runtime'
 import {
   blockBytes,
   blockCount,
@@ -67,6 +74,7 @@ async function connect(container: string, options: AzureOptions, refuse: (why: s
   if (connectionString === '' && account === '') {
     throw refuse('AZURE_STORAGE_CONNECTION_STRING is not set, nor AZURE_STORAGE_ACCOUNT_URL for a managed identity')
   }
+  assertPeerVersion('@azure/storage-blob', import.meta.url)
   const sdk = await import('@azure/storage-blob').catch((error: unknown) => {
     throw objectsErrors.azure_sdk_missing({}, error)
   })
@@ -75,6 +83,7 @@ async function connect(container: string, options: AzureOptions, refuse: (why: s
     if (!account.startsWith('https://') || !URL.canParse(account)) {
       throw refuse('AZURE_STORAGE_ACCOUNT_URL must have the form https://ACCOUNT.blob.core.windows.net')
     }
+    assertPeerVersion('@azure/identity', import.meta.url)
     const { ManagedIdentityCredential } = await import('@azure/identity').catch((error: unknown) => {
       throw objectsErrors.azure_identity_missing({}, error)
     })

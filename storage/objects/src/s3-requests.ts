@@ -5,7 +5,7 @@
 
 import type { PutObjectCommandInput, StorageClass } from '@aws-sdk/client-s3'
 import { second } from '@orbitkv/base'
-import type { Clock } from '@orbitkv/runtime'
+import { assertPeerVersion, type Clock } from '@orbitkv/runtime'
 import { md5 } from './checksums.ts'
 import type { S3Config } from './config.ts'
 import { objectsErrors } from './errors.ts'
@@ -63,6 +63,7 @@ export interface S3Requests {
 const connectionsMax = 16
 
 export async function openS3(config: S3Config, clock: Clock, isGoogle = false): Promise<S3Requests> {
+  assertPeerVersion('@aws-sdk/client-s3', import.meta.url)
   const sdk = await import('@aws-sdk/client-s3').catch((error: unknown) => {
     throw objectsErrors.sdk_missing({}, error)
   })

@@ -9,6 +9,7 @@ import {
   access,
   constants,
   copyFile,
+  link,
   mkdir,
   mkdtemp,
   readdir,
@@ -62,7 +63,7 @@ export async function openLevel(name: string, path: string, signal: AbortSignal)
     // Keep other processes out of the source by opening an empty database whose LOCK file links to the source's. If
     // that file is not writable, the source stays unlocked.
     await access(join(path, 'LOCK'), constants.W_OK).then(
-      () => symlink(join(path, 'LOCK'), join(lock, 'LOCK')),
+      () => linkFile(join(path, 'LOCK'), join(lock, 'LOCK')),
       () => undefined,
     )
     await openIn(lock)
@@ -95,7 +96,7 @@ async function verifiedCopy(source: string, copy: string, signal: AbortSignal): 
     const file = numbered(number, files.includes(numbered(number, 'sst')) ? 'sst' : 'ldb')
     // Skip verification after an interrupt, since the import will read nothing.
     if (!signal.aborted) await check(file, verifyTable)
-    await symlink(join(source, file), join(copy, file))
+    await linkFile(join(source, file), join(copy, file))
   }
   const notes: string[] = []
   const logs = files.filter((file) => /^\d+\.log$/.test(file) && Number.parseInt(file, 10) >= logNumber)
@@ -154,4 +155,10 @@ class LevelSource implements FolderSource {
   progressAfter(key: Uint8Array): Promise<number> {
     return this.#level.approximateSize(firstKey, key)
   }
+}
+
+/** On Windows a symbolic link needs a privilege. A hard link needs none, but only works within one volume. */
+async function linkFile(target: string, path: string): Promise<void> {
+  if (process.platform !== 'win32') return symlink(target, path)
+  await link(target, path).catch(() => copyFile(target, path))
 }

@@ -3,6 +3,7 @@
  * default. The error for a missing one gives the install command.
  */
 
+import { assertPeerVersion } from '@orbitkv/runtime'
 import { cliErrors } from '../errors.ts'
 
 /**
@@ -10,6 +11,7 @@ import { cliErrors } from '../errors.ts'
  * `cli.peer_failed`.
  */
 export async function loadPeer<Module>(name: string, what: string, load: () => Promise<Module>): Promise<Module> {
+  assertPeerVersion(name, import.meta.url)
   try {
     return await load()
   } catch (error) {

@@ -3,6 +3,7 @@
  * or cluster.
  */
 
+import { assertPeerVersion } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
 import type { Execution, Order } from '../types.ts'
 
@@ -69,6 +70,7 @@ export function groupBy<Item>(items: readonly Item[], keyOf: (item: Item) => str
 }
 
 export async function loadPackage<Module>(name: string, load: () => Promise<Module>): Promise<Module> {
+  assertPeerVersion(name, import.meta.url)
   try {
     return await load()
   } catch (error) {

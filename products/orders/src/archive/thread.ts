@@ -8,7 +8,7 @@
 import { Worker } from 'node:worker_threads'
 import type { S3Config } from '@orbitkv/objects'
 import { Channel, type ChannelMessage } from '@orbitkv/routing'
-import { realClock } from '@orbitkv/runtime'
+import { realClock, realDisk, resolvePath } from '@orbitkv/runtime'
 import { ordersErrors } from '../errors.ts'
 import type { Archive, ArchiveBatch, ArchiveLocation } from './archive.ts'
 import type { ClickHouseOptions } from './clickhouse.ts'
@@ -43,7 +43,7 @@ export function clickHouseArchive(options: ClickHouseOptions): Promise<Archive> 
  * Opens an archive of Parquet files in a directory or under `s3://BUCKET/PREFIX`. Fails with `orders.package_missing`.
  */
 export function parquetArchiveAt(target: string, s3: Partial<S3Config> = {}): Promise<Archive> {
-  return openInThread({ kind: 'parquet', target, s3 })
+  return openInThread({ kind: 'parquet', target: resolvePath(realDisk(), target), s3 })
 }
 
 async function openInThread(target: ArchiveTarget): Promise<Archive> {

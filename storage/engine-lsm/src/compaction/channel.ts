@@ -44,8 +44,6 @@ function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Liste
     transferList: [port2],
     // Do not inherit the program's options, such as --input-type or --import.
     execArgv: process.execArgv.filter((option) => /^--(conditions|disable-warning)=/.test(option)),
-    // The addon opens and closes descriptors without Node's knowledge.
-    trackUnmanagedFds: false,
     // Each block allocates a buffer that only garbage collection frees, so make collections frequent.
     resourceLimits: { maxYoungGenerationSizeMb: 2 },
   })
@@ -74,6 +72,7 @@ function workerChannel(setup: CompactorSetup, isNative: boolean, listener: Liste
     keepAlive: (isAwaited) => (isAwaited ? worker.ref() : worker.unref()),
     async close() {
       port.close()
+      // Node closes the files that the thread has open.
       await worker.terminate()
     },
   }

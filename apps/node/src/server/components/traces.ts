@@ -8,6 +8,7 @@
 import { hostname } from 'node:os'
 import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace'
 import { messageOf, minute, second } from '@orbitkv/base'
+import { assertPeerVersion } from '@orbitkv/runtime'
 import { cliErrors } from '../../errors.ts'
 import { version } from '../../version.ts'
 import { accessRegistry } from '../access.ts'
@@ -25,9 +26,10 @@ const packages = ['api', 'sdk-trace', 'resources', 'exporter-trace-otlp-proto'].
 
 export async function start(worker: WorkerContext): Promise<Component> {
   const { config, clock } = worker
+  for (const name of packages) assertPeerVersion(name, import.meta.url)
   const [api, sdk, { resourceFromAttributes }, { OTLPTraceExporter }] = await Promise.all([
     import('@opentelemetry/api'),
-    import('@opentelemetry/sdk-trace'),
+    loadSdk(),
     import('@opentelemetry/resources'),
     import('@opentelemetry/exporter-trace-otlp-proto'),
   ]).catch((error: unknown) => {
@@ -37,11 +39,7 @@ export async function start(worker: WorkerContext): Promise<Component> {
   if (url.pathname === '/') url.pathname = '/v1/traces'
   const counts = new SpanCounts(worker)
   const exporter = counts.afterQueue(new OTLPTraceExporter({ url: url.href, timeoutMillis: exportMsMax }))
-  const queue = new sdk.BatchSpanProcessor({
-    exporter,
-    maxQueueSize: queuedSpansMax,
-    scheduledDelayMillis: exportDelayMs,
-  })
+  const queue = sdk.newQueue(exporter, { maxQueueSize: queuedSpansMax, scheduledDelayMillis: exportDelayMs })
   const provider = new sdk.TracerProvider({
     resource: resourceFromAttributes({
       'service.name': worker.env.OTEL_SERVICE_NAME || 'orbitkv',
@@ -66,6 +64,30 @@ export async function start(worker: WorkerContext): Promise<Component> {
         samples: Object.entries(counts.byOutcome).map(([outcome, value]) => ({ labels: { outcome }, value })),
       },
     ],
+  }
+}
+
+type Sdk = typeof import('@opentelemetry/sdk-trace')
+type QueueOptions = { readonly maxQueueSize: number; readonly scheduledDelayMillis: number }
+
+interface Tracing extends Pick<Sdk, 'TracerProvider' | 'AlwaysOnSampler'> {
+  newQueue(exporter: SpanExporter, options: QueueOptions): SpanProcessor
+}
+
+/** Most releases of SDK 2 have `sdk-trace-base` in place of `sdk-trace`. */
+async function loadSdk(): Promise<Tracing> {
+  try {
+    const sdk = await import('@opentelemetry/sdk-trace')
+    return { ...sdk, newQueue: (exporter, options) => new sdk.BatchSpanProcessor({ exporter, ...options }) }
+  } catch (error) {
+    const name = '@opentelemetry/sdk-trace-base'
+    assertPeerVersion(name, import.meta.url)
+    const base = await import(name).catch(() => Promise.reject(error))
+    return {
+      TracerProvider: base.BasicTracerProvider,
+      AlwaysOnSampler: base.AlwaysOnSampler,
+      newQueue: (exporter, options) => new base.BatchSpanProcessor(exporter, options),
+    }
   }
 }
 
