@@ -41,7 +41,15 @@ const typedProgram = `
   export const oldest: number | undefined = users.index('byAge').get(36)?.value.age
   // @ts-expect-error it has no such index
   users.index('byName')
-  export const found: object | undefined = await new OrbitLevel<string, object>('./level', { valueEncoding: 'json' }).get('key')`
+  export const found: object | undefined = await new OrbitLevel<string, object>('./level', { valueEncoding: 'json' }).get('key')
+  export async function respond(client: import('orbitkv/client').Client): Promise<Response> {
+    let bytes = await client.get('key')
+    bytes ??= store.get('key')
+    // @ts-expect-error the value is bytes
+    bytes?.toUpperCase()
+    const exact: Uint8Array<ArrayBuffer> | undefined = await client.get('key')
+    return new Response(bytes ?? exact)
+  }`
 
 /** `specifier` returns what to pass to `npm install`. `isThorough` is for runs outside `npm test`. */
 export function installedSuite(specifier: (folder: string) => Promise<string>, { isThorough = false } = {}): void {
@@ -71,10 +79,21 @@ export function installedSuite(specifier: (folder: string) => Promise<string>, {
     )
   })
 
-  test('third-party packages are ordinary dependencies, with no copy inside the package', () => {
+  test('no package has an install script, and only those that would need one are copied into ours', () => {
     const inside = readdirSync(join(folder, 'node_modules/orbitkv/dist/node_modules'))
-    assert.deepEqual(inside, ['@orbitkv', 'orbitkv'])
+    assert.deepEqual(inside, ['@grpc', '@orbitkv', 'etcd3', 'orbitkv', 'protobufjs'])
     assert.ok(existsSync(join(folder, 'node_modules/ws/package.json')))
+    const { packages } = readJson(join(folder, 'package-lock.json'))
+    assert.deepEqual(
+      Object.keys(packages).filter((path) => packages[path].hasInstallScript),
+      [],
+    )
+  })
+
+  test('the copied packages load', async () => {
+    const program = `const { Etcd3 } = await import('./node_modules/orbitkv/dist/node_modules/etcd3/lib/index.js')
+      console.log(typeof Etcd3, typeof (await import('orbitkv/orders')).connectOrders)`
+    assert.equal(await evaluate(program), 'function function\n')
   })
 
   test('no module imports a file that was left out', () => {

@@ -14,7 +14,6 @@ import { build } from 'esbuild'
 import { onPath } from '../../tools/debian.mjs'
 import { npmOutput } from '../packages/npm.ts'
 import { root } from '../support/files.ts'
-import { installWithOtherManagers } from './managers.ts'
 import { cache, type Platform, platforms, project } from './platforms.ts'
 
 const goldenTests = ['backup/src', 'engine-log/src', 'engine-log/src/checkpoint'].map(
@@ -37,7 +36,6 @@ for (const suites of [['contract-suite.mjs', 'package-suite.mjs'], ['exchange-su
   }
 }
 for (const platform of started.values()) platform.stop?.()
-if (positionals.length === 0) await installWithOtherManagers(tarball)
 if (failed.length === 0) rmSync(project, { recursive: true })
 console.log(failed.length === 0 ? `passed on ${names.join(', ')}` : `failed: ${failed.join(', ')}`)
 process.exitCode = failed.length === 0 ? 0 : 1

@@ -3,7 +3,7 @@
  * Assembles the `orbitkv` package in the root's dist/. Design: docs/decisions/packaging.md
  *
  *   dist/exports/             one entry point for each export of apps/orbitkv
- *   dist/node_modules/        the workspace packages. Third-party packages are dependencies of the root's manifest.
+ *   dist/node_modules/        the workspace packages, and the third-party ones that need an install script
  *
  * The manifests decide what is included: `dependencies` selects packages, and `files` selects their contents.
  * Without dist/node_modules, the entry points resolve to the workspace.
@@ -12,6 +12,8 @@
 import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, posix, relative } from 'node:path'
 import { filesBelow, libc, platform, readJson, root, ToolError, workspacePackages } from '../toolchain.mjs'
+import { linkBundle } from './link-bundle.mjs'
+import { thirdPartyOf } from './third-party.mjs'
 
 const library = 'apps/orbitkv'
 /** It depends on the library, so only the root can export it, as `orbitkv/level`. */
@@ -41,6 +43,7 @@ export function writeEntryPoints() {
 }
 
 export function removeBundle() {
+  writeEntryPoints()
   rmSync(join(root, bundle), { recursive: true, force: true })
 }
 
@@ -49,21 +52,32 @@ export async function writeBundle() {
   // Imported here, because esbuild may not be installed yet when this file is loaded.
   const { mergeModules } = await import('./merge-modules.mjs')
   removeBundle()
-  const workspace = workspacePackages()
   // A program can only import the library, so nothing else needs type declarations.
   const typed = new Set(bundledFolders([library, level]))
-  const targets = new Map(workspace.flatMap(({ name, folder }) => unconditionalExports(name, folder)))
   for (const folder of bundledFolders()) {
     const destination = `${bundle}/${manifestOf(folder).name}`
     const files = workspaceFiles(folder)
     const modules = files.filter((file) => /\/dist\/.*\.js$/.test(file))
-    if (modules.length > 0)
-      await mergeModules({ folder, modules, exported: exportedFiles(folder), destination, targets })
+    if (modules.length > 0) await mergeModules({ folder, modules, exported: exportedFiles(folder), destination })
     for (const file of files.filter((one) => !modules.includes(one))) {
       if (typed.has(folder) || !declaration.test(file)) copy(file, destination + file.slice(folder.length))
     }
   }
+  for (const folder of thirdPartyOf(bundledFolders()).copied) copyThirdParty(folder)
   await copyAddons()
+  linkBundle(bundle, filesBelow('dist/exports'))
+}
+
+/** Copies what a package needs at run time, with its declarations and licences. @param {string} folder */
+function copyThirdParty(folder) {
+  const destination = `dist/${folder}`
+  for (const file of filesBelow(folder).map((path) => path.slice(folder.length))) {
+    const isNeeded = /\.(js|json|proto|d\.ts)$|\/licen[cs]e/i.test(file)
+    const isTooling = /^\/(node_modules|dist|docs|scripts|build\/bin)\/|\/generated\/|\.test\./.test(file)
+    if (isNeeded && !isTooling) copy(folder + file, destination + file)
+  }
+  const { scripts: _, ...manifest } = manifestOf(folder)
+  writeFileSync(join(root, destination, 'package.json'), JSON.stringify(manifest, null, 2))
 }
 
 /** Copies the addons that `npm run prebuilds` made from the present sources. Without one for this platform, it copies the local build. */
@@ -100,13 +114,6 @@ function workspaceFiles(folder) {
     .filter((path) => existsSync(join(root, path)))
     .flatMap((path) => (statSync(join(root, path)).isDirectory() ? filesBelow(path) : [path]))
     .filter((path) => !developmentOnly.some((excluded) => excluded.test(path)))
-}
-
-/** Specifiers that mean the same module in every runtime, with its path in the bundle. @param {string} name @param {string} folder @returns {[string, string][]} */
-function unconditionalExports(name, folder) {
-  return Object.entries(manifestOf(folder).exports ?? {})
-    .filter(([, target]) => Object.keys(target).join() === 'orbit-source,types,default')
-    .map(([subpath, target]) => [posix.join(name, subpath), posix.join(bundle, name, target.default)])
 }
 
 /** What the manifest exports under any condition. @param {string} folder */

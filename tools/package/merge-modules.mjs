@@ -17,10 +17,10 @@ const importPattern = /\b(?:from|import)\s*\(?['"](\.[^'"]+)['"]/g
 const pathPattern = /['"](\.{1,2}\/[\w./-]+\.js)['"]/g
 
 /**
- * @param {{ folder: string, modules: string[], exported: string[], destination: string, targets: Map<string, string> }} options
- *   Paths are relative to the root. `exported`: the modules that the manifest names. `targets`: the file for each workspace specifier.
+ * @param {{ folder: string, modules: string[], exported: string[], destination: string }} options
+ *   Paths are relative to the root. `exported`: the modules that the manifest names.
  */
-export async function mergeModules({ folder, modules, exported, destination, targets }) {
+export async function mergeModules({ folder, modules, exported, destination }) {
   const dist = `${folder}/dist`
   const entries = new Set([...exported, ...loadedByPath(modules)].filter((path) => modules.includes(path)))
   const { outputFiles } = await build({
@@ -41,24 +41,15 @@ export async function mergeModules({ folder, modules, exported, destination, tar
   })
   for (const { path, text } of outputFiles) {
     mkdirSync(dirname(path), { recursive: true })
-    writeFileSync(path, withDirectImports(text, path, targets))
+    writeFileSync(path, withDirectBuiltins(text))
   }
 }
 
-/**
- * Saves Node two costs: resolving package names, and the namespace of node:fs, which loads everything that it exports lazily.
- * @param {string} text @param {string} path @param {Map<string, string>} targets
- */
-function withDirectImports(text, path, targets) {
-  return text
-    .replace(/^import (\w+|\{[^}]*\}) from "(node:(?:fs|util))";$/gm, (_, names, builtin) => {
-      return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("${builtin}");`
-    })
-    .replace(/^((?:import |export |\} from ).*?)"([^"]+)";$/gm, (statement, start, specifier) => {
-      const target = targets.get(specifier)
-      if (target === undefined) return statement
-      return `${start}"./${relative(dirname(path), join(root, target)).replaceAll('\\', '/')}";`
-    })
+/** Saves Node building the namespace of node:fs, which loads everything that it exports lazily. @param {string} text */
+function withDirectBuiltins(text) {
+  return text.replace(/^import (\w+|\{[^}]*\}) from "(node:(?:fs|util))";$/gm, (_, names, builtin) => {
+    return `const ${names.replaceAll(' as ', ': ')} = process.getBuiltinModule("${builtin}");`
+  })
 }
 
 /** Threads, child processes and programs: modules that nothing imports, or that a module with `import.meta` names. @param {string[]} modules */

@@ -8,6 +8,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { bundledFolders } from '../package/assemble.mjs'
+import { thirdPartyOf } from '../package/third-party.mjs'
 import { readJson } from '../toolchain.mjs'
 import {
   existsInRepository,
@@ -87,17 +88,18 @@ test('the lockfile matches the manifests', () => {
 
 test('every third-party dependency has a documented reason', () => {
   const page = readFileSync(join(root, reasonsPath), 'utf8')
-  assert.deepEqual(checkReasons(page, [...tooling, ...packages]), [])
+  // The root's dependencies follow from those of the packages.
+  const own = tooling.map(({ folder, manifest }) => ({ folder, manifest: { ...manifest, dependencies: {} } }))
+  assert.deepEqual(checkReasons(page, [...own, ...packages]), [])
 })
 
 test('the root manifest declares what the packages that it bundles import from others', () => {
   const manifests = bundledFolders().map((folder) => readJson(join(root, folder, 'package.json')))
   const { dependencies, peerDependencies, peerDependenciesMeta } = readJson(join(root, 'package.json'))
-  const needed = manifests.flatMap((one) => Object.entries(one.dependencies ?? {})).filter(([, range]) => range !== '*')
-  assert.deepEqual(Object.keys(dependencies), [...new Set(needed.map(([name]) => name))].sort())
-  for (const [name, version] of needed) assert.equal(dependencies[name], `^${version}`, name)
+  assert.deepEqual(dependencies, thirdPartyOf(bundledFolders()).declared)
   const optional = Object.assign({}, ...manifests.flatMap((one) => [one.peerDependencies, one.optionalDependencies]))
-  assert.deepEqual(peerDependencies, optional)
+  // Any other range would make npm refuse an application that has another version for its own use.
+  assert.deepEqual(peerDependencies, Object.fromEntries(Object.keys(optional).map((name) => [name, '*'])))
   for (const name of Object.keys(optional)) assert.deepEqual(peerDependenciesMeta[name], { optional: true }, name)
 })
 

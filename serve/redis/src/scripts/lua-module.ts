@@ -14,7 +14,8 @@ export function luaModule(): Promise<WasmModule> {
 
 async function compile(): Promise<WasmModule> {
   const { LuaWasmModule } = await import('lua-redis-wasm')
-  const file = realDisk().open(fileURLToPath(LuaWasmModule.defaultWasmPath()), 'read')
+  // Under Yarn the file may be in an archive, which only node:fs can read.
+  const file = realDisk({ native: false }).open(fileURLToPath(LuaWasmModule.defaultWasmPath()), 'read')
   try {
     const bytes = new Uint8Array(file.size())
     file.read(bytes, 0, bytes.length, 0)
