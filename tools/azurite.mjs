@@ -6,11 +6,11 @@
 
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { cacheFolder } from './cache.mjs'
 
-const prefix = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'azurite')
+const prefix = join(cacheFolder, 'azurite')
 
 /** The script of the blob service, or undefined if it is not installed. */
 export function azuriteScript() {
@@ -21,7 +21,16 @@ export function azuriteScript() {
 function installAzurite() {
   if (azuriteScript() !== undefined) return
   console.log('setup: installing Azurite')
-  const args = ['install', '--prefix', prefix, '--ignore-scripts', '--no-audit', '--no-fund', 'azurite@3.37.0']
+  const args = [
+    'install',
+    '--prefix',
+    prefix,
+    '--ignore-scripts',
+    '--no-audit',
+    '--no-fund',
+    '--loglevel=error',
+    'azurite@3.37.0',
+  ]
   const { status } = spawnSync('npm', args, { stdio: ['ignore', 2, 2] })
   if (status !== 0) console.log(`setup: npm failed (exit code ${status}); tests that need Azurite are skipped`)
 }

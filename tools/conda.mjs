@@ -8,22 +8,22 @@
 
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { cacheFolder } from './cache.mjs'
 import { onPath } from './debian.mjs'
 
-/** The package that provides each program. */
+/** The package that provides each program, with its version. */
 const packages = {
-  minio: 'minio-server',
-  'valkey-server': 'valkey-server',
-  'kube-apiserver': 'kubernetes-server',
-  kubectl: 'kubernetes-client',
-  helm: 'kubernetes-helm',
-  'docker-compose': 'docker-compose',
+  minio: 'minio-server=2025.01.20.14.49.07',
+  'valkey-server': 'valkey-server=9.1.0',
+  'kube-apiserver': 'kubernetes-server=1.34.3',
+  kubectl: 'kubernetes-client=1.34.3',
+  helm: 'kubernetes-helm=4.2.0',
+  'docker-compose': 'docker-compose=5.5.1',
 }
 
-const prefix = join(process.env.XDG_CACHE_HOME ?? join(homedir(), '.cache'), 'orbitkv', 'conda')
+const prefix = join(cacheFolder, 'conda')
 
 /**
  * The path of a program, or undefined if it is not installed.
@@ -48,7 +48,9 @@ function installCondaPackages() {
   console.log(`setup: installing conda-forge packages: ${missing.join(', ')}`)
   const verb = existsSync(join(prefix, 'conda-meta')) ? 'install' : 'create'
   const args = [verb, '--yes', '--quiet', '--prefix', prefix, '--channel', 'conda-forge', ...missing]
-  const { status } = spawnSync('micromamba', args, { stdio: ['ignore', 2, 2] })
+  // Otherwise micromamba keeps its downloads, and a list of environments, in the home directory.
+  const env = { ...process.env, MAMBA_ROOT_PREFIX: join(cacheFolder, 'mamba'), CONDA_REGISTER_ENVS: 'false' }
+  const { status } = spawnSync('micromamba', args, { stdio: ['ignore', 2, 2], env })
   if (status !== 0) console.log(`setup: micromamba failed (exit code ${status}); ${skipped}`)
 }
 

@@ -1,83 +1,138 @@
 // @ts-check
 /**
- * The Debian packages that the tests need, and their installation through apt-get.
+ * The programs that tests take from Debian 12. They are downloaded and unpacked into the cache, with the libraries that the
+ * machine lacks. That needs no root, runs no package's scripts and changes nothing outside the cache.
  *
- * Only `npm test` uses this; `npm start` never installs system packages. Packages are installed when running as root on a
- * Debian-based system. Elsewhere the missing ones are listed, and the tests that need them are skipped. Service starts are
- * blocked during installation (policy-rc.d, exit 101), so that no packaged server is left running.
+ * On any other system, tests use the programs on the PATH, and skip by name without them.
  */
 
 import { spawnSync } from 'node:child_process'
-import { accessSync, constants, existsSync, renameSync, rmSync, writeFileSync } from 'node:fs'
-import { delimiter, join } from 'node:path'
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
+import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { cacheFolder, debianBinFolder } from './cache.mjs'
 import { runTool, ToolError } from './toolchain.mjs'
 
-/** Each requirement is a command on the PATH or a file. `debian` is the package that provides it. */
-const needs = [
-  { command: 'redis-server', debian: 'redis-server', why: 'the reference server in comparison tests' },
-  { command: 'redis-cli', debian: 'redis-tools', why: 'a client in the tests' },
-  { command: 'redis-benchmark', debian: 'redis-tools', why: 'a client in the tests' },
-  { command: 'prometheus', debian: 'prometheus', why: 'scrapes the metrics in the tests' },
-  { command: 'promtool', debian: 'prometheus', why: 'checks the metrics in the tests' },
-  { command: 'etcd', debian: 'etcd-server', why: 'coordinates test clusters; our etcd API is compared with it' },
-  { command: 'etcdctl', debian: 'etcd-client', why: 'a client in the tests' },
-  { command: 'chromium', debian: 'chromium', why: 'runs the console in the tests' },
-  { file: '/usr/lib/python3/dist-packages/celery', debian: 'python3-celery', why: 'a client in the tests' },
-  { file: '/usr/lib/python3/dist-packages/redis', debian: 'python3-redis', why: 'a client in the tests' },
-  { file: '/usr/lib/python3/dist-packages/rq', debian: 'python3-rq', why: 'a client in the tests' },
-  { command: 'mdb_load', debian: 'lmdb-utils', why: 'writes LMDB 0.9 files for the import tests' },
-  { command: 'clickhouse-server', debian: 'clickhouse-server', why: 'the order archive in the tests' },
-  { command: 'gcc', debian: 'gcc', why: 'builds the native addon' },
-  { file: '/usr/include/stdio.h', debian: 'libc6-dev', why: 'builds the native addon' },
+/**
+ * The upstream version is pinned, but not Debian's revision, because the archive keeps only the newest. For the same
+ * reason Chromium cannot be pinned at all: its security updates are new versions.
+ */
+const packages = [
+  'redis-server=5:7.0.15-*',
+  'redis-tools=5:7.0.15-*',
+  'prometheus=2.42.0+*',
+  'etcd-server=3.4.23-*',
+  'etcd-client=3.4.23-*',
+  'clickhouse-server=18.16.1+*',
+  'clickhouse-common=18.16.1+*',
+  'lmdb-utils=0.9.24-*',
+  'python3-celery=5.2.6-*',
+  'python3-redis=4.3.4-*',
+  'python3-rq=1.13.0-*',
+  'chromium',
+  'chromium-common',
+  'fonts-dejavu-core',
 ]
 
-const policyPath = '/usr/sbin/policy-rc.d'
-const policyAside = '/usr/sbin/policy-rc.d.orbitkv-saved'
-
-/**
- * Installs the missing packages, or lists them if it cannot.
- * @param {(line: string) => void} [print]
- * @param {typeof needs} [wanted] default: what the tests need
- * @returns {boolean} whether something was installed
- */
-export function installDebianPackages(print = console.log, wanted = needs) {
-  const missing = wanted.filter(isMissing)
-  if (missing.length === 0) return false
-  const packages = [...new Set(missing.map((need) => need.debian))]
-  const what = missing.map((need) => `${need.command ?? need.file} (${need.why})`).join(', ')
-  if (!existsSync('/etc/debian_version') || !onPath('apt-get')) {
-    print(`setup: missing: ${what}; tests that need them are skipped`)
-    return false
-  }
-  const line = `apt-get install --yes --no-install-recommends ${packages.join(' ')}`
-  if (process.getuid?.() !== 0) {
-    print(`setup: missing: ${what}; tests that need them are skipped. To install them, as root: ${line}`)
-    return false
-  }
-  print(`setup: installing Debian packages: ${packages.join(', ')} (missing: ${what})`)
-  withoutServiceStarts(() => {
-    aptGet(['update'])
-    aptGet(['install', '--yes', '--no-install-recommends', ...packages])
-  })
-  return true
+/** The path of each program in its package. */
+const programs = {
+  'redis-server': 'usr/bin/redis-server',
+  'redis-cli': 'usr/bin/redis-cli',
+  'redis-benchmark': 'usr/bin/redis-benchmark',
+  prometheus: 'usr/bin/prometheus',
+  promtool: 'usr/bin/promtool',
+  etcd: 'usr/bin/etcd',
+  etcdctl: 'usr/bin/etcdctl',
+  'clickhouse-server': 'usr/sbin/clickhouse-server',
+  mdb_load: 'usr/bin/mdb_load',
+  chromium: 'usr/lib/chromium/chromium',
+  'debian-python3': 'usr/bin/python3.11',
 }
 
-/** Whether the native addon can be built without installing anything. */
-export function hasCompiler() {
-  return !needs.some((need) => ['gcc', 'libc6-dev'].includes(need.debian) && isMissing(need))
+const folder = dirname(debianBinFolder)
+const stamp = JSON.stringify({ packages, programs })
+
+/** Unpacks the programs, unless the cache has them. */
+function unpackPrograms() {
+  if (existsSync(join(folder, 'stamp')) && readFileSync(join(folder, 'stamp'), 'utf8') === stamp) return
+  if (!existsSync('/etc/debian_version') || !readFileSync('/etc/debian_version', 'utf8').startsWith('12.')) return
+  console.log(`setup: unpacking Redis, etcd, Prometheus, ClickHouse, Chromium and others into ${folder}`)
+  mkdirSync(cacheFolder, { recursive: true })
+  const staging = mkdtempSync(`${folder}-`)
+  try {
+    for (const archive of download(join(staging, 'apt')))
+      execute('dpkg-deb', ['--extract', archive, join(staging, 'root')])
+    rmSync(join(staging, 'apt'), { recursive: true })
+    writeScripts(staging)
+    writeFileSync(join(staging, 'stamp'), stamp)
+    rmSync(folder, { recursive: true, force: true })
+    renameSync(staging, folder)
+  } finally {
+    rmSync(staging, { recursive: true, force: true })
+  }
 }
 
-/** @param {(typeof needs)[number]} need */
-function isMissing({ command, file = '' }) {
-  return command ? !onPath(command) : !existsSync(file)
+/** Downloads the packages and their missing dependencies, with lists of its own. @param {string} state */
+function download(state) {
+  for (const name of ['lists', 'archives']) mkdirSync(join(state, name, 'partial'), { recursive: true })
+  const settings = [
+    `Dir::State::Lists=${state}/lists`,
+    `Dir::State::Extended_States=${state}/extended_states`,
+    `Dir::Cache=${state}`,
+    'Debug::NoLocking=true',
+    // Root's downloads otherwise run as a user who may not enter root's cache.
+    'APT::Sandbox::User=root',
+  ]
+  // The machine's hooks would run after the update, and change its own caches.
+  writeFileSync(join(state, 'apt.conf'), '#clear APT::Update::Post-Invoke;\n#clear APT::Update::Post-Invoke-Success;\n')
+  const options = ['--quiet=2', '--config-file', join(state, 'apt.conf'), ...settings.flatMap((one) => ['-o', one])]
+  execute('apt-get', [...options, 'update'])
+  const flags = ['--download-only', '--reinstall', '--no-install-recommends', '--allow-downgrades']
+  execute('apt-get', [...options, 'install', ...flags, ...packages])
+  // The C library must be the one of the machine's loader.
+  const names = readdirSync(join(state, 'archives')).filter((name) => name.endsWith('.deb') && !/^libc6[_-]/.test(name))
+  return names.map((name) => join(state, 'archives', name))
+}
+
+/** Writes a script for each program, which gives it the unpacked libraries, fonts and Python modules. @param {string} staging */
+function writeScripts(staging) {
+  const root = join(folder, 'root')
+  const architecture = readdirSync(join(staging, 'root/usr/lib')).find((name) => name.endsWith('-linux-gnu'))
+  const libraries = [`usr/lib/${architecture}`, `usr/lib/${architecture}/pulseaudio`, `lib/${architecture}`, 'usr/lib']
+  const variables = {
+    LD_LIBRARY_PATH: libraries.map((path) => join(root, path)).join(':'),
+    PYTHONPATH: join(root, 'usr/lib/python3/dist-packages'),
+    FONTCONFIG_FILE: join(folder, 'fonts.conf'),
+  }
+  const fonts = `<fontconfig><dir>${root}/usr/share/fonts</dir><cachedir>${folder}/fonts</cachedir></fontconfig>\n`
+  writeFileSync(join(staging, 'fonts.conf'), fonts)
+  const quote = (/** @type {string} */ text) => `'${text.replaceAll("'", `'\\''`)}'`
+  const exports = Object.entries(variables).map(([name, value]) => `export ${name}=${quote(value)}\n`)
+  mkdirSync(join(staging, 'bin'))
+  for (const [name, path] of Object.entries(programs)) {
+    // A dependency that the machine has, such as Python, was not downloaded.
+    const program = existsSync(join(staging, 'root', path)) ? join(root, path) : `/${path}`
+    const script = `#!/bin/sh\n${exports.join('')}exec ${quote(program)} "$@"\n`
+    writeFileSync(join(staging, 'bin', name), script, { mode: 0o755 })
+  }
 }
 
 /** @param {string} command */
 export function onPath(command) {
-  return (process.env.PATH ?? '').split(delimiter).some((folder) => {
+  return (process.env.PATH ?? '').split(delimiter).some((entry) => {
     try {
-      accessSync(join(folder || '.', command), constants.X_OK)
+      accessSync(join(entry || '.', command), constants.X_OK)
       return true
     } catch {
       return false
@@ -85,38 +140,18 @@ export function onPath(command) {
   })
 }
 
-/** Prints the output of apt-get only if it fails. @param {string[]} args */
-function aptGet(args) {
+/** Prints the command's output only if it fails. @param {string} command @param {string[]} args */
+export function execute(command, args) {
   const env = { ...process.env, DEBIAN_FRONTEND: 'noninteractive' }
-  const options = ['-o', 'Dpkg::Use-Pty=0', '--quiet=2']
-  // A CI machine is discarded, so dpkg need not sync each file that it unpacks.
-  if (process.env.CI) options.push('-o', 'Dpkg::Options::=--force-unsafe-io')
-  const { status, error, stdout, stderr } = spawnSync('apt-get', [...options, ...args], { encoding: 'utf8', env })
+  const { status, error, stdout, stderr } = spawnSync(command, args, { encoding: 'utf8', env })
   if (!error && status === 0) return
   console.error(`${stdout ?? ''}${stderr ?? ''}`)
-  throw new ToolError(`apt-get ${args[0]} failed (${error?.message ?? `exit code ${status}`}); see its messages above`)
-}
-
-/** @param {() => void} action */
-function withoutServiceStarts(action) {
-  // An interrupt also reaches apt-get, which stops. This process ignores it until the previous policy is restored.
-  const stay = () => {}
-  process.on('SIGINT', stay).on('SIGTERM', stay)
-  const hadPolicy = existsSync(policyPath)
-  if (hadPolicy) renameSync(policyPath, policyAside)
-  try {
-    writeFileSync(policyPath, '#!/bin/sh\nexit 101\n', { mode: 0o755 })
-    action()
-  } finally {
-    rmSync(policyPath, { force: true })
-    if (hadPolicy) renameSync(policyAside, policyPath)
-    process.off('SIGINT', stay).off('SIGTERM', stay)
-  }
+  throw new ToolError(`${command} failed (${error?.message ?? `exit code ${status}`}); see its messages above`)
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
   await runTool(() => {
-    installDebianPackages()
+    unpackPrograms()
     return 0
   })
 }

@@ -1,15 +1,15 @@
 // @ts-check
 /**
- * Runs test files in the given order: `node tools/run-files.mjs SETTINGS`, where SETTINGS is JSON. tools/suite.mjs starts it
- * on the Node version under test.
+ * Runs test files in the given order: `node tools/run-files.mjs SETTINGS`, where SETTINGS is a JSON file, since Windows limits the
+ * length of a command line. tools/suite.mjs starts it on the Node version under test.
  *
  * Node's own `--test` sorts files by name, but starting the slow files first shortens the run. The output matches that of
- * `--test`. The totals are written to a file, so that suite.mjs can add up several runs.
+ * `--test`. The totals, skips and times are written to a file, so that suite.mjs can add up several runs.
  *
  * A run passes only if every file has reported all of its tests.
  */
 
-import { createWriteStream, writeFileSync } from 'node:fs'
+import { createWriteStream, readFileSync, writeFileSync } from 'node:fs'
 import { relative, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { run } from 'node:test'
@@ -19,12 +19,19 @@ import { testFlags } from './toolchain.mjs'
 /** @typedef {Record<string, string[]>} Programs The test files that each process runs: its own file, or a group. */
 /** @typedef {{ programs: Programs, filesAtOnce: number, timeoutMs: number, totalsPath: string, outputPath?: string }} RunSettings */
 
+/** @typedef {{ name: string, file?: string, nesting: number, skip?: string | boolean, details: { duration_ms: number } }} Result */
+
 /** @type {RunSettings} */
-const { programs, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(process.argv[2] ?? '')
+const { programs, filesAtOnce, timeoutMs, totalsPath, outputPath } = JSON.parse(
+  readFileSync(process.argv[2] ?? '', 'utf8'),
+)
 
 const slowFileMs = 10_000
-/** @type {{ file: string, durationMs: number }[]} */
-const slowFiles = []
+/** @type {Record<string, number>} */
+const msByFile = {}
+/** @type {import('./skips.mjs').Skip[]} */
+const skips = []
+const nameOf = (/** @type {string} */ file) => relative('.', file).replaceAll('\\', '/')
 let hasPassed = false
 const files = Object.keys(programs)
 const groups = new Set(files.filter((file) => programs[file].length > 1))
@@ -37,20 +44,22 @@ events.on('test:summary', ({ file, success, counts, duration_ms: durationMs }) =
   // Each file has its own summary. The summary without a file covers the whole run.
   if (file !== undefined) {
     unfinished.delete(resolve(file))
-    if (durationMs >= slowFileMs && !groups.has(file)) slowFiles.push({ file, durationMs })
+    if (!groups.has(file)) msByFile[nameOf(file)] = durationMs
     return
   }
   hasPassed = success
-  writeFileSync(totalsPath, JSON.stringify({ ...counts, durationMs }))
+  writeFileSync(totalsPath, JSON.stringify({ totals: { ...counts, durationMs }, skips, msByFile }))
 })
 // A grouped file is a suite, whose result follows those of its tests.
 let hasTests = false
 for (const type of /** @type {const} */ (['test:pass', 'test:fail'])) {
-  events.on(type, (/** @type {{ name: string, nesting: number, details: { duration_ms: number } }} */ result) => {
-    const { name, nesting, details } = result
+  events.on(type, (/** @type {Result} */ { name, file = '', nesting, skip, details }) => {
+    if (skip !== undefined && skip !== false) {
+      skips.push({ file: nameOf(file), reason: typeof skip === 'string' ? skip : `no reason is given for "${name}"` })
+    }
     if (nesting === 0 && grouped.has(name)) {
       if (hasTests) unfinished.delete(resolve(name))
-      if (details.duration_ms >= slowFileMs) slowFiles.push({ file: name, durationMs: details.duration_ms })
+      msByFile[name] = details.duration_ms
     }
     hasTests = nesting > 0
   })
@@ -58,8 +67,8 @@ for (const type of /** @type {const} */ (['test:pass', 'test:fail'])) {
 await pipeline(events.compose(spec), outputPath === undefined ? process.stdout : createWriteStream(outputPath), {
   end: outputPath !== undefined,
 })
-for (const { file, durationMs } of slowFiles.sort((one, other) => other.durationMs - one.durationMs)) {
-  console.log(`slow: ${Math.round(durationMs / 1000)} s ${relative('.', file)}`)
+for (const [file, ms] of Object.entries(msByFile).sort(([, one], [, other]) => other - one)) {
+  if (ms >= slowFileMs) console.log(`slow: ${Math.round(ms / 1000)} s ${file}`)
 }
 for (const file of unfinished) console.error(`error: ${file} has no tests, or ended before it had reported all of them`)
 // Exit only after the output is flushed: process.exit does not wait for a pipe.

@@ -48,7 +48,7 @@ export async function setup({ forTests = false, dist = true } = {}) {
   if (dist) await build()
 }
 
-/** Installs the Debian, conda-forge and npm packages that only tests need. Resolves to whether all of them succeeded. */
+/** Puts the Debian, conda-forge and npm packages that only tests need into the cache. Resolves to whether all of them succeeded. */
 export async function installTestServers() {
   // Each installer blocks its process.
   const install = (/** @type {string} */ file) => run(process.execPath, [join(root, 'tools', file)], { stdio })

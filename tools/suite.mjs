@@ -7,7 +7,7 @@
  * ORBIT_NATIVE=0. The native addon makes little difference to the rest.
  */
 
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { availableParallelism, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { groupTests, writeGroup } from './test-groups.mjs'
@@ -33,6 +33,7 @@ export const testVariables = new Set([
   'ORBIT_WRITE_GOLDEN',
 ])
 
+/** @typedef {import('./skips.mjs').Skip} Skip */
 /** @typedef {Record<'tests' | 'suites' | 'passed' | 'failed' | 'cancelled' | 'skipped' | 'todo' | 'durationMs', number>} Totals */
 
 /**
@@ -75,8 +76,12 @@ function isReal(path) {
 /** See fill-compile-cache.mjs. A file that does not compile is reported when it runs. @param {readonly string[]} files */
 export async function fillCompileCache(files) {
   const node = pinnedNode()
-  const args = [...sourceFlags, ...testFlags, join(root, 'tools/fill-compile-cache.mjs'), ...files]
-  await run(node, args, { env: testEnvironment(node, {}) })
+  const args = [...sourceFlags, ...testFlags, join(root, 'tools/fill-compile-cache.mjs')]
+  await run(node, args, {
+    env: testEnvironment(node, {}),
+    stdio: ['pipe', 'inherit', 'inherit'],
+    started: (child) => child.stdin?.end(files.join('\n')),
+  })
 }
 
 /**
@@ -84,13 +89,13 @@ export async function fillCompileCache(files) {
  * @param {readonly string[]} files
  * @param {{ node?: string, variables?: Record<string, string>, isQuiet?: boolean, isGrouped?: boolean }} [options]
  *   `isQuiet`: the runner's output is not shown but returned; `isGrouped`: files may share a process (test-groups.mjs)
- * @returns {Promise<{ exitCode: number, totals: Totals, output: string }>}
+ * @returns {Promise<{ exitCode: number, totals: Totals, output: string, skips: Skip[], msByFile: Record<string, number> }>}
  */
 export async function runTests(
   files,
   { node = pinnedNode(), variables = {}, isQuiet = false, isGrouped = false } = {},
 ) {
-  if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '' }
+  if (files.length === 0) return { exitCode: 0, totals: noTotals(), output: '', skips: [], msByFile: {} }
   const folder = mkdtempSync(join(tmpdir(), 'orbit-totals-'))
   try {
     const totalsPath = join(folder, 'totals.json')
@@ -104,11 +109,11 @@ export async function runTests(
     }
     const settings = { programs, filesAtOnce, timeoutMs: testTimeoutMs, totalsPath, ...(isQuiet ? { outputPath } : {}) }
     const env = testEnvironment(node, variables)
-    const exitCode = await run(node, [...sourceFlags, join(root, 'tools/run-files.mjs'), JSON.stringify(settings)], {
-      env,
-    })
-    const totals = { ...noTotals(), ...JSON.parse(readIfThere(totalsPath) || '{}') }
-    return { exitCode, totals, output: readIfThere(outputPath) }
+    const settingsPath = join(folder, 'settings.json')
+    writeFileSync(settingsPath, JSON.stringify(settings))
+    const exitCode = await run(node, [...sourceFlags, join(root, 'tools/run-files.mjs'), settingsPath], { env })
+    const { totals, skips = [], msByFile = {} } = JSON.parse(readIfThere(totalsPath) || '{}')
+    return { exitCode, totals: { ...noTotals(), ...totals }, output: readIfThere(outputPath), skips, msByFile }
   } finally {
     rmSync(folder, { recursive: true, force: true })
   }

@@ -5,20 +5,24 @@
  *   npm test                        everything, with fixed seeds
  *   npm run test:all  (--all)       the same with new seeds
  *   npm test -- storage/engine-log  only the tests whose path contains this text
+ *   npm test -- --shard=2/3         the second third of the tests, without types and lint
+ *   npm test -- --record-times      everything, and records each file's time for --shard
  *   npm run test:unit  (--unit)     every test but the slow ones in tests/, without types and lint
  *   npm run check  (--check)        types, and the lint and tests of what has changed (see changes.mjs), with one seed
  *   npm run check -- --since=HEAD~3 the same for the changes since a commit other than main
  *
  * Every step runs even if one before it failed, so that one run shows every failure; the exit code is 0 only
- * if all passed. The output ends with the totals of all test runs together, in the format of node:test.
+ * if all passed. The output ends with what was skipped and why, and the totals in the format of node:test. With CI=true, a
+ * skip that skips.mjs does not expect is a failure.
  */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { build } from './build.mjs'
 import { affectedFolders, affectedTests, changedFiles } from './changes.mjs'
-import { hasCompiler } from './debian.mjs'
 import { installTestServers, setup } from './setup.mjs'
+import { recordTimes, shardOf } from './shards.mjs'
+import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { addTotals, fillCompileCache, findTests, formatTotals, isSlow, noTotals, onDisk, runTests } from './suite.mjs'
 import { writeTestBundles } from './test-bundles.mjs'
 import { pinnedNode, root, run, runTool, ToolError, toolEnvironment } from './toolchain.mjs'
@@ -31,13 +35,16 @@ await runTool(async () => {
   const isFast = flags.has('--check') || flags.has('--unit')
   const isOfChanges = flags.has('--check') && filter === undefined
   const since = isOfChanges ? args.find((arg) => arg.startsWith('--since=')) : undefined
-  for (const flag of flags)
-    if (!['--all', '--check', '--unit', since].includes(flag)) throw new ToolError(`unknown flag ${flag}`)
+  const shard = args.find((arg) => arg.startsWith('--shard='))
+  const known = ['--all', '--check', '--unit', '--record-times', since, shard]
+  for (const flag of flags) if (!known.includes(flag)) throw new ToolError(`unknown flag ${flag}`)
+  if (flags.has('--record-times') && args.length > 1) throw new ToolError('--record-times needs a run of all tests')
 
   const changed = isOfChanges ? changedFiles(since?.slice('--since='.length)) : undefined
   const found = findTests({ slow: !isFast, ...(filter === undefined ? {} : { filter }) })
-  const files = changed ? affectedTests(found, changed) : found
-  if (files.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
+  const selected = changed ? affectedTests(found, changed) : found
+  if (selected.length === 0) throw new ToolError(`no test file has "${filter}" in its path`)
+  const files = shard === undefined ? selected : shardOf(selected, shard.slice('--shard='.length))
   const folders = changed ? affectedFolders(changed) : ['.']
   if (changed) console.log(`test: ${changed.length} changed files affect ${folders.join(', ') || 'no package'}`)
   const linted = [...folders, ...(changed ?? []).filter((path) => existsSync(join(root, path)))]
@@ -47,6 +54,12 @@ await runTool(async () => {
   const failures = []
   let totals = noTotals()
   let bundles = ''
+  /** @type {import('./skips.mjs').Skip[]} */
+  const skips = []
+  /** @type {typeof skips} */
+  const unexpected = []
+  /** @type {Map<string, number>} */
+  const msByFile = new Map()
   /** @param {string} name @param {string[]} paths @param {Record<string, string>} variables */
   const runPass = async (name, paths, variables) => {
     if (paths.length === 0) return
@@ -56,18 +69,20 @@ await runTool(async () => {
       isGrouped: true,
     })
     totals = addTotals(totals, result.totals)
+    skips.push(...result.skips)
+    unexpected.push(...unexpectedSkips(result.skips, { hasAddon: variables.ORBIT_NATIVE !== '0' }))
+    for (const [file, ms] of Object.entries(result.msByFile)) msByFile.set(file, (msByFile.get(file) ?? 0) + ms)
     if (result.exitCode !== 0 || result.totals.failed > 0) failures.push(name)
   }
 
   // On a new machine this takes minutes and is mostly I/O, so the steps that need no server run meanwhile.
   const servers = isFast ? Promise.resolve(true) : installTestServers()
   try {
-    if (!hasCompiler()) await servers
     await setup({ forTests: !isFast, dist: false })
     const steps = await Promise.all([
       // Only the slow tests use the built packages; all others run from source.
       files.some(isSlow) ? buildStep() : [],
-      filter === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
+      filter === undefined && shard === undefined && !flags.has('--unit') ? staticChecks(linted) : [],
     ])
     failures.push(...steps.flat())
     // If the source does not bundle, the steps above have already failed, and the tests will give details.
@@ -79,7 +94,16 @@ await runTool(async () => {
   }
   await runPass('tests', files, {})
 
-  console.log(failures.length === 0 ? 'test: all passed' : `test: failed: ${failures.join(', ')}`)
+  if (flags.has('--record-times')) recordTimes(msByFile)
+  for (const line of describeSkips(skips, 'skipped')) console.log(line)
+  if (process.env.CI === 'true' && unexpected.length > 0) {
+    for (const line of describeSkips(unexpected, 'error: unexpected skip')) console.log(line)
+    failures.push('unexpected skips')
+  }
+  if (files.length > 0 && totals.passed + totals.failed === 0) failures.push('no test ran')
+  const success =
+    skips.length === 0 ? 'all passed' : `${totals.passed} passed, and ${skips.length} tests or suites were skipped`
+  console.log(`test: ${failures.length === 0 ? success : `failed: ${failures.join(', ')}`}`)
   console.log(formatTotals(totals))
   return failures.length === 0 ? 0 : 1
 })

@@ -2,11 +2,13 @@
 
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, relative } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { shardOf } from './shards.mjs'
+import { describeSkips, unexpectedSkips } from './skips.mjs'
 import { findTests, isSlow, onDisk, testVariables } from './suite.mjs'
 import { groupTests, writeGroup } from './test-groups.mjs'
 import { root } from './toolchain.mjs'
@@ -62,6 +64,28 @@ test('a file fails the run if its last tests are never declared or it throws whi
   assert.equal(late.status, 1)
   assert.match(late.stdout, /await nothing between its tests/)
   assert.equal(runFile(`test('a', () => {}); throw new Error('broken')`).status, 1)
+})
+
+test('every kind of skip is reported with its reason, and a missing program is unexpected', () => {
+  const { skips } = runFile(`test('a', { skip: 'etcd is not installed' }, () => {})
+    test.describe('b', { skip: 'etcd is not installed' }, () => {})
+    test('c', (t) => t.skip('needs the native addon'))
+    test('d', { skip: 'mounting a tmpfs needs root' }, () => {})
+    test.skip('e', () => {})`)
+  const reasonsOf = (hasAddon: boolean) => unexpectedSkips(skips, { hasAddon }).map(({ reason }) => reason)
+  assert.deepEqual(reasonsOf(false), ['etcd is not installed', 'etcd is not installed', 'no reason is given for "e"'])
+  assert.ok(reasonsOf(true).includes('needs the native addon'))
+  assert.match(describeSkips(skips, 'skipped')[0], /^skipped: 2 in \S+some.test.mjs: etcd is not installed$/)
+})
+
+test('the shards hold every file once, and take equally long', () => {
+  const files = findTests({ slow: true })
+  const times = Object.fromEntries(files.map((file, index) => [file, isSlow(file) ? 10 + (index % 7) * 30 : 2]))
+  const shards = ['1/3', '2/3', '3/3'].map((shard) => shardOf(files, shard, times))
+  assert.deepEqual(shards.flat().sort(), files.toSorted())
+  const seconds = shards.map((shard) => shard.reduce((sum, file) => sum + times[file], 0))
+  assert.ok(Math.max(...seconds) - Math.min(...seconds) <= 2, seconds.join())
+  for (const bad of ['0/3', '4/3', '1', '1/x']) assert.throws(() => shardOf(files, bad), /--shard must be I\/N/)
 })
 
 test('an unhandled rejection fails the run', () => {
@@ -126,8 +150,10 @@ function runFile(...contents: string[]) {
     const settings = { programs: { [program]: files }, filesAtOnce: 1, timeoutMs: 60_000, totalsPath }
     // The runner refuses to start inside another test.
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
-    const args = [join(root, 'tools/run-files.mjs'), JSON.stringify(settings)]
-    return spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8', env })
+    const args = [join(root, 'tools/run-files.mjs'), join(folder, 'settings.json')]
+    writeFileSync(args[1], JSON.stringify(settings))
+    const result = spawnSync(process.execPath, args, { cwd: root, encoding: 'utf8', env })
+    return { ...result, skips: existsSync(totalsPath) ? JSON.parse(readFileSync(totalsPath, 'utf8')).skips : [] }
   } finally {
     rmSync(folder, { recursive: true })
   }

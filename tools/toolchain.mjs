@@ -11,6 +11,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { delimiter, dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { debianBinFolder } from './cache.mjs'
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)))
 
@@ -69,13 +70,13 @@ export function pinnedNode() {
 const compiledFolder = join(root, 'node_modules', '.cache', 'compiled')
 
 /**
- * The environment for child processes: the given Node and the workspace's commands come first on the PATH.
+ * The environment for child processes: the given Node, the workspace's commands and the unpacked programs come first on the PATH.
  * @param {string} node
  * @param {Record<string, string | undefined>} [changes]
  * @returns {NodeJS.ProcessEnv}
  */
 export function toolEnvironment(node, changes = {}) {
-  const path = [dirname(node), binFolder, process.env.PATH].join(delimiter)
+  const path = [dirname(node), binFolder, debianBinFolder, process.env.PATH].join(delimiter)
   return { NODE_COMPILE_CACHE: compiledFolder, ...process.env, PATH: path, ...changes }
 }
 

@@ -4,7 +4,7 @@
  */
 
 import { fileURLToPath } from 'node:url'
-import { installDebianPackages, onPath } from '../../tools/debian.mjs'
+import { onPath } from '../../tools/debian.mjs'
 import { installPeers } from '../engines/peers.ts'
 import { type Bench, type BenchOptions, isSelected } from '../harness/bench.ts'
 import { formatNumber } from '../harness/numbers.ts'
@@ -103,10 +103,8 @@ async function network(run: Run): Promise<Partial<Findings>> {
     }
     const pauses = served.pauses.grid(part)
     const isWanted = run.peers?.includes('mariadb') ?? true
-    if (isWanted)
-      installDebianPackages(note, [{ command: 'mariadbd', debian: 'mariadb-server', why: 'a peer of the order store' }])
     const hasPeer = isWanted && onPath('mariadbd')
-    note(hasPeer ? 'loading MariaDB' : 'skipping MariaDB')
+    note(hasPeer ? 'loading MariaDB' : 'skipping MariaDB, which needs mariadbd on the PATH (Debian: mariadb-server)')
     const peer = hasPeer ? await openMariaDb(run.folder, run.liveOrders, inFlight) : undefined
     // The archive's work must not fall into the peer's round.
     const alone = (seconds: number): Promise<number> => round(seconds).finally(() => served.archived())

@@ -8,9 +8,10 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { Redis } from 'ioredis'
+import { onPath } from '../../tools/debian.mjs'
 import { type Server, startServer } from '../support/orbit.ts'
 
-const python = '/usr/bin/python3'
+const python = onPath('debian-python3') ? 'debian-python3' : 'python3'
 const folder = mkdtempSync(join(tmpdir(), 'orbit-cross-shard-'))
 const squares = Array.from({ length: 10 }, (_, number) => number * number)
 let server: Server

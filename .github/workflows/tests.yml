@@ -1,0 +1,39 @@
+# Types, lint and every test for each change, and the long suites each night. The tests' servers come from Debian 12.
+name: tests
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  types-and-lint:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - run: node tools/setup.mjs --no-dist
+      - run: npm run types
+      - run: npm run lint
+  shard:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
+    uses: ./.github/workflows/on-debian.yml
+    with:
+      command: npm test -- --shard=${{ matrix.shard }}/4
+      minutes: 30
+  nightly:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        suite: [all, upgrade, kills, backends, nodes, simulation, restore, alerts, install, git-install]
+    uses: ./.github/workflows/on-debian.yml
+    with:
+      command: node tools/setup.mjs --test && npm run test:${{ matrix.suite }}
+      minutes: 300

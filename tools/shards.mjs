@@ -1,0 +1,37 @@
+// @ts-check
+/** Divides the test files among machines, by the seconds that test-times.json records for each. */
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { readJson, root, ToolError } from './toolchain.mjs'
+
+const timesPath = join(root, 'tools/test-times.json')
+/** Faster files are not recorded. They, and new files, count as this long. */
+const secondsMin = 2
+
+/**
+ * The files of one shard, in their given order. Each file, longest first, goes to the shard with the least work so far.
+ * @param {readonly string[]} files
+ * @param {string} shard such as `2/3`
+ * @param {Readonly<Record<string, number>>} [times]
+ */
+export function shardOf(files, shard, times = readJson(timesPath)) {
+  const [index = 0, count = 0] = /^\d{1,3}\/\d{1,3}$/.test(shard) ? shard.split('/').map(Number) : []
+  if (index < 1 || index > count) throw new ToolError(`--shard must be I/N with I from 1 to N, not ${shard}`)
+  const secondsOf = (/** @type {string} */ file) => times[file] ?? secondsMin / 2
+  const totals = Array.from({ length: count }, () => 0)
+  const own = new Set()
+  for (const file of [...files].sort((a, b) => secondsOf(b) - secondsOf(a) || (a < b ? -1 : 1))) {
+    const lightest = totals.indexOf(Math.min(...totals))
+    totals[lightest] += secondsOf(file)
+    if (lightest === index - 1) own.add(file)
+  }
+  return files.filter((file) => own.has(file))
+}
+
+/** @param {ReadonlyMap<string, number>} msByFile the times of a whole run */
+export function recordTimes(msByFile) {
+  const times = [...msByFile].map(([file, ms]) => /** @type {const} */ ([file, Math.round(ms / 1000)]))
+  const recorded = times.filter(([, seconds]) => seconds >= secondsMin).sort(([a], [b]) => (a < b ? -1 : 1))
+  writeFileSync(timesPath, `${JSON.stringify(Object.fromEntries(recorded), null, 2)}\n`)
+}
